@@ -34,10 +34,10 @@ class Quorum:
     def settle(self) -> None:
         """Answer pending requests, and those they trigger, until none remain."""
         while any(self._serve(node) for node in self.nodes):
-            self._look()
-        self._look()
+            self._record_leader()
+        self._record_leader()
 
-    def _look(self) -> None:
+    def _record_leader(self) -> None:
         leaders = [node for node in self.nodes if node.leads()]
         assert len(leaders) <= 1, "two leaders"
         for leader in leaders:

@@ -1,7 +1,7 @@
-"""Defects elsewhere that made two leaders, or a stale one: none of them is here.
+"""Defects that caused two leaders, or a stale one, in other projects do not occur here.
 
-Each docstring names where it was told. What only processes and real servers can show is in the
-integration tests, under the same names.
+Each docstring names the source of the report. Cases that need processes and real servers are in the
+integration tests.
 """
 
 from leader.agent import view
@@ -16,29 +16,29 @@ from leader.protocol.events import (
 )
 from tests.rules.driver import LEASE_MS, OTHER, Disk, Driver, fresh, held, released
 
-BEAT_MS = LEASE_MS / 3
-SURE_MS = LEASE_MS * 9 // 10
+HEARTBEAT_MS = LEASE_MS / 3
+VALIDITY_MS = LEASE_MS * 9 // 10
 
 
 def now_ns(node: Driver) -> int:
-    """The node's clock, as the view wants it."""
+    """Return the node's clock in nanoseconds, as the view expects it."""
     return round(node.now_ms * NS_PER_MS)
 
 
-def test_leadership_is_no_stored_flag() -> None:
-    """Nothing happens at all, not even a tick, and the answer is no from the deadline on.
+def test_leadership_expires_at_deadline_without_any_event() -> None:
+    """Leadership is not a stored flag: not even a timer event is needed to end it.
 
     Source: client-go `IsLeader`, tooz `acquired`, RedLock.net#93.
     """
     node = Driver()
     node.lead()
-    node.pause(SURE_MS)
+    node.pause(VALIDITY_MS)
     assert not node.leads()
     assert not view.leadership(node.elector, now_ns(node)).leader
 
 
-def test_what_goes_wrong_while_acquiring_is_no_leadership() -> None:
-    """A refusal, silence, or a disk that fails in the middle of a claim: none is taken for a grant.
+def test_refusal_timeout_or_disk_failure_during_claim_gives_no_leadership() -> None:
+    """None of these is mistaken for a grant.
 
     Source: redbeat#208.
     """
@@ -60,8 +60,8 @@ def test_what_goes_wrong_while_acquiring_is_no_leadership() -> None:
     assert not unsaved.calls(TakeLease)
 
 
-def test_a_standby_does_not_report_the_old_leader_for_ever() -> None:
-    """A record that nobody has renewed for a lease names nobody.
+def test_follower_stops_reporting_leader_whose_lease_expired() -> None:
+    """A record that was not renewed for a lease has no holder.
 
     Source: kubernetes contrib#2930.
     """
@@ -73,8 +73,8 @@ def test_a_standby_does_not_report_the_old_leader_for_ever() -> None:
     assert view.leadership(node.elector, now_ns(node)).holder == ""
 
 
-def test_an_instance_that_forgot_does_not_vote_at_once() -> None:
-    """Restarted, flushed or evicted, its record is `fresh`: nobody takes it before a whole lease has passed.
+def test_server_that_lost_its_data_does_not_vote_for_one_lease() -> None:
+    """After a restart, flush or eviction its record is `fresh`, and is not taken for a whole lease.
 
     Source: every Redlock client that was read.
     """
@@ -86,8 +86,8 @@ def test_an_instance_that_forgot_does_not_vote_at_once() -> None:
     assert node.calls(TakeLease)
 
 
-def test_the_lease_counts_from_the_request() -> None:
-    """An answer that was under way for long leaves so much less of the lease.
+def test_lease_counts_from_request_not_from_reply() -> None:
+    """A delayed reply leaves correspondingly less of the lease.
 
     Source: node-redlock#166, Patroni, redlock-py.
     """
@@ -96,11 +96,11 @@ def test_the_lease_counts_from_the_request() -> None:
     node.wait(LEASE_MS / 5)
     node.grant("x")
     node.grant("y")
-    assert node.remaining_ms == SURE_MS - LEASE_MS / 5
+    assert node.remaining_ms == VALIDITY_MS - LEASE_MS / 5
 
 
-def test_a_late_release_names_its_own_term() -> None:
-    """Each release names one holder with its term, so that it cannot end the same agent's next lease.
+def test_release_names_only_its_own_term() -> None:
+    """A late release therefore cannot end the same agent's next lease.
 
     Source: redisson#7272, RedLock.net#64.
     """
@@ -116,14 +116,14 @@ def test_a_late_release_names_its_own_term() -> None:
     assert {release.holder for release in node.operations(ReleaseLease)} == {first}
 
 
-def test_a_renewal_does_not_outlive_the_release() -> None:
-    """Its answer arrives while the node gives up, or after, and makes no leader of it again.
+def test_renewal_reply_during_or_after_release_does_not_restore_leadership() -> None:
+    """The node also sends no further renewal.
 
     Source: redisson#7272, RedLock.net#64.
     """
     node = Driver()
     holder = node.lead()
-    node.wait(BEAT_MS + 1)
+    node.wait(HEARTBEAT_MS + 1)
     late = [node.calls(RenewLease, name)[-1] for name in ("x", "y")]
     node.jobs_end_at_once = False
     node.handle(EligibilityChanged(allowed=False, reason="paused"))
@@ -137,8 +137,8 @@ def test_a_renewal_does_not_outlive_the_release() -> None:
     assert [asked for asked in node.calls(RenewLease) if asked not in late] == []
 
 
-def test_a_stall_makes_no_stale_leader() -> None:
-    """A machine that stood still for a lease: the first thing it does is to notice, and it renews no more.
+def test_stalled_leader_steps_down_without_renewing() -> None:
+    """After a stall of one lease, the node first notices that its leadership has ended.
 
     Source: keepalived#2066, solid_queue#763; Patroni#3453.
     """

@@ -1,7 +1,7 @@
-"""Defects elsewhere that left a cluster without a leader: none of them is here.
+"""Defects that left a cluster without a leader in other projects do not occur here.
 
-Each docstring names where it was told. What only processes and real servers can show is in the
-integration tests, under the same names.
+Each docstring names the source of the report. Cases that need processes and real servers are in the
+integration tests.
 """
 
 from dataclasses import replace
@@ -20,35 +20,35 @@ from leader.protocol.events import (
 )
 from tests.rules.driver import IDENTITY, LEASE_MS, OTHER, Driver, fresh, held, released
 
-BEAT_MS = LEASE_MS / 3
-SURE_MS = LEASE_MS * 9 // 10
+HEARTBEAT_MS = LEASE_MS / 3
+VALIDITY_MS = LEASE_MS * 9 // 10
 
 
 def now_ns(node: Driver) -> int:
-    """The node's clock, as the view wants it."""
+    """Return the node's clock in nanoseconds, as the view expects it."""
     return round(node.now_ms * NS_PER_MS)
 
 
-def test_failed_renewals_do_not_give_up_a_lease_that_is_valid() -> None:
-    """A renewal that fails is tried again at once, and the last try before the deadline saves the leadership.
+def test_failed_renewals_do_not_end_a_valid_lease() -> None:
+    """A failed renewal is retried immediately, and the last retry before the deadline keeps the leadership.
 
     Source: redlock-rb, aioredlock.
     """
     node = Driver()
     node.lead()
-    while node.now_ms < SURE_MS - LEASE_MS / 10:
+    while node.now_ms < VALIDITY_MS - LEASE_MS / 10:
         node.wait(LEASE_MS / 10)
         for name in ("x", "y"):
             node.miss(node.newest(name))
         assert node.leads()
     assert len(node.calls(RenewLease, "x")) >= 5
     node.renew("x", "y")
-    node.wait_until(SURE_MS + 1)
+    node.wait_until(VALIDITY_MS + 1)
     assert node.leads()
 
 
-def test_a_restarted_instance_is_voted_in_again() -> None:
-    """After a lease it is taken by the leader who sits, so that the next failure costs nothing.
+def test_leader_reacquires_restarted_server() -> None:
+    """The leader takes the record after one lease, so that the next server failure is tolerated.
 
     Source: redsync#147.
     """
@@ -65,8 +65,8 @@ def test_a_restarted_instance_is_voted_in_again() -> None:
     assert node.calls(TakeLease, "z")[-1].call.operation.holder == holder
 
 
-def test_after_a_failure_it_contends_again() -> None:
-    """A claim that failed is followed by another, with a higher term, and that one wins.
+def test_node_claims_again_after_failed_claim() -> None:
+    """The next claim has a higher term and wins.
 
     Source: kuberhealthy#1533.
     """
@@ -84,8 +84,8 @@ def test_after_a_failure_it_contends_again() -> None:
     assert node.did(LeadershipGained)[-1].holder.term > failed.term
 
 
-def test_a_dead_instance_delays_no_round() -> None:
-    """The others are asked at their time, whether it answers or not.
+def test_dead_server_does_not_delay_renewals() -> None:
+    """The other servers get their requests on time, whether it replies or not.
 
     Source: redlock-py (3.4 s, and both keys leaked), redsync#140, redlock-rb#129.
     """
@@ -93,17 +93,16 @@ def test_a_dead_instance_delays_no_round() -> None:
     node.lead()
     node.prompt = {"x", "y"}
     for _ in range(12):
-        node.wait(BEAT_MS)
+        node.wait(HEARTBEAT_MS)
         node.miss("z")
     sent = [asked.sent_ms for asked in node.calls(RenewLease, "x")]
-    assert sent == [BEAT_MS * (beat + 1) for beat in range(12)]
+    assert sent == [HEARTBEAT_MS * (beat + 1) for beat in range(12)]
 
 
-def test_a_new_process_does_not_wait_when_nothing_is_held() -> None:
-    """What is released is taken in the moment it is seen.
+def test_new_agent_claims_released_lease_immediately() -> None:
+    """A released record is taken as soon as it is seen.
 
-    Only a quorum that never had a leader is watched for a lease: it looks like one that forgot (rule R1).
-
+    Only a quorum that never had a leader is watched for a lease: it looks like one that lost data (rule R1).
     Source: client-go#448.
     """
     node = Driver()
@@ -113,7 +112,7 @@ def test_a_new_process_does_not_wait_when_nothing_is_held() -> None:
 
 
 def first_claim_ms(name: str, names: str) -> float:
-    """When this one of so many nodes claims an election that opens now."""
+    """Return when this node, one of `names`, claims an election that opens now."""
     node = Driver(replace(IDENTITY, node=name, incarnation=f"{name}-1"))
     rivals = [
         CandidateNode(other, 100, contends=True, sees_majority=True, seen_at=0)
@@ -126,8 +125,8 @@ def first_claim_ms(name: str, names: str) -> float:
     return node.calls(TakeLease)[0].sent_ms
 
 
-def test_contenders_do_not_all_claim_at_once() -> None:
-    """When an election opens, they take their turn: one at once, the others a step after each other.
+def test_candidates_stagger_their_claims() -> None:
+    """When an election opens, one claims immediately and the others follow one step apart.
 
     Source: consul#9469.
     """
@@ -137,7 +136,7 @@ def test_contenders_do_not_all_claim_at_once() -> None:
 
 
 def second_claim_ms(seed: int) -> float:
-    """When a node of that luck claims again, after its first claim was refused everywhere."""
+    """Return when a node with this seed claims again after all servers refused its first claim."""
     node = Driver()
     node.elector._random = Random(seed)
     node.claim()
@@ -149,8 +148,8 @@ def second_claim_ms(seed: int) -> float:
     return node.calls(TakeLease, "x")[1].sent_ms
 
 
-def test_a_split_vote_does_not_repeat_itself() -> None:
-    """Nodes that failed in the same moment try again at moments of their own.
+def test_backoff_after_split_vote_is_randomized() -> None:
+    """Nodes that failed at the same moment retry at different moments.
 
     Source: consul#9469.
     """
@@ -159,8 +158,8 @@ def test_a_split_vote_does_not_repeat_itself() -> None:
     assert max(moments) - min(moments) > 1
 
 
-def test_the_defaults_bear_a_slow_store() -> None:
-    """A store that takes nearly a second for every answer keeps its leader, by default.
+def test_default_lease_tolerates_slow_servers() -> None:
+    """By default, the leader keeps its lease if every reply takes nearly a second.
 
     Source: kubernetes#74340 (250 restarts).
     """
@@ -179,8 +178,8 @@ def test_the_defaults_bear_a_slow_store() -> None:
     assert len(node.calls(RenewLease, "x")) <= 31, "no renewal was sent twice"
 
 
-def test_an_observer_is_asked_and_knows() -> None:
-    """Who leads can be asked on every node, also on one that only looks on.
+def test_observer_knows_the_leader_and_never_claims() -> None:
+    """Every node can report the leader, even one that only observes.
 
     Source: keepalived PR#41.
     """

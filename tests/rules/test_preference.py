@@ -1,4 +1,4 @@
-"""Who makes room for whom: only for a stable candidate, and ever more rarely when that comes to nothing."""
+"""Preemption: a leader yields only to a stable candidate, and backs off when that fails."""
 
 from dataclasses import replace
 
@@ -15,32 +15,32 @@ from leader.protocol.events import (
 from tests.rules.driver import IDENTITY, LEASE_MS, Driver, held, released
 
 DELAY_MS = 3 * LEASE_MS
-BEAT_MS = LEASE_MS // 3
-PREEMPTS = replace(IDENTITY, preempt=True, preempt_delay_ms=DELAY_MS)
-BETTER = CandidateNode("b", 200, contends=True, sees_majority=True, seen_at=0, incarnation="b-1")
+HEARTBEAT_MS = LEASE_MS // 3
+PREEMPT_SETTINGS = replace(IDENTITY, preempt=True, preempt_delay_ms=DELAY_MS)
+HIGHER_PRIORITY = CandidateNode("b", 200, contends=True, sees_majority=True, seen_at=0, incarnation="b-1")
 
 
-def leading() -> Driver:
-    """A leader that makes room, on instances that answer every renewal at once."""
-    node = Driver(PREEMPTS)
+def preemptible_leader() -> Driver:
+    """Return a leader with `preempt` set, whose instances grant every renewal immediately."""
+    node = Driver(PREEMPT_SETTINGS)
     node.prompt = {"x", "y"}
     node.lead()
     return node
 
 
-def live(node: Driver, duration_ms: float, *others: CandidateNode) -> None:
-    """Let time pass, while the registry shows these others once a beat."""
+def run_with(node: Driver, duration_ms: float, *others: CandidateNode) -> None:
+    """Advance time while the registry shows these other nodes at every heartbeat."""
     end = node.now_ms + duration_ms
     while node.now_ms < end:
         now = round(node.now_ms * NS_PER_MS)
         node.handle(NodeRegistryRead(tuple(replace(other, seen_at=now) for other in others)))
-        node.wait(min(BEAT_MS, end - node.now_ms))
+        node.wait(min(HEARTBEAT_MS, end - node.now_ms))
     now = round(node.now_ms * NS_PER_MS)
     node.handle(NodeRegistryRead(tuple(replace(other, seen_at=now) for other in others)))
 
 
-def take_back(node: Driver) -> None:
-    """Let the records stay released until this node claims them again, and grant that."""
+def reclaim(node: Driver) -> None:
+    """Leave the records released until this node claims them again, and grant the claim."""
     claims = len(node.calls(TakeLease))
     sequence = len(node.asked) + 10
     for name in ("x", "y"):
@@ -52,110 +52,110 @@ def take_back(node: Driver) -> None:
     assert node.leads()
 
 
-def time_to_make_room(node: Driver) -> float:
-    """How long this leader goes on leading while a better node is there, in milliseconds."""
+def time_to_preemption(node: Driver) -> float:
+    """Return for how many milliseconds the leader keeps leading beside a higher-priority node."""
     began, preempted = node.now_ms, len(node.did(LeadershipEnded))
     while len(node.did(LeadershipEnded)) == preempted:
-        live(node, BEAT_MS, BETTER)
+        run_with(node, HEARTBEAT_MS, HIGHER_PRIORITY)
         assert node.now_ms < began + 20 * DELAY_MS, "it never makes room"
     return node.now_ms - began
 
 
-def test_a_leader_makes_room_for_a_better_node_that_was_stable() -> None:
-    """It says why in one word, and its release names that node."""
-    node = leading()
-    live(node, DELAY_MS - 1, BETTER)
+def test_stable_higher_priority_node_preempts_leader_after_delay() -> None:
+    """The cause is "preempted", and the release names that node."""
+    node = preemptible_leader()
+    run_with(node, DELAY_MS - 1, HIGHER_PRIORITY)
     assert node.leads()
-    live(node, 1, BETTER)
+    run_with(node, 1, HIGHER_PRIORITY)
     assert [lost.cause for lost in node.did(LeadershipEnded)] == [LeadershipEndCause.PREEMPTED]
     assert {release.successor for release in node.operations(ReleaseLease)} == {"b"}
 
 
-def test_only_a_node_of_a_strictly_higher_priority_that_can_lead_is_made_room_for() -> None:
-    """However long it has been there."""
+def test_only_eligible_node_with_strictly_higher_priority_preempts() -> None:
+    """It does not matter how long another node has been present."""
     for other in (
-        replace(BETTER, priority=100),
-        replace(BETTER, contends=False),
-        replace(BETTER, sees_majority=False),
+        replace(HIGHER_PRIORITY, priority=100),
+        replace(HIGHER_PRIORITY, contends=False),
+        replace(HIGHER_PRIORITY, sees_majority=False),
     ):
-        node = leading()
-        live(node, 2 * DELAY_MS, other)
+        node = preemptible_leader()
+        run_with(node, 2 * DELAY_MS, other)
         assert node.leads()
 
 
-def test_nobody_makes_room_that_was_not_told_to() -> None:
-    """Without `preempt` a priority counts at elections only."""
+def test_leader_is_not_preempted_unless_preempt_is_enabled() -> None:
+    """Without `preempt`, priority matters only in elections."""
     node = Driver()
     node.prompt = {"x", "y"}
     node.lead()
-    live(node, 2 * DELAY_MS, BETTER)
+    run_with(node, 2 * DELAY_MS, HIGHER_PRIORITY)
     assert node.leads()
 
 
-def test_a_break_begins_the_wait_anew() -> None:
-    """A restart, a while unable to lead, or a lease unseen."""
+def test_candidate_restart_or_ineligibility_restarts_preempt_delay() -> None:
+    """The candidate must be able to lead for the whole delay, without interruption."""
     for broken in (
-        [replace(BETTER, incarnation="b-2")],
-        [replace(BETTER, contends=False), BETTER],
-        [replace(BETTER, sees_majority=False), BETTER],
+        [replace(HIGHER_PRIORITY, incarnation="b-2")],
+        [replace(HIGHER_PRIORITY, contends=False), HIGHER_PRIORITY],
+        [replace(HIGHER_PRIORITY, sees_majority=False), HIGHER_PRIORITY],
     ):
-        node = leading()
-        live(node, DELAY_MS - BEAT_MS, BETTER)
+        node = preemptible_leader()
+        run_with(node, DELAY_MS - HEARTBEAT_MS, HIGHER_PRIORITY)
         for other in broken:
-            live(node, BEAT_MS, other)
-        live(node, DELAY_MS - 2 * BEAT_MS, broken[-1])
+            run_with(node, HEARTBEAT_MS, other)
+        run_with(node, DELAY_MS - 2 * HEARTBEAT_MS, broken[-1])
         assert node.leads()
-        live(node, 3 * BEAT_MS, broken[-1])
+        run_with(node, 3 * HEARTBEAT_MS, broken[-1])
         assert not node.leads()
 
 
-def test_a_node_that_nobody_showed_for_a_lease_begins_anew() -> None:
-    """Nothing is known of what it did meanwhile."""
-    node = leading()
-    live(node, DELAY_MS - LEASE_MS, BETTER)
+def test_candidate_unseen_for_a_lease_restarts_preempt_delay() -> None:
+    """Its state during that time is unknown."""
+    node = preemptible_leader()
+    run_with(node, DELAY_MS - LEASE_MS, HIGHER_PRIORITY)
     node.wait(LEASE_MS)
-    live(node, DELAY_MS - BEAT_MS, BETTER)
+    run_with(node, DELAY_MS - HEARTBEAT_MS, HIGHER_PRIORITY)
     assert node.leads()
-    live(node, BEAT_MS, BETTER)
+    run_with(node, HEARTBEAT_MS, HIGHER_PRIORITY)
     assert not node.leads()
 
 
-def test_who_has_just_begun_to_lead_does_not_make_room_at_once() -> None:
-    """Though the better node was there all the time: an operator may have moved it on purpose."""
-    node = Driver(PREEMPTS)
+def test_new_leader_is_not_preempted_before_the_delay() -> None:
+    """The better node was present all along, but an operator may have moved the leadership on purpose."""
+    node = Driver(PREEMPT_SETTINGS)
     node.prompt = {"x", "y"}
-    live(node, 2 * DELAY_MS, BETTER)
+    run_with(node, 2 * DELAY_MS, HIGHER_PRIORITY)
     node.lead()
-    live(node, DELAY_MS - 1, BETTER)
+    run_with(node, DELAY_MS - 1, HIGHER_PRIORITY)
     assert node.leads()
-    live(node, 1, BETTER)
+    run_with(node, 1, HIGHER_PRIORITY)
     assert not node.leads()
 
 
-def test_each_preemption_that_comes_to_nothing_doubles_the_wait() -> None:
-    """The successor did not claim, and this node had to take it back."""
-    node = leading()
-    waits = [time_to_make_room(node)]
+def test_each_failed_preemption_doubles_the_delay() -> None:
+    """The successor did not claim, so this node had to claim again."""
+    node = preemptible_leader()
+    waits = [time_to_preemption(node)]
     for _ in range(3):
-        take_back(node)
-        waits.append(time_to_make_room(node))
+        reclaim(node)
+        waits.append(time_to_preemption(node))
     for number, wait in enumerate(waits):
-        assert DELAY_MS << number <= wait <= (DELAY_MS << number) + 2 * BEAT_MS, waits
+        assert DELAY_MS << number <= wait <= (DELAY_MS << number) + 2 * HEARTBEAT_MS, waits
 
 
-def test_a_successor_that_stays_ends_the_doubling_and_one_that_goes_does_not() -> None:
-    """It has to lead still when the pause is over."""
+def test_preempt_backoff_resets_only_if_successor_keeps_leading() -> None:
+    """The successor must still lead when the delay has passed."""
     for stays, expected in ((True, DELAY_MS), (False, 4 * DELAY_MS)):
-        node = leading()
-        time_to_make_room(node)
-        take_back(node)
-        time_to_make_room(node)
+        node = preemptible_leader()
+        time_to_preemption(node)
+        reclaim(node)
+        time_to_preemption(node)
         theirs = LeaseHolder("b", "b-1", node.did(LeadershipEnded)[-1].holder.term + 1)
         leads_for = 2 * DELAY_MS + LEASE_MS if stays else LEASE_MS
-        for number in range(leads_for // BEAT_MS):
+        for number in range(leads_for // HEARTBEAT_MS):
             for name in ("x", "y"):
                 node.notice(name, held(10_000 + number, theirs))
-            live(node, BEAT_MS, BETTER)
+            run_with(node, HEARTBEAT_MS, HIGHER_PRIORITY)
         if stays:
             node.notice("x", released(20_000, theirs))
             node.notice("y", released(20_000, theirs))
@@ -165,25 +165,25 @@ def test_a_successor_that_stays_ends_the_doubling_and_one_that_goes_does_not() -
                 node.wait(100)
             node.grant("x")
             node.grant("y")
-        assert expected <= time_to_make_room(node) <= expected + 2 * BEAT_MS
+        assert expected <= time_to_preemption(node) <= expected + 2 * HEARTBEAT_MS
 
 
-def test_who_made_room_may_lead_again_as_soon_as_the_others_and_who_was_asked_to_rests() -> None:
-    """Nobody would lead for a lease otherwise, where these two are alone."""
-    node = leading()
-    time_to_make_room(node)
+def test_cooldown_applies_after_step_down_but_not_after_preemption() -> None:
+    """Otherwise a cluster of these two nodes would have no leader for a lease."""
+    node = preemptible_leader()
+    time_to_preemption(node)
     lost_at = node.now_ms
-    take_back(node)
+    reclaim(node)
     assert node.now_ms - lost_at <= LEASE_MS / 10 + 500
     node.handle(StepDownRequested("asked", "b"))
     lost_at = node.now_ms
-    take_back(node)
+    reclaim(node)
     assert node.now_ms - lost_at >= LEASE_MS
 
 
-def test_a_successor_does_not_rest() -> None:
-    """It has stepped down a moment ago, and is named by the one who leads now."""
-    node = leading()
+def test_named_successor_skips_its_step_down_cooldown() -> None:
+    """The node has just stepped down, and the current leader names it as successor."""
+    node = preemptible_leader()
     node.handle(StepDownRequested("asked", "b"))
     theirs = LeaseHolder("b", "b-1", node.did(LeadershipEnded)[-1].holder.term + 1)
     gained = len(node.did(LeadershipGained))
@@ -194,8 +194,8 @@ def test_a_successor_does_not_rest() -> None:
     assert len(node.did(LeadershipGained)) == gained + 1
 
 
-def test_a_node_that_does_not_lead_does_not_rest_after_a_step_down() -> None:
-    """There is nothing that it would give up."""
+def test_step_down_on_follower_starts_no_cooldown() -> None:
+    """The node has no leadership to give up."""
     node = Driver()
     node.handle(StepDownRequested("asked"))
     node.lead()

@@ -1,4 +1,4 @@
-"""Rule R10, one configuration: whom an instance refuses does not claim, unless a majority keeps its own."""
+"""Rule R10, one configuration: a refused agent does not claim, unless a majority stores its configuration."""
 
 from dataclasses import replace
 
@@ -8,74 +8,74 @@ from leader.protocol.calls import LeaseVerdict, QuorumCompatibilityKey, RenewLea
 from leader.protocol.events import LeaseClaimFailed
 from tests.rules.driver import CONFIGURATION, LEASE_MS, Driver, fresh, released
 
-OTHERS = [
+OTHER_CONFIGURATIONS = [
     replace(CONFIGURATION, generation=2),
     replace(CONFIGURATION, fingerprint="another list"),
     replace(CONFIGURATION, lease_ms=LEASE_MS // 2),
     replace(CONFIGURATION, previous="the list before"),
 ]
-OTHER_LIST = OTHERS[1]
+OTHER_LIST = OTHER_CONFIGURATIONS[1]
 
 
-def show(node: Driver, *configurations: QuorumCompatibilityKey | None) -> None:
-    """Let x, y and z, in this order, show a released record and what configuration they keep."""
+def reply_with(node: Driver, *configurations: QuorumCompatibilityKey | None) -> None:
+    """Reply from x, y and z, in this order, with a released record and the given configuration."""
     for name, configuration in zip(("x", "y", "z"), configurations, strict=True):
         node.answer(name, released(), configuration=configuration)
 
 
-@pytest.mark.parametrize("other", OTHERS, ids=["generation", "list", "lease", "previous"])
-def test_an_agent_that_one_instance_refuses_does_not_claim(other: QuorumCompatibilityKey) -> None:
-    """Generation, list, lease and the list before must all be the same."""
+@pytest.mark.parametrize("other", OTHER_CONFIGURATIONS, ids=["generation", "list", "lease", "previous"])
+def test_agent_does_not_claim_if_a_server_stores_another_configuration(other: QuorumCompatibilityKey) -> None:
+    """Generation, list, lease and previous list must all match."""
     node = Driver()
-    show(node, other, None, None)
+    reply_with(node, other, None, None)
     node.wait(2 * LEASE_MS)
     assert not node.calls(TakeLease)
 
 
-def test_instances_that_keep_no_configuration_refuse_nobody() -> None:
+def test_servers_without_stored_configuration_allow_claims() -> None:
     """A new quorum has had no leader yet."""
     node = Driver()
-    show(node, None, None, None)
+    reply_with(node, None, None, None)
     assert node.calls(TakeLease)
 
 
-def test_a_majority_of_its_own_configuration_outweighs_a_refusal() -> None:
-    """A misconfigured node cannot block the others through one instance that forgot."""
+def test_majority_with_own_configuration_overrides_one_refusal() -> None:
+    """A misconfigured node cannot block the others through one instance that lost its data."""
     node = Driver()
-    show(node, OTHER_LIST, CONFIGURATION, CONFIGURATION)
+    reply_with(node, OTHER_LIST, CONFIGURATION, CONFIGURATION)
     assert node.calls(TakeLease)
 
 
-def test_less_than_a_majority_of_its_own_does_not() -> None:
-    """One for, one against, one without: not enough."""
+def test_minority_with_own_configuration_does_not_override_refusal() -> None:
+    """One server matches, one differs and one stores no configuration, which is not enough."""
     node = Driver()
-    show(node, OTHER_LIST, CONFIGURATION, None)
+    reply_with(node, OTHER_LIST, CONFIGURATION, None)
     node.wait(2 * LEASE_MS)
     assert not node.calls(TakeLease)
 
 
-def test_an_instance_that_refuses_is_remembered_while_it_is_silent() -> None:
-    """That the guard cannot be reached any more does not open the way."""
+def test_configuration_refusal_persists_while_server_is_unresponsive() -> None:
+    """Losing contact with the refusing server does not allow a claim."""
     node = Driver()
-    show(node, OTHER_LIST, None, None)
+    reply_with(node, OTHER_LIST, None, None)
     node.miss("x")
     node.wait(2 * LEASE_MS)
     assert not node.calls(TakeLease)
 
 
-def test_a_late_answer_does_not_undo_a_refusal() -> None:
-    """Of two answers of one instance the one to the later call says what it keeps now."""
+def test_late_reply_does_not_clear_configuration_refusal() -> None:
+    """Of two replies from one instance, the one to the later request shows its current configuration."""
     node = Driver()
     early = node.newest("x")
     node.wait(LEASE_MS // 3)
-    show(node, OTHER_LIST, None, None)
+    reply_with(node, OTHER_LIST, None, None)
     node.answer(early, released(), configuration=None)
     node.wait(2 * LEASE_MS)
     assert not node.calls(TakeLease)
 
 
-def test_a_refused_take_is_no_vote_and_ends_a_hopeless_claim() -> None:
-    """An instance that learnt of another configuration in between refuses by name."""
+def test_configuration_refusal_of_take_ends_claim_that_cannot_win() -> None:
+    """An instance that has since stored another configuration refuses with that reason."""
     node = Driver()
     node.claim()
     node.answer(
@@ -87,8 +87,8 @@ def test_a_refused_take_is_no_vote_and_ends_a_hopeless_claim() -> None:
     assert len(node.calls(TakeLease)) == 2
 
 
-def test_a_sitting_leader_overwrites_another_configuration_at_a_fresh_record() -> None:
-    """Its take says that it is sitting, which is what lets the instance change its mind."""
+def test_leader_overwrites_other_configuration_on_fresh_record() -> None:
+    """Its take is marked as incumbent, which allows the instance to replace the configuration."""
     node = Driver()
     node.lead()
     node.prompt = {"x", "y"}
@@ -99,7 +99,7 @@ def test_a_sitting_leader_overwrites_another_configuration_at_a_fresh_record() -
     assert node.leads()
 
 
-def test_a_sitting_leader_goes_on_where_it_is_refused() -> None:
+def test_leader_keeps_leading_if_one_server_refuses_its_configuration() -> None:
     """One refused renewal costs one vote, not the leadership, and is not repeated in a loop."""
     node = Driver()
     node.lead()

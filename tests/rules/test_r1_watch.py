@@ -1,4 +1,4 @@
-"""Rule R1, watch: a record is taken only when it is released, or was seen to stand for a whole lease."""
+"""Rule R1, watch: a record is taken only if it is released, or was seen unchanged for a whole lease."""
 
 from dataclasses import replace
 
@@ -9,8 +9,8 @@ from tests.rules.driver import LEASE_MS, Driver, fresh, held, released
 
 
 @pytest.mark.parametrize("record", [fresh(), held()], ids=["fresh", "held"])
-def test_a_record_must_stand_for_a_whole_lease_before_it_is_taken(record: LeaseRecord) -> None:
-    """Neither a record without a holder nor one of a silent holder is taken a moment too early."""
+def test_record_is_taken_only_after_being_unchanged_for_a_lease(record: LeaseRecord) -> None:
+    """Neither a fresh record nor that of an unresponsive holder is taken early."""
     node = Driver()
     node.answer_all(record)
     node.wait(LEASE_MS - 1)
@@ -19,8 +19,8 @@ def test_a_record_must_stand_for_a_whole_lease_before_it_is_taken(record: LeaseR
     assert {asked.instance for asked in node.calls(TakeLease)} == {"x", "y", "z"}
 
 
-def test_the_watch_counts_from_the_receipt_of_the_reply() -> None:
-    """A reply that took long begins the watch when it arrives, not when it was asked for."""
+def test_watch_starts_when_reply_is_received() -> None:
+    """For a slow reply, the time of the request does not count."""
     node = Driver()
     node.pause(3000)
     node.answer_all(fresh())
@@ -30,8 +30,8 @@ def test_the_watch_counts_from_the_receipt_of_the_reply() -> None:
     assert node.calls(TakeLease)
 
 
-def test_the_watch_counts_from_the_first_reply_that_showed_the_version() -> None:
-    """Seeing the same version again does not begin the watch anew."""
+def test_watch_starts_at_first_reply_with_that_version() -> None:
+    """Seeing the same version again does not restart the watch."""
     node = Driver()
     node.answer_all(held())
     node.wait(LEASE_MS - 100)
@@ -40,8 +40,8 @@ def test_the_watch_counts_from_the_first_reply_that_showed_the_version() -> None
     assert node.calls(TakeLease)
 
 
-def test_a_renewal_begins_the_watch_anew() -> None:
-    """A holder's renewal cannot be overlooked: its version is new, whatever else is the same."""
+def test_renewal_restarts_the_watch() -> None:
+    """A renewal cannot be overlooked, because it changes the version even if all else is equal."""
     node = Driver()
     node.answer_all(held(1))
     node.wait(LEASE_MS - 1)
@@ -50,8 +50,8 @@ def test_a_renewal_begins_the_watch_anew() -> None:
     assert not node.calls(TakeLease)
 
 
-def test_a_renewal_that_was_published_begins_the_watch_anew() -> None:
-    """A notice counts as an observation at its arrival."""
+def test_published_renewal_restarts_the_watch() -> None:
+    """A notification counts as an observation at the time of its arrival."""
     node = Driver()
     node.answer_all(held(1))
     node.wait(LEASE_MS - 1)
@@ -61,8 +61,8 @@ def test_a_renewal_that_was_published_begins_the_watch_anew() -> None:
     assert not node.calls(TakeLease)
 
 
-def test_another_nonce_begins_the_watch_anew() -> None:
-    """A flushed instance counts from 1 again: the same number written by another call is another version."""
+def test_same_sequence_with_different_nonce_restarts_the_watch() -> None:
+    """A flushed instance counts from 1 again, so the same number from another request is a new version."""
     node = Driver()
     node.answer_all(held(1))
     node.wait(LEASE_MS - 1)
@@ -71,8 +71,8 @@ def test_another_nonce_begins_the_watch_anew() -> None:
     assert not node.calls(TakeLease)
 
 
-def test_a_restarted_instance_gives_no_vote_for_one_lease() -> None:
-    """The same version shown by another process is another record: it may have forgotten something."""
+def test_server_restart_restarts_the_watch() -> None:
+    """The same version from another process is another record, because the server may have lost data."""
     node = Driver()
     node.answer_all(held(1))
     node.wait(LEASE_MS - 1)
@@ -82,8 +82,8 @@ def test_a_restarted_instance_gives_no_vote_for_one_lease() -> None:
     assert not node.calls(TakeLease)
 
 
-def test_the_longer_of_both_leases_is_waited_for() -> None:
-    """A record whose holder has a longer lease than the taker is watched for that one."""
+def test_watch_lasts_for_records_lease_if_it_is_longer() -> None:
+    """The holder's lease is longer than the candidate's."""
     node = Driver()
     node.answer_all(held(lease_ms=3 * LEASE_MS))
     node.wait(3 * LEASE_MS - 1)
@@ -92,16 +92,16 @@ def test_the_longer_of_both_leases_is_waited_for() -> None:
     assert node.calls(TakeLease)
 
 
-def test_the_takers_lease_counts_where_the_records_is_shorter() -> None:
-    """A record of a shorter lease is still watched for the taker's own."""
+def test_watch_lasts_for_own_lease_if_records_lease_is_shorter() -> None:
+    """The longer of the two leases applies."""
     node = Driver()
     node.answer_all(held(lease_ms=LEASE_MS // 10))
     node.wait(LEASE_MS - 1)
     assert not node.calls(TakeLease)
 
 
-def test_a_released_record_is_taken_at_once() -> None:
-    """After a clean release nobody waits, and the take says that it relies on the release."""
+def test_released_record_is_taken_immediately() -> None:
+    """No watch is needed after a clean release, and the take states that it relies on the release."""
     node = Driver()
     node.answer_all(released(), "x", "y")
     takes = node.operations(TakeLease)
@@ -109,16 +109,16 @@ def test_a_released_record_is_taken_at_once() -> None:
     assert all(take.released for take in takes)
 
 
-def test_a_take_names_the_version_that_was_watched() -> None:
-    """What is compared at the instance is what stood still here, not what was seen by chance."""
+def test_take_request_expects_the_watched_version() -> None:
+    """The instance compares against the version that stayed unchanged, not one that was seen by chance."""
     node = Driver()
     node.answer_all(held(5))
     node.wait(LEASE_MS)
     assert {take.expected for take in node.operations(TakeLease)} == {held(5).version}
 
 
-def test_an_old_notice_does_not_hide_a_newer_record() -> None:
-    """A notice whose sequence number is not higher than the newest seen is dropped."""
+def test_stale_notification_does_not_replace_newer_record() -> None:
+    """A notification is dropped unless its sequence number is higher than the newest one seen."""
     node = Driver()
     node.answer_all(held(5))
     for name in ("x", "y"):
@@ -127,8 +127,8 @@ def test_an_old_notice_does_not_hide_a_newer_record() -> None:
     assert not node.calls(TakeLease)
 
 
-def test_a_notice_of_another_process_is_left_to_the_next_reply() -> None:
-    """Sequence numbers of two processes cannot be compared, so such a notice opens nothing."""
+def test_notification_from_another_server_process_is_ignored() -> None:
+    """Sequence numbers of two processes are not comparable, so only the next reply can open the election."""
     node = Driver()
     node.answer_all(held(5))
     for name in ("x", "y"):
@@ -136,8 +136,8 @@ def test_a_notice_of_another_process_is_left_to_the_next_reply() -> None:
     assert not node.calls(TakeLease)
 
 
-def test_a_late_reply_does_not_bring_an_older_record_back() -> None:
-    """Of two calls the one that was sent later shows the newer state, whichever answer arrives first."""
+def test_late_reply_does_not_restore_older_record() -> None:
+    """The later of two requests shows the newer state, whichever reply arrives first."""
     node = Driver()
     early = [node.newest(name) for name in ("x", "y")]
     node.wait(LEASE_MS // 3 + 100)
@@ -147,8 +147,8 @@ def test_a_late_reply_does_not_bring_an_older_record_back() -> None:
     assert not node.calls(TakeLease)
 
 
-def test_a_reply_that_a_notice_overtook_does_not_bring_an_older_record_back() -> None:
-    """A reply to a call that was sent before a newer version was seen cannot end that version's watch."""
+def test_reply_overtaken_by_notification_does_not_restore_older_record() -> None:
+    """A reply to a request sent before a newer version was seen cannot end that version's watch."""
     node = Driver()
     node.answer_all(held(1))
     node.wait(LEASE_MS // 3 + 100)

@@ -12,8 +12,8 @@ from tests.rules.driver import IDENTITY, LEASE_MS, OTHER, WALL_MS, Driver, fresh
 TEN_YEARS_MS = 10 * 366 * 24 * 3600 * 1000
 
 
-def test_fewer_takeable_records_than_a_majority_are_not_claimed() -> None:
-    """One released record of three opens nothing."""
+def test_no_claim_without_majority_of_takeable_records() -> None:
+    """One released record out of three does not open the election."""
     node = Driver()
     node.answer("x", released())
     node.answer_all(held(), "y", "z")
@@ -21,8 +21,8 @@ def test_fewer_takeable_records_than_a_majority_are_not_claimed() -> None:
     assert not node.calls(TakeLease)
 
 
-def test_an_instance_that_does_not_answer_is_not_counted_on() -> None:
-    """A record that stood for a lease at an instance that is silent now does not open an election."""
+def test_unresponsive_server_does_not_count_toward_takeable_majority() -> None:
+    """Its record does not open an election, even if it was unchanged for a lease."""
     node = Driver()
     node.answer_all(fresh(), "x", "y")
     node.wait(LEASE_MS // 2)
@@ -31,7 +31,7 @@ def test_an_instance_that_does_not_answer_is_not_counted_on() -> None:
     assert not node.calls(TakeLease)
 
 
-def test_half_of_the_grants_are_no_majority() -> None:
+def test_half_of_the_grants_is_not_a_majority() -> None:
     """Two grants of four do not make a leader, three do."""
     names = ("x", "y", "z", "w")
     node = Driver(replace(IDENTITY, quorum=JointQuorum((names,))))
@@ -43,16 +43,16 @@ def test_half_of_the_grants_are_no_majority() -> None:
     assert node.leads()
 
 
-def test_the_term_is_above_every_term_that_was_seen() -> None:
-    """The highest term of any record counts, also one that no record of a claimed instance shows."""
+def test_claim_term_exceeds_every_seen_term() -> None:
+    """The highest term of any record counts, even from an instance that is not claimed."""
     seen = WALL_MS + 500
     node = Driver()
     node.answer("z", held(term=seen))
     assert node.claim().term == seen + 1
 
 
-def test_the_term_is_the_lower_median_of_the_instances_clocks() -> None:
-    """Of four clocks the second lowest is taken: half of them running fast do not carry the term away."""
+def test_claim_term_is_lower_median_of_server_clocks() -> None:
+    """The second lowest of four clocks is used, so two fast clocks do not inflate the term."""
     names = ("x", "y", "z", "w")
     node = Driver(replace(IDENTITY, quorum=JointQuorum((names,))))
     for name, wall_ms in zip(names, (WALL_MS + 9000, WALL_MS, WALL_MS + 5000, WALL_MS + 1000), strict=True):
@@ -61,7 +61,7 @@ def test_the_term_is_the_lower_median_of_the_instances_clocks() -> None:
     assert node.operations(TakeLease)[0].holder.term == WALL_MS + 1000
 
 
-def test_it_leads_as_soon_as_a_majority_granted() -> None:
+def test_candidate_leads_as_soon_as_majority_grants() -> None:
     """The first Q grants of one claim make the leader; the others are not waited for."""
     node = Driver()
     node.answer_all(fresh())
@@ -74,7 +74,7 @@ def test_it_leads_as_soon_as_a_majority_granted() -> None:
 
 
 def test_grants_of_two_claims_do_not_add_up() -> None:
-    """A late grant of an earlier claim is no vote for the present one: the term is another."""
+    """A late grant of an earlier claim has another term, so it is no vote for the current claim."""
     node = Driver()
     node.claim()
     early = node.calls(TakeLease, "x")[0]
@@ -87,8 +87,8 @@ def test_grants_of_two_claims_do_not_add_up() -> None:
     assert not node.leads()
 
 
-def test_a_claim_that_does_not_win_in_time_is_released_everywhere() -> None:
-    """After a quarter of a lease every instance that was asked gets a release, known or not."""
+def test_timed_out_claim_is_released_on_every_server() -> None:
+    """After a quarter of a lease, every instance that got the claim gets a release, whatever its outcome."""
     node = Driver()
     node.answer_all(fresh())
     node.wait(LEASE_MS)
@@ -98,7 +98,7 @@ def test_a_claim_that_does_not_win_in_time_is_released_everywhere() -> None:
     assert node.did(LeaseClaimFailed)[0].granted == 1
 
 
-def test_a_majority_that_comes_too_late_does_not_win() -> None:
+def test_majority_after_claim_timeout_does_not_win() -> None:
     """A claim is over after a quarter of a lease, even if the missing grant arrives just then."""
     node = Driver()
     node.claim()
@@ -109,8 +109,8 @@ def test_a_majority_that_comes_too_late_does_not_win() -> None:
     assert node.calls(ReleaseLease, "y")
 
 
-def test_a_claim_that_can_no_longer_win_is_given_up_at_once() -> None:
-    """Refusals of so many that a majority is out of reach end the claim, so that another may win."""
+def test_claim_that_cannot_win_is_released_immediately() -> None:
+    """Once refusals put a majority out of reach, the claim ends so that another node can win."""
     node = Driver()
     node.claim()
     node.answer(node.calls(TakeLease, "x")[0], held(9), LeaseVerdict.CHANGED)
@@ -118,8 +118,8 @@ def test_a_claim_that_can_no_longer_win_is_given_up_at_once() -> None:
     assert [asked.instance for asked in node.calls(ReleaseLease)] == ["x", "y"]
 
 
-def test_an_instance_that_releases_while_a_claim_is_on_its_way_is_asked_too() -> None:
-    """A majority was enough to begin; who comes a moment later may vote in the place of one that is slow."""
+def test_server_released_during_claim_is_included_in_the_claim() -> None:
+    """A majority was enough to start. A server that is released later may vote in place of a slow one."""
     node = Driver()
     node.answer_all(held(1))
     for name in ("x", "y", "z"):
@@ -134,8 +134,8 @@ def test_an_instance_that_releases_while_a_claim_is_on_its_way_is_asked_too() ->
     assert node.leads()
 
 
-def test_an_instance_that_releases_a_higher_term_is_not_asked_for_a_vote() -> None:
-    """It would refuse; what it shows counts for the next claim."""
+def test_server_released_with_term_not_below_claim_gets_no_take() -> None:
+    """It would refuse. Its term counts for the next claim."""
     node = Driver()
     node.answer_all(held(1))
     node.notice("x", released(2, successor="a"))
@@ -145,8 +145,8 @@ def test_an_instance_that_releases_a_higher_term_is_not_asked_for_a_vote() -> No
     assert not node.calls(TakeLease, "z")
 
 
-def test_an_instance_that_is_silent_is_not_asked_for_a_vote_when_it_is_heard_to_release() -> None:
-    """It published that, and does not answer."""
+def test_unresponsive_server_gets_no_take_after_publishing_release() -> None:
+    """It publishes notifications but does not reply to requests."""
     node = Driver()
     node.answer_all(held(1))
     node.wait(LEASE_MS // 3)
@@ -156,8 +156,8 @@ def test_an_instance_that_is_silent_is_not_asked_for_a_vote_when_it_is_heard_to_
     assert [asked.instance for asked in node.calls(TakeLease)] == ["x", "y"]
 
 
-def test_it_backs_off_before_it_claims_again() -> None:
-    """After a failed claim the next one comes after a random pause, not in the same moment."""
+def test_candidate_backs_off_after_failed_claim() -> None:
+    """The next claim follows after a random delay."""
     node = Driver()
     node.claim()
     for name in ("x", "y"):
@@ -168,8 +168,8 @@ def test_it_backs_off_before_it_claims_again() -> None:
 
 
 @pytest.mark.parametrize("first", [True, False], ids=["answers first", "answers last"])
-def test_a_term_more_than_ten_years_ahead_is_not_believed(*, first: bool) -> None:
-    """One liar, whatever clock it shows and whenever it answers, cannot raise the term out of reach."""
+def test_term_more_than_ten_years_ahead_is_rejected(*, first: bool) -> None:
+    """One faulty server cannot raise the term out of reach, whatever its clock and whenever it replies."""
     far = WALL_MS + 2 * TEN_YEARS_MS
     node = Driver()
     honest = ("x", "y")

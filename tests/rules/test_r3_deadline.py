@@ -1,35 +1,35 @@
-"""Rule R3, deadline: the Q-th newest sending of a granted request + 0.9 lease, each instance on its own."""
+"""Rule R3, deadline: the Q-th newest send time of a granted request + 0.9 lease, renewed per instance."""
 
 from leader.protocol.calls import LeaseVerdict, ObserveLease, RenewLease, TakeLease
 from leader.protocol.events import LeadershipEnded
 from tests.rules.driver import LEASE_MS, Driver, fresh
 
-SURE_MS = LEASE_MS * 9 // 10
+VALIDITY_MS = LEASE_MS * 9 // 10
 
 
-def test_the_lease_is_sure_for_nine_tenths_from_the_sending() -> None:
-    """Grants that took 300 ms to arrive are worth 300 ms less."""
+def test_lease_is_valid_for_nine_tenths_from_send_time() -> None:
+    """Grants that took 300 ms to arrive leave 300 ms less."""
     node = Driver()
     node.claim()
     node.wait(300)
     node.grant("x")
     node.grant("y")
-    assert node.remaining_ms == SURE_MS - 300
+    assert node.remaining_ms == VALIDITY_MS - 300
 
 
-def test_the_deadline_is_set_by_the_q_th_newest_sending() -> None:
-    """One instance that goes on renewing does not keep a leader of three; two do."""
+def test_deadline_follows_qth_newest_send_time() -> None:
+    """With three instances, renewals on one do not extend the lease, but renewals on two do."""
     node = Driver()
     node.lead()
     node.wait(LEASE_MS // 3 + 1)
     node.renew("x")
-    assert node.remaining_ms == SURE_MS - node.now_ms
+    assert node.remaining_ms == VALIDITY_MS - node.now_ms
     node.renew("y")
-    assert node.remaining_ms == SURE_MS - (node.now_ms - node.calls(RenewLease, "y")[-1].sent_ms)
+    assert node.remaining_ms == VALIDITY_MS - (node.now_ms - node.calls(RenewLease, "y")[-1].sent_ms)
 
 
-def test_a_late_grant_counts_by_the_sending_of_its_own_request() -> None:
-    """The answer to an older renewal that arrives after a newer one was sent does not count as the newer."""
+def test_late_grant_counts_from_send_time_of_its_own_request() -> None:
+    """A reply to an older renewal is not attributed to a newer one that was sent meanwhile."""
     node = Driver()
     node.lead()
     node.wait(LEASE_MS // 3 + LEASE_MS // 5)
@@ -37,11 +37,11 @@ def test_a_late_grant_counts_by_the_sending_of_its_own_request() -> None:
     assert node.calls(RenewLease, "x")[-1].sent_ms > first[0].sent_ms
     for asked in first:
         node.grant(asked)
-    assert node.remaining_ms == SURE_MS - (node.now_ms - first[0].sent_ms)
+    assert node.remaining_ms == VALIDITY_MS - (node.now_ms - first[0].sent_ms)
 
 
-def test_an_older_grant_does_not_shorten_a_newer_one() -> None:
-    """Answers that arrive in the wrong order leave the newest sending standing."""
+def test_older_grant_does_not_shorten_deadline_of_newer_grant() -> None:
+    """If replies arrive out of order, the newest send time still counts."""
     node = Driver()
     node.lead()
     node.wait(LEASE_MS // 3 + LEASE_MS // 5)
@@ -50,29 +50,29 @@ def test_an_older_grant_does_not_shorten_a_newer_one() -> None:
         node.grant(last)
         node.grant(first)
     sent = node.calls(RenewLease, "x")[-1].sent_ms
-    assert node.remaining_ms == SURE_MS - (node.now_ms - sent)
+    assert node.remaining_ms == VALIDITY_MS - (node.now_ms - sent)
 
 
-def test_it_does_not_lead_from_the_deadline_on() -> None:
-    """The last nanosecond before the deadline is the last of the leadership, with or without an event."""
+def test_leadership_ends_exactly_at_deadline() -> None:
+    """The node leads until the last nanosecond before the deadline, with or without an event."""
     node = Driver()
     node.lead()
-    node.pause(SURE_MS - 0.000001)
+    node.pause(VALIDITY_MS - 0.000001)
     assert node.leads()
     node.pause(0.000001)
     assert not node.leads()
 
 
-def test_the_deadline_is_noticed_without_any_answer() -> None:
-    """A leader that hears from nobody says that it lost, by being woken at its deadline."""
+def test_deadline_timer_ends_leadership_without_any_reply() -> None:
+    """A leader that gets no reply wakes up at its deadline and reports the loss."""
     node = Driver()
     node.lead()
-    node.wait(SURE_MS)
+    node.wait(VALIDITY_MS)
     assert len(node.did(LeadershipEnded)) == 1
 
 
-def test_each_instance_is_renewed_three_times_a_lease() -> None:
-    """An instance that answers is asked to renew once per beat, a third of the lease."""
+def test_each_server_is_renewed_three_times_per_lease() -> None:
+    """A responsive instance gets one renewal per heartbeat, which is a third of the lease."""
     node = Driver()
     node.lead()
     for _ in range(6):
@@ -81,8 +81,8 @@ def test_each_instance_is_renewed_three_times_a_lease() -> None:
     assert len(node.calls(RenewLease, "x")) == 6
 
 
-def test_a_renewal_without_an_answer_is_tried_again_after_a_tenth_of_the_lease() -> None:
-    """The time-out is shorter than the beat, so a lost message costs little."""
+def test_unanswered_renewal_is_retried_after_a_tenth_of_the_lease() -> None:
+    """The timeout is shorter than the heartbeat, so a lost message costs little."""
     node = Driver()
     node.lead()
     node.wait(LEASE_MS // 3 + 1)
@@ -91,8 +91,8 @@ def test_a_renewal_without_an_answer_is_tried_again_after_a_tenth_of_the_lease()
     assert [asked.sent_ms - first.sent_ms for asked in node.calls(RenewLease, "x")] == [0, LEASE_MS // 10]
 
 
-def test_a_hung_instance_delays_nothing() -> None:
-    """While one instance never answers, the others are renewed at every beat and the leadership stands."""
+def test_hung_server_does_not_delay_renewals_on_others() -> None:
+    """The others are renewed at every heartbeat, and the leadership continues."""
     node = Driver()
     node.answer_all(fresh())
     node.wait(LEASE_MS)
@@ -105,8 +105,8 @@ def test_a_hung_instance_delays_nothing() -> None:
         assert node.now_ms - node.calls(RenewLease, "x")[-1].sent_ms < LEASE_MS / 10
 
 
-def test_an_instance_that_forgot_the_holder_is_watched_and_taken_again() -> None:
-    """A leader extends its lease to a restarted instance after a whole lease, as anyone would."""
+def test_leader_watches_and_retakes_server_that_lost_its_record() -> None:
+    """Like any candidate, the leader waits a whole lease before it takes a restarted instance."""
     node = Driver()
     holder = node.lead()
     node.prompt = {"x", "y"}
@@ -119,13 +119,13 @@ def test_an_instance_that_forgot_the_holder_is_watched_and_taken_again() -> None
     assert take.holder == holder
 
 
-def test_a_refused_renewal_leaves_the_older_grant_to_run_out() -> None:
-    """That an instance forgot the holder ends nothing at once: its old grant is good for its time."""
+def test_refused_renewal_leaves_earlier_grant_valid() -> None:
+    """If an instance has lost the holder, its earlier grant still counts until it expires."""
     node = Driver()
     node.lead()
     node.wait(LEASE_MS // 3 + 1)
     node.answer(node.calls(RenewLease, "x")[0], fresh(9), LeaseVerdict.NOT_HOLDER)
     assert node.leads()
-    assert node.remaining_ms == SURE_MS - node.now_ms
+    assert node.remaining_ms == VALIDITY_MS - node.now_ms
     node.wait(LEASE_MS // 10)
     assert isinstance(node.newest("x").call.operation, ObserveLease), "it is not renewed any more"

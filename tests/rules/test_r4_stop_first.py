@@ -1,4 +1,4 @@
-"""Rule R4, stop first: lost in its own eyes, struck from the file, grants forgotten; only then released."""
+"""Rule R4, stop first: stop leading, erase the holder from the file, discard the grants, then release."""
 
 from leader.protocol.calls import LeaseVerdict, ReleaseLease, RenewLease, TakeLease
 from leader.protocol.events import (
@@ -16,11 +16,11 @@ from leader.protocol.events import (
 )
 from tests.rules.driver import LEASE_MS, Disk, Driver, fresh, held, released
 
-SURE_MS = LEASE_MS * 9 // 10
+VALIDITY_MS = LEASE_MS * 9 // 10
 
 
-def order_of_the_end(node: Driver) -> list[str]:
-    """The effects from `LeadershipEnded` on, by name; calls are named after their operation."""
+def effects_since_leadership_end(node: Driver) -> list[str]:
+    """Return the effect names from `LeadershipEnded` on. Requests are named after their operation."""
     names = [
         type(effect.call.operation).__name__
         if isinstance(effect, SendLeaseRequest)
@@ -30,12 +30,12 @@ def order_of_the_end(node: Driver) -> list[str]:
     return names[names.index("LeadershipEnded") :]
 
 
-def test_a_hand_over_stops_ends_the_jobs_strikes_and_then_releases() -> None:
+def test_handover_stops_leading_stops_jobs_erases_holder_then_releases() -> None:
     """The order of effects is the rule: nothing is released before all else is done."""
     node = Driver()
     node.lead()
     node.handle(StepDownRequested("asked"))
-    assert order_of_the_end(node)[:5] == [
+    assert effects_since_leadership_end(node)[:5] == [
         "LeadershipEnded",
         "StopLeaderJobs",
         "SaveLeaseHolder",
@@ -45,8 +45,8 @@ def test_a_hand_over_stops_ends_the_jobs_strikes_and_then_releases() -> None:
     assert node.did(SaveLeaseHolder)[-1].holders == ()
 
 
-def test_a_hand_over_names_the_best_ranked_candidate_or_the_one_asked_for() -> None:
-    """The successor stands in the release, so that it alone claims at once."""
+def test_handover_names_requested_or_best_ranked_successor() -> None:
+    """The release names the successor, so that only that node claims immediately."""
     for asked_for, expected in ((None, "strong"), ("weak", "weak")):
         node = Driver()
         node.lead()
@@ -57,12 +57,12 @@ def test_a_hand_over_names_the_best_ranked_candidate_or_the_one_asked_for() -> N
         assert {release.successor for release in node.operations(ReleaseLease)} == {expected}
 
 
-def test_an_expired_leadership_stops_strikes_and_then_releases() -> None:
-    """At the deadline the file is rewritten before the first release, too."""
+def test_expired_leadership_erases_holder_before_release() -> None:
+    """As in a hand-over, the file is rewritten before the first release."""
     node = Driver()
     node.lead()
-    node.wait(SURE_MS)
-    assert order_of_the_end(node)[:4] == [
+    node.wait(VALIDITY_MS)
+    assert effects_since_leadership_end(node)[:4] == [
         "LeadershipEnded",
         "SaveLeaseHolder",
         "ReleaseLease",
@@ -70,8 +70,8 @@ def test_an_expired_leadership_stops_strikes_and_then_releases() -> None:
     ]
 
 
-def test_a_failed_claim_is_released_whatever_the_file_does() -> None:
-    """Its holder never led, so it never stood in the file, and nothing has to be struck."""
+def test_failed_claim_is_released_without_writing_holder_file() -> None:
+    """Its holder never led, so it was never saved and need not be erased."""
     node = Driver()
     node.holder_disk = Disk.FAILS
     holder = node.claim()
@@ -80,8 +80,8 @@ def test_a_failed_claim_is_released_whatever_the_file_does() -> None:
     assert {release.holder for release in node.operations(ReleaseLease)} == {holder}
 
 
-def test_a_holder_that_the_file_never_took_is_released_all_the_same() -> None:
-    """The file could not be written when it won: nothing there could resume it."""
+def test_unsaved_holder_is_released_despite_unwritable_holder_file() -> None:
+    """The file could not be written when the node won, so the holder cannot be resumed."""
     node = Driver()
     node.holder_disk = Disk.FAILS
     holder = node.lead()
@@ -89,41 +89,41 @@ def test_a_holder_that_the_file_never_took_is_released_all_the_same() -> None:
     assert {release.holder for release in node.operations(ReleaseLease)} == {holder}
 
 
-def told_until_ms(node: Driver) -> float | None:
-    """Until when, from now on, whoever cannot ask again may be told that this node leads."""
+def publishable_remaining_ms(node: Driver) -> float | None:
+    """Return the time until the deadline that may be published to readers who cannot ask again."""
     tenure, now = node.elector.tenure, round(node.now_ms * NS_PER_MS)
     until = tenure.publishable_deadline(now) if tenure is not None else None
     return None if until is None else (until - now) / NS_PER_MS
 
 
-def test_what_is_told_for_good_is_the_deadline_while_it_leads_and_nothing_else() -> None:
-    """A lease file can be read later: so it is told of a holder that is struck before it is released."""
+def test_deadline_is_publishable_only_while_leading() -> None:
+    """A lease file may be read later, so it may only name a holder that is erased before its release."""
     node = Driver()
     node.jobs_end_at_once = False
-    assert told_until_ms(node) is None
+    assert publishable_remaining_ms(node) is None
     node.lead()
-    assert told_until_ms(node) == node.remaining_ms == SURE_MS
-    node.pause(SURE_MS)
-    assert told_until_ms(node) is None
+    assert publishable_remaining_ms(node) == node.remaining_ms == VALIDITY_MS
+    node.pause(VALIDITY_MS)
+    assert publishable_remaining_ms(node) is None
     for end in (StepDownRequested("asked"), EligibilityChanged(allowed=False, reason="paused")):
         node = Driver()
         node.jobs_end_at_once = False
         node.lead()
         node.handle(end)
-        assert told_until_ms(node) is None
+        assert publishable_remaining_ms(node) is None
 
 
-def test_a_holder_that_the_file_never_took_is_told_to_nobody_who_cannot_ask_again() -> None:
-    """It is released without striking it first, so what was told could not be taken back."""
+def test_deadline_of_unsaved_holder_is_not_publishable() -> None:
+    """That holder is released without being erased first, so a published deadline could not be withdrawn."""
     node = Driver()
     node.holder_disk = Disk.FAILS
     node.lead()
     assert node.leads()
-    assert told_until_ms(node) is None
+    assert publishable_remaining_ms(node) is None
 
 
-def test_nothing_is_released_before_the_file_is_rewritten() -> None:
-    """While the disk is busy, the records stay as they are."""
+def test_release_waits_until_holder_file_is_rewritten() -> None:
+    """While the write is pending, the records stay unchanged."""
     node = Driver()
     node.lead()
     node.holder_disk = Disk.HANGS
@@ -133,8 +133,8 @@ def test_nothing_is_released_before_the_file_is_rewritten() -> None:
     assert not node.calls(ReleaseLease)
 
 
-def test_nothing_is_released_if_the_file_cannot_be_rewritten() -> None:
-    """A file that may still name the holder could resume it, so its lease must run out at the instances."""
+def test_nothing_is_released_if_holder_file_cannot_be_rewritten() -> None:
+    """A file that may still name the holder could resume it, so its lease must expire at the instances."""
     node = Driver()
     holder = node.lead()
     node.holder_disk = Disk.FAILS
@@ -144,8 +144,8 @@ def test_nothing_is_released_if_the_file_cannot_be_rewritten() -> None:
     assert not node.calls(ReleaseLease)
 
 
-def test_a_holder_that_could_not_be_struck_stays_unreleased_while_others_come_and_go() -> None:
-    """A claim that fails meanwhile, and is released, does not make it forgotten."""
+def test_unerased_holder_stays_unreleased_across_later_claims() -> None:
+    """A later claim that fails and is released does not make the elector forget that holder."""
     node = Driver()
     first = node.lead()
     node.holder_disk = Disk.FAILS
@@ -160,8 +160,8 @@ def test_a_holder_that_could_not_be_struck_stays_unreleased_while_others_come_an
     assert node.calls(ReleaseLease), "the failed claim was released"
 
 
-def test_what_could_not_be_struck_is_released_once_it_is() -> None:
-    """When the file was rewritten after all, a record that still names the old holder is given back."""
+def test_unerased_holder_is_released_once_holder_file_is_rewritten() -> None:
+    """A record that still names the old holder is then released."""
     node = Driver()
     first = node.lead()
     node.holder_disk = Disk.FAILS
@@ -177,8 +177,8 @@ def test_what_could_not_be_struck_is_released_once_it_is() -> None:
     assert first in [release.holder for release in node.operations(ReleaseLease, "z")]
 
 
-def test_it_stops_being_leader_in_the_moment_it_hands_over() -> None:
-    """No answer is yes while the jobs are being ended, although the lease would still be sure."""
+def test_leadership_ends_as_soon_as_handover_starts() -> None:
+    """The node does not answer yes while its jobs are stopping, although the lease would still be valid."""
     node = Driver()
     node.jobs_end_at_once = False
     node.lead()
@@ -188,7 +188,7 @@ def test_it_stops_being_leader_in_the_moment_it_hands_over() -> None:
     assert len(node.did(LeadershipEnded)) == 1
 
 
-def test_nothing_is_released_before_the_jobs_have_ended() -> None:
+def test_release_waits_until_jobs_have_ended() -> None:
     """The release waits for the jobs' process groups, and nothing is renewed meanwhile."""
     node = Driver()
     node.jobs_end_at_once = False
@@ -201,20 +201,20 @@ def test_nothing_is_released_before_the_jobs_have_ended() -> None:
     assert {release.holder for release in node.operations(ReleaseLease)} == {holder}
 
 
-def test_jobs_that_do_not_end_are_waited_for_until_the_deadline() -> None:
+def test_release_waits_for_running_jobs_only_until_deadline() -> None:
     """At the deadline the jobs are gone in any case, so the release goes out then."""
     node = Driver()
     node.jobs_end_at_once = False
     node.lead()
     node.handle(StepDownRequested("asked"))
-    node.wait(SURE_MS - 1)
+    node.wait(VALIDITY_MS - 1)
     assert not node.calls(ReleaseLease)
     node.wait(1)
     assert len(node.calls(ReleaseLease)) == 2
 
 
-def test_the_end_of_another_terms_jobs_releases_nothing() -> None:
-    """A late confirmation for an earlier leadership is not one for this."""
+def test_end_of_another_terms_jobs_does_not_trigger_release() -> None:
+    """A late confirmation for an earlier leadership does not apply to this one."""
     node = Driver()
     node.jobs_end_at_once = False
     holder = node.lead()
@@ -223,7 +223,7 @@ def test_the_end_of_another_terms_jobs_releases_nothing() -> None:
     assert not node.calls(ReleaseLease)
 
 
-def test_a_late_grant_does_not_revive_a_released_holder() -> None:
+def test_late_grant_does_not_revive_a_released_holder() -> None:
     """A renewal's answer that arrives after the release is an observation only."""
     node = Driver()
     node.lead()
@@ -236,11 +236,11 @@ def test_a_late_grant_does_not_revive_a_released_holder() -> None:
     assert len(node.did(LeadershipGained)) == 1
 
 
-def test_a_late_grant_does_not_revive_a_holder_whose_deadline_passed() -> None:
-    """Answers that arrive together after a pause, the newest sendings among them, come too late."""
+def test_late_grant_does_not_revive_expired_holder() -> None:
+    """Replies that arrive together after a stall are too late, even those to the newest requests."""
     node = Driver()
     node.lead()
-    node.wait(SURE_MS - 1)
+    node.wait(VALIDITY_MS - 1)
     late = [node.calls(RenewLease, name)[-1] for name in ("x", "y")]
     node.pause(1)
     for asked in late:
@@ -249,11 +249,11 @@ def test_a_late_grant_does_not_revive_a_holder_whose_deadline_passed() -> None:
     assert len(node.did(LeadershipEnded)) == 1
 
 
-def test_a_holder_is_never_claimed_again() -> None:
-    """Each claim has a holder of its own, so that a late release of one does not end another."""
+def test_each_claim_uses_a_new_holder() -> None:
+    """A late release of one claim therefore cannot end another."""
     node = Driver()
     node.lead()
-    node.wait(SURE_MS)
+    node.wait(VALIDITY_MS)
     node.answer_all(released(9), "x", "y")
     node.wait(LEASE_MS)
     holders = [take.holder for take in node.operations(TakeLease)]
@@ -262,8 +262,8 @@ def test_a_holder_is_never_claimed_again() -> None:
         assert release.holder in holders
 
 
-def test_a_release_that_was_lost_is_sent_again_when_the_record_shows_it() -> None:
-    """A record that still names a struck holder of this incarnation is released on sight, once per answer."""
+def test_lost_release_is_resent_if_record_is_still_held() -> None:
+    """A record that still names an erased holder of this incarnation is released again, once per reply."""
     node = Driver()
     holder = node.lead()
     node.handle(StepDownRequested("asked"))
@@ -279,23 +279,23 @@ def test_a_release_that_was_lost_is_sent_again_when_the_record_shows_it() -> Non
 
 
 def test_another_incarnations_record_is_not_released() -> None:
-    """A holder that was never this process's own is left alone: it is resumed by its file, or watched."""
+    """A holder that never belonged to this process is only resumed from the holder file, or watched."""
     node = Driver()
     holder = node.claim()
     for name in ("x", "y"):
         node.answer(node.calls(TakeLease, name)[0], released(5), LeaseVerdict.CHANGED)
     releases = len(node.calls(ReleaseLease))
-    stranger = type(holder)(holder.node, "an earlier start", holder.term)
-    node.answer("z", held(9, stranger))
+    earlier_incarnation = type(holder)(holder.node, "an earlier start", holder.term)
+    node.answer("z", held(9, earlier_incarnation))
     assert len(node.calls(ReleaseLease)) == releases
 
 
-def test_a_node_that_may_not_contend_any_more_hands_over() -> None:
-    """Paused, unfit or stopping: the leader gives up in the same order, and claims no more."""
+def test_leader_that_becomes_ineligible_hands_over() -> None:
+    """A paused, unfit or stopping leader gives up in the same order, and does not claim again."""
     node = Driver()
     node.lead()
     node.handle(EligibilityChanged(allowed=False, reason="paused"))
-    assert order_of_the_end(node)[:4] == [
+    assert effects_since_leadership_end(node)[:4] == [
         "LeadershipEnded",
         "StopLeaderJobs",
         "SaveLeaseHolder",
@@ -306,8 +306,8 @@ def test_a_node_that_may_not_contend_any_more_hands_over() -> None:
     assert len(node.calls(TakeLease)) == 2
 
 
-def test_a_claim_under_way_is_given_up_by_a_node_that_may_not_contend_any_more() -> None:
-    """What was asked for is released, and late grants do not make a leader."""
+def test_candidate_that_becomes_ineligible_abandons_its_claim() -> None:
+    """The requested records are released, and late grants do not make it the leader."""
     node = Driver()
     node.claim()
     node.handle(EligibilityChanged(allowed=False, reason="paused"))
@@ -317,16 +317,16 @@ def test_a_claim_under_way_is_given_up_by_a_node_that_may_not_contend_any_more()
     assert not node.leads()
 
 
-def test_jobs_are_told_to_end_with_their_term() -> None:
-    """Only the jobs of this leadership are meant."""
+def test_job_stop_request_names_the_ended_term() -> None:
+    """Only the jobs of this leadership are stopped."""
     node = Driver()
     holder = node.lead()
     node.handle(StepDownRequested("asked"))
     assert node.did(StopLeaderJobs) == [StopLeaderJobs(holder.term)]
 
 
-def test_the_release_goes_to_every_instance_that_was_ever_asked() -> None:
-    """An instance that was taken later as a sitting leader gets the release too, whatever it answered."""
+def test_release_is_sent_to_every_server_that_got_a_take() -> None:
+    """This includes an instance that the leader took later, whatever it replied."""
     node = Driver()
     holder = node.lead()
     node.prompt = {"x", "y"}

@@ -1,4 +1,4 @@
-"""Rule R5, resume: the same term goes on after a restart if the file is of here and Q still name it."""
+"""Rule R5, resume: a term continues after a restart if the file's scope matches and Q instances name it."""
 
 from dataclasses import asdict, replace
 
@@ -32,12 +32,12 @@ HERE = LeaseResumeScope("this boot", "this machine", "8:1234", "prod", "a", CONF
 
 
 def restarted(*, holder_disk: Disk = Disk.WORKS) -> Driver:
-    """An agent that found its earlier incarnation's holder in the file."""
+    """Return an agent that found its previous incarnation's holder in the file."""
     return Driver(resumable=(OLD,), highest_term=42, holder_disk=holder_disk)
 
 
-def test_the_file_of_this_place_is_resumed() -> None:
-    """What was written here is read here."""
+def test_holder_file_from_same_scope_is_resumed() -> None:
+    """The holders are read back unchanged."""
     assert resumable_holders(encode_holder_file(HERE, {"default": (OLD,)}), HERE) == {"default": (OLD,)}
 
 
@@ -56,12 +56,12 @@ def test_the_file_of_this_place_is_resumed() -> None:
     ],
     ids=lambda there: next(name for name, value in asdict(HERE).items() if asdict(there)[name] != value),
 )
-def test_a_file_of_another_place_is_not_resumed(there: LeaseResumeScope) -> None:
-    """Another boot, machine, directory, cluster, node or configuration: nothing of it is used."""
+def test_holder_file_from_another_scope_is_not_resumed(there: LeaseResumeScope) -> None:
+    """The scope covers boot, machine, directory, cluster, node and configuration."""
     assert resumable_holders(encode_holder_file(there, {"default": (OLD,)}), HERE) == {}
 
 
-def test_both_incarnations_are_on_disk_before_the_first_resume_is_sent() -> None:
+def test_both_incarnations_are_saved_before_first_resume_request() -> None:
     """While the file is being written, the records are only observed."""
     node = restarted(holder_disk=Disk.HANGS)
     assert node.did(SaveLeaseHolder) == [SaveLeaseHolder((OLD, NEW))]
@@ -71,8 +71,8 @@ def test_both_incarnations_are_on_disk_before_the_first_resume_is_sent() -> None
     assert not node.calls(TakeLease)
 
 
-def test_q_grants_continue_the_leadership_with_the_same_term() -> None:
-    """Where a majority still names the old holder, nobody else can have led since."""
+def test_resume_granted_by_majority_keeps_the_same_term() -> None:
+    """If a majority still names the old holder, no other node can have led since."""
     node = restarted()
     node.answer_all(held(5, OLD))
     assert node.operations(ResumeLease)[0] == ResumeLease(OLD, "a-1", LEASE_MS)
@@ -84,8 +84,8 @@ def test_q_grants_continue_the_leadership_with_the_same_term() -> None:
     assert node.did(SaveLeaseHolder)[-1].holders == (NEW,)
 
 
-def test_a_leadership_is_resumed_even_if_its_deadline_passed_meanwhile() -> None:
-    """How long the agent was gone does not matter, only that the records did not change hands."""
+def test_leadership_is_resumed_even_if_its_deadline_passed_meanwhile() -> None:
+    """The length of the downtime does not matter, as long as no other node took the records."""
     node = restarted()
     node.pause(0.9 * LEASE_MS)
     node.answer_all(held(5, OLD))
@@ -94,8 +94,8 @@ def test_a_leadership_is_resumed_even_if_its_deadline_passed_meanwhile() -> None
     assert node.leads()
 
 
-def test_a_resumed_lease_counts_from_the_sending_of_the_resume() -> None:
-    """The old grants are not known any more, so only the new ones count."""
+def test_resumed_lease_counts_from_send_time_of_resume_request() -> None:
+    """The old grants are no longer known, so only the new ones count."""
     node = restarted()
     node.answer_all(held(5, OLD))
     sent_ms = node.now_ms
@@ -105,8 +105,8 @@ def test_a_resumed_lease_counts_from_the_sending_of_the_resume() -> None:
     assert node.remaining_ms == sent_ms + 0.9 * LEASE_MS - 100
 
 
-def test_a_holder_that_lost_the_majority_is_not_resumed() -> None:
-    """Two records that name another make the attempt hopeless; it ends without a leader."""
+def test_holder_that_lost_the_majority_is_not_resumed() -> None:
+    """With two records held by another node, the resume cannot win and ends without leadership."""
     node = restarted()
     node.answer("x", held(5, OLD))
     node.answer_all(held(8, OTHER), "y", "z")
@@ -115,8 +115,8 @@ def test_a_holder_that_lost_the_majority_is_not_resumed() -> None:
     assert node.did(LeaseClaimFailed)
 
 
-def test_a_fresh_record_is_no_vote_for_a_resume() -> None:
-    """An instance that forgot the old holder is not taken back without a watch."""
+def test_fresh_record_is_not_a_vote_for_resume() -> None:
+    """An instance that lost the old holder is not taken again without a watch."""
     node = restarted()
     node.answer("x", held(5, OLD))
     node.answer_all(fresh(), "y", "z")
@@ -124,8 +124,8 @@ def test_a_fresh_record_is_no_vote_for_a_resume() -> None:
     assert not node.calls(TakeLease)
 
 
-def test_a_resume_whose_answer_was_lost_still_counts_once_the_record_shows_it() -> None:
-    """A second resume is refused, for the record names the new incarnation already: a renewal then wins."""
+def test_resume_with_lost_reply_succeeds_through_renewal() -> None:
+    """The retry is refused because the record already names the new incarnation. A renewal then wins."""
     node = restarted()
     node.answer_all(held(5, OLD))
     node.wait(LEASE_MS // 10)
@@ -137,8 +137,8 @@ def test_a_resume_whose_answer_was_lost_still_counts_once_the_record_shows_it() 
     assert node.leads()
 
 
-def test_a_second_restart_resumes_what_the_first_had_begun() -> None:
-    """A record may name either earlier incarnation; both go on to the newest."""
+def test_second_restart_resumes_both_earlier_incarnations() -> None:
+    """A record may name either earlier incarnation, and both are transferred to the newest."""
     first, second = LeaseHolder("a", "a-0", 42), LeaseHolder("a", "a-1", 42)
     node = Driver(replace(IDENTITY, incarnation="a-2"), resumable=(first, second))
     assert node.did(SaveLeaseHolder)[0].holders == (first, second, LeaseHolder("a", "a-2", 42))
@@ -150,8 +150,8 @@ def test_a_second_restart_resumes_what_the_first_had_begun() -> None:
     assert node.leads()
 
 
-def test_a_resumed_leader_renews_under_its_new_name() -> None:
-    """The old incarnation's late calls do not match the record any more."""
+def test_resumed_leader_renews_with_new_incarnation() -> None:
+    """The old incarnation's late requests no longer match the record."""
     node = restarted()
     node.answer_all(held(5, OLD))
     node.grant("x")
@@ -160,8 +160,8 @@ def test_a_resumed_leader_renews_under_its_new_name() -> None:
     assert {renew.holder for renew in node.operations(RenewLease, "x")} == {NEW}
 
 
-def test_nothing_is_resumed_if_the_file_cannot_be_rewritten() -> None:
-    """Without both incarnations on disk, the holder is left to run out."""
+def test_nothing_is_resumed_if_holder_file_cannot_be_rewritten() -> None:
+    """Without both incarnations on disk, the lease is left to expire."""
     node = restarted(holder_disk=Disk.FAILS)
     node.answer_all(held(5, OLD))
     node.wait(LEASE_MS - 1)
@@ -169,8 +169,8 @@ def test_nothing_is_resumed_if_the_file_cannot_be_rewritten() -> None:
     assert {type(asked.call.operation) for asked in node.asked} == {ObserveLease}
 
 
-def test_a_resumed_holder_is_struck_before_its_release_though_the_file_was_not_rewritten_since() -> None:
-    """The file still names both incarnations then, and a third could resume either."""
+def test_resumed_holder_must_be_erased_before_release_after_failed_save() -> None:
+    """The file still names both incarnations, and a third one could resume either."""
     node = restarted()
     node.answer_all(held(5, OLD))
     node.holder_disk = Disk.FAILS
@@ -182,7 +182,7 @@ def test_a_resumed_holder_is_struck_before_its_release_though_the_file_was_not_r
     assert not node.calls(ReleaseLease)
 
 
-def test_an_observer_resumes_only_to_hand_over() -> None:
+def test_observer_resumes_only_to_hand_over() -> None:
     """A node whose priority was set to 0 answers no after its restart, and nobody waits for its lease."""
     node = Driver(replace(IDENTITY, priority=0), resumable=(OLD,))
     node.answer_all(held(5, OLD))
@@ -193,7 +193,7 @@ def test_an_observer_resumes_only_to_hand_over() -> None:
     assert node.did(SaveLeaseHolder)[-1].holders == ()
 
 
-def test_a_resume_that_fails_releases_nothing_while_the_old_deadline_may_stand() -> None:
+def test_failed_resume_releases_nothing_before_old_deadline() -> None:
     """Jobs of the earlier incarnation run until its deadline, which is at most 0.9 lease after its death."""
     node = restarted()
     node.answer("x", held(5, OLD))
@@ -207,8 +207,8 @@ def test_a_resume_that_fails_releases_nothing_while_the_old_deadline_may_stand()
     assert {release.holder for release in node.operations(ReleaseLease)} == {NEW}
 
 
-def test_a_node_that_is_paused_while_it_resumes_hands_over_what_it_resumed() -> None:
-    """Before, nobody knows whose the leadership is: given up then, it would run out instead."""
+def test_node_that_becomes_ineligible_during_resume_hands_over_afterwards() -> None:
+    """Until the resume ends, the holder is unknown. Giving up earlier would leave the lease to expire."""
     node = restarted()
     node.answer_all(held(5, OLD))
     node.handle(EligibilityChanged(allowed=False, reason="disk full", cause=LeadershipEndCause.UNFIT))
@@ -220,17 +220,17 @@ def test_a_node_that_is_paused_while_it_resumes_hands_over_what_it_resumed() -> 
     assert {release.holder for release in node.operations(ReleaseLease)} == {NEW}
 
 
-def test_a_resume_that_failed_ends_with_the_file_struck_before_the_releases() -> None:
-    """The rule of giving up holds for a resumed holder too."""
+def test_failed_resume_erases_holder_before_release() -> None:
+    """Rule R4 also applies to a resumed holder."""
     node = restarted()
     node.answer("x", held(5, OLD))
     node.answer_all(held(8, OTHER), "y", "z")
     node.wait(LEASE_MS)
-    strike = node.effects.index(SaveLeaseHolder(()))
+    erase_position = node.effects.index(SaveLeaseHolder(()))
     releases = [
         position
         for position, effect in enumerate(node.effects)
         if isinstance(effect, SendLeaseRequest) and isinstance(effect.call.operation, ReleaseLease)
     ]
     assert releases
-    assert strike < min(releases)
+    assert erase_position < min(releases)

@@ -1,15 +1,15 @@
-"""Rule R6, answer: leadership is computed from the deadline at the moment of asking, never stored."""
+"""Rule R6, answer: leadership is computed from the deadline at each query, and never stored."""
 
 from leader.protocol.calls import RenewLease
 from leader.protocol.events import LeadershipEnded, TimerFired
 from leader.protocol.snapshot import ElectionRole
 from tests.rules.driver import LEASE_MS, Driver
 
-SURE_MS = LEASE_MS * 9 // 10
+VALIDITY_MS = LEASE_MS * 9 // 10
 
 
-def test_an_answer_after_a_pause_is_no() -> None:
-    """A process that stood still beyond its deadline says no before it has noticed anything."""
+def test_node_stalled_past_deadline_is_not_leader() -> None:
+    """The answer is no even before the process has handled any event."""
     node = Driver()
     node.lead()
     node.pause(2 * LEASE_MS)
@@ -19,8 +19,8 @@ def test_an_answer_after_a_pause_is_no() -> None:
     assert not node.did(LeadershipEnded), "nothing has told it yet"
 
 
-def test_the_first_event_after_a_pause_ends_the_leadership() -> None:
-    """Whatever comes first, the loss is the first thing that follows from it."""
+def test_first_event_after_long_stall_ends_the_leadership() -> None:
+    """Whichever event comes first, the loss is its first effect."""
     node = Driver()
     node.lead()
     node.pause(2 * LEASE_MS)
@@ -28,31 +28,31 @@ def test_the_first_event_after_a_pause_ends_the_leadership() -> None:
     assert isinstance(effects[0], LeadershipEnded)
 
 
-def test_a_pause_that_ends_before_the_deadline_costs_nothing() -> None:
-    """The overdue renewals go out at once, and the leadership stands."""
+def test_stall_that_ends_before_deadline_keeps_the_leadership() -> None:
+    """The overdue renewals are sent immediately."""
     node = Driver()
     node.lead()
-    node.pause(SURE_MS - 1)
+    node.pause(VALIDITY_MS - 1)
     node.handle(TimerFired())
     node.renew("x", "y")
     assert node.leads()
-    assert node.remaining_ms == SURE_MS
+    assert node.remaining_ms == VALIDITY_MS
     assert not node.did(LeadershipEnded)
 
 
-def test_the_answer_says_how_long_the_lease_is_still_sure() -> None:
-    """The remaining time shrinks with the clock, without any event."""
+def test_remaining_lease_time_decreases_with_the_clock() -> None:
+    """No event is needed to update it."""
     node = Driver()
     node.lead()
     node.pause(1000)
-    assert node.remaining_ms == SURE_MS - 1000
+    assert node.remaining_ms == VALIDITY_MS - 1000
 
 
-def test_the_role_follows_the_deadline() -> None:
-    """Holder until the deadline, candidate from then on."""
+def test_role_changes_from_holder_to_candidate_at_deadline() -> None:
+    """The role is computed from the deadline, without any event."""
     node = Driver()
     node.lead()
-    deadline_ns = round(SURE_MS * 1_000_000)
+    deadline_ns = round(VALIDITY_MS * 1_000_000)
     assert node.elector.role(deadline_ns - 1) is ElectionRole.HOLDER
     assert node.elector.role(deadline_ns) is ElectionRole.CANDIDATE
     assert not node.calls(RenewLease)

@@ -1,4 +1,4 @@
-"""Rule R7, one server, one vote: grants count by process, and a name that is two servers stops claims."""
+"""Rule R7, one server, one vote: grants count per process, and an ambiguous server name blocks claims."""
 
 from leader.protocol.calls import TakeLease
 from leader.protocol.events import (
@@ -12,11 +12,11 @@ from leader.protocol.events import (
 )
 from tests.rules.driver import LEASE_MS, Disk, Driver, fresh, held, released
 
-SURE_MS = LEASE_MS * 9 // 10
+VALIDITY_MS = LEASE_MS * 9 // 10
 
 
-def test_two_grants_of_one_process_are_one_vote() -> None:
-    """Two names that lead to one server do not make a majority of three."""
+def test_two_grants_from_one_server_process_are_one_vote() -> None:
+    """Two names for one server do not make a majority of three."""
     node = Driver()
     for name in ("x", "y"):
         node.answer(name, fresh(process=f"{name} for now"))
@@ -26,8 +26,8 @@ def test_two_grants_of_one_process_are_one_vote() -> None:
     assert not node.leads()
 
 
-def test_two_records_of_one_process_open_nothing() -> None:
-    """A claim needs a majority of servers to be takeable, not of names."""
+def test_two_records_from_one_server_process_do_not_open_election() -> None:
+    """A claim needs takeable records on a majority of servers, not of names."""
     node = Driver()
     for name in ("x", "y"):
         node.answer(name, released(process="the one server"))
@@ -35,7 +35,7 @@ def test_two_records_of_one_process_open_nothing() -> None:
     assert not node.calls(TakeLease)
 
 
-def test_two_names_that_become_one_server_while_the_term_is_saved_end_the_claim() -> None:
+def test_claim_is_aborted_if_two_names_become_one_server_during_term_save() -> None:
     """The majority of servers is counted again before the first request of the claim."""
     node = Driver()
     node.term_disk = Disk.HANGS
@@ -46,28 +46,28 @@ def test_two_names_that_become_one_server_while_the_term_is_saved_end_the_claim(
     assert not node.calls(TakeLease)
 
 
-def test_a_name_that_comes_to_lead_to_another_server_does_not_count_twice() -> None:
+def test_name_redirected_to_another_listed_server_does_not_count_twice() -> None:
     """At every computation of the deadline only the newest grant of a process counts."""
     node = Driver()
     node.lead()
     node.wait(LEASE_MS // 3)
     node.grant("x", process="process-y")
     node.grant("y", process="process-y")
-    assert node.remaining_ms <= SURE_MS - LEASE_MS // 3
+    assert node.remaining_ms <= VALIDITY_MS - LEASE_MS // 3
 
 
-def neighbour(node: Driver, process: str, *, name: str = "z", contends: bool = True) -> NodeRegistryRead:
-    """The registry, in which another agent says which process it sees at a name."""
+def peer_sees(node: Driver, process: str, *, name: str = "z", contends: bool = True) -> NodeRegistryRead:
+    """Build a registry event in which another agent reports the process that it sees behind a name."""
     seen_at = round(node.now_ms * 1_000_000)
     return NodeRegistryRead((CandidateNode("b", 100, contends, True, seen_at, ((name, process),)),))
 
 
-def test_a_name_that_is_two_live_servers_for_two_agents_stops_the_claim() -> None:
-    """If two agents mean different servers by one name for a lease, their majorities need not meet."""
+def test_server_name_that_two_agents_resolve_differently_blocks_claims() -> None:
+    """If two agents see different servers behind one name for a lease, their majorities may not overlap."""
     node = Driver()
     node.answer_all(fresh())
     for _ in range(4):
-        node.handle(neighbour(node, "another server"))
+        node.handle(peer_sees(node, "another server"))
         node.wait(LEASE_MS // 3)
     assert not node.calls(TakeLease)
     assert node.did(LeaseClaimsBlocked) == [LeaseClaimsBlocked(LeaseClaimBlockReason.TWO_SERVERS, "z")], (
@@ -75,75 +75,75 @@ def test_a_name_that_is_two_live_servers_for_two_agents_stops_the_claim() -> Non
     )
 
 
-def test_the_claim_goes_on_once_both_agents_see_the_same_server() -> None:
-    """A conflict that is mended holds nobody back."""
+def test_claims_resume_once_both_agents_see_the_same_server() -> None:
+    """A resolved conflict no longer blocks claims."""
     node = Driver()
     node.answer_all(fresh())
     for _ in range(4):
-        node.handle(neighbour(node, "another server"))
+        node.handle(peer_sees(node, "another server"))
         node.wait(LEASE_MS // 3)
-    node.handle(neighbour(node, "process-z", contends=False))
+    node.handle(peer_sees(node, "process-z", contends=False))
     assert len(node.did(LeaseClaimsUnblocked)) == 1
     node.wait(LEASE_MS // 3)
     assert node.calls(TakeLease)
 
 
-def test_a_restart_that_one_agent_saw_first_is_no_conflict() -> None:
-    """For less than a lease two agents may see two processes at one name: one of them is late."""
+def test_server_restart_seen_first_by_one_agent_is_not_a_conflict() -> None:
+    """Two agents may see different processes behind one name for less than a lease, as one of them lags."""
     node = Driver()
     node.answer_all(fresh())
     node.wait(LEASE_MS - 10)
-    node.handle(neighbour(node, "restarted", contends=False))
+    node.handle(peer_sees(node, "restarted", contends=False))
     node.wait(20)
     assert node.calls(TakeLease)
 
 
-def test_an_old_sight_of_an_instance_that_is_silent_now_is_no_conflict() -> None:
-    """A server that this node cannot reach may have been restarted: only what both see *now* can differ."""
+def test_stale_view_of_unresponsive_server_is_not_a_conflict() -> None:
+    """An unreachable server may have restarted, so only the current views of both agents are compared."""
     node = Driver()
     node.answer_all(fresh())
     node.wait(LEASE_MS // 3)
     node.miss("z")
     for _ in range(3):
-        node.handle(neighbour(node, "restarted", contends=False))
+        node.handle(peer_sees(node, "restarted", contends=False))
         node.wait(LEASE_MS // 3)
     assert node.calls(TakeLease)
 
 
-def see_a_new_server_each_beat(node: Driver, beats: int) -> None:
-    """Instance z restarts more than once a beat: each agent tells of a process that the other never saw."""
+def restart_server_each_heartbeat(node: Driver, beats: int) -> None:
+    """Restart z more than once per heartbeat, so each agent reports a process that the other never saw."""
     for beat in range(beats):
         node.answer("z", fresh(process=f"start {2 * beat + 1}"))
-        node.handle(neighbour(node, f"start {2 * beat}", contends=False))
+        node.handle(peer_sees(node, f"start {2 * beat}", contends=False))
         node.wait(LEASE_MS // 3)
 
 
-def test_a_server_that_restarts_again_and_again_is_not_two_servers() -> None:
-    """It gives no vote while it is new, so nobody waits for two agents to see the same process."""
+def test_server_in_restart_loop_is_not_a_conflict() -> None:
+    """It does not vote while it is new, so claims need not wait for two agents to see the same process."""
     node = Driver()
     node.answer_all(fresh(), "x", "y")
-    see_a_new_server_each_beat(node, 6)
+    restart_server_each_heartbeat(node, 6)
     assert {asked.instance for asked in node.calls(TakeLease)} == {"x", "y"}
     assert not node.did(LeaseClaimsBlocked)
 
 
-def test_a_name_that_is_two_servers_stops_claims_from_the_moment_it_may_vote() -> None:
-    """A new server behind a contested name holds nobody back, until it has stood for a lease."""
+def test_ambiguous_server_name_blocks_claims_only_once_it_may_vote() -> None:
+    """A new server behind an ambiguous name blocks nothing until its record is unchanged for a lease."""
     node = Driver()
     node.answer_all(held(), "x", "y")
-    see_a_new_server_each_beat(node, 3)
-    node.handle(neighbour(node, "another server"))
+    restart_server_each_heartbeat(node, 3)
+    node.handle(peer_sees(node, "another server"))
     node.wait(LEASE_MS * 2 // 3 - 10)
     assert not node.did(LeaseClaimsBlocked)
     node.wait(20)
     assert node.did(LeaseClaimsBlocked) == [LeaseClaimsBlocked(LeaseClaimBlockReason.TWO_SERVERS, "z")]
 
 
-def test_a_contested_name_that_is_released_during_a_claim_is_not_asked() -> None:
-    """A claim that was begun without its vote is won without it."""
+def test_ambiguous_server_released_during_claim_gets_no_take() -> None:
+    """A claim that started without its vote is won without it."""
     node = Driver()
     node.answer_all(held(), "x", "y")
-    see_a_new_server_each_beat(node, 4)
+    restart_server_each_heartbeat(node, 4)
     node.claim()
     node.notice("z", released(2, process="start 7"))
     assert {asked.instance for asked in node.calls(TakeLease)} == {"x", "y"}

@@ -1,12 +1,12 @@
-"""Rule R8, silence is unknown: a call without an answer may have been carried out, or may yet be."""
+"""Rule R8, silence is unknown: an unanswered request may have been executed, or may still be."""
 
 from leader.protocol.calls import LeaseVerdict, ObserveLease, ReleaseLease, RenewLease, TakeLease
 from leader.protocol.events import LeaseClaimFailed
 from tests.rules.driver import LEASE_MS, Driver, fresh, held, released
 
 
-def test_an_unknown_vote_is_not_a_grant() -> None:
-    """A take that got no answer does not make a leader."""
+def test_unanswered_take_is_not_a_grant() -> None:
+    """A take without a reply does not make a leader."""
     node = Driver()
     node.claim()
     node.grant("x")
@@ -14,8 +14,8 @@ def test_an_unknown_vote_is_not_a_grant() -> None:
     assert not node.leads()
 
 
-def test_an_unknown_vote_is_not_a_refusal() -> None:
-    """The instance that did not answer a failed claim is released all the same."""
+def test_unanswered_take_is_not_a_refusal() -> None:
+    """When the claim fails, the instance that did not reply still gets a release."""
     node = Driver()
     node.claim()
     node.miss(node.calls(TakeLease, "x")[0])
@@ -23,8 +23,8 @@ def test_an_unknown_vote_is_not_a_refusal() -> None:
     assert node.calls(ReleaseLease, "x")
 
 
-def test_a_late_grant_of_a_claim_under_way_counts() -> None:
-    """A vote that was given up as unknown still counts if its answer comes in time, by its sending."""
+def test_late_grant_counts_while_claim_is_in_progress() -> None:
+    """A vote that timed out still counts, from its send time, if the reply arrives before the claim ends."""
     node = Driver()
     node.answer_all(fresh())
     node.wait(LEASE_MS)
@@ -36,8 +36,8 @@ def test_a_late_grant_of_a_claim_under_way_counts() -> None:
     assert node.leads()
 
 
-def test_a_late_grant_of_a_renewal_counts_by_its_sending() -> None:
-    """A renewal that was given up as unknown extends the lease by what its sending is worth."""
+def test_late_renewal_grant_counts_from_its_send_time() -> None:
+    """A renewal that timed out still extends the lease when its reply arrives."""
     node = Driver()
     node.lead()
     node.wait(LEASE_MS // 3)
@@ -50,8 +50,8 @@ def test_a_late_grant_of_a_renewal_counts_by_its_sending() -> None:
     assert node.remaining_ms == late[0].sent_ms + LEASE_MS * 9 // 10 - node.now_ms
 
 
-def test_no_call_is_sent_twice_with_one_nonce() -> None:
-    """Every call has a nonce of its own, repeated ones too."""
+def test_every_request_has_a_unique_nonce() -> None:
+    """This includes retries."""
     node = Driver()
     node.lead()
     node.wait(3 * LEASE_MS)
@@ -60,8 +60,8 @@ def test_no_call_is_sent_twice_with_one_nonce() -> None:
     assert len(set(nonces)) == len(nonces)
 
 
-def test_an_answer_that_arrives_twice_counts_once() -> None:
-    """The second one answers no call that is still open."""
+def test_duplicate_reply_counts_once() -> None:
+    """The second reply matches no pending request."""
     node = Driver()
     node.claim()
     take = node.calls(TakeLease, "x")[0]
@@ -70,7 +70,7 @@ def test_an_answer_that_arrives_twice_counts_once() -> None:
     assert not node.leads()
 
 
-def test_a_claimed_record_whose_grant_was_lost_is_renewed_not_asked_for_in_a_loop() -> None:
+def test_claimed_record_with_lost_grant_is_renewed_once() -> None:
     """If an observation shows the claim's own holder, one renewal makes it a vote."""
     node = Driver()
     node.wait(LEASE_MS // 3 - 100)
@@ -83,8 +83,8 @@ def test_a_claimed_record_whose_grant_was_lost_is_renewed_not_asked_for_in_a_loo
     assert node.leads()
 
 
-def test_every_write_names_what_it_expects() -> None:
-    """What is executed late changes nothing but what it names: a version, or a holder."""
+def test_every_write_names_its_expected_version_or_holder() -> None:
+    """A write that is executed late can then change nothing else."""
     node = Driver()
     holder = node.lead()
     assert all(take.expected == released().version for take in node.operations(TakeLease))
@@ -93,8 +93,8 @@ def test_every_write_names_what_it_expects() -> None:
     assert {release.holder for release in node.operations(ReleaseLease)} == {holder}
 
 
-def test_a_refused_call_shows_the_record() -> None:
-    """Every refusal is an observation: the taker watches what it was shown."""
+def test_refused_take_restarts_watch_on_returned_record() -> None:
+    """Every refusal is also an observation."""
     node = Driver()
     node.answer_all(held(1))
     node.wait(LEASE_MS)

@@ -1,4 +1,4 @@
-"""Rule R9, memory of terms: a term is on disk before it is claimed, and never claimed twice."""
+"""Rule R9, memory of terms: a term is on disk before it is claimed, and is never claimed twice."""
 
 import pytest
 
@@ -7,8 +7,8 @@ from leader.protocol.events import HandoverAnnounced, SaveTerm, SendLeaseRequest
 from tests.rules.driver import LEASE_MS, WALL_MS, Disk, Driver, fresh, held, released
 
 
-def test_the_term_is_on_disk_before_the_first_take_is_sent() -> None:
-    """The order of effects: first the term is saved, then the instances are asked."""
+def test_term_is_saved_before_first_take_is_sent() -> None:
+    """The save precedes every take in the list of effects."""
     node = Driver()
     holder = node.claim()
     saved = node.effects.index(SaveTerm(holder.term, urgent=True))
@@ -20,8 +20,8 @@ def test_the_term_is_on_disk_before_the_first_take_is_sent() -> None:
     assert saved < min(takes)
 
 
-def test_no_take_is_sent_while_the_disk_is_busy() -> None:
-    """It is the answer of the disk that lets the claim begin."""
+def test_no_take_is_sent_while_term_save_is_pending() -> None:
+    """The claim starts only when the write is confirmed."""
     node = Driver()
     node.term_disk = Disk.HANGS
     node.answer_all(released())
@@ -30,7 +30,7 @@ def test_no_take_is_sent_while_the_disk_is_busy() -> None:
     assert not node.calls(TakeLease)
 
 
-def test_the_answer_for_another_term_does_not_begin_a_claim() -> None:
+def test_save_confirmation_for_another_term_does_not_start_claim() -> None:
     """That an earlier term is on disk says nothing about this one."""
     node = Driver()
     node.term_disk = Disk.HANGS
@@ -40,14 +40,14 @@ def test_the_answer_for_another_term_does_not_begin_a_claim() -> None:
 
 
 def watching() -> Driver:
-    """A candidate that has just seen another node renew everywhere."""
+    """Return a candidate that has just seen another node renew on every instance."""
     node = Driver()
     node.answer_all(held(1))
     return node
 
 
-def test_a_named_successor_saves_its_term_at_the_first_release() -> None:
-    """The disk works while the others are told: the claim begins with a majority, and saves no more."""
+def test_named_successor_saves_its_term_at_the_first_release() -> None:
+    """The write overlaps with the other releases. The claim starts with a majority, without another save."""
     node = watching()
     node.notice("x", released(2, successor="a"))
     assert node.did(SaveTerm)[-1] == SaveTerm(WALL_MS, urgent=True)
@@ -58,8 +58,8 @@ def test_a_named_successor_saves_its_term_at_the_first_release() -> None:
     assert len(node.did(SaveTerm)) == saved
 
 
-def test_a_successor_that_has_seen_too_few_clocks_saves_no_term_yet() -> None:
-    """The only one may be an hour ahead, and what is saved is the least that it claims from then on."""
+def test_successor_saves_no_term_before_seeing_majority_of_clocks() -> None:
+    """The only known clock may be an hour ahead, and a saved term is the minimum for all later claims."""
     node = Driver()
     node.answer("x", held(1), wall_ms=WALL_MS + 3_600_000)
     node.notice("x", released(2, successor="a"))
@@ -69,8 +69,8 @@ def test_a_successor_that_has_seen_too_few_clocks_saves_no_term_yet() -> None:
     assert {take.holder.term for take in node.operations(TakeLease)} == {WALL_MS}
 
 
-def test_a_successor_that_is_announced_saves_its_term_before_anything_is_released() -> None:
-    """The old leader still leads meanwhile; if it comes to nothing, that was all."""
+def test_announced_successor_saves_its_term_before_any_release() -> None:
+    """The old leader still leads meanwhile. If the hand-over does not happen, nothing else follows."""
     node = watching()
     node.handle(HandoverAnnounced())
     assert node.did(SaveTerm)[-1] == SaveTerm(WALL_MS, urgent=True)
@@ -83,8 +83,8 @@ def test_a_successor_that_is_announced_saves_its_term_before_anything_is_release
     assert len(node.did(SaveTerm)) == saved
 
 
-def test_a_leader_that_is_announced_as_successor_does_nothing() -> None:
-    """Whoever says so is wrong, or late."""
+def test_leader_ignores_announcement_naming_it_as_successor() -> None:
+    """Such an announcement is wrong or late."""
     node = Driver()
     node.lead()
     did = len(node.effects)
@@ -93,8 +93,8 @@ def test_a_leader_that_is_announced_as_successor_does_nothing() -> None:
     assert node.leads()
 
 
-def test_a_named_successor_waits_for_its_disk_as_any_candidate() -> None:
-    """However early the term was to be saved, no request leaves before it is; and it is saved once."""
+def test_named_successor_waits_for_term_save_before_claiming() -> None:
+    """However early the save starts, no take is sent before it completes. The term is saved only once."""
     node = watching()
     node.term_disk = Disk.HANGS
     for name in ("x", "y", "z"):
@@ -105,7 +105,7 @@ def test_a_named_successor_waits_for_its_disk_as_any_candidate() -> None:
     assert {take.holder.term for take in node.operations(TakeLease)} == {saved.term}
 
 
-def test_a_release_to_another_node_or_to_nobody_saves_nothing_yet() -> None:
+def test_release_not_naming_this_node_triggers_no_early_term_save() -> None:
     """Twenty candidates do not write to their disks at a hand-over between two of them."""
     for successor in ("c", None):
         node = watching()
@@ -113,8 +113,8 @@ def test_a_release_to_another_node_or_to_nobody_saves_nothing_yet() -> None:
         assert not [effect for effect in node.did(SaveTerm) if effect.urgent]
 
 
-def test_a_term_that_was_saved_early_and_is_seen_elsewhere_is_not_claimed() -> None:
-    """What was seen meanwhile counts: the claim has a higher one, which is saved before it begins (R2)."""
+def test_early_saved_term_is_not_claimed_if_seen_on_a_server() -> None:
+    """The claim uses a higher term, which is saved before the claim starts (R2)."""
     node = watching()
     node.notice("x", released(2, successor="a"))
     early = node.did(SaveTerm)[-1].term
@@ -125,8 +125,8 @@ def test_a_term_that_was_saved_early_and_is_seen_elsewhere_is_not_claimed() -> N
     assert node.did(SaveTerm)[-1] == SaveTerm(early + 1, urgent=True)
 
 
-def test_a_clock_that_was_set_back_while_the_term_was_saved_does_not_hold_up_the_claim() -> None:
-    """The term that is needed then is lower than the one on disk, which is as good."""
+def test_clock_set_back_during_term_save_does_not_delay_claim() -> None:
+    """The required term is then lower than the saved one, which is sufficient."""
     node = watching()
     node.term_disk = Disk.HANGS
     node.notice("x", released(2, successor="a"))
@@ -140,16 +140,16 @@ def test_a_clock_that_was_set_back_while_the_term_was_saved_does_not_hold_up_the
     assert max(claimed) < early
 
 
-def test_no_term_beyond_the_exact_numbers_is_saved_early() -> None:
-    """The file of terms holds none either."""
+def test_term_above_max_term_is_not_saved_early() -> None:
+    """The term file never contains such a term."""
     node = Driver(highest_term=MAX_TERM)
     node.answer_all(held(1))
     node.notice("x", released(2, successor="a"))
     assert not node.did(SaveTerm)
 
 
-def test_an_instance_that_falls_silent_while_the_term_is_saved_ends_the_claim() -> None:
-    """A slow disk takes its time: whether a majority answers is asked again before the first request."""
+def test_claim_is_aborted_if_majority_is_lost_during_term_save() -> None:
+    """The disk may be slow, so the responsive majority is checked again before the first request."""
     node = Driver()
     node.term_disk = Disk.HANGS
     node.answer_all(released(), "x", "y")
@@ -159,8 +159,8 @@ def test_an_instance_that_falls_silent_while_the_term_is_saved_ends_the_claim() 
     assert not node.calls(TakeLease)
 
 
-def test_a_claim_whose_term_is_seen_while_it_is_saved_begins_anew_with_a_higher_one() -> None:
-    """A term is above every one that was seen when the first request leaves, not when it was chosen (R2)."""
+def test_claim_restarts_with_higher_term_if_its_term_is_seen_during_save() -> None:
+    """A term must exceed all terms seen when the first request is sent, not when it was chosen (R2)."""
     node = Driver()
     node.term_disk = Disk.HANGS
     node.answer_all(released(), "x", "y")
@@ -171,8 +171,8 @@ def test_a_claim_whose_term_is_seen_while_it_is_saved_begins_anew_with_a_higher_
     assert node.did(SaveTerm)[-1].term > chosen
 
 
-def test_a_node_whose_disk_fails_does_not_claim() -> None:
-    """Without memory there is no claim; it tries the disk again, once a beat and not in a loop."""
+def test_node_does_not_claim_if_term_cannot_be_saved() -> None:
+    """It retries the write once per heartbeat, not in a busy loop."""
     node = Driver()
     node.term_disk = Disk.FAILS
     node.answer_all(released())
@@ -181,8 +181,8 @@ def test_a_node_whose_disk_fails_does_not_claim() -> None:
     assert 10 <= len(node.did(SaveTerm)) <= 40
 
 
-def test_a_leader_whose_disk_fails_goes_on_renewing() -> None:
-    """What is held needs no new term, so a full disk costs no leadership."""
+def test_leader_keeps_renewing_if_term_cannot_be_saved() -> None:
+    """A held lease needs no new term, so a full disk does not end the leadership."""
     node = Driver()
     node.lead()
     node.prompt = {"x", "y"}
@@ -194,8 +194,8 @@ def test_a_leader_whose_disk_fails_goes_on_renewing() -> None:
     assert len(node.calls(RenewLease, "x")) >= 14
 
 
-def test_a_term_is_never_claimed_twice() -> None:
-    """A claim without any answer taught it nothing, and still the next one has another term."""
+def test_term_is_never_claimed_twice() -> None:
+    """Even after a claim that got no reply, the next claim has a new term."""
     node = Driver()
     node.answer_all(fresh())
     for _ in range(20):
@@ -205,30 +205,30 @@ def test_a_term_is_never_claimed_twice() -> None:
     assert len(claims) == len(node.calls(TakeLease, "x")) > 3
 
 
-def test_a_restarted_node_claims_above_what_it_saved() -> None:
+def test_restarted_node_claims_above_its_saved_term() -> None:
     """The state directory remembers a term that every instance and clock has forgotten."""
     remembered = WALL_MS + 5000
     node = Driver(highest_term=remembered)
     assert node.claim().term == remembered + 1
 
 
-def test_every_term_that_is_seen_is_saved() -> None:
-    """Also of an election that another node wins."""
+def test_every_observed_term_is_saved() -> None:
+    """This includes the term of an election that another node wins."""
     node = Driver()
     node.answer("x", held(term=4610))
     assert node.did(SaveTerm) == [SaveTerm(4610)]
 
 
-def test_a_notice_teaches_a_term_too() -> None:
-    """Terms are learnt from published records as from answers."""
+def test_term_from_notification_is_saved() -> None:
+    """Terms are learned from published records as well as from replies."""
     node = Driver()
     node.answer("x", held(1))
     node.notice("x", held(2, term=4610))
     assert node.did(SaveTerm)[-1] == SaveTerm(4610)
 
 
-def test_every_call_carries_the_highest_term_that_is_known() -> None:
-    """So the instances learn it: a term that one of them knew reaches the others."""
+def test_every_request_carries_the_highest_known_term() -> None:
+    """A term that one instance knows thereby reaches the others."""
     node = Driver()
     node.answer("x", held(term=4610))
     node.wait(LEASE_MS // 3)
@@ -236,8 +236,8 @@ def test_every_call_carries_the_highest_term_that_is_known() -> None:
 
 
 @pytest.mark.parametrize("known", [MAX_TERM - 1, MAX_TERM])
-def test_terms_stay_where_lua_counts_exactly(known: int) -> None:
-    """At the end of the exact numbers a node claims no more, and does not spin."""
+def test_terms_never_exceed_luas_exact_integer_range(known: int) -> None:
+    """At the maximum term, a node stops claiming and does not spin."""
     node = Driver(highest_term=known)
     node.answer_all(released())
     node.wait(3 * LEASE_MS)

@@ -1,4 +1,4 @@
-"""An agent without instances that answer: what it lets its elections do."""
+"""The election eligibility of an agent whose Redis servers do not respond."""
 
 from pathlib import Path
 
@@ -10,8 +10,8 @@ from leader.protocol.events import LeadershipEndCause
 from leader.protocol.member import ElectionWithdrawn
 
 
-async def test_a_node_that_becomes_fit_contends_for_no_election_that_a_reload_drops(tmp_path: Path) -> None:
-    """The reload may still wait for a hook, and nobody would give back what was won meanwhile."""
+async def test_node_that_becomes_fit_does_not_contend_in_election_removed_by_reload(tmp_path: Path) -> None:
+    """The reload may still be waiting for a hook, and nothing would release a lease won meanwhile."""
     document = {
         "cluster": "prod",
         "quorum": {"instances": ["redis://127.0.0.1"]},

@@ -1,11 +1,11 @@
-"""What the agent counts of its own transitions."""
+"""The agent's counters of leadership transitions and incidents."""
 
 from leader.agent.api_backend import AgentEventCounters
 from leader.agent.event_bus import AgentEventBus
 
 
 def test_transitions_are_counted_by_election_and_cause() -> None:
-    """Gained or resumed, lost and why, claims that failed, what befell the process."""
+    """The counters cover gains, resumptions, losses with their cause, failed claims and incidents."""
     changes = AgentEventBus("a")
     counts = AgentEventCounters(changes)
     changes.publish("gained", "", election="x", term=1, resumed=False)

@@ -1,4 +1,4 @@
-"""A pause is on disk and in force, or neither: whatever happens beside it, and whoever goes away."""
+"""A pause is both saved and in effect, or neither, despite concurrent or cancelled requests."""
 
 import asyncio
 from collections.abc import Mapping
@@ -39,8 +39,8 @@ from tests.support.polling import eventually
 OPERATOR = PeerCredentials(pid=7, uid=0, gid=0, groups=frozenset({0}))
 
 
-class Stuck(PauseStore):
-    """Keeps what it is given, and cannot remove it."""
+class UnremovablePauseStore(PauseStore):
+    """A store that saves a pause but cannot remove it."""
 
     def remove(self) -> None:
         raise OSError(30, "Read-only file system")
@@ -49,19 +49,19 @@ class Stuck(PauseStore):
 class ControlHarness:
     """The command handler of an agent without elections, and its events."""
 
-    def __init__(self, directory: Path, store: PauseStore | None = None, returning_until: int = 0) -> None:
-        self.told: list[EligibilityChanged] = []
+    def __init__(self, directory: Path, store: PauseStore | None = None, reconnect_deadline: int = 0) -> None:
+        self.eligibility_changes: list[EligibilityChanged] = []
         self.changes = AgentEventBus("a")
-        self.eligibility = EligibilityTracker(self.told.append)
-        place = LeaseResumeScope(
+        self.eligibility = EligibilityTracker(self.eligibility_changes.append)
+        scope = LeaseResumeScope(
             "boot", "machine", directory_id(directory), "c", "a", QuorumCompatibilityKey(1, "f", 2000)
         )
-        guards = HandoverBlockingJobs(reconnect_deadline=returning_until)
+        guards = HandoverBlockingJobs(reconnect_deadline=reconnect_deadline)
         driver = ElectionDriver(
             {},
             (
                 TermStore(directory, "c"),
-                ResumableLeaseStore(directory, place),
+                ResumableLeaseStore(directory, scope),
                 LeaseFileWriter(directory / "s", "a", 1),
             ),
             (guards, LeadershipHookRunner({}, {})),
@@ -102,24 +102,24 @@ class ControlHarness:
         )
 
     async def announce(self, _successors: Mapping[str, str]) -> None:
-        """There is nobody to follow."""
+        """Do nothing, as there is no successor."""
 
     async def forget(self, _node: str, _age_ms: int) -> dict[str, str]:
-        """There is no instance."""
+        """Return no results, as there is no Redis server."""
         return {}
 
     @property
     def is_paused(self) -> bool:
-        """Whether the elections were told so last."""
+        """Return whether the elections are currently blocked by a pause."""
         return LeadershipEndCause.PAUSED in self.eligibility.reasons
 
     def events(self) -> list[object]:
-        """The names of what was told."""
+        """Return the names of the published events."""
         return [change["event"] for change in self.changes.recent]
 
 
-async def test_file_and_memory_say_the_same_when_two_ask_at_once(tmp_path: Path) -> None:
-    """Pause and resume at the same moment come one after the other, in either order."""
+async def test_concurrent_pause_and_resume_keep_file_and_memory_consistent(tmp_path: Path) -> None:
+    """The two requests are serialized, in either order."""
     for _ in range(100):
         harness = ControlHarness(tmp_path)
         await harness.handler.pause("old", None, OPERATOR)
@@ -129,21 +129,21 @@ async def test_file_and_memory_say_the_same_when_two_ask_at_once(tmp_path: Path)
         PauseStore(tmp_path).remove()
 
 
-async def test_a_pause_is_carried_through_though_whoever_asked_is_gone(tmp_path: Path) -> None:
-    """Else it would lie on disk, and come into force at the next restart."""
+async def test_pause_takes_effect_even_if_its_request_is_cancelled(tmp_path: Path) -> None:
+    """Otherwise the pause would stay on disk and take effect at the next restart."""
     harness = ControlHarness(tmp_path)
-    asked = asyncio.create_task(harness.handler.pause("new disk", None, OPERATOR))
+    request = asyncio.create_task(harness.handler.pause("new disk", None, OPERATOR))
     await asyncio.sleep(0)
-    asked.cancel()
+    request.cancel()
     with pytest.raises(asyncio.CancelledError):
-        await asked
+        await request
     await eventually(lambda: harness.is_paused)
     assert PauseStore(tmp_path).load() is not None
 
 
-async def test_a_pause_whose_file_cannot_be_removed_ends_when_its_time_has_come(tmp_path: Path) -> None:
-    """The agent goes on, and says in its log that the file is still there."""
-    harness = ControlHarness(tmp_path, Stuck(tmp_path))
+async def test_timed_pause_expires_even_if_its_file_cannot_be_removed(tmp_path: Path) -> None:
+    """The agent keeps running and logs that the file still exists."""
+    harness = ControlHarness(tmp_path, UnremovablePauseStore(tmp_path))
     await harness.handler.pause("", 20, OPERATOR)
     running = asyncio.create_task(harness.handler.run())
     await eventually(lambda: not harness.is_paused)
@@ -151,9 +151,9 @@ async def test_a_pause_whose_file_cannot_be_removed_ends_when_its_time_has_come(
     running.cancel()
 
 
-async def test_a_pause_that_cannot_be_ended_goes_on(tmp_path: Path) -> None:
-    """The operator hears so; a restart would pause the node again."""
-    harness = ControlHarness(tmp_path, Stuck(tmp_path))
+async def test_resume_is_refused_if_pause_file_cannot_be_removed(tmp_path: Path) -> None:
+    """The operator gets an error, because a restart would pause the node again."""
+    harness = ControlHarness(tmp_path, UnremovablePauseStore(tmp_path))
     await harness.handler.pause("", None, OPERATOR)
     with pytest.raises(
         Refused,
@@ -163,8 +163,8 @@ async def test_a_pause_that_cannot_be_ended_goes_on(tmp_path: Path) -> None:
     assert harness.is_paused
 
 
-async def test_a_pause_that_ended_while_the_agent_was_down_is_told_and_removed(tmp_path: Path) -> None:
-    """So that a clock that is set back does not bring it back."""
+async def test_pause_that_expired_while_agent_was_down_is_reported_and_removed(tmp_path: Path) -> None:
+    """Otherwise setting the clock back would reactivate the pause."""
     now_ms = clock.wall_ms()
     PauseStore(tmp_path).save(NodePause("", "uid 0, pid 7", now_ms - 100, now_ms - 10))
     harness = ControlHarness(tmp_path)
@@ -176,9 +176,9 @@ async def test_a_pause_that_ended_while_the_agent_was_down_is_told_and_removed(t
     running.cancel()
 
 
-async def test_after_a_restart_a_drain_waits_for_those_who_may_still_come_back(tmp_path: Path) -> None:
-    """What runs under the agent before this one is not there yet, and must not be taken for gone."""
-    harness = ControlHarness(tmp_path, returning_until=clock.now_ns() + 10**12)
+async def test_drain_after_restart_waits_for_jobs_that_may_reconnect(tmp_path: Path) -> None:
+    """Jobs of the previous agent have not reconnected yet, and must not be treated as finished."""
+    harness = ControlHarness(tmp_path, reconnect_deadline=clock.now_ns() + 10**12)
     assert harness.handler.work("default")
     assert str(harness.handler.work("default")) == "what ran before the agent's restart"
     assert not ControlHarness(tmp_path).handler.work("default")

@@ -1,4 +1,4 @@
-"""The cron memory survives a restart of the agent, but not a reboot."""
+"""The saved cron failover state survives a restart of the agent, but not a reboot."""
 
 from pathlib import Path
 
@@ -8,20 +8,20 @@ from leader.agent.cron_memory_file import FILE_NAME, CronFailoverStateFile, Save
 from leader.protocol.cron_detector import SavedCronObservations
 from leader.protocol.cron_policy import SavedCronHandoverState
 
-MEMORY = SavedCronFailoverState(SavedCronObservations(5, {"timer": 6}), SavedCronHandoverState(7, 8, 9))
+SAVED_STATE = SavedCronFailoverState(SavedCronObservations(5, {"timer": 6}), SavedCronHandoverState(7, 8, 9))
 
 
-def test_the_memory_is_valid_for_one_boot(tmp_path: Path) -> None:
-    """Elections with nothing to remember are left out."""
-    CronFailoverStateFile(tmp_path, "boot").save({"default": MEMORY, "other": SavedCronFailoverState()})
-    assert CronFailoverStateFile(tmp_path, "boot").load() == {"default": MEMORY}
+def test_saved_cron_failover_state_is_valid_for_one_boot(tmp_path: Path) -> None:
+    """Elections with an empty state are omitted."""
+    CronFailoverStateFile(tmp_path, "boot").save({"default": SAVED_STATE, "other": SavedCronFailoverState()})
+    assert CronFailoverStateFile(tmp_path, "boot").load() == {"default": SAVED_STATE}
     assert CronFailoverStateFile(tmp_path, "next boot").load() == {}
 
 
 @pytest.mark.parametrize(
     "text", ["", "[]", '{"boot":"b","elections":1}', '{"boot":"b","elections":{"e":{}}}']
 )
-def test_a_damaged_file_is_ignored(tmp_path: Path, text: str) -> None:
+def test_corrupt_cron_failover_state_file_is_ignored(tmp_path: Path, text: str) -> None:
     """The agent must start regardless."""
     (tmp_path / FILE_NAME).write_text(text)
     assert CronFailoverStateFile(tmp_path, "b").load() == {}

@@ -1,4 +1,4 @@
-"""Fit or not: how many checks in a row it takes, and what happens when they cannot be made."""
+"""Health checks: the rise and fall thresholds, and checks that hang or cannot be run."""
 
 import asyncio
 import contextlib
@@ -34,36 +34,36 @@ from tests.support.polling import WAIT_TIMEOUT_S, eventually
         (False, "++---", False),
     ],
 )
-def test_so_many_checks_in_a_row_change_the_judgement(
+def test_health_state_changes_after_enough_consecutive_results(
     fit: bool | None,  # noqa: FBT001  a parameter of the test
     checks: str,
     then: bool,  # noqa: FBT001
 ) -> None:
-    """Three bad ones make unfit, two good ones fit again, and the very first decides alone."""
-    judgement = DebouncedHealthState(rise=2, fall=3, healthy=fit)
+    """Three failures make a node unfit and two passes make it fit. The first result decides alone."""
+    state = DebouncedHealthState(rise=2, fall=3, healthy=fit)
     for check in checks:
-        judgement.record(passed=check == "+")
-    assert judgement.healthy is then
+        state.record(passed=check == "+")
+    assert state.healthy is then
 
 
-def test_only_a_configuration_that_asks_for_something_can_make_unfit() -> None:
-    """Counts and intervals alone ask for nothing."""
+def test_health_config_has_checks_only_with_a_limit_or_requirement() -> None:
+    """Thresholds and intervals alone define no check."""
     assert not HealthCheckConfig(rise=5, fall=1).has_checks
     assert HealthCheckConfig(required_mounts=("/",)).has_checks
     assert HealthCheckConfig(max_load_per_cpu=8.0).has_checks
 
 
-class Checked:
-    """The checks of a node alone; `reason` is why it is unfit, or nothing."""
+class HealthCheckHarness:
+    """A standalone health checker. `reason` says why the node is unfit, and is empty if it is fit."""
 
     def __init__(self, limits: HealthCheckConfig, *, leads: bool = False) -> None:
-        self._contention = EligibilityTracker(lambda _told: None)
+        self._eligibility = EligibilityTracker(lambda _event: None)
         self.changes = AgentEventBus("a")
-        self.fitness = HealthChecker(limits, {}, self._contention, self.changes, resumes=leads)
+        self.fitness = HealthChecker(limits, {}, self._eligibility, self.changes, resumes=leads)
 
     @property
     def reason(self) -> str:
-        return self._contention.reasons.get(LeadershipEndCause.UNFIT, "")
+        return self._eligibility.reasons.get(LeadershipEndCause.UNFIT, "")
 
     @contextlib.asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
@@ -77,35 +77,35 @@ class Checked:
                 await task
 
 
-async def test_a_disk_that_hangs_is_told_and_holds_up_neither_the_loop_nor_more_than_one_thread(
+async def test_hung_disk_makes_node_unfit_and_blocks_only_one_thread(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """As a dead NFS server does it: five checks wait for one reading; once it is back, they are good."""
-    back, readings, read = threading.Event(), [], fitness.read_vitals
+    """As with a dead NFS server, five checks wait for one read. They pass once the disk responds."""
+    disk_recovered, readings, read = threading.Event(), [], fitness.read_vitals
 
     def hang(paths: list[str], load: ContainerLoadAverage) -> vitals.ResourceUsageSample:
         readings.append(paths)
-        back.wait()
+        disk_recovered.wait()
         return read(paths, load)
 
     monkeypatch.setattr(fitness, "read_vitals", hang)
     limits = HealthCheckConfig(interval_ms=1, timeout_ms=20, fall=5, min_free_disk_percent={"/": 0.0})
-    checked, threads = Checked(limits, leads=True), threading.active_count()
-    async with checked.running():
+    harness, threads = HealthCheckHarness(limits, leads=True), threading.active_count()
+    async with harness.running():
         try:
-            await eventually(lambda: "reading the vitals timed out" in checked.reason)
+            await eventually(lambda: "reading the vitals timed out" in harness.reason)
             assert len(readings) == 1
             assert threading.active_count() == threads + 1
         finally:
-            back.set()
-        await eventually(lambda: not checked.reason)
-    assert [change["event"] for change in checked.changes.recent] == ["unfit", "fit"]
+            disk_recovered.set()
+        await eventually(lambda: not harness.reason)
+    assert [change["event"] for change in harness.changes.recent] == ["unfit", "fit"]
 
 
-async def test_a_command_that_nothing_ends_is_told_and_holds_up_neither_the_checks_nor_the_agent(
+async def test_unkillable_check_command_is_reported_and_blocks_neither_checks_nor_exit(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """On a dead disk SIGKILL ends no process: none is started beside it, and the agent goes without it."""
+    """SIGKILL cannot end a process on a dead disk. No second one is started, and the agent exits anyway."""
     started = []
 
     async def hang(*words: object, **_: object) -> None:
@@ -117,9 +117,11 @@ async def test_a_command_that_nothing_ends_is_told_and_holds_up_neither_the_chec
 
     monkeypatch.setattr(subprocesses, "run", hang)
     monkeypatch.setattr(subprocesses, "KILL_GRACE_S", 0.01)
-    checked = Checked(HealthCheckConfig(command=("/fit",), interval_ms=1, timeout_ms=1, fall=5), leads=True)
-    async with asyncio.timeout(WAIT_TIMEOUT_S), checked.running():
-        await eventually(lambda: "/fit timed out, and cannot be killed" in checked.reason)
+    harness = HealthCheckHarness(
+        HealthCheckConfig(command=("/fit",), interval_ms=1, timeout_ms=1, fall=5), leads=True
+    )
+    async with asyncio.timeout(WAIT_TIMEOUT_S), harness.running():
+        await eventually(lambda: "/fit timed out, and cannot be killed" in harness.reason)
     assert len(started) == 1
 
 
@@ -130,23 +132,23 @@ async def test_a_command_that_nothing_ends_is_told_and_holds_up_neither_the_chec
         (HealthCheckConfig(max_memory_percent=100.0), "let the agent see /proc/meminfo"),
     ],
 )
-async def test_a_machine_that_hides_what_is_limited_makes_unfit(
+async def test_unreadable_proc_makes_node_unfit_if_a_check_needs_it(
     limits: HealthCheckConfig, reason: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    """It does not end the agent."""
+    """The agent keeps running."""
     monkeypatch.setattr(psutil, "PROCFS_PATH", str(tmp_path))
-    checked = Checked(limits)
-    async with checked.running():
-        await eventually(lambda: reason in checked.reason)
+    harness = HealthCheckHarness(limits)
+    async with harness.running():
+        await eventually(lambda: reason in harness.reason)
 
 
-async def test_a_machine_that_hides_what_is_not_limited_is_fit(
+async def test_unreadable_proc_leaves_node_fit_if_no_check_needs_it(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    """Only nothing can be shown of it."""
+    """The only effect is that no resource usage is shown."""
     monkeypatch.setattr(psutil, "PROCFS_PATH", str(tmp_path))
-    checked = Checked(HealthCheckConfig(command=("/bin/true",)))
-    async with checked.running():
-        assert checked.reason
-        await eventually(lambda: not checked.reason)
-        assert checked.fitness.vitals is None
+    harness = HealthCheckHarness(HealthCheckConfig(command=("/bin/true",)))
+    async with harness.running():
+        assert harness.reason
+        await eventually(lambda: not harness.reason)
+        assert harness.fitness.vitals is None

@@ -1,18 +1,18 @@
-"""What an agent keeps in its memory for months: nothing that only commands need."""
+"""The long-running agent does not load modules that only commands need."""
 
 import json
 import subprocess
 import sys
 from pathlib import Path
 
-SEEN = """
+LOADED_MODULES_SCRIPT = """
 import json, sys
 from leader.agent.service import AgentProcessRunner
 from leader.cli.main import main
 AgentProcessRunner.run = lambda self: 0
 print(json.dumps([main(["agent", "--config", sys.argv[1]]), sorted(sys.modules)]))
 """
-DEFERRED = """
+DEFERRED_METADATA_SCRIPT = """
 import json, sys
 from leader.__main__ import main
 from leader.cli import main as command_line
@@ -29,18 +29,18 @@ def create_connection():
 command_line.main = create_connection
 main()
 """
-MINIMAL = """cluster = "test"
+MINIMAL_CONFIG = """cluster = "test"
 [quorum]
 instances = ["redis://127.0.0.1:1"]
 """
 
 
-def test_an_agent_loads_neither_the_command_line_nor_what_renders_metrics(tmp_path: Path) -> None:
-    """The one, with what checks its options, is ten megabytes; the other is for those that are scraped."""
+def test_agent_imports_neither_cli_nor_metrics_libraries(tmp_path: Path) -> None:
+    """The CLI and its option validation take ten megabytes. Only scraped agents need the metrics library."""
     configuration = tmp_path / "leader.toml"
-    configuration.write_text(MINIMAL)
+    configuration.write_text(MINIMAL_CONFIG)
     done = subprocess.run(
-        [sys.executable, "-c", SEEN, str(configuration)], stdout=subprocess.PIPE, check=True
+        [sys.executable, "-c", LOADED_MODULES_SCRIPT, str(configuration)], stdout=subprocess.PIPE, check=True
     )
     code, modules = json.loads(done.stdout)
     assert code == 0
@@ -48,9 +48,11 @@ def test_an_agent_loads_neither_the_command_line_nor_what_renders_metrics(tmp_pa
     assert not {"typer", "click", "pydantic", "rich", "textual", "prometheus_client"} & set(modules)
 
 
-def test_an_agent_loads_package_metadata_only_when_it_is_used() -> None:
-    """It brings the mail and ZIP modules with it."""
-    done = subprocess.run([sys.executable, "-c", DEFERRED, "agent"], stdout=subprocess.PIPE, check=True)
+def test_agent_loads_package_metadata_only_when_it_is_used() -> None:
+    """Importing it also loads the email and ZIP modules."""
+    done = subprocess.run(
+        [sys.executable, "-c", DEFERRED_METADATA_SCRIPT, "agent"], stdout=subprocess.PIPE, check=True
+    )
     modules, is_usable = json.loads(done.stdout)
     assert not {"email", "zipfile"} & set(modules)
     assert is_usable

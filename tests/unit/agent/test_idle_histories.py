@@ -31,7 +31,7 @@ def test_only_running_and_failed_jobs_stay_decoded() -> None:
         assert dict(table) == histories
 
 
-def test_a_value_that_its_record_would_not_restore_stays_decoded() -> None:
+def test_value_that_would_not_survive_decoding_stays_decoded() -> None:
     """Reading it must not fail later."""
     table = ReplicatedRecordTable(HISTORY_SCHEMA)
     table.put("invalid", history("invalid", code=256))
@@ -39,7 +39,7 @@ def test_a_value_that_its_record_would_not_restore_stays_decoded() -> None:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_a_table_behaves_as_if_it_kept_every_value_decoded(seed: int) -> None:
+def test_lazy_record_table_behaves_like_eager_table(seed: int) -> None:
     """This includes merges and evictions."""
     random, schema = Random(seed), replace(HISTORY_SCHEMA, max_records=2 * DECODE_CACHE_SIZE)
     lazy, eager = ReplicatedRecordTable(schema), ReplicatedRecordTable(replace(schema, is_idle=None))
@@ -54,7 +54,7 @@ def test_a_table_behaves_as_if_it_kept_every_value_decoded(seed: int) -> None:
     assert 0 < len(lazy.active) < len(lazy)
 
 
-async def test_a_store_lists_its_active_jobs_before_and_after_writing() -> None:
+async def test_history_store_lists_active_jobs_before_and_after_writing() -> None:
     """The problem rules read no other job."""
     store = JobHistoryStore()
     for state in (RunState.DONE, RunState.RUNNING, RunState.FAILED):
@@ -69,7 +69,7 @@ async def test_a_store_lists_its_active_jobs_before_and_after_writing() -> None:
     assert ("done", "e") in store.active_jobs()
 
 
-async def test_a_store_lists_neither_evicted_jobs_nor_records_under_a_wrong_key() -> None:
+async def test_history_store_lists_neither_evicted_jobs_nor_records_under_wrong_key() -> None:
     """A server that invents records therefore cannot make the list grow."""
     store = JobHistoryStore()
     for number in range(MAX_JOB_HISTORIES + 5):
@@ -81,7 +81,7 @@ async def test_a_store_lists_neither_evicted_jobs_nor_records_under_a_wrong_key(
     assert not store.active_jobs()
 
 
-def test_a_lazy_mapping_loads_each_value_once_and_only_when_it_is_read() -> None:
+def test_lazy_mapping_loads_each_value_once_and_only_when_it_is_read() -> None:
     """Unknown keys are missing, although the loader would accept them."""
     loaded = []
     mapping = LazyMapping(["a", "b"], lambda key: loaded.append(key) or key.upper())

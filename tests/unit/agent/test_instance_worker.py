@@ -1,4 +1,4 @@
-"""The way to one instance: what travels with which call."""
+"""The worker for one Redis server: registry reads, and which requests carry the registration."""
 
 import asyncio
 from collections.abc import Sequence
@@ -38,15 +38,15 @@ EXTENSION = LeaseRequest(
 )
 
 
-def unanswered(timeout_ns: int) -> RedisNoReplyError:
-    """What is raised when no answer came."""
+def timeout_error(timeout_ns: int) -> RedisNoReplyError:
+    """Build the error that is raised when no reply arrives."""
     return RedisNoReplyError(
         explain_timeout(RedisErrorContext("x", "127.0.0.1:1", "test"), "answering", timeout_ns)
     )
 
 
-class Silent(RedisServerClient):
-    """An instance that answers nothing, and remembers what was to be registered."""
+class UnresponsiveRedisClient(RedisServerClient):
+    """A client whose server never replies. It records the registrations that it was asked to send."""
 
     def __init__(self) -> None:
         configuration = QuorumCompatibilityKey(1, "list", 1000)
@@ -62,14 +62,17 @@ class Silent(RedisServerClient):
         prefetch_registry: bool = False,  # noqa: ARG002 - likewise
     ) -> HeartbeatReply:
         self.registrations.append(registration)
-        raise unanswered(timeout_ns)
+        raise timeout_error(timeout_ns)
 
     async def read_registry(self, *, timeout_ns: int) -> tuple[RawNodeRegistryEntry, ...]:
-        raise unanswered(timeout_ns)
+        raise timeout_error(timeout_ns)
 
 
-class Voting(RedisServerClient):
-    """An instance that votes, and shows these nodes, or else none."""
+class RespondingRedisClient(RedisServerClient):
+    """A client whose server replies to heartbeats.
+
+    Registry reads return `shown`, or time out if it is None.
+    """
 
     def __init__(self, name: str, shown: Sequence[RawNodeRegistryEntry] | None) -> None:
         configuration = QuorumCompatibilityKey(1, "list", 1000)
@@ -91,82 +94,88 @@ class Voting(RedisServerClient):
     async def read_registry(self, *, timeout_ns: int) -> tuple[RawNodeRegistryEntry, ...]:
         self.reads += 1
         if self.shown is None:
-            raise unanswered(timeout_ns)
+            raise timeout_error(timeout_ns)
         return tuple(self.shown)
 
 
-async def test_the_registry_is_read_at_one_instance_and_at_another_if_that_one_does_not_show_it(
+async def test_registry_read_falls_back_to_next_server_on_failure(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    """That is told once, and costs no vote; a turn is as long as a beat."""
-    lanes: dict[str, RedisElectionWorker] = {}
+    """Each failure is logged once and costs no vote. A turn in the rotation lasts one heartbeat."""
+    workers: dict[str, RedisElectionWorker] = {}
     learned: list[str] = []
-    instances = [Voting(name, [] if name == "b" else None) for name in "abcde"]
-    around = RedisElectionWorkerContext(
+    instances = [RespondingRedisClient(name, [] if name == "b" else None) for name in "abcde"]
+    context = RedisElectionWorkerContext(
         feed=lambda _events: None,
         registration=lambda: "here I am",
-        on_reply=lambda _lane: None,
+        on_reply=lambda _worker: None,
         on_registry=lambda name, _found: learned.append(name),
-        rotation=NodeRegistryReadRotation(lanes, HOUR_NS),
+        rotation=NodeRegistryReadRotation(workers, HOUR_NS),
         event_bus=AgentEventBus("a"),
         lease_ns=3 * HOUR_NS,
     )
-    lanes |= {instance.name: RedisElectionWorker(instance, around) for instance in instances}
+    workers |= {instance.name: RedisElectionWorker(instance, context) for instance in instances}
     async with asyncio.TaskGroup() as group:
-        running = [group.create_task(lane.run()) for lane in lanes.values()]
-        lanes["a"].wake()
+        running = [group.create_task(worker.run()) for worker in workers.values()]
+        workers["a"].wake()
         await eventually(lambda: learned == ["b"])
-        for lane in lanes.values():
-            lane.wake()
-            await lane.wait_idle()
+        for worker in workers.values():
+            worker.wake()
+            await worker.wait_idle()
         for task in running:
             task.cancel()
     assert learned == ["b"]
     assert all(instance.reads <= 1 for instance in instances)
-    assert not any(lane.problem for lane in lanes.values())
+    assert not any(worker.problem for worker in workers.values())
     tried = sum(instance.reads for instance in instances)
-    told = [record for record in caplog.records if "the registry cannot be read" in record.getMessage()]
-    assert len(told) == tried - 1
+    warnings = [record for record in caplog.records if "the registry cannot be read" in record.getMessage()]
+    assert len(warnings) == tried - 1
 
 
-def around(events: list[ElectorEvent], lanes: dict[str, RedisElectionWorker]) -> RedisElectionWorkerContext:
-    """What the lanes of this test's node share with others."""
+def worker_context(
+    events: list[ElectorEvent], workers: dict[str, RedisElectionWorker]
+) -> RedisElectionWorkerContext:
+    """Build the context that the workers of one node share."""
     return RedisElectionWorkerContext(
         feed=lambda fed: events.extend(event for _, event in fed),
         registration=lambda: "here I am",
-        on_reply=lambda _lane: None,
+        on_reply=lambda _worker: None,
         on_registry=lambda _name, _found: None,
-        rotation=NodeRegistryReadRotation(lanes, HOUR_NS),
+        rotation=NodeRegistryReadRotation(workers, HOUR_NS),
         event_bus=AgentEventBus("a"),
         lease_ns=10,
     )
 
 
-async def test_a_claim_and_a_release_travel_without_a_registration() -> None:
-    """Nobody leads until they are answered; the next beat makes up for it."""
-    instance, lanes = Silent(), dict[str, RedisElectionWorker]()
-    lane = lanes["x"] = RedisElectionWorker(instance, around([], lanes))
+async def test_claim_and_release_requests_carry_no_registration() -> None:
+    """There is no leader until they are answered. The next heartbeat sends the registration."""
+    instance, workers = UnresponsiveRedisClient(), dict[str, RedisElectionWorker]()
+    worker = workers["x"] = RedisElectionWorker(instance, worker_context([], workers))
     async with asyncio.TaskGroup() as group:
-        running = group.create_task(lane.run())
+        running = group.create_task(worker.run())
         for call in (CLAIM, RELEASE, OBSERVE, EXTENSION):
-            lane.put(call)
-            await lane.wait_idle()
+            worker.put(call)
+            await worker.wait_idle()
         running.cancel()
     assert instance.registrations == ["", "", "here I am", "here I am"]
 
 
-async def test_a_node_that_has_left_does_not_register_again() -> None:
-    """A beat that falls due while the agent waits for another instance must not bring it back."""
-    instance, silence, lanes = Silent(), list[ElectorEvent](), dict[str, RedisElectionWorker]()
-    lane = lanes["x"] = RedisElectionWorker(instance, around(silence, lanes))
+async def test_deregistered_node_does_not_register_again() -> None:
+    """A heartbeat that is due while the agent waits for another server must not register the node again."""
+    instance, timeout_events, workers = (
+        UnresponsiveRedisClient(),
+        list[ElectorEvent](),
+        dict[str, RedisElectionWorker](),
+    )
+    worker = workers["x"] = RedisElectionWorker(instance, worker_context(timeout_events, workers))
     async with asyncio.TaskGroup() as group:
-        running = group.create_task(lane.run())
-        lane.put(OBSERVE)
-        await lane.wait_idle()
-        lane.deregister()
-        await lane.wait_idle()
-        lane.put(OBSERVE)
-        await lane.wait_idle()
+        running = group.create_task(worker.run())
+        worker.put(OBSERVE)
+        await worker.wait_idle()
+        worker.deregister()
+        await worker.wait_idle()
+        worker.put(OBSERVE)
+        await worker.wait_idle()
         running.cancel()
     assert instance.registrations == ["here I am", DEREGISTRATION, ""]
-    assert len(silence) == 2
+    assert len(timeout_events) == 2

@@ -43,7 +43,7 @@ async def test_free_lists_are_emptied_after_each_busy_period() -> None:
             assert sys.getallocatedblocks() < blocks - 10_000
 
 
-async def test_a_full_collection_causes_no_further_one() -> None:
+async def test_full_garbage_collection_does_not_trigger_another() -> None:
     """Otherwise an idle agent would collect garbage twice a second."""
     callbacks = list(gc.callbacks)
     with full_garbage_collections():

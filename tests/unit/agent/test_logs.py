@@ -1,4 +1,4 @@
-"""The agent's log: what others wrote in it steers no terminal, and what they cause fills no disk."""
+"""The agent's log escapes untrusted text and is rate-limited, so that it cannot fill the disk."""
 
 import json
 import logging
@@ -16,75 +16,77 @@ from leader.agent.logs import (
     TextLogFormatter,
 )
 
-STYLES = [TextLogFormatter(with_time=False), JsonLogFormatter()]
-EVIL = "web\x1b[2J\n\x9b31m\u202e\r1"
+FORMATTERS = [TextLogFormatter(with_time=False), JsonLogFormatter()]
+CONTROL_CHARACTERS = "web\x1b[2J\n\x9b31m\u202e\r1"
 
 
 def record(message: str = "it happened", event: str = "x", **fields: object) -> logging.LogRecord:
-    """What one call of the log makes."""
-    made = logging.LogRecord("leader", logging.WARNING, __file__, 1, message, None, None)
-    made.event, made.fields = event, fields
-    return made
+    """Build the record of one logging call."""
+    log_record = logging.LogRecord("leader", logging.WARNING, __file__, 1, message, None, None)
+    log_record.event, log_record.fields = event, fields
+    return log_record
 
 
-class Clock:
-    """Stands still until it is told to go on."""
+class FakeClock:
+    """A clock that advances only when a test sets it."""
 
     def __init__(self) -> None:
         self.now = 0
 
     def now_ns(self) -> int:
-        """The moment that it stands at."""
+        """Return the current fake time."""
         return self.now
 
 
 @pytest.fixture
-def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
-    """The clock that the log goes by."""
-    clock = Clock()
+def clock(monkeypatch: pytest.MonkeyPatch) -> FakeClock:
+    """Replace the clock that the log uses."""
+    clock = FakeClock()
     monkeypatch.setattr(leader_clock, "now_ns", clock.now_ns)
     return clock
 
 
-@pytest.mark.parametrize("style", STYLES, ids=["text", "json"])
-def test_a_line_is_one_line_that_steers_no_terminal(style: logging.Formatter) -> None:
-    """Whatever a node, an instance or a user is called, in the message and in the fields."""
-    line = style.format(record(EVIL, instance=EVIL, reason=EVIL))
+@pytest.mark.parametrize("style", FORMATTERS, ids=["text", "json"])
+def test_log_line_contains_no_control_characters(style: logging.Formatter) -> None:
+    """This holds for any node, server or user name, in the message and in the fields."""
+    line = style.format(record(CONTROL_CHARACTERS, instance=CONTROL_CHARACTERS, reason=CONTROL_CHARACTERS))
     assert line.isprintable()
     assert "31m" in line
 
 
-def test_a_line_in_json_is_json_whatever_is_in_it() -> None:
-    """What would steer a terminal is struck out or escaped, never the quotes around it."""
-    assert json.loads(JsonLogFormatter().format(record(EVIL, instance=EVIL)))["instance"]
+def test_json_log_line_is_valid_json_despite_control_characters() -> None:
+    """Control characters are replaced or escaped, but the surrounding quotes are not."""
+    assert json.loads(JsonLogFormatter().format(record(CONTROL_CHARACTERS, instance=CONTROL_CHARACTERS)))[
+        "instance"
+    ]
 
 
-def test_what_happens_again_and_again_is_logged_at_a_bounded_pace_and_the_rest_counted(clock: Clock) -> None:
-    """A hostile instance that comes and goes all day costs a line in so long, which says how often it did."""
-    restraint = LogRateLimiter()
-    assert sum(restraint.filter(record(instance="i1")) for _ in range(1000)) == RATE_LIMIT_BURST
+def test_repeated_log_lines_are_rate_limited_and_counted(clock: FakeClock) -> None:
+    """A server that flaps all day causes one line per interval, with the number of suppressed lines."""
+    limiter = LogRateLimiter()
+    assert sum(limiter.filter(record(instance="i1")) for _ in range(1000)) == RATE_LIMIT_BURST
     clock.now += RATE_LIMIT_INTERVAL_NS
     one = record(instance="i1")
-    assert restraint.filter(one)
+    assert limiter.filter(one)
     assert logs.fields_of(one)["left_out"] == 1000 - RATE_LIMIT_BURST
-    assert not restraint.filter(record(instance="i1"))
+    assert not limiter.filter(record(instance="i1"))
 
 
-def test_one_that_is_noisy_hides_no_other(clock: Clock) -> None:
-    """Lines of another instance, another event or another user are counted on their own."""
-    restraint = LogRateLimiter()
+def test_log_rate_limit_is_separate_per_server_event_and_user(clock: FakeClock) -> None:
+    """One noisy source does not suppress the lines of another."""
+    limiter = LogRateLimiter()
     for _ in range(1000):
-        restraint.filter(record(instance="i1", uid=1))
+        limiter.filter(record(instance="i1", uid=1))
     clock.now += 1
-    assert restraint.filter(record(instance="i2", uid=1))
-    assert restraint.filter(record(instance="i1", uid=2))
-    assert restraint.filter(record(event="gained", instance="i1", uid=1))
+    assert limiter.filter(record(instance="i2", uid=1))
+    assert limiter.filter(record(instance="i1", uid=2))
+    assert limiter.filter(record(event="gained", instance="i1", uid=1))
 
 
-def test_a_thousand_noisy_ones_take_bounded_memory(clock: Clock) -> None:
-    """Of kinds that were silent for long nothing is kept."""
-    restraint = LogRateLimiter()
+def test_log_rate_limiter_memory_is_bounded(clock: FakeClock) -> None:
+    """The buckets that have been idle longest are dropped."""
+    limiter = LogRateLimiter()
     for uid in range(10 * MAX_BUCKETS):
         clock.now += 1
-        restraint.filter(record(uid=uid))
-    assert len(restraint._buckets) == MAX_BUCKETS
+        limiter.filter(record(uid=uid))
+    assert len(limiter._buckets) == MAX_BUCKETS

@@ -1,4 +1,4 @@
-"""The log is written by a thread: whoever logs waits for no reader, and learns nothing of it."""
+"""A background thread writes the log, so logging neither waits for the reader nor sees its errors."""
 
 import json
 import logging
@@ -19,14 +19,14 @@ RECORD = logging.LogRecord("leader", logging.INFO, __file__, 1, "it happened", N
 
 
 class Pipe:
-    """A pipe to log to, and what has arrived in it."""
+    """A pipe to log to and to read the lines back from."""
 
     def __init__(self) -> None:
         self._out, inlet = os.pipe()
         self.inlet: TextIO = open(inlet, "w", encoding="utf-8")  # noqa: PTH123, SIM115  # a descriptor
 
     def fill(self) -> None:
-        """Leave no room in it."""
+        """Fill the pipe's buffer."""
         os.set_blocking(self.inlet.fileno(), False)
         with suppress(BlockingIOError):
             while True:
@@ -34,30 +34,30 @@ class Pipe:
         os.set_blocking(self.inlet.fileno(), True)
 
     def lines(self, count: int) -> list[bytes]:
-        """So many lines, waited for; what it was filled with does not count."""
+        """Wait for `count` lines and return them without the filler."""
         text = b""
         while text.count(b"\n") < count:
             text += os.read(self._out, 1 << 16)
         return text.replace(FILLER, b"").splitlines()
 
     def close(self) -> None:
-        """Nobody reads it any more."""
+        """Close the read end."""
         os.close(self._out)
 
 
 @pytest.fixture
 def pipe() -> Iterator[Pipe]:
-    """One that is empty."""
+    """Provide an empty pipe."""
     pipe = Pipe()
     yield pipe
     with suppress(OSError):
         pipe.close()
 
 
-def test_lines_that_nobody_reads_wait_and_those_beyond_a_bound_are_counted(
+def test_unread_log_lines_are_queued_and_overflow_is_counted(
     pipe: Pipe, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Once they are read they come in order, with the number of the lost ones where those would be."""
+    """Queued lines arrive in order, with the number of lost lines in their place."""
     monkeypatch.setattr(logs, "MAX_PENDING_LINES", 3)
     pipe.fill()
     writer = BackgroundLogWriter(pipe.inlet, "{} lost\n".format)
@@ -68,8 +68,8 @@ def test_lines_that_nobody_reads_wait_and_those_beyond_a_bound_are_counted(
     assert pipe.lines(1) == [b"8"]
 
 
-def test_the_end_waits_for_what_is_being_written(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """All lines are there once it has."""
+def test_log_writer_finish_waits_for_pending_lines(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """All lines are in the file when it returns."""
     monkeypatch.setattr(logs, "FLUSH_TIMEOUT_S", WAIT_TIMEOUT_S)
     with (tmp_path / "log").open("w") as log:
         writer = BackgroundLogWriter(log, str)
@@ -79,8 +79,8 @@ def test_the_end_waits_for_what_is_being_written(tmp_path: Path, monkeypatch: py
         assert (tmp_path / "log").read_text() == 100 * "x\n"
 
 
-def test_the_end_waits_for_no_reader_that_hangs(pipe: Pipe, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Only so long; the line is not lost if it is read in time all the same."""
+def test_log_writer_finish_times_out_on_blocked_reader(pipe: Pipe, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The line still arrives if the reader resumes in time."""
     monkeypatch.setattr(logs, "FLUSH_TIMEOUT_S", 0.01)
     pipe.fill()
     writer = BackgroundLogWriter(pipe.inlet, "{} lost\n".format)
@@ -89,20 +89,20 @@ def test_the_end_waits_for_no_reader_that_hangs(pipe: Pipe, monkeypatch: pytest.
     assert pipe.lines(1) == [b"last"]
 
 
-def test_lines_that_cannot_be_written_are_told_once_others_can(
+def test_lost_log_lines_are_reported_once_writing_works_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """As on a disk that is full for a while; in the style of the log."""
+    """The disk is temporarily full. The report uses the log's format."""
     monkeypatch.setattr(logs, "FLUSH_TIMEOUT_S", WAIT_TIMEOUT_S)
     with (tmp_path / "log").open("w") as log, Path("/dev/full").open("w") as full:
-        room = os.dup(log.fileno())
+        log_descriptor = os.dup(log.fileno())
         handler = NonBlockingLogHandler(log, JsonLogFormatter())
         os.dup2(full.fileno(), log.fileno())
         for _ in range(2):
             handler.emit(RECORD)
         handler.close()
-        os.dup2(room, log.fileno())
-        os.close(room)
+        os.dup2(log_descriptor, log.fileno())
+        os.close(log_descriptor)
         handler.emit(RECORD)
         handler.close()
     messages = [json.loads(line)["message"] for line in (tmp_path / "log").read_text().splitlines()]

@@ -1,4 +1,4 @@
-"""What a node tells the others of itself, and how often."""
+"""How often a node publishes its resource usage."""
 
 import pytest
 
@@ -7,8 +7,8 @@ from leader.clock import SECOND_NS
 
 
 @pytest.mark.parametrize("nodes", [1, 60, 61, 1000, 10_000])
-def test_figures_that_change_all_the_time_are_one_text_a_second_to_read_at_most(nodes: int) -> None:
-    """However many nodes there are; and no node tells them more often than once a minute."""
+def test_cluster_publishes_at_most_one_vitals_update_per_second(nodes: int) -> None:
+    """This holds for any number of nodes, and no node publishes more than once a minute."""
     seconds = vitals_interval_ns(nodes) / SECOND_NS
     assert nodes / seconds <= 1
     assert seconds >= 60

@@ -1,4 +1,4 @@
-"""What nodes tell each other through the quorum."""
+"""The node registry, through which nodes exchange their state."""
 
 import tracemalloc
 from dataclasses import replace
@@ -26,30 +26,30 @@ ENTRY = NodeRegistryEntry(
 )
 
 
-def test_an_entry_reads_as_it_was_written() -> None:
+def test_registry_entry_survives_encoding() -> None:
     """Encoding loses nothing."""
     assert decode("b", encode(ENTRY)) == ENTRY
 
 
-ENDLESS = encode(ENTRY).replace("50", "1e999")
+INFINITE_PRIORITY = encode(ENTRY).replace("50", "1e999")
 
 
-@pytest.mark.parametrize("text", ["", "{}", "[1]", '"x"', '{"version": 1}', ENDLESS, "[" * 100_000])
-def test_an_entry_of_an_unknown_kind_is_left_out(text: str) -> None:
-    """Another version's text harms nobody."""
+@pytest.mark.parametrize("text", ["", "{}", "[1]", '"x"', '{"version": 1}', INFINITE_PRIORITY, "[" * 100_000])
+def test_malformed_registry_entry_is_ignored(text: str) -> None:
+    """An entry in another version's format does no harm."""
     assert decode("b", text) is None
 
 
-def test_the_youngest_sight_of_a_node_counts() -> None:
-    """Of what several instances keep, the newest is believed."""
+def test_registry_uses_most_recent_entry_of_a_node() -> None:
+    """Several servers store an entry, and the newest one wins."""
     registry = NodeRegistry()
     registry.update("one", [RawNodeRegistryEntry("b", 3_000, encode(ENTRY))], 10 * SECOND)
     registry.update("two", [RawNodeRegistryEntry("b", 1_000, encode(ENTRY))], 10 * SECOND)
     assert registry.nodes()["b"][0] == 9 * SECOND
 
 
-def test_other_nodes_are_candidates_with_processes_under_our_names() -> None:
-    """An instance's address is what two nodes have in common; its name is each node's own."""
+def test_candidate_server_processes_are_mapped_to_local_server_names() -> None:
+    """Nodes share a server's address, but each node may give it a different name."""
     registry = NodeRegistry({"10.0.0.1:6379/0": "one"})
     registry.update("one", [RawNodeRegistryEntry("b", 0, encode(ENTRY))], SECOND)
     (candidate,) = registry.candidates("default", "a")
@@ -58,8 +58,8 @@ def test_other_nodes_are_candidates_with_processes_under_our_names() -> None:
     assert registry.candidates("unknown", "a") == ()
 
 
-def test_a_candidate_shows_why_it_cannot_lead() -> None:
-    """So that whoever hands over can say it in one sentence."""
+def test_candidate_includes_reason_why_it_cannot_lead() -> None:
+    """The node that hands over needs it for its error message."""
     registry = NodeRegistry()
     entry = replace(ENTRY, contends=False, paused=True, fit=False, reason="kernel")
     registry.update("one", [RawNodeRegistryEntry("b", 0, encode(entry))], SECOND)
@@ -68,16 +68,16 @@ def test_a_candidate_shows_why_it_cannot_lead() -> None:
     assert candidate.incarnation == ENTRY.incarnation
 
 
-def test_a_node_that_an_instance_no_longer_keeps_is_gone() -> None:
-    """A clean farewell empties the registry at once."""
+def test_node_is_removed_when_server_no_longer_lists_it() -> None:
+    """A clean deregistration takes effect immediately."""
     registry = NodeRegistry()
     registry.update("one", [RawNodeRegistryEntry("b", 0, encode(ENTRY))], SECOND)
     registry.update("one", [], SECOND)
     assert registry.views(SECOND) == ()
 
 
-def test_a_node_that_says_that_it_has_left_is_gone_whatever_others_still_show() -> None:
-    """The instances are read in turn: what another one showed before the farewell is older than that."""
+def test_deregistration_overrides_older_entries_on_other_servers() -> None:
+    """Servers are read in turn, so an entry read before the deregistration is out of date."""
     registry = NodeRegistry()
     registry.update("one", [RawNodeRegistryEntry("b", 0, encode(ENTRY))], SECOND)
     registry.update("two", [RawNodeRegistryEntry("b", 10, "")], 2 * SECOND)
@@ -87,8 +87,8 @@ def test_a_node_that_says_that_it_has_left_is_gone_whatever_others_still_show() 
     assert list(registry.nodes()) == ["b"]
 
 
-def test_a_text_that_another_instance_has_shown_is_not_read_again() -> None:
-    """All instances show the same texts, three times a lease."""
+def test_identical_registry_entry_is_decoded_only_once() -> None:
+    """All servers return the same entries, three times per lease."""
     registry = NodeRegistry()
     registry.update("one", [RawNodeRegistryEntry("b", 3_000, encode(ENTRY))], 10 * SECOND)
     entry = registry.nodes()["b"][1]
@@ -97,8 +97,8 @@ def test_a_text_that_another_instance_has_shown_is_not_read_again() -> None:
     assert registry.nodes()["b"][1] is entry
 
 
-def test_what_no_instance_shows_any_more_is_forgotten() -> None:
-    """A node registers something new again and again, for months: no more is kept than its last word."""
+def test_replaced_registry_entries_are_freed() -> None:
+    """A node updates its entry for months, and only the latest one is kept in memory."""
     registry = NodeRegistry()
     tracemalloc.start()
     try:

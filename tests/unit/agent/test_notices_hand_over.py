@@ -1,4 +1,4 @@
-"""A hand-over is announced a moment before it, and what those who hear of it do."""
+"""A hand-over is announced shortly in advance, and other nodes react to the announcement."""
 
 import asyncio
 from collections.abc import Sequence
@@ -17,21 +17,21 @@ from leader.instances.problems import RedisErrorContext, RedisNoReplyError, expl
 from leader.protocol.calls import HandoverAnnouncement, QuorumCompatibilityKey
 from leader.protocol.events import ElectorEvent, HandoverAnnounced
 
-HEIRS = {"default": "b", "reports": "c"}
+SUCCESSORS = {"default": "b", "reports": "c"}
 ELECTIONS = ("default", "reports")
 
 
-class Told(RedisServerClient):
-    """An instance that remembers what it was told to announce; a hung one answers nothing."""
+class RecordingRedisClient(RedisServerClient):
+    """A client that records announcements. If `is_hung` is set, they time out."""
 
     def __init__(self, name: str, *, is_hung: bool = False) -> None:
         configuration = QuorumCompatibilityKey(1, "list", 1000)
         super().__init__(name, "redis://127.0.0.1:1", cluster="c", node="a", configuration=configuration)
-        self.told: list[HandoverAnnouncement] = []
+        self.announcements: list[HandoverAnnouncement] = []
         self.is_hung = is_hung
 
     async def announce(self, announcement: HandoverAnnouncement, timeout_ns: int) -> None:
-        self.told.append(announcement)
+        self.announcements.append(announcement)
         if self.is_hung:
             await asyncio.sleep(timeout_ns / 1e9)
             raise RedisNoReplyError(
@@ -39,77 +39,80 @@ class Told(RedisServerClient):
             )
 
 
-class Place:
-    """A herald of node a with some instances, and what came of what it heard."""
+class AnnouncerHarness:
+    """The announcer of node a with its servers, and the results of the announcements that it received."""
 
-    def __init__(self, *instances: Told, round_trip_ns: int | None = 1_000_000) -> None:
+    def __init__(self, *instances: RecordingRedisClient, round_trip_ns: int | None = 1_000_000) -> None:
         self.fed: list[tuple[str, ElectorEvent]] = []
-        self.passed_on = 0
+        self.subscription_pauses = 0
         self.instances = instances
-        lanes: dict[str, RedisElectionWorker] = {}
-        around = RedisElectionWorkerContext(
+        workers: dict[str, RedisElectionWorker] = {}
+        context = RedisElectionWorkerContext(
             feed=lambda _: None,
             registration=lambda: "",
-            on_reply=lambda _lane: None,
+            on_reply=lambda _worker: None,
             on_registry=lambda _name, _found: None,
-            rotation=NodeRegistryReadRotation(lanes, 1_000_000_000),
+            rotation=NodeRegistryReadRotation(workers, 1_000_000_000),
             event_bus=AgentEventBus("a"),
             lease_ns=1_000_000_000,
         )
-        lanes |= {instance.name: RedisElectionWorker(instance, around) for instance in instances}
+        workers |= {instance.name: RedisElectionWorker(instance, context) for instance in instances}
         if round_trip_ns is not None:
-            for lane in lanes.values():
-                lane.round_trips.add(round_trip_ns)
-        self.hand_overs = HandoverAnnouncer("a", lanes, self._feed, self._pass_on, 1_000_000_000)
+            for worker in workers.values():
+                worker.round_trips.add(round_trip_ns)
+        self.announcer = HandoverAnnouncer("a", workers, self._feed, self._pause_subscriptions, 1_000_000_000)
 
     def _feed(self, events: Sequence[tuple[str, ElectorEvent]]) -> None:
         self.fed += events
 
-    def _pass_on(self) -> None:
-        self.passed_on += 1
+    def _pause_subscriptions(self) -> None:
+        self.subscription_pauses += 1
 
 
-async def test_one_nearby_server_carries_the_announcement() -> None:
+async def test_handover_is_announced_on_one_nearby_server() -> None:
     """The release does not wait for it, even if that server hangs."""
-    place = Place(Told("x", is_hung=True), Told("y"))
-    await place.hand_overs.announce(HEIRS)
-    assert [one.told for one in place.instances] == [[HandoverAnnouncement("a", HEIRS)], []]
+    harness = AnnouncerHarness(RecordingRedisClient("x", is_hung=True), RecordingRedisClient("y"))
+    await harness.announcer.announce(SUCCESSORS)
+    assert [client.announcements for client in harness.instances] == [
+        [HandoverAnnouncement("a", SUCCESSORS)],
+        [],
+    ]
 
 
 @pytest.mark.parametrize("round_trip_ns", [None, MAX_ROUND_TRIP_NS + 1], ids=["never answered", "far away"])
-async def test_an_instance_that_is_not_near_is_kept_free_for_the_release(round_trip_ns: int | None) -> None:
-    """Nothing is announced there, and nothing waited for."""
-    place = Place(Told("x"), round_trip_ns=round_trip_ns)
-    await place.hand_overs.announce(HEIRS)
-    assert place.instances[0].told == []
+async def test_handover_is_not_announced_on_slow_or_unmeasured_server(round_trip_ns: int | None) -> None:
+    """The connection stays free for the release, and nothing is waited for."""
+    harness = AnnouncerHarness(RecordingRedisClient("x"), round_trip_ns=round_trip_ns)
+    await harness.announcer.announce(SUCCESSORS)
+    assert harness.instances[0].announcements == []
 
 
-async def test_where_nobody_follows_nothing_is_announced() -> None:
-    """As when a node stops that leads nothing."""
-    place = Place(Told("x"))
-    await place.hand_overs.announce({})
-    assert place.instances[0].told == []
+async def test_nothing_is_announced_without_successors() -> None:
+    """This is the case when a node that leads no election stops."""
+    harness = AnnouncerHarness(RecordingRedisClient("x"))
+    await harness.announcer.announce({})
+    assert harness.instances[0].announcements == []
 
 
-async def test_whoever_is_to_follow_prepares_for_it() -> None:
-    """In those elections alone that it has a part in, and that are announced to it."""
-    place = Place()
-    place.hand_overs.on_announcement(
+async def test_announced_successor_prepares_for_handover() -> None:
+    """Only in the elections that it takes part in and is named for."""
+    harness = AnnouncerHarness()
+    harness.announcer.on_announcement(
         ELECTIONS, HandoverAnnouncement("b", {"default": "a", "reports": "c", "unknown": "a"})
     )
-    assert place.fed == [("default", HandoverAnnounced())]
-    assert place.passed_on == 0
+    assert harness.fed == [("default", HandoverAnnounced())]
+    assert harness.subscription_pauses == 0
 
 
-async def test_uninvolved_nodes_pause_their_subscriptions() -> None:
+async def test_uninvolved_node_pauses_subscriptions_on_handover_announcement() -> None:
     """Their elections get no event."""
-    place = Place()
-    place.hand_overs.on_announcement(ELECTIONS, HandoverAnnouncement("b", HEIRS))
-    assert (place.fed, place.passed_on) == ([], 1)
+    harness = AnnouncerHarness()
+    harness.announcer.on_announcement(ELECTIONS, HandoverAnnouncement("b", SUCCESSORS))
+    assert (harness.fed, harness.subscription_pauses) == ([], 1)
 
 
-async def test_whoever_hands_over_goes_on_listening() -> None:
-    """It hears its own announcement, too."""
-    place = Place()
-    place.hand_overs.on_announcement(ELECTIONS, HandoverAnnouncement("a", HEIRS))
-    assert (place.fed, place.passed_on) == ([], 0)
+async def test_announcing_node_keeps_its_subscriptions() -> None:
+    """The node also receives its own announcement."""
+    harness = AnnouncerHarness()
+    harness.announcer.on_announcement(ELECTIONS, HandoverAnnouncement("a", SUCCESSORS))
+    assert (harness.fed, harness.subscription_pauses) == ([], 0)

@@ -16,7 +16,7 @@ from leader.protocol.records import SharedRecord
 FAILED = Problem("failed", "pay failed", job="pay", location="/etc/crontab:3", command="leader job logs pay")
 
 
-def test_a_failure_names_its_line_and_the_command_for_its_output() -> None:
+def test_failure_summary_names_crontab_line_and_logs_command() -> None:
     """The summary alone is enough."""
     summary = format_summary([Notification(Alert(FAILED, 0), True, False)])
     assert summary == "pay failed (/etc/crontab:3): leader job logs pay"
@@ -24,20 +24,20 @@ def test_a_failure_names_its_line_and_the_command_for_its_output() -> None:
 
 @pytest.mark.parametrize("resolution", AlertResolution)
 @pytest.mark.parametrize("count", [1, 5])
-def test_only_a_success_is_called_a_recovery(resolution: AlertResolution, count: int) -> None:
+def test_only_success_is_described_as_recovery(resolution: AlertResolution, count: int) -> None:
     """A cleared or removed job may still be broken."""
     summary = format_summary([Notification(Alert(FAILED, 0, resolution=resolution), False, True)] * count)
     assert ("recovered" in summary) == (resolution is AlertResolution.RECOVERED)
 
 
-def test_any_message_fits_into_the_environment() -> None:
+def test_notification_text_always_fits_into_environment_variables() -> None:
     """Otherwise the command could not be started, at any retry."""
     entries = [Notification(Alert(Problem("drift", "\0\n\udcff" + "語" * 300), 0), True, False)] * 500
     subprocess.run(["true"], env={"A": format_text(entries), "B": format_summary(entries)}, check=True)
     assert set(format_text(entries).splitlines()) == {format_line(entries[0]), "and more: leader jobs"}
 
 
-def test_an_alert_survives_storage() -> None:
+def test_alert_survives_storage() -> None:
     """An overlong message is cut instead of refused."""
     writer, reader = ReplicatedRecordTable(ALERT_SCHEMA), ReplicatedRecordTable(ALERT_SCHEMA)
     writer.put(
@@ -54,7 +54,7 @@ def test_an_alert_survives_storage() -> None:
 
 @pytest.mark.parametrize("field", ["problem", "raised_ms", "episode", "resolution", "deliveries"])
 @pytest.mark.parametrize("value", ["x", [1], {"a": 1}, 1.5])
-def test_a_malformed_alert_is_rejected(field: str, value: object) -> None:
+def test_malformed_alert_is_rejected(field: str, value: object) -> None:
     """The record store handles ValueError."""
     text = json.dumps({**ALERT_SCHEMA.encode(Alert(FAILED, 0)), field: value})
     with pytest.raises(ValueError, match="valid"):

@@ -1,4 +1,4 @@
-"""The pause of a node, as it is kept in its state directory."""
+"""A node's pause, as stored in its state directory."""
 
 import os
 from pathlib import Path
@@ -10,8 +10,8 @@ from leader.agent.pause import FILE, NodePause, PauseStore
 from leader.errors import ConfigurationError
 
 
-def test_a_pause_is_kept_and_removed(tmp_path: Path) -> None:
-    """Another process finds it as it was, and none when it was removed."""
+def test_pause_is_saved_loaded_and_removed(tmp_path: Path) -> None:
+    """Another process loads the same pause, or none after its removal."""
     pause = NodePause("upgrade", "uid 0, pid 7", 1_790_000_000_000, None)
     PauseStore(tmp_path).save(pause)
     assert PauseStore(tmp_path).load() == pause
@@ -20,10 +20,8 @@ def test_a_pause_is_kept_and_removed(tmp_path: Path) -> None:
     PauseStore(tmp_path).remove()
 
 
-def test_a_pause_that_was_removed_does_not_come_back_by_a_crash(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """The directory is synced after the file is gone from it."""
+def test_pause_removal_is_synced_to_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The directory is synced after the file is removed, so that a crash cannot restore the pause."""
     store, synced = PauseStore(tmp_path), list[list[Path]]()
     store.save(NodePause("upgrade", "uid 0, pid 7", 1_790_000_000_000, None))
     monkeypatch.setattr(os, "fsync", lambda fd: synced.append(list(Path(f"/proc/self/fd/{fd}").iterdir())))
@@ -32,8 +30,10 @@ def test_a_pause_that_was_removed_does_not_come_back_by_a_crash(
 
 
 @pytest.mark.parametrize(("left_ms", "is_over"), [(60_000, False), (-1, True)])
-def test_a_pause_may_be_over_when_it_is_found(tmp_path: Path, left_ms: int, *, is_over: bool) -> None:
-    """It has ended while no agent ran."""
+def test_loaded_pause_is_expired_if_its_end_has_passed(
+    tmp_path: Path, left_ms: int, *, is_over: bool
+) -> None:
+    """The pause may have ended while no agent was running."""
     now_ms = clock.wall_ms()
     PauseStore(tmp_path).save(NodePause("", "uid 0, pid 7", now_ms - 100, now_ms + left_ms))
     found = PauseStore(tmp_path).load()
@@ -41,8 +41,8 @@ def test_a_pause_may_be_over_when_it_is_found(tmp_path: Path, left_ms: int, *, i
     assert found.is_expired is is_over
 
 
-def test_it_is_told_who_asked_and_why() -> None:
-    """Without a reason nothing is made up."""
+def test_pause_description_names_requester_and_reason() -> None:
+    """An empty reason is omitted."""
     assert NodePause("upgrade", "uid 0, pid 7", 0, None).description == "by uid 0, pid 7: upgrade"
     assert (
         NodePause("", "uid 0, pid 7", 0, 60_000).description == "by uid 0, pid 7 until 1970-01-01T00:01:00Z"
@@ -50,8 +50,8 @@ def test_it_is_told_who_asked_and_why() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "{}", "[]", '{"reason": "x', '{"reason":"","by":"","since_ms":"x"}'])
-def test_a_file_that_cannot_be_read_keeps_the_agent_from_starting(tmp_path: Path, text: str) -> None:
-    """A node that was paused must not lead because of a torn file; the sentence says what to remove."""
+def test_corrupt_pause_file_prevents_startup(tmp_path: Path, text: str) -> None:
+    """A paused node must not lead because of a torn file. The error says which file to remove."""
     (tmp_path / FILE).write_text(text)
     with pytest.raises(
         ConfigurationError,

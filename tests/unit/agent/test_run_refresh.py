@@ -31,7 +31,7 @@ DATA_LOSS = frozenset({("c", LeaseRecordVersion(1, "n"))})
         ({20: ("a", "b")}, (20, 30), [0, 20, 30, 90]),
     ],
 )
-def test_refresh_times(outages, recreated, expected):
+def test_run_cache_refresh_times_follow_outages_and_data_loss(outages, recreated, expected):
     """`outages` has the remaining servers by second, and `recreated` the seconds that show a data loss."""
     schedule, refreshes = RunCacheRefreshSchedule(JointQuorum((SERVERS,))), []
     for second in range(0, 150, 10):
@@ -42,7 +42,7 @@ def test_refresh_times(outages, recreated, expected):
     assert refreshes == expected
 
 
-class Reader:
+class FetcherHarness:
     """A fetcher and its servers. Jobs in `lost` need repair; servers in `hangs` stop after one batch."""
 
     def __init__(self, servers):
@@ -77,7 +77,7 @@ class Reader:
 async def reader():
     """A reader that is in sync with its servers."""
     with quorum_of(len(SERVERS)) as servers:
-        reader = Reader(servers)
+        reader = FetcherHarness(servers)
         tasks = [asyncio.create_task(worker.run()) for worker in reader.workers.values()]
         for job in JOBS:
             reader.cache.on_published(replace(RUN, job=job), 0)
@@ -101,7 +101,7 @@ async def test_only_changed_jobs_are_fetched(reader):
     assert reader.cache.find(replace(RUN, nonce="second"))
 
 
-async def test_a_lost_job_is_fetched_until_it_is_repaired(reader):
+async def test_lost_job_is_fetched_until_repaired(reader):
     """No server lists it any more."""
     for index in range(len(SERVERS)):
         reader.servers.flush(index)
@@ -112,7 +112,7 @@ async def test_a_lost_job_is_fetched_until_it_is_repaired(reader):
     assert await reader.refresh() == set()
 
 
-async def test_a_dead_server_causes_no_repeated_fetches(reader):
+async def test_dead_server_causes_no_repeated_fetches(reader):
     """When it returns empty, all jobs are checked again."""
     reader.servers.kill(2)
     await reader.refresh()

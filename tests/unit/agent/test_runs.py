@@ -1,4 +1,4 @@
-"""What the agent does about ticks beside deciding them."""
+"""The job coordinator's work besides claiming ticks: refreshing and reporting runs."""
 
 import asyncio
 from dataclasses import replace
@@ -31,36 +31,36 @@ NAMES = ("1", "2", "3")
 HEARTBEAT_NS = 10_000_000
 
 
-class HandmadeLane(RedisJobRequestWorker):
-    """One instance: grants a claim, or does not answer it until it is let; notes what is reported."""
+class FakeJobWorker(RedisJobRequestWorker):
+    """A worker that grants claims once `may_reply` is set, and records reported runs."""
 
     def __init__(self, name: str, *, answers: bool) -> None:
         self.name = name
-        self.lets_go = asyncio.Event()
+        self.may_reply = asyncio.Event()
         if answers:
-            self.lets_go.set()
+            self.may_reply.set()
         self.reports: list[RunRecord] = []
 
     async def run(self) -> None:
-        """Nothing waits here."""
+        """Do nothing, as no requests are queued."""
 
     async def read_digests(self) -> dict[str, str]:
         """Report one stored job."""
         return {"report": ""}
 
     async def request(self, call: JobRunsRedisRequest) -> RedisJobReply | None:
-        """Grant, or take note."""
+        """Grant a claim, or record a report."""
         match call.operation:
             case ClaimScheduledRun(run=run):
-                await self.lets_go.wait()
+                await self.may_reply.wait()
                 return RedisJobReply(self.name, RunOperationResult(RunOperationVerdict.GRANTED, (run,)))
             case ReportRunOutcome(run=run):
                 self.reports.append(run)
         return RedisJobReply(self.name, RunOperationResult(RunOperationVerdict.SEEN, ()))
 
 
-class HangingLane(HandmadeLane):
-    """One instance that answers nothing."""
+class HangingJobWorker(FakeJobWorker):
+    """A worker whose server never replies."""
 
     async def request(self, call: JobRunsRedisRequest) -> RedisJobReply | None:
         """Never return."""
@@ -68,16 +68,16 @@ class HangingLane(HandmadeLane):
         return await super().request(call)
 
 
-async def test_an_instance_that_hangs_does_not_hold_up_whoever_looks(monkeypatch: pytest.MonkeyPatch) -> None:
-    """With a long lease its answer is waited for longer than anybody waits for the list of jobs."""
+async def test_hung_server_does_not_block_run_refresh(monkeypatch: pytest.MonkeyPatch) -> None:
+    """With a long lease, the request timeout is longer than any client waits for the job list."""
     monkeypatch.setattr(run_refresh, "FETCH_TIMEOUT_S", 0.01)
-    lanes = {name: HangingLane(name, answers=False) for name in NAMES}
-    sight = ClusterStateCallbacks(
+    workers = {name: HangingJobWorker(name, answers=False) for name in NAMES}
+    cluster_state = ClusterStateCallbacks(
         lambda _: None, lambda: frozenset(NAMES), frozenset, *2 * (lambda: frozenset("a"),)
     )
     jobs = JobCoordinator(
-        JobCoordinatorContext("a", lanes, JointQuorum((NAMES,)), 3_600_000),
-        sight,
+        JobCoordinatorContext("a", workers, JointQuorum((NAMES,)), 3_600_000),
+        cluster_state,
         HandoverBlockingJobs(),
         AgentEventBus("a"),
         RedisHeartbeatSchedule(0, HEARTBEAT_NS),
@@ -86,55 +86,55 @@ async def test_an_instance_that_hangs_does_not_hold_up_whoever_looks(monkeypatch
         await jobs.runs.refresh()
 
 
-async def test_a_tick_that_is_still_being_decided_is_not_called_interrupted(
+async def test_run_with_pending_claim_is_not_reported_as_interrupted(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """One instance has it, the others are slow: the job starts in the end, and may not be run again."""
+    """One server has granted the claim and the others are slow. The job will start, and must not be rerun."""
     monkeypatch.setattr(run_tracker, "RECONNECT_TIMEOUT_NS", 1_000_000)
-    lanes = {name: HandmadeLane(name, answers=name == "1") for name in NAMES}
-    sight = ClusterStateCallbacks(
+    workers = {name: FakeJobWorker(name, answers=name == "1") for name in NAMES}
+    cluster_state = ClusterStateCallbacks(
         *(lambda _: LeaseHolder("a", "i", 7), lambda: frozenset(NAMES), frozenset),
         *2 * (lambda: frozenset("a"),),
     )
     jobs = JobCoordinator(
-        JobCoordinatorContext("a", lanes, JointQuorum((NAMES,)), 10_000),
-        sight,
+        JobCoordinatorContext("a", workers, JointQuorum((NAMES,)), 10_000),
+        cluster_state,
         HandoverBlockingJobs(),
         AgentEventBus("a"),
         RedisHeartbeatSchedule(0, HEARTBEAT_NS),
     )
-    caring = asyncio.create_task(jobs.run())
-    deciding = asyncio.create_task(
+    coordinator_task = asyncio.create_task(jobs.run())
+    claim_task = asyncio.create_task(
         jobs.claim(JobClaimRequest("report", "mine", "a", "default", 0, 45_000, 20_000))
     )
     await eventually(lambda: any(view.runs[0].ms_ago > 50 for view in jobs.runs.views("report")))
     assert [view.runs[0].state for view in jobs.runs.views("report")] == [RunState.RUNNING]
-    for lane in lanes.values():
-        lane.lets_go.set()
-    assert await deciding is not None
-    caring.cancel()
-    assert not any(run.state is RunState.INTERRUPTED for run in lanes["1"].reports)
+    for worker in workers.values():
+        worker.may_reply.set()
+    assert await claim_task is not None
+    coordinator_task.cancel()
+    assert not any(run.state is RunState.INTERRUPTED for run in workers["1"].reports)
 
 
-async def test_a_run_that_is_heard_of_after_its_end_has_ended() -> None:
-    """Its connection and its end come on two connections, and may be read in either order."""
-    lanes = {name: HandmadeLane(name, answers=True) for name in NAMES}
-    sight = ClusterStateCallbacks(
+async def test_run_that_connects_after_reporting_its_end_stays_done() -> None:
+    """A run's connection and its end arrive on two connections, and may be read in either order."""
+    workers = {name: FakeJobWorker(name, answers=True) for name in NAMES}
+    cluster_state = ClusterStateCallbacks(
         *(lambda _: LeaseHolder("a", "i", 7), lambda: frozenset(NAMES), frozenset),
         *2 * (lambda: frozenset("a"),),
     )
     jobs = JobCoordinator(
-        JobCoordinatorContext("a", lanes, JointQuorum((NAMES,)), 10_000),
-        sight,
+        JobCoordinatorContext("a", workers, JointQuorum((NAMES,)), 10_000),
+        cluster_state,
         HandoverBlockingJobs(),
         AgentEventBus("a"),
         RedisHeartbeatSchedule(0, HEARTBEAT_NS),
     )
-    caring = asyncio.create_task(jobs.run())
+    coordinator_task = asyncio.create_task(jobs.run())
     run = RunRecord("report", "mine", RunState.RUNNING, "a", "default", 7, 0)
     await jobs.runs.report_end(replace(run, state=RunState.DONE)).wait()
     jobs.runs.connect(run)()
     await jobs.runs.report_end(replace(run, nonce="later", state=RunState.DONE)).wait()
-    caring.cancel()
-    assert {report.state for lane in lanes.values() for report in lane.reports} == {RunState.DONE}
+    coordinator_task.cancel()
+    assert {report.state for worker in workers.values() for report in worker.reports} == {RunState.DONE}
     assert [view.runs[0].state for view in jobs.runs.views("report")] == [RunState.DONE]

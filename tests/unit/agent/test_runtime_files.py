@@ -10,7 +10,7 @@ from leader.server.binding import TcpListener, bind_socket
 from tests.support.agents import short_directory
 
 
-def test_a_restore_that_failed_halfway_can_be_repeated():
+def test_partially_failed_runtime_file_restore_can_be_retried():
     """The agent must not be locked out by a lock that it took in the first attempt."""
     with short_directory() as root:
         paths = AgentPaths(root / "socket", AgentDirectories(root / "run", root / "state"))

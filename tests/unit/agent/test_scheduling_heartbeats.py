@@ -1,4 +1,4 @@
-"""When an agent does what it does now and then: at the same moments, so that it wakes up once for all."""
+"""Periodic tasks are aligned to the heartbeat, so that the agent wakes up once for all of them."""
 
 import asyncio
 
@@ -13,8 +13,8 @@ MS = 1_000_000
 @pytest.mark.parametrize(
     ("most_ms", "apart_ms"), [(90, 90), (80, 60), (30, 30), (29, 15), (15, 15), (14, 10), (1, 1)]
 )
-async def test_moments_are_a_number_of_beats_apart_or_a_part_of_one(most_ms: int, apart_ms: int) -> None:
-    """With a beat of 30 ms: as far apart as may be, and the end of each beat is always among them."""
+async def test_sleep_period_is_a_multiple_or_fraction_of_the_heartbeat(most_ms: int, apart_ms: int) -> None:
+    """With a heartbeat of 30 ms, the period is the longest one allowed that stays aligned with it."""
     beats = RedisHeartbeatSchedule(clock.now_ns() - 7 * MS, 30 * MS)
     before = (clock.now_ns() - beats.started_at) // (apart_ms * MS)
     pause_ns = await beats.sleep(most_ms * MS)
@@ -31,7 +31,7 @@ async def test_cancelling_one_task_leaves_the_shared_timer_running():
     assert await second > 0
 
 
-async def test_a_poll_ends_on_success_failure_or_cancellation_without_affecting_the_others():
+async def test_poll_ends_on_success_failure_or_cancellation_without_affecting_others():
     """A failure must reach the task, so that the agent exits instead of silently ending a check."""
     heartbeats, results, calls = RedisHeartbeatSchedule(clock.now_ns(), MS), [True, False, None, False], []
     cancelled = asyncio.create_task(heartbeats.poll(MS, lambda: calls.append(1)))

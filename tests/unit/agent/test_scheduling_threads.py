@@ -1,4 +1,4 @@
-"""Work on a thread: what it finds comes back, and no signal goes to it."""
+"""Work in a thread returns its result or error, and the thread receives no signals."""
 
 import signal
 import threading
@@ -9,29 +9,29 @@ import pytest
 from leader.agent.scheduling import run_in_thread
 from leader.instances.resolver import CachingDnsResolver
 
-RELOAD = {signal.SIGHUP, signal.SIGTERM, signal.SIGINT}
+AGENT_SIGNALS = {signal.SIGHUP, signal.SIGTERM, signal.SIGINT}
 
 
-async def test_a_thread_hears_no_signal_and_the_main_one_does_as_before() -> None:
-    """A reload that was asked for while another is going on would else be lost with the old process."""
+async def test_worker_thread_blocks_signals_and_main_thread_mask_is_unchanged() -> None:
+    """Otherwise a reload requested during another reload would be lost with the old process."""
     before = signal.pthread_sigmask(signal.SIG_BLOCK, [])
     blocked = await run_in_thread(lambda: signal.pthread_sigmask(signal.SIG_BLOCK, []))
-    assert blocked >= RELOAD
+    assert blocked >= AGENT_SIGNALS
     assert signal.pthread_sigmask(signal.SIG_BLOCK, []) == before
 
 
-async def test_what_the_system_says_is_raised_where_it_is_waited_for() -> None:
-    """As if it had been done there."""
+async def test_exception_in_thread_is_raised_in_awaiting_task() -> None:
+    """The caller sees the same error as from a direct call."""
     with pytest.raises(FileNotFoundError):
         await run_in_thread(lambda: open("/no/such/file").close())  # noqa: PTH123  it fails
     with pytest.raises(ValueError, match="invalid literal"):
         await run_in_thread(lambda: int("x"))
 
 
-async def test_a_system_without_a_thread_left_is_an_error_of_the_system(
+async def test_failure_to_start_thread_raises_os_error(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Python has another kind for it, which nobody expects, and which would end the agent."""
+    """Python raises RuntimeError, which callers do not expect and which would terminate the agent."""
 
     def refuse(_thread: threading.Thread) -> NoReturn:
         raise RuntimeError("can't start new thread")

@@ -17,14 +17,14 @@ from leader.protocol.resume import LeaseResumeScope
 HELD = (LeaseHolder("a", "first", 7),)
 
 
-def place(directory: Path, boot: str = "this boot") -> LeaseResumeScope:
-    """Where this test's agent runs."""
+def resume_scope(directory: Path, boot: str = "this boot") -> LeaseResumeScope:
+    """Build the resume scope of this test's agent."""
     return LeaseResumeScope(
         boot, "this machine", directory_id(directory), "c", "a", QuorumCompatibilityKey(1, "f", 10_000)
     )
 
 
-def test_a_saved_term_is_known_after_a_restart(tmp_path: Path) -> None:
+def test_saved_term_survives_restart(tmp_path: Path) -> None:
     """The highest term survives, for its cluster and election only."""
     TermStore(tmp_path, "c").save("default", 41)
     assert TermStore(tmp_path, "c").highest("default") == 41
@@ -32,7 +32,7 @@ def test_a_saved_term_is_known_after_a_restart(tmp_path: Path) -> None:
     assert TermStore(tmp_path, "d").highest("default") == 0
 
 
-def test_a_lower_term_never_replaces_a_higher_one(tmp_path: Path) -> None:
+def test_lower_term_never_replaces_a_higher_one(tmp_path: Path) -> None:
     """Terms on disk only grow."""
     store = TermStore(tmp_path, "c")
     store.save("default", 41)
@@ -40,20 +40,22 @@ def test_a_lower_term_never_replaces_a_higher_one(tmp_path: Path) -> None:
     assert TermStore(tmp_path, "c").highest("default") == 41
 
 
-def test_a_damaged_term_file_stops_the_start_and_says_what_to_do(tmp_path: Path) -> None:
-    """Guessing a term could repeat one, so a person decides."""
+def test_corrupt_term_file_prevents_startup_and_names_remedy(tmp_path: Path) -> None:
+    """A guessed term could repeat an earlier one, so an operator must decide."""
     (tmp_path / "terms.json").write_text('{"c": {"default": "many"}}')
     with pytest.raises(ConfigurationError, match="restore it from a backup"):
         TermStore(tmp_path, "c")
 
 
 def no_space(*_: object) -> int:
-    """What a full disk says."""
+    """Fail like a full disk."""
     raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
 
-def test_a_full_disk_is_told_and_loses_no_term(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A term that cannot be written is not claimed, and what was there stays."""
+def test_term_save_on_full_disk_raises_and_keeps_previous_term(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A term that cannot be written is not claimed."""
     store = TermStore(tmp_path, "c")
     store.save("default", 41)
     monkeypatch.setattr(os, "pwrite", no_space)
@@ -62,76 +64,76 @@ def test_a_full_disk_is_told_and_loses_no_term(tmp_path: Path, monkeypatch: pyte
     assert TermStore(tmp_path, "c").highest("default") == 41
 
 
-def test_a_durable_write_leaves_no_other_file(tmp_path: Path) -> None:
-    """The file is replaced in one step."""
+def test_durable_replace_leaves_no_temporary_file(tmp_path: Path) -> None:
+    """The file is replaced atomically."""
     replace(tmp_path / "terms.json", "{}", durably=True)
     assert [path.name for path in tmp_path.iterdir()] == ["terms.json"]
 
 
-def test_holders_written_at_this_place_may_be_resumed(tmp_path: Path) -> None:
-    """A restart on the same machine and directory finds what was held."""
-    ResumableLeaseStore(tmp_path, place(tmp_path)).save("default", HELD)
-    assert ResumableLeaseStore(tmp_path, place(tmp_path)).load() == {"default": HELD}
+def test_holders_saved_in_same_scope_are_resumable(tmp_path: Path) -> None:
+    """An agent that restarts on the same machine and directory finds its leases."""
+    ResumableLeaseStore(tmp_path, resume_scope(tmp_path)).save("default", HELD)
+    assert ResumableLeaseStore(tmp_path, resume_scope(tmp_path)).load() == {"default": HELD}
 
 
-def test_a_struck_holder_is_gone(tmp_path: Path) -> None:
-    """An empty tuple strikes one election and leaves the others."""
-    store = ResumableLeaseStore(tmp_path, place(tmp_path))
+def test_saving_no_holders_erases_only_that_election(tmp_path: Path) -> None:
+    """The holders of other elections are kept."""
+    store = ResumableLeaseStore(tmp_path, resume_scope(tmp_path))
     store.save("default", HELD)
     store.save("reports", HELD)
     store.save("default", ())
-    assert ResumableLeaseStore(tmp_path, place(tmp_path)).load() == {"reports": HELD}
+    assert ResumableLeaseStore(tmp_path, resume_scope(tmp_path)).load() == {"reports": HELD}
 
 
-def test_holders_of_another_boot_are_deleted_unread(tmp_path: Path) -> None:
+def test_holder_file_from_another_boot_is_deleted(tmp_path: Path) -> None:
     """After a reboot nothing is resumed, and the file is gone."""
-    ResumableLeaseStore(tmp_path, place(tmp_path, "an earlier boot")).save("default", HELD)
-    assert ResumableLeaseStore(tmp_path, place(tmp_path)).load() == {}
+    ResumableLeaseStore(tmp_path, resume_scope(tmp_path, "an earlier boot")).save("default", HELD)
+    assert ResumableLeaseStore(tmp_path, resume_scope(tmp_path)).load() == {}
     assert not (tmp_path / "holders.json").exists()
 
 
-def test_a_copied_runtime_directory_is_another_place(tmp_path: Path) -> None:
+def test_holders_in_copied_runtime_directory_are_not_resumable(tmp_path: Path) -> None:
     """A copy on the same machine resumes nothing (trace 8)."""
     original, copy = tmp_path / "original", tmp_path / "copy"
     original.mkdir()
     copy.mkdir()
-    ResumableLeaseStore(original, place(original)).save("default", HELD)
+    ResumableLeaseStore(original, resume_scope(original)).save("default", HELD)
     (copy / "holders.json").write_text((original / "holders.json").read_text())
-    assert ResumableLeaseStore(copy, place(copy)).load() == {}
+    assert ResumableLeaseStore(copy, resume_scope(copy)).load() == {}
 
 
 @pytest.mark.parametrize("text", ["", "{", "[]", '{"place": 1}', json.dumps({"place": {}, "holders": {}})])
-def test_a_damaged_file_of_holders_resumes_nothing(tmp_path: Path, text: str) -> None:
-    """What cannot be read is not believed."""
+def test_corrupt_holder_file_resumes_nothing(tmp_path: Path, text: str) -> None:
+    """Content that cannot be parsed is not trusted."""
     (tmp_path / "holders.json").write_text(text)
-    assert ResumableLeaseStore(tmp_path, place(tmp_path)).load() == {}
+    assert ResumableLeaseStore(tmp_path, resume_scope(tmp_path)).load() == {}
 
 
-def test_a_file_of_holders_that_cannot_be_read_is_one_sentence(tmp_path: Path) -> None:
-    """Nobody can tell whether it names a holder, so the agent does not start; the remedy is told."""
+def test_unreadable_holder_file_prevents_startup_and_names_remedy(tmp_path: Path) -> None:
+    """It is unknown whether the file names a holder."""
     (tmp_path / "holders.json").mkdir()
     with pytest.raises(
         ConfigurationError,
         match=r"holders\.json cannot be read .*: it lists this node's leaderships; .*, or remove it$",
-    ) as told:
-        ResumableLeaseStore(tmp_path, place(tmp_path)).load()
-    assert told.value.exit_code == 78
+    ) as raised:
+        ResumableLeaseStore(tmp_path, resume_scope(tmp_path)).load()
+    assert raised.value.exit_code == 78
 
 
-def test_a_file_of_holders_that_is_no_text_is_deleted(tmp_path: Path) -> None:
-    """It resumes nothing, and does not come in the way again."""
+def test_binary_holder_file_is_deleted(tmp_path: Path) -> None:
+    """Nothing is resumed, and the file does not affect the next start."""
     (tmp_path / "holders.json").write_bytes(b"\xff\xfe")
-    assert ResumableLeaseStore(tmp_path, place(tmp_path)).load() == {}
+    assert ResumableLeaseStore(tmp_path, resume_scope(tmp_path)).load() == {}
     assert not (tmp_path / "holders.json").exists()
 
 
-def test_what_hooks_have_set_up_outlives_a_change_of_configuration(tmp_path: Path) -> None:
-    """The holder is not resumed then, and its `on_lost` still has to run; the file is of here from now on."""
-    store = ResumableLeaseStore(tmp_path, place(tmp_path), ["default"])
+def test_hook_terms_survive_configuration_change(tmp_path: Path) -> None:
+    """The holder is not resumed, but its `on_lost` must still run. The file now belongs to the new scope."""
+    store = ResumableLeaseStore(tmp_path, resume_scope(tmp_path), ["default"])
     store.save("default", HELD)
     store.save_hooks("default", HELD[0].term)
-    moved = dataclasses.replace(place(tmp_path), cluster="another")
+    moved = dataclasses.replace(resume_scope(tmp_path), cluster="another")
     for _ in range(2):
         after = ResumableLeaseStore(tmp_path, moved, ["default"])
         assert (after.load(), after.hook_terms) == ({}, {"default": HELD[0].term})
-    assert ResumableLeaseStore(tmp_path, place(tmp_path)).load() == {}
+    assert ResumableLeaseStore(tmp_path, resume_scope(tmp_path)).load() == {}

@@ -1,4 +1,4 @@
-"""When the device is told what: by what an agent leads, claims and still runs, at moments that are given."""
+"""When the watchdog is opened, kept alive and stopped, given an agent's leaderships, claims and jobs."""
 
 import asyncio
 import os
@@ -32,57 +32,57 @@ RESERVE_MS = CONFIG.reserve_ms(LEASE_MS)
 S = 1_000_000_000
 
 
-class Device:
-    """Writes down what it is told."""
+class FakeWatchdogDevice:
+    """A device that records the commands that it receives."""
 
     path, identity = "/dev/watchdog", "Test"
 
     def __init__(self) -> None:
-        self.told: list[str] = []
+        self.commands: list[str] = []
         self.is_open = False
         self.fails = ""
         self.cannot_stop = False
 
     def check_access(self) -> str:
-        """Nothing that can be seen from outside."""
+        """Report no access problem."""
         return ""
 
     def open(self, timeout_s: int) -> None:
-        """Start."""
+        """Start the watchdog."""
         if self.fails == "open":
             raise WatchdogDeviceError("it cannot be opened")
         self.is_open = True
-        self.told.append(f"open {timeout_s}")
+        self.commands.append(f"open {timeout_s}")
 
     def keep_alive(self) -> None:
-        """A sign of life."""
+        """Record a keep-alive."""
         if self.fails == "write":
             raise WatchdogDeviceError("it cannot be kept alive")
-        self.told.append("alive")
+        self.commands.append("alive")
 
     def stop(self) -> bool:
-        """Stop."""
-        self.told.append("stop")
+        """Stop the watchdog, if it can be stopped."""
+        self.commands.append("stop")
         self.is_open = self.cannot_stop
         return not self.cannot_stop
 
     def make_inheritable(self) -> str:
-        """The descriptor."""
+        """Return the file descriptor."""
         return "7"
 
 
 @dataclass
-class Election:
-    """One elector, as far as it counts here."""
+class FakeElector:
+    """The part of an elector that the watchdog controller uses."""
 
     tenure: LeaseTenure | None = None
 
     def leads(self, now: Instant) -> bool:
-        """By its votes."""
+        """Return whether the grants make this node the leader at `now`."""
         return self.tenure is not None and self.tenure.leads(now)
 
     def enter(self, stage: TenureStage, now: Instant) -> None:
-        """Begin, or go on to a stage."""
+        """Create the tenure if necessary, and enter the stage."""
         if self.tenure is None:
             self.tenure = LeaseTenure(
                 LeaseHolder("a", "i", 7),
@@ -95,46 +95,46 @@ class Election:
         self.tenure.enter(stage, now)
 
     def vote(self, sent_at: Instant) -> None:
-        """A renewal that was sent then."""
+        """Grant a renewal that was sent at `sent_at`."""
         assert self.tenure is not None
         self.tenure.grant("x", "p", sent_at)
 
 
 @dataclass
-class World:
-    """One agent with two elections, a clock and a device."""
+class WatchdogHarness:
+    """One agent with two elections, a fake clock and a fake device."""
 
-    device: Device = field(default_factory=Device)
+    device: FakeWatchdogDevice = field(default_factory=FakeWatchdogDevice)
     now: Instant = 100 * S
-    x: Election = field(default_factory=Election)
-    y: Election = field(default_factory=Election)
+    x: FakeElector = field(default_factory=FakeElector)
+    y: FakeElector = field(default_factory=FakeElector)
     guards: HandoverBlockingJobs = field(default_factory=HandoverBlockingJobs)
     fed: list[ElectorEvent] = field(default_factory=list)
     changed: Callable[[], None] | None = None
 
     def __post_init__(self) -> None:
         self.electors = {"x": self.x, "y": self.y}
-        guarded = WatchdogContext(
+        context = WatchdogContext(
             cast(ElectionDriver, self),
             EligibilityTracker(self.feed_all),
             LEASE_MS * 1_000_000,
             started_at=self.now,
         )
-        self.watchdog = WatchdogController(CONFIG, cast(WatchdogDevice, self.device), guarded)
+        self.watchdog = WatchdogController(CONFIG, cast(WatchdogDevice, self.device), context)
 
     def feed_all(self, event: ElectorEvent) -> None:
-        """What the elections are told."""
+        """Record an event for the elections."""
         self.fed.append(event)
 
     def at(self, seconds: float) -> list[str]:
-        """What the device is told when it is looked at, so long after the beginning."""
+        """Update the controller this many seconds after the start, and return the device's commands."""
         self.now = int((100 + seconds) * S)
-        del self.device.told[:]
+        del self.device.commands[:]
         self.watchdog.update()
-        return list(self.device.told)
+        return list(self.device.commands)
 
-    def lead(self, election: Election, seconds: float = 0) -> None:
-        """Let it claim, and win with a vote that was sent then."""
+    def lead(self, election: FakeElector, seconds: float = 0) -> None:
+        """Claim the election and win it with a vote sent at that time."""
         moment = int((100 + seconds) * S)
         election.enter(TenureStage.SAVING_TERM, moment)
         self.at(seconds)
@@ -144,168 +144,176 @@ class World:
 
 
 @pytest.fixture
-async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[World]:
-    """It, with its clock in place of the real one."""
-    world = World()
-    monkeypatch.setattr(clock, "now_ns", lambda: world.now)
-    world.watchdog.start()
-    yield world
-    world.watchdog.close(keeps_leading=False)
+async def harness(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[WatchdogHarness]:
+    """Provide a started harness whose clock replaces the real one."""
+    harness = WatchdogHarness()
+    monkeypatch.setattr(clock, "now_ns", lambda: harness.now)
+    harness.watchdog.start()
+    yield harness
+    harness.watchdog.close(keeps_leading=False)
     await asyncio.sleep(0)
 
 
-async def test_it_is_started_before_a_claim_is_sent_and_stopped_when_that_failed(world: World) -> None:
-    """While the term is being saved; nothing is told while nothing is claimed."""
-    assert world.at(0) == []
-    world.x.enter(TenureStage.SAVING_TERM, world.now)
-    assert world.at(0) == ["open 8", "alive"]
-    world.x.enter(TenureStage.CLAIMING, world.now)
-    assert world.at(0.5) == []
-    world.x.tenure = None
-    assert world.at(1) == ["stop"]
-
-
-async def test_each_renewal_is_one_sign_of_life_and_one_that_is_too_late_is_none(world: World) -> None:
-    """Eight seconds from now must not be more than nine after the renewal was sent."""
-    world.lead(world.x)
-    assert world.at(0.1) == []
-    world.x.vote(103 * S)
-    assert world.at(3.2) == ["alive"]
-    assert world.at(3.3) == []
-    world.x.vote(106 * S)
-    assert world.at(7.1) == []
-    assert world.x.leads(world.now)
-
-
-async def test_a_leader_that_is_renewed_too_late_to_keep_it_alive_steps_down_before_it_acts(
-    world: World,
+async def test_watchdog_starts_before_claim_is_sent_and_stops_if_claim_fails(
+    harness: WatchdogHarness,
 ) -> None:
-    """A margin before: seven seconds after the last sign of life."""
-    world.lead(world.x)
-    world.x.vote(105 * S)
-    world.at(6.9)
-    assert world.x.leads(world.now)
-    assert world.fed == []
-    world.at(7.0)
-    assert world.fed == [StepDownRequested(TOO_LATE, cause=LeadershipEndCause.QUORUM_LOST, cooldown=False)]
+    """It starts while the term is being saved. Without a claim, the device gets no command."""
+    assert harness.at(0) == []
+    harness.x.enter(TenureStage.SAVING_TERM, harness.now)
+    assert harness.at(0) == ["open 8", "alive"]
+    harness.x.enter(TenureStage.CLAIMING, harness.now)
+    assert harness.at(0.5) == []
+    harness.x.tenure = None
+    assert harness.at(1) == ["stop"]
 
 
-async def test_a_leader_without_a_renewal_stops_leading_a_margin_before_it_acts(world: World) -> None:
-    """Seven seconds after the vote was sent, and the device acts eight after it was answered."""
-    world.lead(world.x)
-    assert world.x.leads(int(106.99 * S))
-    assert not world.x.leads(107 * S)
-    assert world.at(7) == []
-    assert world.fed == []
+async def test_timely_renewal_sends_one_keep_alive_and_late_renewal_none(harness: WatchdogHarness) -> None:
+    """The 8 s timeout must expire no later than 9 s after the renewal was sent."""
+    harness.lead(harness.x)
+    assert harness.at(0.1) == []
+    harness.x.vote(103 * S)
+    assert harness.at(3.2) == ["alive"]
+    assert harness.at(3.3) == []
+    harness.x.vote(106 * S)
+    assert harness.at(7.1) == []
+    assert harness.x.leads(harness.now)
 
 
-async def test_jobs_that_still_run_keep_it_running_and_not_alive(world: World) -> None:
-    """It acts if they do not end; it is stopped once they have."""
-    world.lead(world.x)
-    leave = world.guards.register("x", lambda _told: None)
-    assert world.x.tenure is not None
-    world.x.enter(TenureStage.YIELDING, world.now)
-    assert world.at(1) == []
-    world.x.tenure = None
-    assert world.at(2) == []
-    leave()
-    assert world.at(2.1) == ["stop"]
+async def test_leader_with_late_renewals_steps_down_before_watchdog_fires(
+    harness: WatchdogHarness,
+) -> None:
+    """It steps down one safety margin earlier, 7 s after the last keep-alive."""
+    harness.lead(harness.x)
+    harness.x.vote(105 * S)
+    harness.at(6.9)
+    assert harness.x.leads(harness.now)
+    assert harness.fed == []
+    harness.at(7.0)
+    assert harness.fed == [StepDownRequested(TOO_LATE, cause=LeadershipEndCause.QUORUM_LOST, cooldown=False)]
 
 
-async def test_the_election_that_was_renewed_longest_ago_decides(world: World) -> None:
-    """One that yields lets nothing be told, whatever the other one leads."""
-    world.lead(world.x)
-    world.lead(world.y)
-    world.y.vote(103 * S)
-    assert world.at(3.1) == []
-    world.x.vote(102 * S)
-    assert world.at(3.2) == []
-    world.x.vote(103 * S)
-    assert world.at(3.3) == ["alive"]
-    world.x.enter(TenureStage.YIELDING, world.now)
-    world.y.vote(106 * S)
-    assert world.at(6.1) == []
-    world.x.tenure = None
-    assert world.at(6.2) == ["alive"]
+async def test_leader_without_renewal_stops_leading_before_watchdog_fires(harness: WatchdogHarness) -> None:
+    """Leadership ends 7 s after the vote was sent, and the watchdog fires 8 s after the reply."""
+    harness.lead(harness.x)
+    assert harness.x.leads(int(106.99 * S))
+    assert not harness.x.leads(107 * S)
+    assert harness.at(7) == []
+    assert harness.fed == []
 
 
-async def test_what_the_process_before_led_is_over_before_a_resumption_may_last_on(world: World) -> None:
-    """The device runs while jobs of the time before may run, and is kept alive for longer only then."""
-    world.x.enter(TenureStage.RESUMING, world.now)
-    assert world.at(0) == ["open 8", "alive"]
-    assert world.at(6.9) == []
-    assert world.at(7.0) == ["alive"]
+async def test_watchdog_stays_armed_without_keep_alives_while_jobs_are_stopping(
+    harness: WatchdogHarness,
+) -> None:
+    """It fires if the jobs do not end, and is stopped once they have."""
+    harness.lead(harness.x)
+    unregister = harness.guards.register("x", lambda _event: None)
+    assert harness.x.tenure is not None
+    harness.x.enter(TenureStage.YIELDING, harness.now)
+    assert harness.at(1) == []
+    harness.x.tenure = None
+    assert harness.at(2) == []
+    unregister()
+    assert harness.at(2.1) == ["stop"]
+
+
+async def test_least_recently_renewed_election_limits_keep_alives(harness: WatchdogHarness) -> None:
+    """A yielding election blocks all keep-alives, even if the node leads the other one."""
+    harness.lead(harness.x)
+    harness.lead(harness.y)
+    harness.y.vote(103 * S)
+    assert harness.at(3.1) == []
+    harness.x.vote(102 * S)
+    assert harness.at(3.2) == []
+    harness.x.vote(103 * S)
+    assert harness.at(3.3) == ["alive"]
+    harness.x.enter(TenureStage.YIELDING, harness.now)
+    harness.y.vote(106 * S)
+    assert harness.at(6.1) == []
+    harness.x.tenure = None
+    assert harness.at(6.2) == ["alive"]
+
+
+async def test_watchdog_keep_alive_during_resume_waits_for_previous_deadline(
+    harness: WatchdogHarness,
+) -> None:
+    """The watchdog runs while the previous process's jobs may run, and is extended only afterwards."""
+    harness.x.enter(TenureStage.RESUMING, harness.now)
+    assert harness.at(0) == ["open 8", "alive"]
+    assert harness.at(6.9) == []
+    assert harness.at(7.0) == ["alive"]
 
 
 @pytest.mark.parametrize("fault", ["open", "write"])
-async def test_a_device_that_fails_forbids_to_contend_until_it_can_be_used(world: World, fault: str) -> None:
-    """With its sentence, as unfit."""
-    world.device.fails = fault
-    world.x.enter(TenureStage.SAVING_TERM, world.now)
-    world.at(0)
-    (event,) = world.fed
+async def test_failing_watchdog_makes_node_ineligible_until_it_recovers(
+    harness: WatchdogHarness, fault: str
+) -> None:
+    """The node is reported as unfit, with the device's error message."""
+    harness.device.fails = fault
+    harness.x.enter(TenureStage.SAVING_TERM, harness.now)
+    harness.at(0)
+    (event,) = harness.fed
     assert isinstance(event, EligibilityChanged)
     assert (event.allowed, event.cause) == (False, LeadershipEndCause.UNGUARDED)
     assert event.reason.startswith("unfit: it cannot be ")
-    world.device.fails = ""
-    world.x.tenure = None
-    world.at(1)
-    world.watchdog.start()
-    assert world.fed[-1] == EligibilityChanged(allowed=True, reason="")
+    harness.device.fails = ""
+    harness.x.tenure = None
+    harness.at(1)
+    harness.watchdog.start()
+    assert harness.fed[-1] == EligibilityChanged(allowed=True, reason="")
 
 
-async def test_one_that_cannot_be_stopped_is_kept_alive_though_nothing_is_led(world: World) -> None:
-    """Each second, while the agent runs."""
-    world.lead(world.x)
-    world.device.cannot_stop = True
-    world.x.tenure = None
-    assert world.at(0.5) == ["stop"]
-    assert world.at(2) == ["alive"]
-    assert world.at(2.5) == []
-    assert world.at(3.5) == ["alive"]
-    world.device.cannot_stop = False
+async def test_unstoppable_watchdog_is_kept_alive_without_leadership(harness: WatchdogHarness) -> None:
+    """It gets a keep-alive every second while the agent runs."""
+    harness.lead(harness.x)
+    harness.device.cannot_stop = True
+    harness.x.tenure = None
+    assert harness.at(0.5) == ["stop"]
+    assert harness.at(2) == ["alive"]
+    assert harness.at(2.5) == []
+    assert harness.at(3.5) == ["alive"]
+    harness.device.cannot_stop = False
 
 
-async def test_the_next_program_is_told_of_a_device_that_runs(
-    world: World, monkeypatch: pytest.MonkeyPatch
+async def test_running_watchdog_is_passed_to_next_process(
+    harness: WatchdogHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """By its descriptor and path; it is not stopped."""
+    """Its descriptor and path are passed on, and it is not stopped."""
     monkeypatch.setenv(INHERITED, "")
-    world.lead(world.x)
-    del world.device.told[:]
-    world.watchdog.close(keeps_leading=True)
+    harness.lead(harness.x)
+    del harness.device.commands[:]
+    harness.watchdog.close(keeps_leading=True)
     assert os.environ[INHERITED] == "7 /dev/watchdog"
-    assert world.device.told == []
+    assert harness.device.commands == []
 
 
-async def test_one_that_cannot_be_stopped_is_left_to_the_next_program_though_nothing_is_led(
-    world: World, monkeypatch: pytest.MonkeyPatch
+async def test_unstoppable_watchdog_is_passed_on_at_reload_without_leadership(
+    harness: WatchdogHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Else a reload that changes the quorum would reset the machine."""
+    """Otherwise a reload that changes the quorum would reset the machine."""
     monkeypatch.setenv(INHERITED, "")
-    world.device.is_open = world.device.cannot_stop = True
-    world.watchdog.close(keeps_leading=False, is_reload=True)
+    harness.device.is_open = harness.device.cannot_stop = True
+    harness.watchdog.close(keeps_leading=False, is_reload=True)
     assert os.environ[INHERITED] == "7 /dev/watchdog"
 
 
-async def test_one_that_was_left_running_gets_the_time_of_this_lease_where_nothing_is_led(
-    world: World,
+async def test_inherited_watchdog_gets_new_timeout_only_without_leadership(
+    harness: WatchdogHarness,
 ) -> None:
-    """The process before may have had another one; what is led goes on with the same, and no sign of life."""
-    world.device.is_open = True
-    world.watchdog.start()
-    assert world.device.told == ["open 8", "alive", "stop"]
-    del world.device.told[:]
-    world.device.is_open = True
-    world.x.enter(TenureStage.SAVING_RESUME, world.now)
-    world.watchdog.start()
-    assert world.device.told == []
+    """The previous process may have had another timeout. A leadership keeps it, and sends no keep-alive."""
+    harness.device.is_open = True
+    harness.watchdog.start()
+    assert harness.device.commands == ["open 8", "alive", "stop"]
+    del harness.device.commands[:]
+    harness.device.is_open = True
+    harness.x.enter(TenureStage.SAVING_RESUME, harness.now)
+    harness.watchdog.start()
+    assert harness.device.commands == []
 
 
-def test_a_device_that_was_left_running_is_stopped_where_it_is_not_wanted_any_more(
+def test_inherited_watchdog_is_stopped_if_no_longer_configured(
     monkeypatch: pytest.MonkeyPatch, tmp_path: object
 ) -> None:
-    """Or where the file names another one."""
+    """The same applies if the configuration names another device."""
     for config in (WatchdogConfig(), CONFIG):
         reader, writer = os.pipe()
         monkeypatch.setenv(INHERITED, f"{writer} {tmp_path}/other")
@@ -316,8 +324,8 @@ def test_a_device_that_was_left_running_is_stopped_where_it_is_not_wanted_any_mo
         os.close(reader)
 
 
-def test_a_device_that_was_left_running_is_taken_over(monkeypatch: pytest.MonkeyPatch) -> None:
-    """It is open already."""
+def test_inherited_watchdog_is_reused_if_still_configured(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The device is already open."""
     reader, writer = os.pipe()
     monkeypatch.setenv(INHERITED, f"{writer} {CONFIG.device}")
     device = configured_device(CONFIG)

@@ -1,4 +1,4 @@
-"""What a watchdog device is told, and what is made of its answers: by a stand-in for the kernel's calls."""
+"""The commands sent to a watchdog device and the handling of its responses, with a fake ioctl."""
 
 import errno
 import os
@@ -12,8 +12,8 @@ from leader.agent import watchdog_device
 from leader.agent.watchdog_device import WatchdogDevice, WatchdogDeviceError
 
 
-class Kernel:
-    """Answers ioctl as a driver does."""
+class FakeWatchdogDriver:
+    """Responds to ioctl calls as a kernel driver does."""
 
     def __init__(self) -> None:
         self.options = 0x8180
@@ -24,7 +24,7 @@ class Kernel:
         self.calls: list[int] = []
 
     def ioctl(self, _descriptor: int, request: int, buffer: bytearray) -> None:
-        """One call."""
+        """Handle one ioctl call."""
         self.calls.append(request)
         match request:
             case watchdog_device.GETSUPPORT:
@@ -40,23 +40,25 @@ class Kernel:
 
 
 @pytest.fixture
-def kernel(monkeypatch: pytest.MonkeyPatch) -> Kernel:
-    """The calls of one test."""
-    kernel = Kernel()
+def kernel(monkeypatch: pytest.MonkeyPatch) -> FakeWatchdogDriver:
+    """Replace ioctl with a fake driver."""
+    kernel = FakeWatchdogDriver()
     monkeypatch.setattr(watchdog_device, "ioctl", kernel.ioctl)
     return kernel
 
 
 @pytest.fixture
 def path(tmp_path: Path) -> Path:
-    """A file that keeps what is written."""
+    """Return a regular file that records the writes to the device."""
     file = tmp_path / "watchdog"
     file.touch()
     return file
 
 
-def test_it_is_started_kept_alive_and_stopped_by_the_magic_close(kernel: Kernel, path: Path) -> None:
-    """It has the time-out that was asked for, and the last that is written is a V."""
+def test_watchdog_device_opens_keeps_alive_and_stops_with_magic_close(
+    kernel: FakeWatchdogDriver, path: Path
+) -> None:
+    """It gets the requested timeout, and the last byte written is a V."""
     device = WatchdogDevice(str(path))
     assert not device.check_access()
     device.open(8)
@@ -69,8 +71,8 @@ def test_it_is_started_kept_alive_and_stopped_by_the_magic_close(kernel: Kernel,
     assert watchdog_device.SETOPTIONS in kernel.calls
 
 
-def test_one_that_cannot_be_stopped_stays_open(kernel: Kernel, path: Path) -> None:
-    """nowayout: the kernel says that it is busy; no V is written, and it can be kept alive."""
+def test_watchdog_device_with_nowayout_stays_open(kernel: FakeWatchdogDriver, path: Path) -> None:
+    """The kernel returns EBUSY. No V is written, and keep-alives still work."""
     kernel.cannot_stop = errno.EBUSY
     device = WatchdogDevice(str(path))
     device.open(8)
@@ -78,26 +80,26 @@ def test_one_that_cannot_be_stopped_stays_open(kernel: Kernel, path: Path) -> No
     assert device.is_open
     device.keep_alive()
     assert path.read_bytes() == b"1"
-    kernel.cannot_stop = errno.ENOTTY  # a driver that knows the magic close alone
+    kernel.cannot_stop = errno.ENOTTY  # a driver that supports only the magic close
     assert device.stop()
     assert path.read_bytes() == b"1V"
 
 
-def too_short(kernel: Kernel) -> None:
-    """It cannot wait so long."""
+def limit_timeout(kernel: FakeWatchdogDriver) -> None:
+    """Limit the driver's timeout to less than is needed."""
     kernel.longest_s = 4
 
 
-def fixed(kernel: Kernel) -> None:
-    """Its time-out cannot be set."""
+def make_timeout_fixed(kernel: FakeWatchdogDriver) -> None:
+    """Make the driver's timeout unchangeable."""
     kernel.options = 0x8100
 
 
-@pytest.mark.parametrize(("fault", "waits_s"), [(too_short, 4), (fixed, 60)])
-def test_another_time_out_than_was_asked_for_is_no_guard(
-    kernel: Kernel, path: Path, fault: Callable[[Kernel], None], waits_s: int
+@pytest.mark.parametrize(("fault", "waits_s"), [(limit_timeout, 4), (make_timeout_fixed, 60)])
+def test_watchdog_device_with_different_timeout_is_rejected(
+    kernel: FakeWatchdogDriver, path: Path, fault: Callable[[FakeWatchdogDriver], None], waits_s: int
 ) -> None:
-    """It is stopped again, and the sentence has both."""
+    """The device is stopped again, and the error states both timeouts."""
     fault(kernel)
     device = WatchdogDevice(str(path))
     with pytest.raises(
@@ -109,8 +111,8 @@ def test_another_time_out_than_was_asked_for_is_no_guard(
     assert path.read_bytes() == b"V"
 
 
-def test_a_time_out_out_of_its_range_is_told_as_that(kernel: Kernel, path: Path) -> None:
-    """The kernel says EINVAL, which is no reason to take it for something else."""
+def test_out_of_range_watchdog_timeout_is_reported_as_such(kernel: FakeWatchdogDriver, path: Path) -> None:
+    """The kernel returns EINVAL, which must not be mistaken for another problem."""
     kernel.refuses = True
     device = WatchdogDevice(str(path))
     with pytest.raises(
@@ -121,9 +123,11 @@ def test_a_time_out_out_of_its_range_is_told_as_that(kernel: Kernel, path: Path)
     assert path.read_bytes() == b"V"
 
 
-def test_one_whose_time_out_is_fixed_and_right_is_a_guard(kernel: Kernel, path: Path) -> None:
-    """A board may have one time-out only."""
-    fixed(kernel)
+def test_watchdog_device_with_matching_fixed_timeout_is_accepted(
+    kernel: FakeWatchdogDriver, path: Path
+) -> None:
+    """Some hardware supports only one timeout."""
+    make_timeout_fixed(kernel)
     kernel.timeout_s = 8
     device = WatchdogDevice(str(path))
     device.open(8)
@@ -131,8 +135,8 @@ def test_one_whose_time_out_is_fixed_and_right_is_a_guard(kernel: Kernel, path: 
     assert device.stop()
 
 
-def test_what_is_no_watchdog_is_said_to_be_none(path: Path) -> None:
-    """A real file, and the kernel's real answer."""
+def test_regular_file_is_rejected_as_not_a_watchdog(path: Path) -> None:
+    """This uses a real file and the kernel's real response."""
     device = WatchdogDevice(str(path))
     with pytest.raises(
         WatchdogDeviceError, match=f"^{path} is not a watchdog device: Inappropriate ioctl for device$"
@@ -141,16 +145,16 @@ def test_what_is_no_watchdog_is_said_to_be_none(path: Path) -> None:
     assert not device.is_open
 
 
-def test_one_that_is_not_there_is_complained_of_without_being_opened(tmp_path: Path) -> None:
-    """As when its module is not loaded."""
+def test_missing_watchdog_device_is_reported_without_opening_it(tmp_path: Path) -> None:
+    """This happens when its kernel module is not loaded."""
     device = WatchdogDevice(str(tmp_path / "none"))
     assert device.check_access() == f"the watchdog {tmp_path}/none cannot be opened: it is not there"
     with pytest.raises(WatchdogDeviceError, match=r"cannot be opened: No such file or directory$"):
         device.open(8)
 
 
-def test_one_that_another_program_has_open_says_so(monkeypatch: pytest.MonkeyPatch, path: Path) -> None:
-    """A service manager may have it, with RuntimeWatchdogSec=."""
+def test_busy_watchdog_device_is_reported_as_in_use(monkeypatch: pytest.MonkeyPatch, path: Path) -> None:
+    """A service manager may have opened it, with RuntimeWatchdogSec=."""
 
     def refuse(*_: object) -> int:
         raise OSError(errno.EBUSY, "Device or resource busy")
@@ -160,8 +164,8 @@ def test_one_that_another_program_has_open_says_so(monkeypatch: pytest.MonkeyPat
         WatchdogDevice(str(path)).open(8)
 
 
-def test_one_that_cannot_be_written_says_so(kernel: Kernel) -> None:
-    """A real device that refuses: /dev/full."""
+def test_failed_watchdog_keep_alive_raises_device_error(kernel: FakeWatchdogDriver) -> None:
+    """/dev/full is a real device that rejects writes."""
     assert kernel.timeout_s
     device = WatchdogDevice("/dev/full")
     device.open(8)
@@ -172,8 +176,8 @@ def test_one_that_cannot_be_written_says_so(kernel: Kernel) -> None:
     assert device.stop()
 
 
-def test_it_goes_on_running_over_an_exec(kernel: Kernel, path: Path) -> None:
-    """The next program finds it open by its descriptor, and keeps it from those that it starts."""
+def test_watchdog_device_stays_open_across_exec(kernel: FakeWatchdogDriver, path: Path) -> None:
+    """The next program takes over the descriptor, and does not pass it to its own children."""
     assert kernel.timeout_s
     before = WatchdogDevice(str(path))
     assert before.make_inheritable() == ""
@@ -189,8 +193,8 @@ def test_it_goes_on_running_over_an_exec(kernel: Kernel, path: Path) -> None:
     assert path.read_bytes() == b"1V"
 
 
-def test_the_numbers_of_the_calls_are_the_kernels() -> None:
-    """By the rule of <asm-generic/ioctl.h>: direction, size, type W, number."""
+def test_watchdog_ioctl_numbers_match_kernel_encoding() -> None:
+    """<asm-generic/ioctl.h> encodes direction, size, type W and number."""
 
     def number(direction: int, of: int, size: int) -> int:
         return direction << 30 | size << 16 | ord("W") << 8 | of

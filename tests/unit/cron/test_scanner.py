@@ -62,7 +62,9 @@ def scan(tree: CrontabTree, cron: CronDialect = DEBIAN) -> CrontabInventory:
         ("leader status", []),
     ],
 )
-def test_guards(tree: CrontabTree, command: str, expected: list[tuple[str, str, bool]]) -> None:
+def test_scanner_finds_guards_with_their_election_and_predictability(
+    tree: CrontabTree, command: str, expected: list[tuple[str, str, bool]]
+) -> None:
     """A guard counts if it reaches this agent, and is predictable if nothing can skip it."""
     tree.write(f"* * * * * root {command}\n")
     inventory = scan(tree)
@@ -70,7 +72,7 @@ def test_guards(tree: CrontabTree, command: str, expected: list[tuple[str, str, 
     assert inventory.is_complete
 
 
-def test_names_use_the_lines_user_and_no_arguments(tree: CrontabTree) -> None:
+def test_job_names_depend_on_user_and_do_not_reveal_arguments(tree: CrontabTree) -> None:
     """Findings quote no command either."""
     tree.write(f"{SHELL}@daily daemon backup --key hunter2\n@daily root echo 'hunter2%\n")
     tree.write(f"{SHELL}@daily backup --key hunter2\n", f"{SPOOL}/daemon")
@@ -88,7 +90,7 @@ def test_names_use_the_lines_user_and_no_arguments(tree: CrontabTree) -> None:
     ("name", "mode", "code"),
     [(f"{JOBS}.cron", 0o644, "crontab-ignored-name"), (JOBS, 0o666, "crontab-permissions")],
 )
-def test_an_ignored_file_has_findings_but_no_lines(
+def test_crontab_ignored_by_cron_has_findings_but_no_lines(
     tree: CrontabTree, name: str, mode: int, code: str
 ) -> None:
     """The inventory stays complete, so leadership can move."""
@@ -113,7 +115,7 @@ BAD_LINES = {
 
 
 @pytest.mark.parametrize("case", BAD_LINES)
-def test_a_bad_file_makes_the_inventory_incomplete(tree: CrontabTree, case: str) -> None:
+def test_bad_crontab_makes_inventory_incomplete(tree: CrontabTree, case: str) -> None:
     """The error names file and line, and other files are still scanned."""
     text, code = BAD_LINES[case]
     tree.write(LINE + text)
@@ -133,7 +135,9 @@ def test_special_files_are_skipped_and_unreadable_ones_reported(tree: CrontabTre
     assert scan(tree).scan_errors == (CrontabIssue("unreadable", "/etc/cron.d/loop"),)
 
 
-def test_line_and_cpu_limits(tree: CrontabTree, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_exceeding_line_or_cpu_limit_makes_inventory_incomplete(
+    tree: CrontabTree, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Either limit makes the inventory incomplete."""
     tree.write(SHELL + "".join(f"@daily root j{n}\n" for n in range(MAX_LINES + 1)))
     assert scan(tree).scan_errors == (CrontabIssue("too-large", JOBS, MAX_LINES + 2),)
@@ -142,14 +146,14 @@ def test_line_and_cpu_limits(tree: CrontabTree, monkeypatch: pytest.MonkeyPatch)
 
 
 @pytest.mark.parametrize("extra", ["", "nonsense\n", "@daily leader once $X -- y\n", "#" * 70_000], ids=len)
-def test_an_unprivileged_user_affects_nothing(tree: CrontabTree, extra: str) -> None:
+def test_unprivileged_users_crontab_does_not_affect_readiness(tree: CrontabTree, extra: str) -> None:
     """Such a crontab can neither make a node ready nor its inventory incomplete."""
     tree.write(f"* * * * * leader is-leader && job\n{extra}", f"{SPOOL}/nobody")
     inventory = scan(tree)
     assert (inventory.is_complete, inventory.elections) == (True, set())
 
 
-def test_dialects(tree: CrontabTree) -> None:
+def test_scan_follows_rules_of_each_cron_dialect(tree: CrontabTree) -> None:
     """Crons differ in the files, variables and schedules that they read."""
     tree.write(LINE + "nonsense\n")
     tree.write(f"{SHELL}LEADER_ELECTION=db\nCRON_TZ=JST-9\n@daily a\n0~59 * * * * b\n", f"{SPOOL}/root")
@@ -175,7 +179,7 @@ def test_dialects(tree: CrontabTree) -> None:
         ("@reboot", None),
     ],
 )
-def test_next_run(tree: CrontabTree, schedule: str, expected: str | None) -> None:
+def test_next_run_time_matches_cron_schedule(tree: CrontabTree, schedule: str, expected: str | None) -> None:
     """The search starts on Saturday, 3 January 2026."""
     tree.write(f"{schedule} root leader is-leader && job\n")
     (line,) = scan(tree).lines
@@ -184,7 +188,7 @@ def test_next_run(tree: CrontabTree, schedule: str, expected: str | None) -> Non
     )
 
 
-def test_time_zones(tree: CrontabTree) -> None:
+def test_time_zone_lookup_finds_dst_changes_and_rejects_paths(tree: CrontabTree) -> None:
     """European summer time changes at 01:00 UTC, and `CRON_TZ` cannot name an arbitrary file."""
     zone = machine_zone(tree.root, "CET-1CEST,M3.5.0,M10.5.0/3")
     assert [(at / HOUR_MS % 24, offset / HOUR_MS) for at, offset in zone.changes] == [(1, 2), (1, 1)] * 4

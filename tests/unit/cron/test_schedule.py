@@ -1,4 +1,4 @@
-"""When schedules tick: the shortest time between two ticks, and whether two schedules tick at once."""
+"""Cron schedules: the shortest time between two ticks, overlaps, and syntax by dialect."""
 
 import pytest
 
@@ -40,8 +40,8 @@ GAP_MS = 45_000
         ("0 6 * * fri-mon", None),
     ],
 )
-def test_the_shortest_period_of_a_schedule(schedule: str, minutes: int | None) -> None:
-    """The least time between two ticks, over hours, nights and months; nothing where there are no two."""
+def test_shortest_period_is_minimum_time_between_two_ticks(schedule: str, minutes: int | None) -> None:
+    """It may span hours, nights or months, and is None if the schedule has no two ticks."""
     found = shortest_period_ms(parse_schedule(schedule, DEBIAN))
     assert found == (None if minutes is None else minutes * MINUTE_MS)
 
@@ -59,8 +59,10 @@ def test_the_shortest_period_of_a_schedule(schedule: str, minutes: int | None) -
         ("30 6 * * *", "@reboot", GAP_MS, False),
     ],
 )
-def test_two_schedules_that_tick_at_once(one: str, other: str, gap_ms: int, *, expected: bool) -> None:
-    """Within the gap, on a day and in a month that both have."""
+def test_schedules_overlap_if_their_ticks_are_within_the_gap(
+    one: str, other: str, gap_ms: int, *, expected: bool
+) -> None:
+    """The ticks must fall on a day and in a month that both schedules include."""
     schedules = parse_schedule(one, DEBIAN), parse_schedule(other, DEBIAN)
     assert (
         schedules_overlap(*schedules, gap_ms) == schedules_overlap(*reversed(schedules), gap_ms) == expected
@@ -78,8 +80,10 @@ def test_two_schedules_that_tick_at_once(one: str, other: str, gap_ms: int, *, e
         ("60 6 * * *", set()),
     ],
 )
-def test_each_cron_has_forms_that_others_cannot_read(text: str, readers: set[object]) -> None:
-    """What one takes costs others the line, or the whole file."""
+def test_schedule_syntax_is_accepted_only_by_dialects_that_support_it(
+    text: str, readers: set[object]
+) -> None:
+    """Syntax that one cron accepts makes others ignore the line or the whole file."""
     for cron in (DEBIAN, CRONIE, BUSYBOX):
         if cron in readers:
             assert parse_schedule(text, cron)

@@ -71,14 +71,14 @@ async def serve(
         await eventually(lambda: not server.clients)
 
 
-async def test_handshake_is_only_auth_and_select() -> None:
+async def test_connection_handshake_sends_only_auth_and_select() -> None:
     """The minimal ACL allows nothing else."""
     async with serve(b"+OK\r\n") as server, server.connect("u:p@", 2) as connection:
         assert server.received == b"".join(connection.pack_commands([("AUTH", "u", "p"), ("SELECT", 2)]))
         assert await connection.is_reusable()
 
 
-async def test_no_retry_and_no_reconnect() -> None:
+async def test_closed_connection_neither_retries_nor_reconnects() -> None:
     """Rule R8."""
     async with serve(b"", close=True) as server, server.connect() as connection:
         for _ in range(2):
@@ -97,7 +97,7 @@ async def test_timeout_discards_unsent_data() -> None:
         assert transport.get_write_buffer_size() == 0
 
 
-async def test_unsolicited_data_prevents_reuse() -> None:
+async def test_unsolicited_data_prevents_connection_reuse() -> None:
     """It would be read as the next reply."""
     async with serve(b"+OK\r\n+OK\r\n") as server, server.connect() as connection:
         await connection.execute("PING")
@@ -106,7 +106,7 @@ async def test_unsolicited_data_prevents_reuse() -> None:
 
 @pytest.mark.parametrize("text", ["NOSCRIPT x", "LOADING x", "MOVED x", "ERR max number of clients reached"])
 @pytest.mark.parametrize("count", [1, 2])
-async def test_errors_stay_verbatim(text: str, count: int) -> None:
+async def test_redis_error_replies_are_kept_verbatim(text: str, count: int) -> None:
     """Also if the server disconnects in the middle of a pipeline."""
     async with serve(f"-{text}\r\n".encode(), close=True) as server, server.connect() as connection:
         with pytest.raises(ResponseError, match=f"^{text}$"):
@@ -169,7 +169,7 @@ async def test_blocking_command_returns_the_raw_reply() -> None:
         assert server.received == b"*1\r\n$4\r\nPING\r\n"
 
 
-async def test_a_rejection_is_reported_even_if_the_first_write_fails() -> None:
+async def test_server_rejection_is_reported_even_if_first_write_fails() -> None:
     """The server sends its error and disconnects after the connect, before the event loop reads again."""
     with short_directory() as directory, socket.socket(socket.AF_UNIX) as listener:
         listener.bind(str(directory / "socket"))

@@ -1,4 +1,4 @@
-"""An instance's URL says where it is and who we are there; what is shown never holds the password."""
+"""A Redis URL gives the address and credentials. The password is never displayed."""
 
 from pathlib import Path
 
@@ -9,8 +9,8 @@ from leader.instances.endpoint import RedisCredentials, RedisEndpoint
 from leader.instances.problems import RedisTlsFileError
 
 
-def test_a_url_says_where_and_as_whom() -> None:
-    """Its own user and password win over the quorum's."""
+def test_redis_url_provides_address_and_credentials() -> None:
+    """The URL's own user and password override the quorum's."""
     endpoint = RedisEndpoint.from_url(
         "rediss://me:s%40crt@db.example:7000/2", RedisCredentials("other", "pass")
     )
@@ -20,7 +20,7 @@ def test_a_url_says_where_and_as_whom() -> None:
     assert (endpoint.credentials.username, endpoint.credentials.password) == ("me", "s@crt")
 
 
-def test_credentials_of_the_quorum_count_where_a_url_has_none() -> None:
+def test_quorum_credentials_apply_if_url_has_none() -> None:
     """One password file serves the whole list."""
     endpoint = RedisEndpoint.from_url("unix:///run/redis.sock?db=1", RedisCredentials("agent", "pass"))
     assert (endpoint.credentials.username, endpoint.credentials.password) == ("agent", "pass")
@@ -28,8 +28,8 @@ def test_credentials_of_the_quorum_count_where_a_url_has_none() -> None:
     assert endpoint.url == "unix:///run/redis.sock?db=1"
 
 
-def test_the_password_is_never_shown() -> None:
-    """Neither in the URL nor in what Python prints of it nor in an error."""
+def test_password_is_never_shown() -> None:
+    """It appears neither in the URL, nor in the repr, nor in an error."""
     endpoint = RedisEndpoint.from_url("redis://me:hunter2@[::1]:6379/0", RedisCredentials())
     assert endpoint.url == "redis://[::1]:6379/0"
     assert "hunter2" not in repr(endpoint.credentials)
@@ -38,15 +38,15 @@ def test_the_password_is_never_shown() -> None:
     assert "hunter2" not in str(refused.value)
 
 
-def test_tls_verifies_the_certificate_and_the_name() -> None:
-    """There is no switch that turns it off."""
+def test_tls_verifies_certificate_and_hostname() -> None:
+    """There is no option to disable verification."""
     context = RedisCredentials().tls_context()
     assert context.check_hostname
     assert context.verify_mode.name == "CERT_REQUIRED"
 
 
-def test_an_unusable_certificate_file_is_named(tmp_path: Path) -> None:
-    """Missing, or not a certificate at all."""
+def test_unusable_tls_file_is_named_in_error(tmp_path: Path) -> None:
+    """The file is missing or is not a certificate."""
     garbage = tmp_path / "ca.pem"
     garbage.write_text("no certificate")
     for credentials in (

@@ -8,7 +8,7 @@ from leader.instances.readiness_wire import decode_readiness, encode_readiness
 from leader.protocol.cron_readiness import CronHandoverBlockReason, CronReadiness, CronReadinessReport
 
 
-def test_many_elections_need_little_space() -> None:
+def test_readiness_encoding_is_compact_for_many_elections() -> None:
     """The exact text is a format that other versions read."""
     reports = {f"e{number}": CronReadinessReport(CronReadiness.NO_LINES) for number in range(500)}
     reports["e7"] = CronReadinessReport(
@@ -22,7 +22,7 @@ def test_many_elections_need_little_space() -> None:
 @pytest.mark.parametrize(
     "fields", [None, [], ["new", 1, "", 0], ["silent", 1, "new", 0], ["silent", 1, "", -1]]
 )
-def test_an_unreadable_report_is_unknown(fields: object) -> None:
+def test_malformed_readiness_report_is_decoded_as_unknown(fields: object) -> None:
     """That differs from an older agent, which publishes none."""
     assert decode_readiness({"e": fields}, ["e"]) == {"e": CronReadinessReport()}
     assert decode_readiness(None, ["e"]) is None

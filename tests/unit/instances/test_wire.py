@@ -1,4 +1,4 @@
-"""Calls become the script's arguments, and its reply becomes values, whatever it says."""
+"""Encoding requests as the Lua script's arguments, and decoding and validating its replies."""
 
 import pytest
 
@@ -39,12 +39,12 @@ RECORD = ["1", "run:repl", "4", "x1", "held", "9", "n1:abc:7", "10000", ""]
 
 
 def call(operation: LeaseOperation, election: str = "default") -> LeaseRequest:
-    """A call with a nonce that can be recognised."""
+    """Build a request with a recognizable nonce."""
     return LeaseRequest(election, "x1", 6, operation)
 
 
 def reply(*answers: list[str], **parts: object) -> list[object]:
-    """A reply as the script gives it; `parts` take the place of its own."""
+    """Build a reply in the script's format. `parts` override the default fields."""
     usual: dict[str, object] = {
         "format": "1", "eligibility": "ok", "process": "run:repl", "wall_ms": "1700000000000",
         "configuration": [], "answers": list(answers),
@@ -52,8 +52,11 @@ def reply(*answers: list[str], **parts: object) -> list[object]:
     return list((usual | parts).values())
 
 
-def test_keys_and_arguments_stand_as_the_script_documents_them() -> None:
-    """Configuration, the registry's two parts, one record per election; then the caller's own."""
+def test_keys_and_arguments_follow_documented_script_order() -> None:
+    """The keys are the configuration, two for the registry and one per election.
+
+    The caller's data follows.
+    """
     keys, arguments = encode(CALLER, [call(ObserveLease(), "x")], "about me")
     assert keys == [
         "leader:prod:configuration",
@@ -92,14 +95,16 @@ def test_keys_and_arguments_stand_as_the_script_documents_them() -> None:
         (ReleaseLease(HOLDER, "n2"), ["release", "4", "x1", "6", "", "n1:abc:7", "0", "n2"]),
     ],
 )
-def test_each_operation_has_its_eight_arguments(operation: LeaseOperation, expected: list[str]) -> None:
-    """In the order that the script documents."""
+def test_each_lease_operation_is_encoded_as_eight_arguments(
+    operation: LeaseOperation, expected: list[str]
+) -> None:
+    """They are in the order that the script documents."""
     _, arguments = encode(CALLER, [call(operation)], "")
     assert arguments[9:] == expected
 
 
-def test_two_calls_on_one_election_share_its_key() -> None:
-    """Each names the key by its place."""
+def test_requests_for_same_election_share_one_key() -> None:
+    """Each request refers to the key by its index."""
     keys, arguments = encode(
         CALLER, [call(ObserveLease(), "x"), call(ObserveLease(), "y"), call(ObserveLease(), "x")], ""
     )
@@ -107,8 +112,8 @@ def test_two_calls_on_one_election_share_its_key() -> None:
     assert arguments[10::8] == ["4", "5", "4"]
 
 
-def test_a_reply_is_read_back_whole() -> None:
-    """Record, configuration, clock and process."""
+def test_heartbeat_reply_is_fully_decoded() -> None:
+    """It contains the record, configuration, clock and process."""
     raw = reply(
         ["observed", *RECORD],
         configuration=["2", "f" * 16, "", "10000", "n2"],
@@ -123,14 +128,14 @@ def test_a_reply_is_read_back_whole() -> None:
     )
 
 
-def test_another_text_has_another_stamp_and_a_farewell_has_none() -> None:
-    """So whoever knows a stamp need not read the text again, and who has left is seen to."""
+def test_registration_digest_depends_on_text_and_is_empty_for_removal() -> None:
+    """A reader that knows the digest need not fetch the text again, and can see that a node has left."""
     assert registration_digest("a") == registration_digest("a") != registration_digest("b")
     assert registration_digest(REMOVE_REGISTRATION) == registration_digest("") == ""
 
 
-def test_an_instance_that_cannot_vote_answers_with_no_record() -> None:
-    """Its word is handed on."""
+def test_reply_from_ineligible_server_is_decoded_as_refusal() -> None:
+    """The reply has no record, and its reason is passed on."""
     assert decode(reply(eligibility="replica"), [call(ObserveLease())]) == RefusedRedisHeartbeatReply(
         "replica"
     )
@@ -154,13 +159,13 @@ def test_an_instance_that_cannot_vote_answers_with_no_record() -> None:
         reply(["granted", *RECORD[:3], "another-nonce", *RECORD[4:]]),
     ],
 )
-def test_what_is_no_reply_to_these_calls_is_refused(raw: object) -> None:
-    """Also one that grants somebody else's call: a grant echoes the nonce (rule R8)."""
-    with pytest.raises(ValueError):  # noqa: PT011  of any part of it
+def test_malformed_or_mismatched_reply_is_rejected(raw: object) -> None:
+    """This includes a grant of another request: a grant must echo the nonce (rule R8)."""
+    with pytest.raises(ValueError):  # noqa: PT011  the message depends on the invalid field
         decode(raw, [call(ObserveLease())])
 
 
-def test_a_notice_holds_the_whole_record() -> None:
+def test_lease_notification_contains_whole_record() -> None:
     """Terms up to 2^53 - 1 are exact."""
     fields = ["default", *RECORD[:5], str(MAX_TERM), *RECORD[6:]]
     record = LeaseRecord("run:repl", LeaseRecordVersion(4, "x1"), LeaseState.HELD, MAX_TERM, HOLDER, 10_000)
@@ -168,23 +173,23 @@ def test_a_notice_holds_the_whole_record() -> None:
 
 
 @pytest.mark.parametrize("values", [None, {}, [], ["default"], ["default", *RECORD, "more"], ["d", 1, 2]])
-def test_what_is_no_notice_is_refused(values: object) -> None:
+def test_malformed_lease_notification_is_rejected(values: object) -> None:
     """Anybody may publish on a channel."""
-    with pytest.raises(ValueError):  # noqa: PT011  of any part of it
+    with pytest.raises(ValueError):  # noqa: PT011  the message depends on the invalid field
         decode_notice(values)
 
 
-@pytest.mark.parametrize("heirs", [{}, {"default": "b"}, {"default": "b", "reports": "c"}])
-def test_an_announcement_is_read_as_it_was_written(heirs: dict[str, str]) -> None:
-    """The node, and its heir in each election."""
-    announcement = HandoverAnnouncement("a", heirs)
+@pytest.mark.parametrize("successors", [{}, {"default": "b"}, {"default": "b", "reports": "c"}])
+def test_handover_announcement_survives_encoding(successors: dict[str, str]) -> None:
+    """It contains the node and its successor in each election."""
+    announcement = HandoverAnnouncement("a", successors)
     assert decode_announcement(encode_announcement(announcement)) == announcement
 
 
 @pytest.mark.parametrize(
     "values", [None, {}, [], [1], ["a", "default"], ["a", "default", 1], ["a b"], ["a", "default", "\x1b[2J"]]
 )
-def test_what_is_no_announcement_is_refused(values: object) -> None:
-    """An election without its heir, and what is no name, neither of a node nor of an election."""
-    with pytest.raises(ValueError):  # noqa: PT011  of any part of it
+def test_malformed_handover_announcement_is_rejected(values: object) -> None:
+    """This covers an election without a successor, and invalid node or election names."""
+    with pytest.raises(ValueError):  # noqa: PT011  the message depends on the invalid field
         decode_announcement(values)

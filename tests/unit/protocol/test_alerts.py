@@ -33,7 +33,7 @@ def sent(cluster: AlertCluster, minutes: int) -> list[str]:
     return [" ".join(filter(None, part)) for part in parts]
 
 
-def test_a_relapse_is_sent_at_once_and_its_recovery_is_delayed(cluster: AlertCluster) -> None:
+def test_repeated_failure_is_notified_immediately_and_its_recovery_delayed(cluster: AlertCluster) -> None:
     """A job that keeps failing is repeated hourly."""
     for state, minutes, expected in (
         ("failed", 70, ["failed", "failed"]),
@@ -47,14 +47,14 @@ def test_a_relapse_is_sent_at_once_and_its_recovery_is_delayed(cluster: AlertClu
         assert sent(cluster, minutes) == expected
 
 
-def test_a_relapse_is_sent_even_if_the_recovery_was_not_confirmed(cluster: AlertCluster) -> None:
+def test_repeated_failure_is_notified_even_if_recovery_delivery_failed(cluster: AlertCluster) -> None:
     """A command that timed out may have delivered its message."""
     for state, is_up in (("failed", True), ("done", False), ("failed", True)):
         cluster.results["sync"], cluster.is_receiver_up = state, is_up
         assert sent(cluster, 3) == ["failed"] * is_up
 
 
-def test_a_failure_that_no_sender_saw_is_sent_once(cluster: AlertCluster) -> None:
+def test_failure_that_no_notifier_saw_is_notified_once(cluster: AlertCluster) -> None:
     """Many successes overtook it, and then the leader died."""
     for number in range(30):
         cluster.record("timer", "done" if number else "failed", cluster.now_ms + number)
@@ -63,7 +63,7 @@ def test_a_failure_that_no_sender_saw_is_sent_once(cluster: AlertCluster) -> Non
 
 
 @pytest.mark.parametrize("days", [400, -400])
-def test_an_undelivered_alert_outlasts_its_history_and_any_clock(days: int) -> None:
+def test_undelivered_alert_survives_history_eviction_and_clock_jump(days: int) -> None:
     """The job is evicted, and all machines reboot."""
     cluster = AlertCluster([])
     cluster.is_receiver_up = False
@@ -76,8 +76,8 @@ def test_an_undelivered_alert_outlasts_its_history_and_any_clock(days: int) -> N
     assert sent(cluster, 9) == ["failed", "removed"]
 
 
-def test_only_jobs_outside_the_crontabs_expire(cluster: AlertCluster) -> None:
-    """They do after 35 days."""
+def test_only_failures_of_jobs_missing_from_crontabs_expire(cluster: AlertCluster) -> None:
+    """They expire after 35 days."""
     for job in ("night", "timer"):
         cluster.record(job, "failed", cluster.now_ms)
     for days, jobs in ((34, ["night", "timer"]), (2, ["night"])):
@@ -85,7 +85,7 @@ def test_only_jobs_outside_the_crontabs_expire(cluster: AlertCluster) -> None:
         assert [problem.job for problem in find_problems(cluster.state("a"))] == jobs
 
 
-def test_removing_all_lines_ends_their_alerts_and_is_reported_once(cluster: AlertCluster) -> None:
+def test_removing_all_crontab_lines_resolves_alerts_and_notifies_once(cluster: AlertCluster) -> None:
     """Not even a reboot repeats it."""
     cluster.results["sync"] = "failed"
     cluster.run(2)
@@ -103,7 +103,7 @@ def test_runs_that_were_due_while_all_machines_were_off_are_missed(cluster: Aler
 
 
 @pytest.mark.parametrize("excuse", ["", "disabled", "incomplete", "clock"])
-def test_an_uncalled_run_is_missed_only_if_it_was_surely_due(excuse: str) -> None:
+def test_uncalled_run_is_missed_only_if_it_was_surely_due(excuse: str) -> None:
     """Cron hangs on the only node."""
     cluster = AlertCluster([NIGHT], "a")
     machine = cluster.machines["a"]
@@ -120,7 +120,7 @@ def test_an_uncalled_run_is_missed_only_if_it_was_surely_due(excuse: str) -> Non
 
 
 @pytest.mark.parametrize(("final", "expected"), [([SYNC], []), ([SYNC, NIGHT], ["missed"])])
-def test_a_line_that_the_leader_lacks_is_missed_unless_it_was_being_removed(
+def test_crontab_line_missing_on_leader_is_missed_unless_being_removed(
     cluster: AlertCluster, final: list[CronEntry], expected: list[str]
 ) -> None:
     """The end of the rollout decides."""
@@ -133,7 +133,7 @@ def test_a_line_that_the_leader_lacks_is_missed_unless_it_was_being_removed(
 @pytest.mark.parametrize(
     ("job", "minute", "is_false"), [("night", 30, True), ("night", 8, False), ("x", 30, False)]
 )
-def test_a_followers_call_is_no_miss_if_the_job_was_not_due(
+def test_follower_call_is_not_a_miss_if_job_was_not_due(
     cluster: AlertCluster, job: str, minute: int, *, is_false: bool
 ) -> None:
     """Without a schedule, nothing shows that."""
@@ -142,7 +142,7 @@ def test_a_followers_call_is_no_miss_if_the_job_was_not_due(
 
 
 @pytest.mark.parametrize(("longest_ms", "minutes"), [(None, 60), (10 * MINUTE_MS, 20), (1, 3)])
-def test_a_run_is_stuck_after_three_skips_and_twice_its_longest_success(
+def test_run_is_stuck_after_three_skips_and_twice_its_longest_success(
     longest_ms: int | None, minutes: int
 ) -> None:
     """Without a success, the limit is an hour."""
@@ -155,7 +155,7 @@ def test_a_run_is_stuck_after_three_skips_and_twice_its_longest_success(
     assert sent(cluster, 1) == ["stuck"]
 
 
-def test_time_zones_drift_but_a_node_without_lines_does_not() -> None:
+def test_differing_time_zone_is_drift_but_empty_crontab_is_not() -> None:
     """Drift is neither listed nor sent for ten minutes."""
     crontab = [CronEntry("noon", daily_at=720)]
     cluster = AlertCluster(crontab)
@@ -170,7 +170,7 @@ def test_time_zones_drift_but_a_node_without_lines_does_not() -> None:
     )
 
 
-def test_three_nodes_report_an_outage_but_not_soon_after_boot() -> None:
+def test_three_nodes_report_lost_majority_but_not_soon_after_boot() -> None:
     """Each also reports its end."""
     cluster = AlertCluster([], "abcdefg")
     cluster.has_majority = False
@@ -201,7 +201,7 @@ def test_three_nodes_report_an_outage_but_not_soon_after_boot() -> None:
         ),
     ],
 )
-def test_followers_send_if_the_leader_has_no_receiver(
+def test_followers_send_notifications_if_leader_has_no_receiver(
     cluster: AlertCluster, overrides: dict[str, object], kinds: list[str]
 ) -> None:
     """Each node reports its own storage."""
@@ -212,7 +212,7 @@ def test_followers_send_if_the_leader_has_no_receiver(
     assert sent(cluster, 5) == ["recovered"] * len(kinds)
 
 
-def test_a_new_term_does_not_resolve_a_leader_that_is_still_not_ready(cluster: AlertCluster) -> None:
+def test_new_term_does_not_resolve_leader_not_ready_alert(cluster: AlertCluster) -> None:
     """During its grace period it reports no blocker."""
     for blocker, expected in ((CronHandoverBlockReason.NO_SUCCESSOR, ["leader-not-ready"]), (None, [])):
         cluster.overrides["cron_faults"] = [
@@ -221,7 +221,7 @@ def test_a_new_term_does_not_resolve_a_leader_that_is_still_not_ready(cluster: A
         assert sent(cluster, 4) == expected
 
 
-def test_an_older_leader_sends_its_own_failures(cluster: AlertCluster) -> None:
+def test_leader_of_older_version_sends_its_own_failure_notifications(cluster: AlertCluster) -> None:
     """Its successor repeats those that remain."""
     cluster.notifiers, cluster.overrides["outdated_nodes"], cluster.results["sync"] = "bc", {"a"}, "failed"
     assert sent(cluster, 4) == []
@@ -230,13 +230,13 @@ def test_an_older_leader_sends_its_own_failures(cluster: AlertCluster) -> None:
 
 
 @pytest.mark.parametrize(("failures", "minutes"), [(1, 1), (2, 2), (3, 4), (5000, 60)])
-def test_retries_back_off_to_an_hour(failures: int, minutes: int) -> None:
+def test_notification_retries_back_off_to_an_hour(failures: int, minutes: int) -> None:
     """They never stop."""
     assert not may_retry(failures, 0, minutes * MINUTE_MS - 1)
     assert may_retry(failures, 0, minutes * MINUTE_MS)
 
 
-def test_a_deferred_run_is_checked_again_before_it_is_reported(cluster: AlertCluster) -> None:
+def test_deferred_run_is_checked_again_before_it_is_reported(cluster: AlertCluster) -> None:
     """Its record may arrive while the run waits for the end of a crontab rollout."""
     cluster.run(20)
     state = cluster.state("a")

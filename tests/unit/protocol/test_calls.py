@@ -1,4 +1,4 @@
-"""Records as values."""
+"""The value types of lease records."""
 
 import pytest
 from hypothesis import given
@@ -11,25 +11,25 @@ HOLDER = LeaseHolder("n1", "i1", 7)
 
 
 @given(WORD, WORD, st.integers(0, MAX_TERM))
-def test_a_holder_is_read_as_it_was_written(node: str, incarnation: str, term: int) -> None:
+def test_lease_holder_survives_formatting_and_parsing(node: str, incarnation: str, term: int) -> None:
     """Node, incarnation and term survive the text form."""
     holder = LeaseHolder(node, incarnation, term)
     assert LeaseHolder.parse(str(holder)) == holder
 
 
 @pytest.mark.parametrize("text", ["", "a", "a:b", "a:b:", "a:b:c", "a:b:1:2"])
-def test_what_is_no_holder_is_refused(text: str) -> None:
-    """Anything but `node:incarnation:term`."""
+def test_malformed_lease_holder_is_rejected(text: str) -> None:
+    """Only `node:incarnation:term` is valid."""
     with pytest.raises(ValueError, match=r".*"):
         LeaseHolder.parse(text)
 
 
-def test_a_version_is_written_as_the_script_compares_it() -> None:
-    """Sequence number, colon, nonce."""
+def test_record_version_is_formatted_as_sequence_colon_nonce() -> None:
+    """The Lua script compares versions in this form."""
     assert str(LeaseRecordVersion(12, "ab")) == "12:ab"
 
 
-def test_a_held_record_names_its_holder_and_no_other() -> None:
+def test_held_record_is_held_only_by_its_exact_holder() -> None:
     """Node, incarnation and term must all be the same."""
     record = LeaseRecord("p", LeaseRecordVersion(1, "a"), LeaseState.HELD, 9, HOLDER, 1000)
     assert record.is_held_by(HOLDER)
@@ -38,7 +38,7 @@ def test_a_held_record_names_its_holder_and_no_other() -> None:
 
 
 @pytest.mark.parametrize("state", [LeaseState.FRESH, LeaseState.RELEASED])
-def test_a_record_that_is_not_held_names_nobody(state: LeaseState) -> None:
+def test_fresh_or_released_record_is_held_by_nobody(state: LeaseState) -> None:
     """A released record keeps its last holder, for display only."""
     assert not LeaseRecord("p", LeaseRecordVersion(1, "a"), state, 9, HOLDER, 1000).is_held_by(HOLDER)
     assert not LeaseRecord("p", LeaseRecordVersion(1, "a"), state).is_held_by(None)

@@ -65,14 +65,14 @@ def detector() -> CronReadinessDetector:
         (NodeCronSnapshot("a"), CronReadiness.UNKNOWN),
     ],
 )
-def test_state_without_any_call(
+def test_cron_readiness_without_any_call_follows_inventory_and_daemon(
     detector: CronReadinessDetector, facts: NodeCronSnapshot, state: CronReadiness
 ) -> None:
     """Only a line that was surely due makes a missing call evidence."""
     assert observe(detector, 1, 80, facts) is state
 
 
-def test_silence_lasts_from_the_timeout_until_cron_calls(detector: CronReadinessDetector) -> None:
+def test_cron_is_silent_from_call_timeout_until_its_next_call(detector: CronReadinessDetector) -> None:
     """A timer's call does not show that cron works again."""
     assert next_call_timeout(60 * SECOND_NS, START_MS + 60_000) == 75 * SECOND_NS
     assert observe(detector, 1, 74) is CronReadiness.READY
@@ -83,20 +83,20 @@ def test_silence_lasts_from_the_timeout_until_cron_calls(detector: CronReadiness
     assert observe(detector, 121, 180) is CronReadiness.READY
 
 
-def test_silence_expires_after_an_hour(detector: CronReadinessDetector) -> None:
+def test_silent_cron_state_expires_after_an_hour(detector: CronReadinessDetector) -> None:
     """No further call is expected in that hour."""
     observe(detector, 1, 75)
     assert observe(detector, 3674, 3674, node(IS_LEADER)) is CronReadiness.SILENT
     assert observe(detector, 3675, 3675, node(IS_LEADER)) is CronReadiness.READY
 
 
-def test_a_starting_or_stalled_agent_does_not_blame_cron(detector: CronReadinessDetector) -> None:
+def test_starting_or_stalled_agent_does_not_mark_cron_silent(detector: CronReadinessDetector) -> None:
     """It could not have received the call."""
     assert observe(detector, 62, 119) is CronReadiness.READY
     assert observe(detector, 134, 150) is CronReadiness.READY
 
 
-def test_a_cron_restart_or_a_clock_step_is_not_silence(detector: CronReadinessDetector) -> None:
+def test_cron_restart_or_clock_step_does_not_mark_cron_silent(detector: CronReadinessDetector) -> None:
     """Cron skips the minute in both cases."""
     observe(detector, 1, 61)
     detector.on_cron_restarted(62 * SECOND_NS)
@@ -104,7 +104,7 @@ def test_a_cron_restart_or_a_clock_step_is_not_silence(detector: CronReadinessDe
     assert detector.observe(READY, 101 * SECOND_NS, START_MS + 136_000) is CronReadiness.READY
 
 
-def test_a_line_that_is_skipped_while_it_runs_is_not_silence(detector: CronReadinessDetector) -> None:
+def test_line_skipped_while_still_running_does_not_mark_cron_silent(detector: CronReadinessDetector) -> None:
     """The run may have ended between the due time and the check."""
     detector.on_job_running(58 * SECOND_NS)
     assert observe(detector, 1, 80, node(LINE, skips_running_lines=True)) is CronReadiness.READY

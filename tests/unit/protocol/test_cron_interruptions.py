@@ -28,12 +28,12 @@ CRONTABS = {"install": (LINE,), "edit": (replace(LINE, job="other"),), "remove":
         ),
         pytest.param({117: "remove", 123: "install"}, [("no-lines", 120)], id="crontab reinstalled"),
         pytest.param({135: "remove", 140: "install"}, [], id="reinstalled while nothing is due"),
-        pytest.param({117: "remove", 123: "edit"}, [], id="line removed for good"),
+        pytest.param({117: "remove", 123: "edit"}, [], id="line removed permanently"),
         pytest.param({1: "remove", 123: "install"}, [], id="first installation"),
         pytest.param({115: "stale", 130: "install"}, [], id="slow scan"),
     ],
 )
-def test_runs_due_during_an_interruption(actions, reports):
+def test_runs_due_during_cron_interruption_are_reported_once(actions, reports):
     """The line is due every minute, and the agent checks every third second."""
     detector, found = CronInterruptionDetector("default"), []
     node, started_s = NodeCronSnapshot("a", inventory=CrontabInventory((LINE,))), 0

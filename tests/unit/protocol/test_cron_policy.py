@@ -50,7 +50,7 @@ def policy() -> CronHandoverPolicy:
 
 
 @pytest.mark.parametrize(("between", "expected_s"), [(CronReadiness.UNKNOWN, 49), (CronReadiness.READY, 55)])
-def test_only_recovery_restarts_the_grace_period(
+def test_only_cron_recovery_restarts_the_grace_period(
     policy: CronHandoverPolicy, between: CronReadiness, expected_s: int
 ) -> None:
     """Otherwise frequent edits of any crontab would prevent the hand-over."""
@@ -60,14 +60,14 @@ def test_only_recovery_restarts_the_grace_period(
     assert handover_s(policy, CronReadiness.NO_LINES, range(46, 99)) == expected_s
 
 
-def test_a_successor_that_does_not_take_over_causes_a_backoff(policy: CronHandoverPolicy) -> None:
+def test_successor_that_does_not_take_over_causes_a_backoff(policy: CronHandoverPolicy) -> None:
     """The leader wins the election again, and then waits twice as long."""
     assert handover_s(policy, CronReadiness.NO_DAEMON, range(99)) == 30
     policy.successors.evaluate_attempt(LeaseHolder("a", "", 2), 32 * SECOND_NS)
     assert handover_s(policy, CronReadiness.NO_DAEMON, range(32, 200), led_since_s=32) == 92
 
 
-def test_another_nodes_silent_handover_limits_the_next(policy: CronHandoverPolicy) -> None:
+def test_another_nodes_handover_for_silent_cron_delays_the_next(policy: CronHandoverPolicy) -> None:
     """The limit holds even if that node stops publishing it."""
     handover_s(
         policy, CronReadiness.READY, range(1), CronReadinessReport(CronReadiness.SILENT, silent_term=7)
@@ -87,7 +87,7 @@ def test_another_nodes_silent_handover_limits_the_next(policy: CronHandoverPolic
         (CronReadiness.UNKNOWN, READY, False),
     ],
 )
-def test_a_node_ranks_last_only_behind_a_better_one(
+def test_node_with_cron_fault_ranks_last_only_if_a_better_node_exists(
     policy: CronHandoverPolicy, own: CronReadiness, other: CronReadinessReport | None, *, expected: bool
 ) -> None:
     """Without evidence of cron jobs, priorities decide as before."""
@@ -95,14 +95,14 @@ def test_a_node_ranks_last_only_behind_a_better_one(
     assert policy.ranks_last(0) is expected
 
 
-def test_a_node_stays_last_while_the_only_crontab_is_replaced(policy: CronHandoverPolicy) -> None:
+def test_node_keeps_ranking_last_while_the_only_crontab_is_replaced(policy: CronHandoverPolicy) -> None:
     """A short `preempt_delay` would otherwise move the leadership."""
     handover_s(policy, CronReadiness.NO_LINES, range(1))
     handover_s(policy, CronReadiness.NO_LINES, range(1, 10), CronReadinessReport(CronReadiness.NO_LINES))
     assert policy.ranks_last(10 * SECOND_NS)
 
 
-def test_a_restarted_node_stays_last_until_its_first_scan(policy: CronHandoverPolicy) -> None:
+def test_restarted_node_ranks_last_until_its_first_crontab_scan(policy: CronHandoverPolicy) -> None:
     """If its state remains unknown, it ranks as ready after a minute."""
     handover_s(policy, CronReadiness.NO_LINES, range(1))
     restarted = CronHandoverPolicy("default", LEASE_NS)
@@ -117,14 +117,14 @@ def test_preemption_waits_for_a_new_registration_of_the_previous_leader() -> Non
     assert preemption.choose(previous, SECOND_NS, 5 * SECOND_NS) is None
 
 
-def test_a_successors_fault_is_known_before_it_ranks_itself_last(policy: CronHandoverPolicy) -> None:
+def test_successors_cron_fault_is_known_before_it_ranks_itself_last(policy: CronHandoverPolicy) -> None:
     """A step-down warns of it, but not in an election without cron jobs."""
     for own, expected in ((CronReadiness.NO_LINES, None), (CronReadiness.READY, CronReadiness.NO_LINES)):
         handover_s(policy, own, range(1), CronReadinessReport(CronReadiness.NO_LINES))
         assert policy.fault_of("b") is expected
 
 
-def test_a_restarted_ready_node_is_a_better_successor_than_one_without_jobs() -> None:
+def test_restarted_ready_node_is_preferred_to_successor_without_jobs() -> None:
     """During a quorum change, the leader waits for it."""
     nodes = candidate("b", LAST, LEASE_NS, 900), candidate("c", READY, LEASE_NS)
     selector = SuccessorSelector(
@@ -133,7 +133,7 @@ def test_a_restarted_ready_node_is_a_better_successor_than_one_without_jobs() ->
     assert (selector.best().node, selector.ready(LEASE_NS)) == ("c", [])
 
 
-def test_a_summary_covers_only_elections_with_cron_jobs() -> None:
+def test_cron_fault_summary_covers_only_elections_with_cron_jobs() -> None:
     """One election's name may be a prefix of another's."""
     summary = describe_cron_faults(
         "a", {"reports": LAST, "report": CronReadinessReport(CronReadiness.NO_LINES)}

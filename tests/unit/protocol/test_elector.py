@@ -1,4 +1,4 @@
-"""The elector as a machine: whatever happens, it never spins, never differs, and always wakes again."""
+"""For any sequence of events, the elector is deterministic, never spins and always schedules a wake-up."""
 
 from dataclasses import dataclass
 from random import Random
@@ -51,8 +51,8 @@ STEPS = 300
 
 
 @dataclass
-class Chaos:
-    """Events without rhyme or reason for one elector, drawn from a seed."""
+class ElectorFuzzer:
+    """Feeds seeded random events to one elector."""
 
     seed: int
 
@@ -61,52 +61,54 @@ class Chaos:
         self.now = 0
         self.writes = 0
         self.sent: list[SendLeaseRequest] = []
-        self.answers: list[ElectorEvent] = []
-        """What the disks and the jobs have still to say."""
+        self.pending_results: list[ElectorEvent] = []
+        """The pending results of disk writes and job stops."""
         resumable = (LeaseHolder("a", "a-0", 7),) if self.random.random() < 0.5 else ()
         identity = ElectorSettings("default", "a", "a-1", JointQuorum((NAMES,)), OWN)
         self.elector = Elector(identity, 0, random=Random(self.seed), highest_term=7, resumable=resumable)
-        self.keep(self.elector.start(0))
+        self.record_effects(self.elector.start(0))
 
-    def keep(self, effects: list[ElectorEffect]) -> list[ElectorEffect]:
-        """Remember what was sent, and what a disk has to answer."""
+    def record_effects(self, effects: list[ElectorEffect]) -> list[ElectorEffect]:
+        """Record the sent requests, and queue the results of disk writes and job stops."""
         for effect in effects:
             match effect:
                 case SendLeaseRequest():
                     self.sent.append(effect)
                 case SaveTerm():
-                    self.answers.append(self.either(TermSaved(effect.term), TermNotSaved(effect.term)))
+                    self.pending_results.append(
+                        self.either(TermSaved(effect.term), TermNotSaved(effect.term))
+                    )
                 case SaveLeaseHolder():
-                    self.answers.append(
+                    self.pending_results.append(
                         self.either(LeaseHolderSaved(effect.holders), LeaseHolderSaveFailed())
                     )
                 case StopLeaderJobs():
-                    self.answers.append(self.either(LeaderJobsEnded(effect.term), TimerFired()))
+                    self.pending_results.append(self.either(LeaderJobsEnded(effect.term), TimerFired()))
                 case _:
                     pass
         return effects
 
     def either(self, good: ElectorEvent, bad: ElectorEvent) -> ElectorEvent:
-        """Mostly the good one."""
+        """Return the good event nine times out of ten."""
         return good if self.random.random() < 0.9 else bad
 
     def step(self) -> list[ElectorEffect]:
-        """One event, after a pause: none, up to the wake time, or beyond it."""
+        """Deliver one event after a delay: none, up to the wake time, or beyond it."""
         wake = max(0, self.elector.wake_at - self.now)
         self.now += self.random.choice((0, 0, 1, NS_PER_MS, wake, LEASE_MS * NS_PER_MS // 7))
-        return self.keep(self.elector.handle(self.event(), self.now))
+        return self.record_effects(self.elector.handle(self.event(), self.now))
 
     def event(self) -> ElectorEvent:
-        """What a disk has to say; else an answer, a tick, or now and then something else."""
-        if self.answers:
-            return self.answers.pop(0)
+        """Return a pending result, or else a reply, a timer event or occasionally a rare event."""
+        if self.pending_results:
+            return self.pending_results.pop(0)
         chance = self.random.random()
         if chance < 0.7 and self.sent:
             return self.reply(self.sent.pop(self.random.randrange(len(self.sent))))
-        return TimerFired() if chance < 0.9 else self.rare()
+        return TimerFired() if chance < 0.9 else self.rare_event()
 
-    def rare(self) -> ElectorEvent:
-        """Anything else, its contents near the truth or far from it."""
+    def rare_event(self) -> ElectorEvent:
+        """Return any other event, with plausible or implausible content."""
         tenure = self.elector.tenure
         holder = tenure.holder if tenure else LeaseHolder("a", "a-1", 7)
         instance = self.random.choice(NAMES)
@@ -128,13 +130,13 @@ class Chaos:
         return self.random.choice(events)
 
     def candidate(self) -> CandidateNode:
-        """Another node, which sees the same servers or others."""
+        """Build another node, which sees the same or different server processes."""
         name = self.random.choice(NAMES)
         processes = ((name, self.random.choice((name, name, "another"))),)
         return CandidateNode("b", self.random.choice((0, 50)), True, True, self.now, processes)
 
     def reply(self, sent: SendLeaseRequest) -> ElectorEvent:
-        """An answer: mostly a grant of what was asked for, or a record that may be taken."""
+        """Build a reply: usually a grant of the request, or a takeable record."""
         operation = sent.call.operation
         named = LeaseHolder("b", "b-1", 9) if isinstance(operation, ObserveLease) else operation.holder
         if isinstance(operation, ResumeLease):
@@ -149,7 +151,7 @@ class Chaos:
         )
 
     def record(self, instance: str, holder: LeaseHolder, *, granted: bool = False) -> LeaseRecord:
-        """A record as that instance might show it."""
+        """Build a record that this instance might return."""
         state = LeaseState.HELD if granted else self.random.choice((*LeaseState, LeaseState.RELEASED))
         self.writes += self.random.choice((0, 1, 1))
         process = instance if self.random.random() < 0.98 else "another"
@@ -158,48 +160,48 @@ class Chaos:
 
 
 @pytest.mark.parametrize("seed", range(100))
-def test_it_never_spins_and_always_wakes_again(seed: int) -> None:
-    """After every event the next wake time lies ahead, by a beat at most, and what was due has been sent."""
-    went_through(seed)
+def test_elector_never_spins_and_always_schedules_a_wakeup(seed: int) -> None:
+    """After every event, the wake time is at most a heartbeat ahead and all due requests have been sent."""
+    run_random_events(seed)
 
 
-def test_the_chaos_goes_through_every_stage() -> None:
-    """Else the tests here say nothing about those that it leaves out."""
-    assert set().union(*(went_through(seed) for seed in range(100))) == {None, *TenureStage}
+def test_random_events_reach_every_tenure_stage() -> None:
+    """Otherwise these tests would say nothing about the stages that are not reached."""
+    assert set().union(*(run_random_events(seed) for seed in range(100))) == {None, *TenureStage}
 
 
-def went_through(seed: int) -> set[TenureStage | None]:
-    """The stages that one chaos saw; none of its wake times was in the past."""
-    chaos = Chaos(seed)
-    stages = {stage_of(chaos.elector)}
+def run_random_events(seed: int) -> set[TenureStage | None]:
+    """Return the stages that one seed reaches, and check that no wake time is in the past."""
+    fuzzer = ElectorFuzzer(seed)
+    stages = {stage_of(fuzzer.elector)}
     for _ in range(STEPS):
-        effects = chaos.step()
-        assert chaos.now < chaos.elector.wake_at <= chaos.now + chaos.elector.heartbeat_ns
+        effects = fuzzer.step()
+        assert fuzzer.now < fuzzer.elector.wake_at <= fuzzer.now + fuzzer.elector.heartbeat_ns
         assert len(effects) <= 20
-        stages.add(stage_of(chaos.elector))
+        stages.add(stage_of(fuzzer.elector))
     return stages
 
 
 def stage_of(elector: Elector) -> TenureStage | None:
-    """The stage of its tenure, if it has one."""
+    """Return the stage of the elector's tenure, if it has one."""
     return None if elector.tenure is None else elector.tenure.stage
 
 
 @pytest.mark.parametrize("seed", range(10))
-def test_the_same_inputs_give_the_same_outputs(seed: int) -> None:
-    """Any log of events is a test that can be replayed."""
-    one, other = Chaos(seed), Chaos(seed)
+def test_elector_is_deterministic(seed: int) -> None:
+    """Any log of events can be replayed as a test."""
+    one, other = ElectorFuzzer(seed), ElectorFuzzer(seed)
     for _ in range(STEPS):
         assert one.step() == other.step()
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_role_and_remaining_time_say_the_same(seed: int) -> None:
-    """At every moment it is holder, leads, and has time left, or none of the three."""
-    chaos = Chaos(seed)
+def test_elector_role_leads_and_remaining_time_are_consistent(seed: int) -> None:
+    """At every moment the elector is the holder, leads and has time left, or none of the three."""
+    fuzzer = ElectorFuzzer(seed)
     for _ in range(STEPS):
-        chaos.step()
-        elector, now = chaos.elector, chaos.now
+        fuzzer.step()
+        elector, now = fuzzer.elector, fuzzer.now
         assert (
             elector.leads(now)
             == (elector.role(now) is ElectionRole.HOLDER)
@@ -207,7 +209,7 @@ def test_role_and_remaining_time_say_the_same(seed: int) -> None:
         )
 
 
-def test_an_observer_is_told_apart_from_a_candidate() -> None:
-    """By its priority alone."""
+def test_elector_with_priority_zero_is_an_observer() -> None:
+    """Only the priority distinguishes an observer from a candidate."""
     identity = ElectorSettings("default", "a", "a-1", JointQuorum((NAMES,)), OWN, priority=0)
     assert Elector(identity, 0, random=Random(1)).role(0) is ElectionRole.OBSERVER

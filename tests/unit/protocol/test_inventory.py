@@ -45,7 +45,7 @@ def test_due_times_match_a_check_of_every_minute() -> None:
         assert list(schedule.due_times(BERLIN, after, after + 2 * DAY_MS)) == expected
 
 
-def test_a_fixed_time_runs_once_when_summer_time_changes() -> None:
+def test_fixed_time_job_runs_once_across_daylight_saving_changes() -> None:
     """02:30 is made up at 03:00 in spring, and not repeated in autumn."""
     line = replace(LINE, zone=BERLIN, schedule=Schedule("30 2 * * *", 1 << 30, 1 << 2, adjusts_for_dst=True))
     assert list(line.due_times(SPRING - HOUR_MS, SPRING + HOUR_MS)) == [SPRING]
@@ -53,7 +53,7 @@ def test_a_fixed_time_runs_once_when_summer_time_changes() -> None:
     assert line.next_run_ms(AUTUMN + MINUTE_MS) == AUTUMN + DAY_MS + 30 * MINUTE_MS
 
 
-def test_zones_are_compared_by_their_offsets() -> None:
+def test_time_zones_are_compared_by_their_offsets() -> None:
     """Lagos and Berlin agree only in winter."""
     assert BERLIN.agrees_with(replace(BERLIN, name="Europe/Paris"), 0)
     assert not BERLIN.agrees_with(TimeZone("Africa/Lagos", HOUR_MS), 0)
@@ -77,12 +77,14 @@ def test_zones_are_compared_by_their_offsets() -> None:
         (NODE, replace(LINE, is_predictable=False), False),
     ],
 )
-def test_surely_due(node: NodeCronSnapshot, line: GuardedCrontabLine, *, is_due: bool) -> None:
+def test_line_is_surely_due_only_if_no_condition_is_in_doubt(
+    node: NodeCronSnapshot, line: GuardedCrontabLine, *, is_due: bool
+) -> None:
     """Any single doubt is enough."""
     assert list(node.surely_due_times(line, SPRING - 1, SPRING, is_running=True)) == [SPRING] * is_due
 
 
-def test_a_deploy_delays_only_new_lines() -> None:
+def test_crontab_change_delays_surely_due_only_for_new_lines() -> None:
     """Frequent changes to other lines do not hide a missed run."""
     node = NODE.updated(
         NodeCronStatus(changed_ms=SPRING),
@@ -94,7 +96,7 @@ def test_a_deploy_delays_only_new_lines() -> None:
 @pytest.mark.parametrize(
     "value", ["null", "-1", "1e999", "9" * 30, "[]", "{}", r'"\u001b\ud800"', "[" * 2000], ids=len
 )
-def test_a_damaged_inventory_is_rejected_or_harmless(value: str) -> None:
+def test_damaged_inventory_is_rejected_or_harmless(value: str) -> None:
     """Each value of a valid encoding is replaced in turn."""
     text = encode_inventory(
         CrontabInventory((replace(LINE, zone=BERLIN),), BERLIN, (CrontabIssue("malformed"),))
@@ -107,7 +109,7 @@ def test_a_damaged_inventory_is_rejected_or_harmless(value: str) -> None:
     assert read_cron_status({"digest": value}) is None
 
 
-def test_the_quick_filter_keeps_every_due_line():
+def test_possibly_due_filter_keeps_every_due_line():
     """Random periods around a clock change, in zones with whole and fractional hours."""
     rng, due_count, kept_count = random.Random(1), 0, 0
     for _ in range(500):

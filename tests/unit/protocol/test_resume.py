@@ -1,4 +1,4 @@
-"""The file of holders."""
+"""The format of the holder file."""
 
 import json
 from dataclasses import replace
@@ -12,14 +12,14 @@ HERE = LeaseResumeScope("boot", "machine", "8:1", "prod", "a", QuorumCompatibili
 OLD, NEW = LeaseHolder("a", "a-0", 7), LeaseHolder("a", "a-1", 7)
 
 
-def test_every_election_has_its_own_holders() -> None:
-    """And those without any are left out."""
+def test_holder_file_stores_holders_per_election() -> None:
+    """Elections without holders are omitted."""
     text = encode_holder_file(HERE, {"default": (OLD, NEW), "mail": (OLD,), "none": ()})
     assert resumable_holders(text, HERE) == {"default": (OLD, NEW), "mail": (OLD,)}
 
 
-def test_only_the_newest_term_of_an_election_counts() -> None:
-    """An older leadership is over for good."""
+def test_only_newest_term_of_an_election_is_resumable() -> None:
+    """An older leadership has ended permanently."""
     earlier = LeaseHolder("a", "a-0", 6)
     assert resumable_holders(encode_holder_file(HERE, {"default": (earlier, NEW)}), HERE) == {
         "default": (NEW,)
@@ -27,7 +27,7 @@ def test_only_the_newest_term_of_an_election_counts() -> None:
 
 
 def test_another_nodes_holder_is_not_resumed() -> None:
-    """Whoever wrote it there."""
+    """It does not matter who wrote it to the file."""
     assert resumable_holders(encode_holder_file(HERE, {"default": (LeaseHolder("b", "b-0", 7),)}), HERE) == {
         "default": ()
     }
@@ -50,27 +50,27 @@ def test_another_nodes_holder_is_not_resumed() -> None:
         encode_holder_file(HERE, {"default": (OLD,)}).replace('{"default": ["a:a-0:7"]}', "[]"),
     ],
 )
-def test_a_file_that_makes_no_sense_resumes_nothing(text: str) -> None:
-    """Half written, of another program or another version: no holder, and no crash."""
+def test_malformed_holder_file_resumes_nothing(text: str) -> None:
+    """A partial file, or one from another program or version, yields no holder and no crash."""
     assert resumable_holders(text, HERE) == {}
 
 
-def test_nothing_is_resumed_where_the_boot_is_not_known() -> None:
-    """A kernel that does not tell: the file may be from before a reboot, and its holder long over."""
-    nowhere = replace(HERE, boot="")
-    assert resumable_holders(encode_holder_file(nowhere, {"default": (NEW,)}), nowhere) == {}
+def test_nothing_is_resumed_if_boot_id_is_unknown() -> None:
+    """If the kernel gives no boot id, the file may predate a reboot and its holder may have expired."""
+    unknown_boot = replace(HERE, boot="")
+    assert resumable_holders(encode_holder_file(unknown_boot, {"default": (NEW,)}), unknown_boot) == {}
 
 
-def test_what_hooks_have_set_up_is_known_after_a_restart() -> None:
-    """Under another configuration, too; and only for the elections that have hooks now."""
+def test_hook_terms_are_restored_after_restart() -> None:
+    """This also works under another configuration, but only for elections that have hooks now."""
     text = encode_holder_file(HERE, {"default": (NEW,)}, {"default": 7, "mail": 0})
     moved = replace(HERE, configuration=QuorumCompatibilityKey(2, "other list", 1000))
     assert read_hook_terms(text, moved, ("default", "mail")) == {"default": 7, "mail": 0}
     assert read_hook_terms(text, moved, ("mail",)) == {"mail": 0}
 
 
-def test_what_a_file_names_as_held_is_set_up_if_it_says_nothing_of_hooks() -> None:
-    """They are new in the configuration: `on_gained` is for a leadership that begins."""
+def test_hook_term_defaults_to_holder_term_if_file_has_no_hook_terms() -> None:
+    """The hooks are new in the configuration, and `on_gained` runs only when a leadership begins."""
     assert read_hook_terms(encode_holder_file(HERE, {"default": (OLD, NEW)}), HERE, ("default", "mail")) == {
         "default": 7,
         "mail": 0,
@@ -80,12 +80,12 @@ def test_what_a_file_names_as_held_is_set_up_if_it_says_nothing_of_hooks() -> No
 @pytest.mark.parametrize(
     "here", [replace(HERE, boot="another"), replace(HERE, directory="8:2"), replace(HERE, boot="")]
 )
-def test_nothing_is_set_up_anywhere_else(here: LeaseResumeScope) -> None:
-    """After a reboot all is gone; a copy of the directory says nothing of this machine."""
+def test_hook_terms_from_another_boot_or_directory_are_ignored(here: LeaseResumeScope) -> None:
+    """A reboot undoes the hooks' setup, and a copied directory says nothing about this machine."""
     assert read_hook_terms(encode_holder_file(HERE, {}, {"default": 7}), here, ("default",)) == {"default": 0}
 
 
 @pytest.mark.parametrize("text", ["", "{", "null", "[]", "{}", '{"place": {}, "holders": {}}'])
-def test_a_file_that_makes_no_sense_says_nothing_of_hooks(text: str) -> None:
-    """Half written, of another program or another version: no crash."""
+def test_malformed_holder_file_yields_no_hook_terms(text: str) -> None:
+    """A partial file, or one from another program or version, causes no crash."""
     assert read_hook_terms(text, HERE, ("default",)) == {"default": 0}

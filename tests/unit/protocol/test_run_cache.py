@@ -1,4 +1,4 @@
-"""When was a run called, and which of them does an agent remember?"""
+"""The run cache: the estimated call time of runs, rewrites and eviction."""
 
 import random
 from dataclasses import replace
@@ -16,159 +16,162 @@ HOUR_MS = 3_600_000
 def run(
     nonce: str = "x", state: RunState = RunState.RUNNING, *, age_ms: int = 0, job: str = "j"
 ) -> RunRecord:
-    """A run in few words."""
+    """Build a run with default values."""
     return RunRecord(job, nonce, state, "a", "default", 7, 0, age_ms)
 
 
-def dated_ms(memory: RunCache, nonce: str = "x") -> int:
-    """When that run was called, milliseconds of this host's clock."""
-    known = memory.find(run(nonce))
+def call_time_ms(cache: RunCache, nonce: str = "x") -> int:
+    """Return the run's call time in milliseconds on this host's clock."""
+    known = cache.find(run(nonce))
     assert known is not None
     return known.since // NS_PER_MS
 
 
-def test_a_start_is_dated_by_the_first_word_of_each_instance() -> None:
-    """An instance whose clock is set later says something else of its age, and is not heard."""
-    memory = RunCache()
+def test_run_call_time_comes_from_each_servers_first_reply() -> None:
+    """If a server's clock is changed afterwards, the different age that it reports is ignored."""
+    cache = RunCache()
     for name in "123":
-        memory.on_reply(name, [run(age_ms=10)], 100 * NS_PER_MS)
+        cache.on_reply(name, [run(age_ms=10)], 100 * NS_PER_MS)
     for name in "12":
-        memory.on_reply(name, [run(age_ms=HOUR_MS)], 200 * NS_PER_MS)
-    assert dated_ms(memory) == 90
+        cache.on_reply(name, [run(age_ms=HOUR_MS)], 200 * NS_PER_MS)
+    assert call_time_ms(cache) == 90
 
 
-def test_one_clock_of_three_dates_nothing() -> None:
-    """The start is older than the agent, which goes by the middle of what the instances say."""
-    memory = RunCache()
+def test_run_call_time_uses_median_of_server_reports() -> None:
+    """The run predates the agent, and one wrong clock out of three does not change its time."""
+    cache = RunCache()
     for name, age_ms in (("1", 0), ("2", HOUR_MS), ("3", HOUR_MS + 5)):
-        memory.on_reply(name, [run(age_ms=age_ms)], 2 * HOUR_MS * NS_PER_MS)
-    assert dated_ms(memory) == HOUR_MS
+        cache.on_reply(name, [run(age_ms=age_ms)], 2 * HOUR_MS * NS_PER_MS)
+    assert call_time_ms(cache) == HOUR_MS
 
 
-def test_an_answer_outweighs_a_notice() -> None:
-    """A notice may have been long under way."""
-    memory = RunCache()
-    memory.on_published(run(), 90 * NS_PER_MS)
-    assert dated_ms(memory) == 90
-    memory.on_reply("1", [run(age_ms=80)], 100 * NS_PER_MS)
-    memory.on_published(run(), 120 * NS_PER_MS)
-    assert dated_ms(memory) == 20
+def test_run_call_time_prefers_reply_to_notification() -> None:
+    """A notification may have been delayed."""
+    cache = RunCache()
+    cache.on_published(run(), 90 * NS_PER_MS)
+    assert call_time_ms(cache) == 90
+    cache.on_reply("1", [run(age_ms=80)], 100 * NS_PER_MS)
+    cache.on_published(run(), 120 * NS_PER_MS)
+    assert call_time_ms(cache) == 20
 
 
-def test_nothing_was_called_after_the_first_notice_of_it() -> None:
-    """The only instance has its clock set back before anybody asks it."""
-    memory = RunCache()
-    memory.on_published(run(), 90 * NS_PER_MS)
-    memory.on_reply("1", [run(age_ms=-40_000)], 50_000 * NS_PER_MS)
-    assert dated_ms(memory) == 90
+def test_run_call_time_is_never_after_its_first_notification() -> None:
+    """The only server's clock is set back before the first request."""
+    cache = RunCache()
+    cache.on_published(run(), 90 * NS_PER_MS)
+    cache.on_reply("1", [run(age_ms=-40_000)], 50_000 * NS_PER_MS)
+    assert call_time_ms(cache) == 90
 
 
-def test_a_node_knows_when_it_called_itself() -> None:
-    """Whatever instances say of that."""
-    memory = RunCache()
-    memory.on_reply("1", [run(age_ms=HOUR_MS)], 2 * HOUR_MS * NS_PER_MS)
-    memory.add_own(run(), 5 * NS_PER_MS)
-    memory.on_reply("2", [run(age_ms=HOUR_MS)], 3 * HOUR_MS * NS_PER_MS)
-    assert dated_ms(memory) == 5
+def test_own_run_call_time_ignores_server_reports() -> None:
+    """A node knows the time of its own call."""
+    cache = RunCache()
+    cache.on_reply("1", [run(age_ms=HOUR_MS)], 2 * HOUR_MS * NS_PER_MS)
+    cache.add_own(run(), 5 * NS_PER_MS)
+    cache.on_reply("2", [run(age_ms=HOUR_MS)], 3 * HOUR_MS * NS_PER_MS)
+    assert call_time_ms(cache) == 5
 
 
-def test_a_later_state_of_a_run_stays() -> None:
-    """Whichever instance is asked last."""
-    memory = RunCache()
+def test_cached_run_state_never_regresses() -> None:
+    """The order in which servers reply does not matter."""
+    cache = RunCache()
     for state in (RunState.RUNNING, RunState.FAILED, RunState.RUNNING, RunState.INTERRUPTED):
-        memory.on_reply("1", [run(state=state)], 0)
-    assert [known.run.state for known in memory.all()] == [RunState.FAILED]
+        cache.on_reply("1", [run(state=state)], 0)
+    assert [known.run.state for known in cache.all()] == [RunState.FAILED]
 
 
-def called(
+def run_called_at(
     tick_ms: int, nonce: str, node: str = "a", job: str = "j", state: RunState = RunState.DONE
 ) -> RunRecord:
-    """A run that was called then, by the clock of its node; the instance's has been set."""
+    """Build a run that was called at `tick_ms` by its node's clock. The server's clock was changed."""
     return replace(run(nonce, state, age_ms=tick_ms, job=job), tick_ms=tick_ms, node=node)
 
 
-def test_a_node_writes_its_starts_of_the_newest_tick_again() -> None:
-    """What is older, was missed, or ran elsewhere, is nothing to it; a claim that gave way hides none."""
-    memory = RunCache()
-    runs = [called(HOUR_MS, "new"), called(HOUR_MS + 200, "gave-way", "b", state=RunState.TAKEN)]
-    runs += [called(0, "old"), called(2 * HOUR_MS, "missed", state=RunState.MISSED)]
-    runs += [called(HOUR_MS, "theirs", "b", "k"), called(0, "mine", "a", "k")]
-    memory.on_reply("1", runs, 0)
-    assert [known.run.nonce for known in memory.runs_to_rewrite("a", ())] == ["new"]
-    assert [known.run.nonce for known in memory.runs_to_rewrite("b", ())] == ["gave-way", "theirs"]
+def test_node_rewrites_only_its_own_starts_of_newest_tick() -> None:
+    """Older, missed and other nodes' runs are not rewritten. A claim that lost its tick hides no start."""
+    cache = RunCache()
+    runs = [
+        run_called_at(HOUR_MS, "new"),
+        run_called_at(HOUR_MS + 200, "gave-way", "b", state=RunState.TAKEN),
+    ]
+    runs += [run_called_at(0, "old"), run_called_at(2 * HOUR_MS, "missed", state=RunState.MISSED)]
+    runs += [run_called_at(HOUR_MS, "theirs", "b", "k"), run_called_at(0, "mine", "a", "k")]
+    cache.on_reply("1", runs, 0)
+    assert [known.run.nonce for known in cache.runs_to_rewrite("a", ())] == ["new"]
+    assert [known.run.nonce for known in cache.runs_to_rewrite("b", ())] == ["gave-way", "theirs"]
 
 
-def test_a_node_writes_the_end_of_a_run_where_it_is_held_to_go_on() -> None:
-    """An instance went back to older data; a claim that this agent never started is not written anywhere."""
-    memory = RunCache()
-    memory.on_reply("1", [called(HOUR_MS, "claim", state=RunState.RUNNING), called(0, "old")], 0)
-    assert memory.runs_to_rewrite("a", ()) == []
-    older = called(0, "old", state=RunState.RUNNING)
-    assert [known.run.state for known in memory.runs_to_rewrite("a", [older])] == [RunState.DONE]
+def test_node_rewrites_run_end_if_server_still_shows_it_running() -> None:
+    """The server rolled back to older data. A claim that this agent never started is not written anywhere."""
+    cache = RunCache()
+    cache.on_reply("1", [run_called_at(HOUR_MS, "claim", state=RunState.RUNNING), run_called_at(0, "old")], 0)
+    assert cache.runs_to_rewrite("a", ()) == []
+    older = run_called_at(0, "old", state=RunState.RUNNING)
+    assert [known.run.state for known in cache.runs_to_rewrite("a", [older])] == [RunState.DONE]
 
 
 @pytest.mark.parametrize("later_state", [RunState.DONE, RunState.MISSED])
-def test_a_run_that_later_runs_displaced_is_not_written_again(later_state: RunState) -> None:
+def test_run_evicted_by_later_runs_is_not_rewritten(later_state: RunState) -> None:
     """The server would drop it at once, and the agent would repeat the write at every refresh."""
-    memory = RunCache()
+    cache = RunCache()
     runs = [
         replace(run(str(n), later_state if n else RunState.DONE), tick_ms=n * 1000)
         for n in range(MAX_STORED_RUNS + 1)
     ]
     for record in runs:
-        memory.add_own(record, record.tick_ms * NS_PER_MS)
-    assert memory.runs_to_rewrite("a", runs[1:]) == []
-    assert runs[0] in [known.run for known in memory.runs_to_rewrite("a", runs[2:])]
+        cache.add_own(record, record.tick_ms * NS_PER_MS)
+    assert cache.runs_to_rewrite("a", runs[1:]) == []
+    assert runs[0] in [known.run for known in cache.runs_to_rewrite("a", runs[2:])]
 
 
 @pytest.mark.parametrize(("own_tick_ms", "own_since_ms"), [(1000, 3000), (3000, 1000)])
-def test_one_wrong_clock_does_not_prevent_a_rewrite(own_tick_ms: int, own_since_ms: int) -> None:
+def test_one_wrong_clock_does_not_prevent_run_rewrite(own_tick_ms: int, own_since_ms: int) -> None:
     """The stored runs look later by either the callers' clocks or the servers' clocks."""
-    memory = RunCache()
+    cache = RunCache()
     stored = [replace(run(str(n), RunState.DONE), tick_ms=2000) for n in range(MAX_STORED_RUNS)]
-    memory.on_reply("1", stored, 2000 * NS_PER_MS)
-    memory.add_own(replace(run("own", RunState.DONE), tick_ms=own_tick_ms), own_since_ms * NS_PER_MS)
-    assert [known.run.nonce for known in memory.runs_to_rewrite("a", stored)] == ["own"]
+    cache.on_reply("1", stored, 2000 * NS_PER_MS)
+    cache.add_own(replace(run("own", RunState.DONE), tick_ms=own_tick_ms), own_since_ms * NS_PER_MS)
+    assert [known.run.nonce for known in cache.runs_to_rewrite("a", stored)] == ["own"]
 
 
-def test_a_missed_tick_that_no_instance_keeps_any_more_is_forgotten() -> None:
-    """It was started in the end."""
-    memory = RunCache()
-    memory.on_reply("1", [run("m", RunState.MISSED), run("n", RunState.MISSED), run("x")], 0)
-    memory.forget_missed((), "another job")
-    memory.forget_missed({"n"}, "j")
-    assert {known.run.nonce for known in memory.all()} == {"n", "x"}
+def test_missed_run_is_dropped_when_no_server_stores_it() -> None:
+    """The tick was started after all."""
+    cache = RunCache()
+    cache.on_reply("1", [run("m", RunState.MISSED), run("n", RunState.MISSED), run("x")], 0)
+    cache.forget_missed((), "another job")
+    cache.forget_missed({"n"}, "j")
+    assert {known.run.nonce for known in cache.all()} == {"n", "x"}
 
 
-def test_a_run_was_called_before_this_agent_heard_of_it() -> None:
-    """An instance whose clock was set back says that it is yet to come; else it would go on until then."""
-    memory = RunCache()
-    memory.on_reply("1", [run("x", RunState.RUNNING, age_ms=-HOUR_MS)], 5)
-    assert [known.since for known in memory.all()] == [5]
-    assert memory.orphaned_runs("a", (), 5) == []
-    assert [known.run.nonce for known in memory.orphaned_runs("a", (), 6)] == ["x"]
-    assert memory.orphaned_runs("a", {"x"}, 6) == memory.orphaned_runs("b", (), 6) == []
+def test_run_call_time_is_never_after_its_first_reply() -> None:
+    """A server whose clock was set back dates the run in the future, and it would seem to run until then."""
+    cache = RunCache()
+    cache.on_reply("1", [run("x", RunState.RUNNING, age_ms=-HOUR_MS)], 5)
+    assert [known.since for known in cache.all()] == [5]
+    assert cache.orphaned_runs("a", (), 5) == []
+    assert [known.run.nonce for known in cache.orphaned_runs("a", (), 6)] == ["x"]
+    assert cache.orphaned_runs("a", {"x"}, 6) == cache.orphaned_runs("b", (), 6) == []
 
 
-def test_the_memory_is_bounded() -> None:
-    """The run, and the job, that was called longest ago is forgotten."""
-    memory = RunCache()
-    memory.on_reply("1", [run(str(n), age_ms=n) for n in range(MAX_CACHED_RUNS + 5)], 0)
-    assert {known.run.nonce for known in memory.all()} == {str(n) for n in range(MAX_CACHED_RUNS)}
-    memory.on_reply("1", [run("x", age_ms=100 + n, job=f"j{n}") for n in range(MAX_JOBS + 5)], 0)
-    assert len(memory.jobs()) == MAX_JOBS
-    assert memory.runs_of("j", "default")
+def test_run_cache_size_is_bounded() -> None:
+    """The runs and the jobs with the oldest calls are evicted."""
+    cache = RunCache()
+    cache.on_reply("1", [run(str(n), age_ms=n) for n in range(MAX_CACHED_RUNS + 5)], 0)
+    assert {known.run.nonce for known in cache.all()} == {str(n) for n in range(MAX_CACHED_RUNS)}
+    cache.on_reply("1", [run("x", age_ms=100 + n, job=f"j{n}") for n in range(MAX_JOBS + 5)], 0)
+    assert len(cache.jobs()) == MAX_JOBS
+    assert cache.runs_of("j", "default")
 
 
-def test_a_job_whose_only_tick_was_forgotten_is_forgotten_too() -> None:
-    """It stands in nobody's way when another job needs room."""
-    memory = RunCache()
-    memory.on_reply("1", [run("m", RunState.MISSED, job="once-missed")], 0)
-    memory.forget_missed(())
-    assert memory.jobs() == []
+def test_job_is_dropped_with_its_last_cached_run() -> None:
+    """It then takes no space that another job needs."""
+    cache = RunCache()
+    cache.on_reply("1", [run("m", RunState.MISSED, job="once-missed")], 0)
+    cache.forget_missed(())
+    assert cache.jobs() == []
 
 
-def test_a_job_is_found_running_again_after_an_idle_time():
+def test_job_is_found_running_again_after_an_idle_time():
     """The index of active jobs drops a job when its run ends, but not when another node is asked for."""
     cache = RunCache()
     for nonce in ("first", "second"):
@@ -180,7 +183,7 @@ def test_a_job_is_found_running_again_after_an_idle_time():
         assert cache.running("a") == []
 
 
-def test_missed_runs_and_starts_do_not_displace_each_other():
+def test_missed_runs_and_starts_do_not_evict_each_other():
     """A job's missed run must show up in the status however often it has run before."""
     cache = RunCache()
     for state in (RunState.DONE, RunState.MISSED):
@@ -190,7 +193,7 @@ def test_missed_runs_and_starts_do_not_displace_each_other():
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_compression_changes_no_result(seed, monkeypatch):
+def test_run_cache_compression_changes_no_result(seed, monkeypatch):
     """Two caches get the same random operations, and one compresses after each."""
     monkeypatch.setattr(run_cache, "UNCOMPRESSED_JOBS", 1)
     monkeypatch.setattr(run_cache, "MAX_JOBS", 4)

@@ -1,4 +1,4 @@
-"""Who leads next: who goes first, whom a leader names, and when it makes room."""
+"""Choosing the next leader: candidate ranking, named successors and preemption."""
 
 from collections import Counter
 from dataclasses import replace
@@ -29,13 +29,13 @@ NODES = [f"n{number}" for number in range(8)]
 def candidate(
     node: str, *, priority: int = 100, contends: bool = True, sees_majority: bool = True, seen_at: int = 0
 ) -> CandidateNode:
-    """A candidate in few words."""
+    """Build a candidate with default values."""
     return CandidateNode(node, priority, contends, sees_majority, seen_at)
 
 
 @given(st.lists(st.sampled_from(NODES), unique=True, min_size=1), st.data())
-def test_every_candidate_has_a_rank_of_its_own(nodes: list[str], data: st.DataObject) -> None:
-    """Each counts the others, and together they are 0, 1, 2 and so on."""
+def test_every_candidate_has_a_unique_rank(nodes: list[str], data: st.DataObject) -> None:
+    """Each candidate counts those ahead of it, which gives the ranks 0, 1, 2 and so on."""
     priorities = {node: data.draw(st.integers(1, 3)) for node in nodes}
     ranks = [
         len(
@@ -52,8 +52,8 @@ def test_every_candidate_has_a_rank_of_its_own(nodes: list[str], data: st.DataOb
 
 
 @given(st.sampled_from(NODES), st.sampled_from(NODES))
-def test_a_higher_priority_goes_first(one: str, other: str) -> None:
-    """Whatever the hash says."""
+def test_higher_priority_ranks_first(one: str, other: str) -> None:
+    """The hash only breaks ties."""
     assert ranked_before("default", one, 100, [candidate(other, priority=50)]) == []
     assert ranked_before("default", one, 50, [rival := candidate(other, priority=100)]) == [rival]
 
@@ -69,8 +69,8 @@ def test_several_elections_spread_over_the_nodes() -> None:
     assert {best_candidate(f"election {number}", preferred) for number in range(100)} == {"n7"}
 
 
-def test_only_who_would_lead_and_was_seen_within_a_lease_is_live() -> None:
-    """Paused, observing and vanished nodes are waited for by nobody."""
+def test_only_eligible_candidates_seen_within_a_lease_are_live() -> None:
+    """No node waits for paused, observing or vanished nodes."""
     now = 2 * LEASE_NS
     seen = [
         candidate("here", seen_at=now - LEASE_NS + 1),
@@ -81,40 +81,40 @@ def test_only_who_would_lead_and_was_seen_within_a_lease_is_live() -> None:
     assert [found.node for found in live_candidates(seen, now, LEASE_NS)] == ["here"]
 
 
-def test_a_successor_sees_a_majority() -> None:
-    """The best-ranked of those that could win at once, or nobody."""
+def test_best_candidate_must_reach_a_majority() -> None:
+    """The result is the best-ranked node that could win immediately, or None."""
     assert best_candidate("default", [candidate("a", sees_majority=False), candidate("b")]) == "b"
     assert best_candidate("default", [candidate("a", sees_majority=False)]) is None
     assert best_candidate("default", []) is None
 
 
 @given(st.integers(0, 1000), st.integers(0, 10**9))
-def test_the_wait_grows_with_the_rank_and_is_bounded(place: int, round_trip_ns: int) -> None:
-    """At most a second and at most a tenth of the lease; the first waits for nobody."""
+def test_claim_delay_grows_with_rank_and_is_bounded(place: int, round_trip_ns: int) -> None:
+    """It is at most a second and at most a tenth of the lease. The first candidate does not wait."""
     wait = rank_wait_ns(place, round_trip_ns, LEASE_NS)
     assert wait <= rank_wait_ns(place + 1, round_trip_ns, LEASE_NS) <= min(MAX_RANK_WAIT_NS, LEASE_NS // 10)
     assert rank_wait_ns(0, round_trip_ns, LEASE_NS) == 0
 
 
-def test_a_step_is_four_round_trips_and_at_least_10_ms() -> None:
-    """So that the one before has the time to win."""
+def test_claim_delay_step_is_four_round_trips_and_at_least_10_ms() -> None:
+    """This gives the preceding candidate time to win."""
     assert step_ns(0) == 10 * NS_PER_MS
     assert step_ns(20 * NS_PER_MS) == 80 * NS_PER_MS
 
 
 @given(st.integers(0, 10**6), st.integers(0, 10**9))
-def test_the_back_off_doubles_up_to_half_a_lease(failures: int, round_trip_ns: int) -> None:
-    """It never shrinks with more failures, and never goes beyond."""
+def test_claim_backoff_doubles_up_to_half_a_lease(failures: int, round_trip_ns: int) -> None:
+    """It never shrinks with more failures, and never exceeds the limit."""
     longest = max_backoff_ns(failures, round_trip_ns, LEASE_NS)
     assert longest <= max_backoff_ns(failures + 1, round_trip_ns, LEASE_NS) <= LEASE_NS // 2
     assert longest >= min(step_ns(round_trip_ns), LEASE_NS // 2)
 
 
-ABLE = CandidateNode("b", 100, contends=True, sees_majority=True, seen_at=0)
+ELIGIBLE = CandidateNode("b", 100, contends=True, sees_majority=True, seen_at=0)
 
 
-def ask(to: str | None, *candidates: CandidateNode, seen_ms_ago: int = 0) -> SuccessorChoice:
-    """What a leader answers that sees these other nodes."""
+def choose_successor(to: str | None, *candidates: CandidateNode, seen_ms_ago: int = 0) -> SuccessorChoice:
+    """Return the choice of a leader that sees these other nodes."""
     node = Driver()
     node.lead()
     now = round(node.now_ms * NS_PER_MS)
@@ -124,52 +124,60 @@ def ask(to: str | None, *candidates: CandidateNode, seen_ms_ago: int = 0) -> Suc
     return node.elector.choose_successor(to, now)
 
 
-def test_the_best_ranked_able_node_would_be_named() -> None:
-    """Priority goes first; a better one that cannot lead is passed over."""
-    weak, strong = replace(ABLE, priority=50), replace(ABLE, node="c")
-    strongest = replace(ABLE, node="d", priority=200, sees_majority=False)
-    assert ask(None, weak, strong, strongest) == SuccessorChoice("c")
+def test_best_ranked_eligible_node_is_chosen_as_successor() -> None:
+    """Priority decides, but a better node that cannot lead is skipped."""
+    weak, strong = replace(ELIGIBLE, priority=50), replace(ELIGIBLE, node="c")
+    strongest = replace(ELIGIBLE, node="d", priority=200, sees_majority=False)
+    assert choose_successor(None, weak, strong, strongest) == SuccessorChoice("c")
 
 
-def test_the_node_that_is_asked_for_would_be_named() -> None:
-    """Even if another one ranks before it."""
-    assert ask("b", replace(ABLE, priority=50), replace(ABLE, node="c")) == SuccessorChoice("b")
+def test_requested_node_is_chosen_as_successor() -> None:
+    """This holds even if another node ranks higher."""
+    assert choose_successor(
+        "b", replace(ELIGIBLE, priority=50), replace(ELIGIBLE, node="c")
+    ) == SuccessorChoice("b")
 
 
 @pytest.mark.parametrize(
     ("candidate", "sentence"),
     [
-        (replace(ABLE, priority=0), "b only observes: its priority is 0"),
-        (replace(ABLE, contends=False, paused=True, reason="kernel"), "b is paused: kernel"),
-        (replace(ABLE, contends=False, paused=True), "b is paused"),
-        (replace(ABLE, contends=False, fit=False, reason="load 9.1"), "b is unhealthy: load 9.1"),
-        (replace(ABLE, contends=False), "b is not eligible to lead: `leader status` there says why"),
-        (replace(ABLE, sees_majority=False), "b cannot reach a majority of the Redis servers"),
+        (replace(ELIGIBLE, priority=0), "b only observes: its priority is 0"),
+        (replace(ELIGIBLE, contends=False, paused=True, reason="kernel"), "b is paused: kernel"),
+        (replace(ELIGIBLE, contends=False, paused=True), "b is paused"),
+        (replace(ELIGIBLE, contends=False, fit=False, reason="load 9.1"), "b is unhealthy: load 9.1"),
+        (replace(ELIGIBLE, contends=False), "b is not eligible to lead: `leader status` there says why"),
+        (replace(ELIGIBLE, sees_majority=False), "b cannot reach a majority of the Redis servers"),
     ],
 )
-def test_a_node_that_cannot_lead_is_refused_with_the_reason(candidate: CandidateNode, sentence: str) -> None:
-    """The same sentence stands alone, and in the list of all when nobody was named."""
-    assert ask("b", candidate) == SuccessorChoice("", sentence)
-    assert ask(None, candidate) == SuccessorChoice("", f"no other node is able to lead: {sentence}")
+def test_ineligible_successor_is_refused_with_reason(candidate: CandidateNode, sentence: str) -> None:
+    """The same message appears alone, or in the list of all nodes if no successor was requested."""
+    assert choose_successor("b", candidate) == SuccessorChoice("", sentence)
+    assert choose_successor(None, candidate) == SuccessorChoice(
+        "", f"no other node is able to lead: {sentence}"
+    )
 
 
-def test_a_node_not_seen_for_a_lease_is_refused() -> None:
-    """How long ago it was seen is said; a moment before that, it is named."""
-    assert ask("b", ABLE, seen_ms_ago=LEASE_MS) == SuccessorChoice("", "b was last seen 12 s ago")
-    assert ask("b", ABLE, seen_ms_ago=LEASE_MS - 1) == SuccessorChoice("b")
+def test_successor_not_seen_for_a_lease_is_refused() -> None:
+    """The message says when the node was last seen. Just before the lease has passed, it is accepted."""
+    assert choose_successor("b", ELIGIBLE, seen_ms_ago=LEASE_MS) == SuccessorChoice(
+        "", "b was last seen 12 s ago"
+    )
+    assert choose_successor("b", ELIGIBLE, seen_ms_ago=LEASE_MS - 1) == SuccessorChoice("b")
 
 
-def test_an_unknown_node_and_this_node_itself_are_refused() -> None:
-    """Whoever mistypes a name sees the right ones."""
-    others = (ABLE, replace(ABLE, node="c"))
-    assert ask("x", *others).refusal == "no other node of default is called x: the others are b, c"
-    assert ask("x").refusal == "no other node of default is called x: the others are none"
-    assert ask("a", *others).refusal == "a is the node that leads default already"
-    assert ask(None) == SuccessorChoice("", "there is no other node")
+def test_unknown_node_or_current_leader_is_refused_as_successor() -> None:
+    """After a mistyped name, the message lists the valid ones."""
+    others = (ELIGIBLE, replace(ELIGIBLE, node="c"))
+    assert (
+        choose_successor("x", *others).refusal == "no other node of default is called x: the others are b, c"
+    )
+    assert choose_successor("x").refusal == "no other node of default is called x: the others are none"
+    assert choose_successor("a", *others).refusal == "a is the node that leads default already"
+    assert choose_successor(None) == SuccessorChoice("", "there is no other node")
 
 
-def test_a_node_that_does_not_lead_says_who_does() -> None:
-    """As far as a majority of the instances names somebody; before any has answered, it is unknown."""
+def test_follower_refuses_to_choose_successor_and_names_the_leader() -> None:
+    """A majority of the instances must name the leader. Before any reply, the leader is unknown."""
     node = Driver()
     unknown = "a does not lead default: who does is unknown: this node sees no majority"
     assert node.elector.choose_successor(None, 0).refusal == unknown
@@ -178,42 +186,42 @@ def test_a_node_that_does_not_lead_says_who_does() -> None:
 
 
 DELAY_NS = 30_000 * NS_PER_MS
-US, BETTER = LeaseHolder("a", "i", 7), LeaseHolder("b", "i", 8)
+OWN_HOLDER, SUCCESSOR = LeaseHolder("a", "i", 7), LeaseHolder("b", "i", 8)
 
 
-def tried() -> PreemptionPolicy:
-    """What a node knows that has just made room for b."""
-    preference = PreemptionPolicy("default", 50, 30_000, LEASE_NS)
-    preference.update_candidates([CandidateNode("b", 100, True, True, 0)], 0)
-    preference.begin_attempt("b", US.term, 0)
-    return preference
+def policy_after_attempt() -> PreemptionPolicy:
+    """Return the policy of a node that has just handed over to b."""
+    policy = PreemptionPolicy("default", 50, 30_000, LEASE_NS)
+    policy.update_candidates([CandidateNode("b", 100, True, True, 0)], 0)
+    policy.begin_attempt("b", OWN_HOLDER.term, 0)
+    return policy
 
 
-def see(preference: PreemptionPolicy, holder: LeaseHolder | None, since: int, until: int) -> None:
-    """The records name this holder from one instant to another, looked at each second."""
+def observe_holder(policy: PreemptionPolicy, holder: LeaseHolder | None, since: int, until: int) -> None:
+    """Observe this holder once a second, from `since` to `until`."""
     for now in range(since, until + 1, 1000 * NS_PER_MS):
-        preference.evaluate_attempt(holder, now)
+        policy.evaluate_attempt(holder, now)
 
 
-def test_a_successor_that_leads_when_the_pause_is_over_has_succeeded() -> None:
-    """The next one is waited for no longer than this one was."""
-    preference = tried()
-    see(preference, BETTER, 1000 * NS_PER_MS, DELAY_NS)
-    see(preference, LeaseHolder("a", "i", 9), DELAY_NS + 1, DELAY_NS + LEASE_NS)
-    assert preference.current_delay_ns == DELAY_NS
+def test_preemption_succeeds_if_successor_still_leads_after_the_delay() -> None:
+    """The delay before the next preemption stays the same."""
+    policy = policy_after_attempt()
+    observe_holder(policy, SUCCESSOR, 1000 * NS_PER_MS, DELAY_NS)
+    observe_holder(policy, LeaseHolder("a", "i", 9), DELAY_NS + 1, DELAY_NS + LEASE_NS)
+    assert policy.current_delay_ns == DELAY_NS
 
 
-def test_whoever_else_leads_before_makes_it_fail() -> None:
-    """Each such failure doubles the pause."""
-    preference = tried()
-    see(preference, BETTER, 1000 * NS_PER_MS, DELAY_NS // 2)
-    preference.evaluate_attempt(LeaseHolder("a", "i", 9), DELAY_NS // 2 + 1)
-    assert preference.current_delay_ns == 2 * DELAY_NS
+def test_preemption_fails_if_another_node_leads_before_the_delay_ends() -> None:
+    """Each such failure doubles the delay."""
+    policy = policy_after_attempt()
+    observe_holder(policy, SUCCESSOR, 1000 * NS_PER_MS, DELAY_NS // 2)
+    policy.evaluate_attempt(LeaseHolder("a", "i", 9), DELAY_NS // 2 + 1)
+    assert policy.current_delay_ns == 2 * DELAY_NS
 
 
-def test_a_claim_that_its_node_has_not_heard_of_is_no_success() -> None:
-    """Its records name the successor for less than a lease, since nobody renews them."""
-    preference = tried()
-    see(preference, BETTER, DELAY_NS, DELAY_NS + LEASE_NS // 2)
-    preference.evaluate_attempt(LeaseHolder("a", "i", 9), DELAY_NS + LEASE_NS)
-    assert preference.current_delay_ns == 2 * DELAY_NS
+def test_preemption_fails_if_successor_never_renews_its_claim() -> None:
+    """The successor never saw its grants, so the records name it for less than a lease."""
+    policy = policy_after_attempt()
+    observe_holder(policy, SUCCESSOR, DELAY_NS, DELAY_NS + LEASE_NS // 2)
+    policy.evaluate_attempt(LeaseHolder("a", "i", 9), DELAY_NS + LEASE_NS)
+    assert policy.current_delay_ns == 2 * DELAY_NS

@@ -1,4 +1,4 @@
-"""One holder's life."""
+"""The life cycle of one lease holder."""
 
 import pytest
 
@@ -25,16 +25,16 @@ RENEW = RenewLease(HOLDER, LEASE_MS)
 RESUME = ResumeLease(OLD, "a-1", LEASE_MS)
 
 
-def made(stage: TenureStage = TenureStage.CLAIMING) -> LeaseTenure:
-    """A tenure of three instances, all asked."""
+def make_tenure(stage: TenureStage = TenureStage.CLAIMING) -> LeaseTenure:
+    """Build a tenure that has sent requests to all three instances."""
     return LeaseTenure(HOLDER, stage, 0, VOTERS, CONFIGURATION, ancestors=(OLD,), requested={"x", "y", "z"})
 
 
 @pytest.mark.parametrize("stage", TenureStage)
 @pytest.mark.parametrize("operation", [TAKE, RENEW, RESUME], ids=["take", "renew", "resume"])
-def test_a_grant_counts_only_while_votes_are_collected(stage: TenureStage, operation: LeaseOperation) -> None:
+def test_grant_counts_only_while_votes_are_collected(stage: TenureStage, operation: LeaseOperation) -> None:
     """In every other stage it is an observation."""
-    assert made(stage).counts_as_vote(operation) == (stage in COLLECTING)
+    assert make_tenure(stage).counts_as_vote(operation) == (stage in COLLECTING)
 
 
 @pytest.mark.parametrize(
@@ -49,24 +49,24 @@ def test_a_grant_counts_only_while_votes_are_collected(stage: TenureStage, opera
     ],
     ids=str,
 )
-def test_what_was_asked_for_another_holder_is_no_vote(operation: LeaseOperation) -> None:
-    """Another term, another incarnation, or nothing that grants."""
-    assert not made(TenureStage.LEADING).counts_as_vote(operation)
+def test_grant_for_another_holder_is_not_a_vote(operation: LeaseOperation) -> None:
+    """The request has another term or incarnation, or is of a kind that grants nothing."""
+    assert not make_tenure(TenureStage.LEADING).counts_as_vote(operation)
 
 
 @pytest.mark.parametrize("stage", [stage for stage in TenureStage if stage not in COLLECTING])
-def test_giving_up_forgets_every_grant(stage: TenureStage) -> None:
-    """So that nothing can be computed from them any more."""
-    tenure = made(TenureStage.LEADING)
+def test_giving_up_tenure_discards_all_grants(stage: TenureStage) -> None:
+    """No deadline can then be computed from them."""
+    tenure = make_tenure(TenureStage.LEADING)
     tenure.grant("x", "px", 1)
     tenure.enter(stage, 5)
     assert not tenure.grants
     assert tenure.deadline is None
 
 
-def test_it_leads_only_in_its_stage_and_before_its_deadline() -> None:
-    """Both are needed."""
-    tenure = made()
+def test_tenure_leads_only_in_leading_stage_and_before_deadline() -> None:
+    """Both conditions are required."""
+    tenure = make_tenure()
     tenure.grant("x", "px", 10)
     tenure.grant("y", "py", 20)
     deadline = 10 + 900 * NS_PER_MS
@@ -77,17 +77,17 @@ def test_it_leads_only_in_its_stage_and_before_its_deadline() -> None:
     assert not tenure.leads(deadline)
 
 
-def test_an_older_grant_of_the_same_instance_is_dropped() -> None:
-    """The newest sending is what counts, in whatever order the answers come."""
-    tenure = made()
+def test_older_grant_of_the_same_instance_is_dropped() -> None:
+    """The newest request counts, in whatever order the replies arrive."""
+    tenure = make_tenure()
     tenure.grant("x", "px", 20)
     tenure.grant("x", "px", 10)
     assert tenure.grants["x"].sent_at == 20
 
 
-def test_a_grant_takes_a_refusal_and_a_silence_back() -> None:
+def test_grant_clears_earlier_refusal_and_timeout() -> None:
     """The instance votes after all."""
-    tenure = made()
+    tenure = make_tenure()
     tenure.refused.add("x")
     tenure.unknown.add("x")
     tenure.grant("x", "px", 1)
@@ -95,14 +95,14 @@ def test_a_grant_takes_a_refusal_and_a_silence_back() -> None:
     assert not tenure.unknown
 
 
-def test_it_is_hopeless_when_too_few_are_left_to_answer() -> None:
-    """Refusals and silences count, also a grant by a process that has already voted."""
-    tenure = made()
+def test_claim_cannot_win_when_too_few_servers_remain() -> None:
+    """Refusals and timeouts count against it, as does a grant from a process that has already voted."""
+    tenure = make_tenure()
     tenure.refused.add("x")
     assert not tenure.cannot_win()
     tenure.unknown.add("y")
     assert tenure.cannot_win()
-    twice = made()
+    twice = make_tenure()
     twice.refused.add("z")
     twice.grant("x", "the one server", 1)
     twice.grant("y", "the one server", 1)

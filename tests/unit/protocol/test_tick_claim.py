@@ -1,4 +1,4 @@
-"""One call of `once`: when it asks whom, and what it decides."""
+"""One call of `once`: the requests that it sends and the decision that it reaches."""
 
 from collections.abc import Iterable
 from dataclasses import replace
@@ -30,441 +30,450 @@ NAMES = ("1", "2", "3")
 LEASE_MS = 10_000
 CALLED_MS = 1_790_000_000_000
 HOLDER = LeaseHolder("a", "i", 7)
-EVERYBODY = frozenset({"a", "b"})
+ALL_NODES = frozenset({"a", "b"})
 
 
-def wish(*, wait_ms: int = 20_000, overlaps: bool = True, reruns: bool = False) -> JobClaimRequest:
-    """What a call asks for, in few words."""
+def claim_request(*, wait_ms: int = 20_000, overlaps: bool = True, reruns: bool = False) -> JobClaimRequest:
+    """Build a claim request with default values."""
     return JobClaimRequest("report", "mine", "a", "default", CALLED_MS, 45_000, wait_ms, overlaps, reruns)
 
 
-def other(state: RunState = RunState.RUNNING, *, before_ms: int = 0) -> RunRecord:
-    """A run of another call, made so long before by the clock of its node; what an instance says is wrong."""
+def other_run(state: RunState = RunState.RUNNING, *, before_ms: int = 0) -> RunRecord:
+    """Build another node's run, called `before_ms` earlier by that node's clock. Its stored age is wrong."""
     return RunRecord("report", "other", state, "b", "default", 6, CALLED_MS - before_ms, age_ms=3_600_000)
 
 
-class Driver:
-    """A tick with its surroundings, and the moment."""
+class ClaimDriver:
+    """One claimer with a test-controlled cluster state and clock."""
 
     def __init__(self, asked: JobClaimRequest, *, leads: bool, now_ms: int = 0) -> None:
         self.now = now_ms * NS_PER_MS
         self.holder = HOLDER if leads else None
         self.answering = frozenset(NAMES)
-        self.alive = self.seen_lately = EVERYBODY
-        self.memory = RunCache()
-        self.tick = ScheduledRunClaimer(asked, JointQuorum((NAMES,)), LEASE_MS, self.now, self.memory)
+        self.alive = self.seen_lately = ALL_NODES
+        self.cache = RunCache()
+        self.claimer = ScheduledRunClaimer(asked, JointQuorum((NAMES,)), LEASE_MS, self.now, self.cache)
 
     def step(self) -> list[PerServerRunOperation]:
-        """What is to be asked now."""
-        return self.tick.step(
+        """Return the requests that are due now."""
+        return self.claimer.step(
             JobClaimClusterState(self.holder, self.answering, self.alive, self.seen_lately), self.now
         )
 
     def answer(
         self, instances: Iterable[str], verdict: RunOperationVerdict, *runs: RunRecord
     ) -> list[PerServerRunOperation]:
-        """Let these instances answer, and return what is asked next."""
+        """Deliver replies from these instances, and return the next requests."""
         for name in instances:
-            self.memory.on_reply(name, runs, self.now)
-            self.tick.on_reply(name, f"p{name}", RunOperationResult(verdict, runs), self.now)
+            self.cache.on_reply(name, runs, self.now)
+            self.claimer.on_reply(name, f"p{name}", RunOperationResult(verdict, runs), self.now)
         return self.step()
 
     def notice(self, run: RunRecord) -> list[PerServerRunOperation]:
-        """Let an instance publish a run, and return what is asked next."""
-        self.memory.on_published(run, self.now)
-        self.tick.on_published(run, self.now)
+        """Publish a run from an instance, and return the next requests."""
+        self.cache.on_published(run, self.now)
+        self.claimer.on_published(run, self.now)
         return self.step()
 
     def is_decided(self) -> bool:
-        """Whether there is a decision."""
-        return self.tick.decision is not None
+        """Return whether the claimer has decided."""
+        return self.claimer.decision is not None
 
     def pass_ms(self, milliseconds: int) -> list[PerServerRunOperation]:
-        """Let time pass, and return what is asked then."""
+        """Advance time, and return the requests that are then due."""
         self.now += milliseconds * NS_PER_MS
         return self.step()
 
 
-def test_the_leader_claims_at_every_instance_and_wins_with_a_majority() -> None:
-    """The claim names the very holder; it waits for the third answer, which may show a younger start."""
-    driver = Driver(wish(), leads=True)
-    asks = driver.step()
-    assert [ask.instance for ask in asks] == list(NAMES)
+def test_leader_claims_tick_on_every_server_and_wins_with_majority() -> None:
+    """The claim names the exact holder. It waits for the third reply, which may show a more recent start."""
+    driver = ClaimDriver(claim_request(), leads=True)
+    requests = driver.step()
+    assert [request.instance for request in requests] == list(NAMES)
     assert all(
-        isinstance(ask.operation, ClaimScheduledRun) and ask.operation.holder == HOLDER for ask in asks
+        isinstance(request.operation, ClaimScheduledRun) and request.operation.holder == HOLDER
+        for request in requests
     )
     assert driver.answer("12", RunOperationVerdict.GRANTED) == []
     assert not driver.is_decided()
     driver.answer("3", RunOperationVerdict.GRANTED)
-    assert driver.tick.decision is JobClaimDecision.YOURS
-    assert driver.tick.term == HOLDER.term
+    assert driver.claimer.decision is JobClaimDecision.YOURS
+    assert driver.claimer.term == HOLDER.term
 
 
-def test_an_instance_that_is_known_to_be_silent_is_not_waited_for() -> None:
+def test_tick_claim_does_not_wait_for_unresponsive_server() -> None:
     """A dead instance does not delay a job."""
-    driver = Driver(wish(), leads=True)
+    driver = ClaimDriver(claim_request(), leads=True)
     driver.answering = frozenset("12")
     driver.step()
     driver.answer("12", RunOperationVerdict.GRANTED)
-    assert driver.tick.decision is JobClaimDecision.YOURS
+    assert driver.claimer.decision is JobClaimDecision.YOURS
 
 
-def test_one_instance_that_knows_a_younger_start_is_enough_to_refuse() -> None:
-    """Whatever a majority has granted: the others may have lost their data."""
-    driver = Driver(wish(), leads=True)
+def test_tick_claim_is_refused_if_one_server_has_a_recent_start() -> None:
+    """This overrides a majority of grants, because those servers may have lost their data."""
+    driver = ClaimDriver(claim_request(), leads=True)
     driver.step()
     driver.answer("12", RunOperationVerdict.GRANTED)
-    driver.answer("3", RunOperationVerdict.STARTED, other())
-    assert driver.tick.decision is JobClaimDecision.TAKEN
-    assert driver.tick.conflicting_run == other()
+    driver.answer("3", RunOperationVerdict.STARTED, other_run())
+    assert driver.claimer.decision is JobClaimDecision.TAKEN
+    assert driver.claimer.conflicting_run == other_run()
 
 
-def test_grants_do_not_win_once_the_leadership_is_over() -> None:
-    """The last answer comes too late; what a majority then shows as standing is ours all the same."""
-    driver = Driver(wish(), leads=True)
+def test_tick_grants_after_leadership_loss_need_confirmation_by_read() -> None:
+    """The last reply arrives too late. The claim still wins if a majority then shows it as stored."""
+    driver = ClaimDriver(claim_request(), leads=True)
     driver.step()
     driver.answer("1", RunOperationVerdict.GRANTED)
     driver.holder = None
-    asks = driver.answer("23", RunOperationVerdict.GRANTED)
+    requests = driver.answer("23", RunOperationVerdict.GRANTED)
     assert not driver.is_decided()
-    assert all(isinstance(ask.operation, ReadRuns) for ask in asks)
-    driver.answer(NAMES, RunOperationVerdict.SEEN, wish().run(RunState.RUNNING, HOLDER.term))
-    assert driver.tick.decision is JobClaimDecision.YOURS
+    assert all(isinstance(request.operation, ReadRuns) for request in requests)
+    driver.answer(NAMES, RunOperationVerdict.SEEN, claim_request().run(RunState.RUNNING, HOLDER.term))
+    assert driver.claimer.decision is JobClaimDecision.YOURS
 
 
-def test_a_claim_that_stood_already_is_ours_also_without_leading() -> None:
-    """The first answer was lost, and the agent was restarted."""
-    driver = Driver(wish(), leads=False)
+def test_tick_claim_already_stored_on_majority_wins_without_leadership() -> None:
+    """The first reply was lost, and the agent was restarted."""
+    driver = ClaimDriver(claim_request(), leads=False)
     driver.step()
-    driver.answer("12", RunOperationVerdict.SEEN, wish().run(RunState.RUNNING, 7))
+    driver.answer("12", RunOperationVerdict.SEEN, claim_request().run(RunState.RUNNING, 7))
     assert not driver.is_decided()
     driver.answer("3", RunOperationVerdict.SEEN)
-    assert driver.tick.decision is JobClaimDecision.YOURS
+    assert driver.claimer.decision is JobClaimDecision.YOURS
 
 
-def test_who_does_not_lead_looks_at_once_and_then_every_beat() -> None:
-    """Notices may be lost."""
-    driver = Driver(wish(), leads=False)
-    assert [type(ask.operation) for ask in driver.step()] == [ReadRuns] * 3
+def test_follower_reads_runs_immediately_and_then_every_heartbeat() -> None:
+    """Notifications may be lost."""
+    driver = ClaimDriver(claim_request(), leads=False)
+    assert [type(request.operation) for request in driver.step()] == [ReadRuns] * 3
     assert driver.answer(NAMES, RunOperationVerdict.SEEN) == []
-    assert driver.tick.wake_at == LEASE_MS * NS_PER_MS // 3
+    assert driver.claimer.wake_at == LEASE_MS * NS_PER_MS // 3
     assert len(driver.pass_ms(3334)) == 3
 
 
 @pytest.mark.parametrize("before_ms", [0, 44_999, -44_999])
-def test_a_waiter_leaves_when_an_instance_shows_a_start_within_the_gap(before_ms: int) -> None:
-    """Of any state but a missed tick."""
-    driver = Driver(wish(), leads=False)
+def test_waiting_call_ends_when_server_shows_start_within_gap(before_ms: int) -> None:
+    """Any state except "missed" counts as a start."""
+    driver = ClaimDriver(claim_request(), leads=False)
     driver.step()
-    driver.answer("12", RunOperationVerdict.SEEN, other(RunState.DONE, before_ms=before_ms))
-    assert driver.tick.decision is JobClaimDecision.TAKEN
+    driver.answer("12", RunOperationVerdict.SEEN, other_run(RunState.DONE, before_ms=before_ms))
+    assert driver.claimer.decision is JobClaimDecision.TAKEN
 
 
-def test_a_notice_is_reason_to_ask_at_once_and_decides_nothing() -> None:
-    """What instances show counts; the start of another tick is no reason, however late its notice comes."""
+def test_run_notification_triggers_immediate_read_but_no_decision() -> None:
+    """Only replies decide. A start of another tick triggers no read, however late its notification is."""
     for before_ms, asked, decision in ((0, NAMES, JobClaimDecision.TAKEN), (50_000, (), None)):
-        driver = Driver(wish(), leads=False)
+        driver = ClaimDriver(claim_request(), leads=False)
         driver.step()
         assert driver.answer(NAMES, RunOperationVerdict.SEEN) == []
-        assert [ask.instance for ask in driver.notice(other(before_ms=before_ms))] == list(asked)
+        assert [request.instance for request in driver.notice(other_run(before_ms=before_ms))] == list(asked)
         assert not driver.is_decided()
-        driver.answer("12", RunOperationVerdict.SEEN, other(before_ms=before_ms))
-        assert driver.tick.decision is decision
+        driver.answer("12", RunOperationVerdict.SEEN, other_run(before_ms=before_ms))
+        assert driver.claimer.decision is decision
 
 
-def test_a_start_that_was_published_and_lost_stands_in_the_way() -> None:
-    """Enough instances are asked after the notice, and none shows it: they have lost their data."""
-    driver = Driver(wish(), leads=True)
-    driver.memory.on_published(other(), driver.now)
+def test_published_start_blocks_tick_claim_even_if_servers_lost_it() -> None:
+    """Enough servers reply after the notification and none shows the start, so they have lost their data."""
+    driver = ClaimDriver(claim_request(), leads=True)
+    driver.cache.on_published(other_run(), driver.now)
     driver.pass_ms(1)
     driver.answer("1", RunOperationVerdict.GRANTED)
     assert not driver.is_decided()
     driver.answer("2", RunOperationVerdict.GRANTED)
-    assert driver.tick.decision is JobClaimDecision.TAKEN
+    assert driver.claimer.decision is JobClaimDecision.TAKEN
 
 
-def test_a_claim_names_all_starts_that_were_judged() -> None:
-    """One that it did not know is shown to it, judged, and named in the claim that follows at once."""
-    driver = Driver(wish(), leads=True)
-    driver.memory.on_reply("1", [replace(other(before_ms=60_000), nonce="known")], driver.now)
-    (ask, *_) = driver.step()
-    assert isinstance(ask.operation, ClaimScheduledRun)
-    assert ask.operation.cleared == ("known",)
-    (again,) = driver.answer("1", RunOperationVerdict.STARTED, other(before_ms=120_000))
-    assert isinstance(again.operation, ClaimScheduledRun)
-    assert (again.instance, again.operation.cleared) == ("1", ("known", "other"))
+def test_tick_claim_lists_all_starts_already_checked() -> None:
+    """A start that the claimer did not know is returned, checked, and listed in an immediate retry."""
+    driver = ClaimDriver(claim_request(), leads=True)
+    driver.cache.on_reply("1", [replace(other_run(before_ms=60_000), nonce="known")], driver.now)
+    (request, *_) = driver.step()
+    assert isinstance(request.operation, ClaimScheduledRun)
+    assert request.operation.cleared == ("known",)
+    (retry,) = driver.answer("1", RunOperationVerdict.STARTED, other_run(before_ms=120_000))
+    assert isinstance(retry.operation, ClaimScheduledRun)
+    assert (retry.instance, retry.operation.cleared) == ("1", ("known", "other"))
 
 
-def test_starts_that_are_too_many_to_be_remembered_are_judged_all_the_same() -> None:
-    """An instance that went back to older data shows some that nobody else does."""
-    driver = Driver(wish(), leads=True)
-    long_ago = replace(other(before_ms=60_000 * MAX_CACHED_RUNS * 2), age_ms=60_000 * MAX_CACHED_RUNS * 2)
+def test_start_too_old_for_run_cache_is_still_checked() -> None:
+    """A server that rolled back to older data returns starts that no other server has."""
+    driver = ClaimDriver(claim_request(), leads=True)
+    long_ago = replace(other_run(before_ms=60_000 * MAX_CACHED_RUNS * 2), age_ms=60_000 * MAX_CACHED_RUNS * 2)
     later = [
-        replace(other(before_ms=60_000 * n), age_ms=60_000 * n, nonce=f"later-{n}")
+        replace(other_run(before_ms=60_000 * n), age_ms=60_000 * n, nonce=f"later-{n}")
         for n in range(1, MAX_CACHED_RUNS + 1)
     ]
-    driver.memory.on_reply("2", later, driver.now)
+    driver.cache.on_reply("2", later, driver.now)
     driver.step()
-    (again,) = driver.answer("1", RunOperationVerdict.STARTED, long_ago)
-    assert isinstance(again.operation, ClaimScheduledRun)
-    assert "other" in again.operation.cleared
+    (retry,) = driver.answer("1", RunOperationVerdict.STARTED, long_ago)
+    assert isinstance(retry.operation, ClaimScheduledRun)
+    assert "other" in retry.operation.cleared
 
 
 @pytest.mark.parametrize("age_ms", [0, 60_000, -3_600_000])
-def test_the_clocks_of_instances_do_not_date_a_start(age_ms: int) -> None:
-    """All of them may be set before this agent sees it; the clocks of the two callers say how it was."""
+def test_tick_decision_ignores_server_clocks(age_ms: int) -> None:
+    """All of them may be changed before this agent sees the start, so the two callers' clocks decide."""
     for before_ms, decision in ((2_000, JobClaimDecision.TAKEN), (60_000, JobClaimDecision.YOURS)):
-        driver = Driver(wish(), leads=True)
+        driver = ClaimDriver(claim_request(), leads=True)
         driver.step()
-        driver.answer(NAMES, RunOperationVerdict.GRANTED, replace(other(before_ms=before_ms), age_ms=age_ms))
-        assert driver.tick.decision is decision
+        driver.answer(
+            NAMES, RunOperationVerdict.GRANTED, replace(other_run(before_ms=before_ms), age_ms=age_ms)
+        )
+        assert driver.claimer.decision is decision
 
 
-def test_nothing_was_called_after_it_was_heard_of() -> None:
-    """A node whose clock is far ahead has started what this one calls only now: that was another tick."""
-    driver = Driver(wish(), leads=True, now_ms=3_600_000)
-    driver.memory.on_published(other(), 0)
+def test_start_seen_long_before_the_call_belongs_to_another_tick() -> None:
+    """A node whose clock is far ahead started it with the tick time that this node reaches only now."""
+    driver = ClaimDriver(claim_request(), leads=True, now_ms=3_600_000)
+    driver.cache.on_published(other_run(), 0)
     driver.step()
-    driver.answer(NAMES, RunOperationVerdict.GRANTED, other())
-    assert driver.tick.decision is JobClaimDecision.YOURS
+    driver.answer(NAMES, RunOperationVerdict.GRANTED, other_run())
+    assert driver.claimer.decision is JobClaimDecision.YOURS
 
 
-def test_a_start_by_a_clock_that_is_ahead_is_of_this_tick_if_it_is_heard_of_now() -> None:
-    """It was called before that, whatever the clock of its node shows."""
-    driver = Driver(wish(), leads=False)
+def test_future_dated_start_first_seen_now_belongs_to_this_tick() -> None:
+    """It was called before it was seen, whatever its node's clock shows."""
+    driver = ClaimDriver(claim_request(), leads=False)
     driver.step()
-    driver.answer(NAMES, RunOperationVerdict.SEEN, other(before_ms=-3_600_000))
-    assert driver.tick.decision is JobClaimDecision.TAKEN
+    driver.answer(NAMES, RunOperationVerdict.SEEN, other_run(before_ms=-3_600_000))
+    assert driver.claimer.decision is JobClaimDecision.TAKEN
 
 
-def test_a_job_of_that_name_in_another_election_is_another_job() -> None:
-    """Its starts stand in nobody's way here."""
-    driver = Driver(wish(), leads=True)
+def test_same_job_name_in_another_election_does_not_block_tick_claim() -> None:
+    """It is a different job."""
+    driver = ClaimDriver(claim_request(), leads=True)
     driver.step()
-    driver.answer(NAMES, RunOperationVerdict.GRANTED, replace(other(), election="reports"))
-    assert driver.tick.decision is JobClaimDecision.YOURS
+    driver.answer(NAMES, RunOperationVerdict.GRANTED, replace(other_run(), election="reports"))
+    assert driver.claimer.decision is JobClaimDecision.YOURS
 
 
 @pytest.mark.parametrize(
     ("before_ms", "decision"),
     [(44_999, JobClaimDecision.TAKEN), (45_000, JobClaimDecision.YOURS), (-5_000, JobClaimDecision.TAKEN)],
 )
-def test_the_gap_is_counted_from_call_to_call(before_ms: int, decision: JobClaimDecision) -> None:
-    """A tick that was claimed late costs the next one nothing, and a late claim is still of its own tick."""
-    driver = Driver(wish(), leads=False)
+def test_gap_is_measured_between_call_times(before_ms: int, decision: JobClaimDecision) -> None:
+    """A late claim does not affect the next tick, and still belongs to its own tick."""
+    driver = ClaimDriver(claim_request(), leads=False)
     driver.step()
     driver.answer(NAMES, RunOperationVerdict.SEEN)
     driver.now += 18_000 * NS_PER_MS
     driver.holder = HOLDER
-    asks = driver.step()
+    requests = driver.step()
     assert all(
-        isinstance(ask.operation, ClaimScheduledRun) and ask.operation.run.age_ms == 18_000 for ask in asks
+        isinstance(request.operation, ClaimScheduledRun) and request.operation.run.age_ms == 18_000
+        for request in requests
     )
-    driver.answer(NAMES, RunOperationVerdict.GRANTED, other(before_ms=before_ms))
-    assert driver.tick.decision is decision
+    driver.answer(NAMES, RunOperationVerdict.GRANTED, other_run(before_ms=before_ms))
+    assert driver.claimer.decision is decision
 
 
-def test_a_call_that_is_asked_again_is_as_old_as_at_first() -> None:
-    """Its agent was restarted in between; what it claims is as old as the first asking."""
-    driver = Driver(replace(wish(), called_at=6_000 * NS_PER_MS), leads=True, now_ms=10_000)
-    (ask, *_) = driver.step()
-    assert isinstance(ask.operation, ClaimScheduledRun)
-    assert ask.operation.run.age_ms == 4_000
+def test_retried_call_keeps_its_original_call_time() -> None:
+    """The agent was restarted in between. The claim's age counts from the first request."""
+    driver = ClaimDriver(replace(claim_request(), called_at=6_000 * NS_PER_MS), leads=True, now_ms=10_000)
+    (request, *_) = driver.step()
+    assert isinstance(request.operation, ClaimScheduledRun)
+    assert request.operation.run.age_ms == 4_000
 
 
-@pytest.mark.parametrize("run", [other(before_ms=45_000), other(RunState.MISSED)])
-def test_an_older_start_and_a_missed_tick_stand_in_nobodys_way(run: RunRecord) -> None:
-    """They belong to another tick, or are no start."""
-    driver = Driver(wish(), leads=True)
+@pytest.mark.parametrize("run", [other_run(before_ms=45_000), other_run(RunState.MISSED)])
+def test_start_outside_gap_or_missed_run_does_not_block_tick_claim(run: RunRecord) -> None:
+    """The first belongs to another tick, and the second is not a start."""
+    driver = ClaimDriver(claim_request(), leads=True)
     driver.step()
     driver.answer(NAMES, RunOperationVerdict.GRANTED, run)
-    assert driver.tick.decision is JobClaimDecision.YOURS
+    assert driver.claimer.decision is JobClaimDecision.YOURS
 
 
-def test_a_waiter_that_becomes_the_leader_claims_at_once() -> None:
-    """It does not wait for the next beat."""
-    driver = Driver(wish(), leads=False)
+def test_waiting_follower_claims_tick_immediately_on_becoming_leader() -> None:
+    """It does not wait for the next heartbeat."""
+    driver = ClaimDriver(claim_request(), leads=False)
     driver.step()
     driver.answer(NAMES, RunOperationVerdict.SEEN)
     driver.holder = HOLDER
-    assert [type(ask.operation) for ask in driver.step()] == [ClaimScheduledRun] * 3
+    assert [type(request.operation) for request in driver.step()] == [ClaimScheduledRun] * 3
 
 
-def test_a_look_that_shows_our_claim_once_we_lead_again_needs_no_claim_there() -> None:
-    """The agent was killed within its claim, and resumed its leadership while it looked."""
-    driver = Driver(wish(), leads=False)
+def test_own_stored_tick_claim_counts_as_grant_after_leadership_resumes() -> None:
+    """The agent was killed during its claim, and resumed its leadership while it was reading the runs."""
+    driver = ClaimDriver(claim_request(), leads=False)
     driver.step()
     driver.holder = HOLDER
     driver.step()
-    driver.answer("1", RunOperationVerdict.SEEN, wish().run(RunState.RUNNING, HOLDER.term))
+    driver.answer("1", RunOperationVerdict.SEEN, claim_request().run(RunState.RUNNING, HOLDER.term))
     driver.answer("23", RunOperationVerdict.SEEN)
     driver.answer("23", RunOperationVerdict.GRANTED)
-    assert driver.tick.decision is JobClaimDecision.YOURS
+    assert driver.claimer.decision is JobClaimDecision.YOURS
 
 
-def test_a_claim_of_the_process_before_keeps_its_term() -> None:
-    """The job gets the fencing token that it was claimed with, and the ledger as well."""
+def test_tick_claim_of_previous_process_keeps_its_term() -> None:
+    """The job and the ledger both get the fencing token of the original claim."""
     for seen, decision in ((NAMES, JobClaimDecision.YOURS), ("1", JobClaimDecision.MISSED)):
-        driver = Driver(wish(wait_ms=0), leads=False)
+        driver = ClaimDriver(claim_request(wait_ms=0), leads=False)
         driver.step()
         driver.answer(set(NAMES) - set(seen), RunOperationVerdict.SEEN)
-        driver.answer(seen, RunOperationVerdict.SEEN, wish().run(RunState.RUNNING, 7))
-        assert (driver.tick.decision, driver.tick.term) == (decision, 7)
-        report = driver.tick.report(driver.now)
+        driver.answer(seen, RunOperationVerdict.SEEN, claim_request().run(RunState.RUNNING, 7))
+        assert (driver.claimer.decision, driver.claimer.term) == (decision, 7)
+        report = driver.claimer.report(driver.now)
         assert report is None or (report.run.state, report.run.term) == (RunState.INTERRUPTED, 7)
 
 
-def test_patience_ends_with_a_missed_tick_when_no_claim_was_seen() -> None:
-    """It is to be written down, with the gap around it."""
-    driver = Driver(wish(), leads=False)
+def test_wait_timeout_without_any_claim_reports_missed_tick() -> None:
+    """The report includes the gap."""
+    driver = ClaimDriver(claim_request(), leads=False)
     driver.step()
     driver.answer(NAMES, RunOperationVerdict.SEEN)
     driver.pass_ms(3334)
     driver.answer(NAMES, RunOperationVerdict.SEEN)
     driver.pass_ms(20_000)
-    assert driver.tick.decision is JobClaimDecision.MISSED
-    report = driver.tick.report(driver.now)
+    assert driver.claimer.decision is JobClaimDecision.MISSED
+    report = driver.claimer.report(driver.now)
     assert report is not None
     assert (report.run.state, report.gap_ms) == (RunState.MISSED, 45_000)
 
 
-def test_no_patience_still_lets_the_leader_try_once() -> None:
-    """With a wait of 0 the first round is carried to its end."""
-    driver = Driver(wish(wait_ms=0), leads=True)
+def test_leader_with_zero_wait_tries_to_claim_tick_once() -> None:
+    """The first round of requests is completed."""
+    driver = ClaimDriver(claim_request(wait_ms=0), leads=True)
     assert len(driver.step()) == 3
     assert not driver.is_decided()
     driver.answer(NAMES, RunOperationVerdict.GRANTED)
-    assert driver.tick.decision is JobClaimDecision.YOURS
+    assert driver.claimer.decision is JobClaimDecision.YOURS
 
 
-def test_what_was_written_and_not_won_is_told_as_interrupted() -> None:
-    """It stands in the way of others, so they must be able to see what it is."""
-    driver = Driver(wish(wait_ms=0), leads=True)
+def test_partially_written_tick_claim_is_reported_as_interrupted() -> None:
+    """It blocks other calls, so they must be able to see its state."""
+    driver = ClaimDriver(claim_request(wait_ms=0), leads=True)
     driver.step()
     driver.answer("1", RunOperationVerdict.GRANTED)
-    driver.tick.on_timeout("2", driver.now)
-    driver.tick.on_timeout("3", driver.now)
+    driver.claimer.on_timeout("2", driver.now)
+    driver.claimer.on_timeout("3", driver.now)
     driver.answering = frozenset("1")
     driver.step()
-    assert driver.tick.decision is JobClaimDecision.MISSED
-    report = driver.tick.report(driver.now)
+    assert driver.claimer.decision is JobClaimDecision.MISSED
+    report = driver.claimer.report(driver.now)
     assert report is not None
     assert report.run.state is RunState.INTERRUPTED
 
 
 @pytest.mark.parametrize("state", [RunState.DONE, RunState.FAILED, RunState.STOPPED])
-def test_a_claim_at_an_instance_that_lost_its_data_raises_no_alarm_about_a_tick_that_was_run(
+def test_partial_claim_for_finished_tick_is_reported_as_taken(
     state: RunState,
 ) -> None:
-    """What stands in its way has ended, so it was started: nobody needs to see the late call."""
-    driver = Driver(wish(), leads=True)
+    """A server that lost its data grants it. The other run has ended, so the late call needs no alert."""
+    driver = ClaimDriver(claim_request(), leads=True)
     driver.step()
     driver.answer("1", RunOperationVerdict.GRANTED)
-    driver.answer("2", RunOperationVerdict.STARTED, other(state))
-    assert driver.tick.decision is JobClaimDecision.TAKEN
-    assert told(driver) is RunState.TAKEN
+    driver.answer("2", RunOperationVerdict.STARTED, other_run(state))
+    assert driver.claimer.decision is JobClaimDecision.TAKEN
+    assert reported_state(driver) is RunState.TAKEN
 
 
-def test_what_was_cut_off_by_a_claim_is_told_until_that_is_known_to_be_won() -> None:
-    """Two claims may have cut each other off; the late answer that makes a majority settles it."""
-    driver = Driver(wish(), leads=True)
+def test_blocked_tick_claim_is_interrupted_until_rival_has_majority() -> None:
+    """Two claims may have blocked each other. The late reply that completes a majority settles it."""
+    driver = ClaimDriver(claim_request(), leads=True)
     driver.step()
     driver.answer("1", RunOperationVerdict.GRANTED)
-    driver.answer("2", RunOperationVerdict.STARTED, other())
-    assert (driver.tick.decision, told(driver)) == (JobClaimDecision.TAKEN, RunState.INTERRUPTED)
-    driver.answer("3", RunOperationVerdict.STARTED, other())
-    assert told(driver) is RunState.TAKEN
+    driver.answer("2", RunOperationVerdict.STARTED, other_run())
+    assert (driver.claimer.decision, reported_state(driver)) == (JobClaimDecision.TAKEN, RunState.INTERRUPTED)
+    driver.answer("3", RunOperationVerdict.STARTED, other_run())
+    assert reported_state(driver) is RunState.TAKEN
 
 
-def test_a_claim_that_gave_way_itself_takes_no_tick_from_another() -> None:
-    """Else none of three would be told, if the first and the last are further apart than the gap."""
-    driver = Driver(wish(), leads=True)
+def test_tick_claim_blocked_by_taken_claim_is_reported_as_interrupted() -> None:
+    """Otherwise none of three claims would be reported if the first and last are more than the gap apart."""
+    driver = ClaimDriver(claim_request(), leads=True)
     driver.step()
     driver.answer("1", RunOperationVerdict.GRANTED)
-    driver.answer("23", RunOperationVerdict.STARTED, other(RunState.TAKEN))
-    assert (driver.tick.decision, told(driver)) == (JobClaimDecision.TAKEN, RunState.INTERRUPTED)
+    driver.answer("23", RunOperationVerdict.STARTED, other_run(RunState.TAKEN))
+    assert (driver.claimer.decision, reported_state(driver)) == (JobClaimDecision.TAKEN, RunState.INTERRUPTED)
 
 
-def test_a_claim_that_is_told_as_cut_off_everywhere_was_not_won() -> None:
-    """What a majority shows is its report: else each of two could take the other's for a run."""
-    driver = Driver(wish(), leads=True)
+def test_tick_claim_blocked_by_interrupted_claim_is_reported_as_interrupted() -> None:
+    """A majority shows only the rival's report.
+
+    Otherwise each of two claims could take the other for a run.
+    """
+    driver = ClaimDriver(claim_request(), leads=True)
     driver.step()
     driver.answer("1", RunOperationVerdict.GRANTED)
-    driver.answer("23", RunOperationVerdict.STARTED, other(RunState.INTERRUPTED))
-    assert (driver.tick.decision, told(driver)) == (JobClaimDecision.TAKEN, RunState.INTERRUPTED)
+    driver.answer("23", RunOperationVerdict.STARTED, other_run(RunState.INTERRUPTED))
+    assert (driver.claimer.decision, reported_state(driver)) == (JobClaimDecision.TAKEN, RunState.INTERRUPTED)
 
 
-def told(driver: Driver) -> RunState | None:
-    """What would be written down of the tick now."""
-    report = driver.tick.report(driver.now)
+def reported_state(driver: ClaimDriver) -> RunState | None:
+    """Return the state that would be reported for the tick now."""
+    report = driver.claimer.report(driver.now)
     return report.run.state if report else None
 
 
-def test_an_unanswered_claim_is_sent_again_at_once() -> None:
-    """Its grant is unknown, and the nonce is the same: asked again, it is answered as before."""
-    driver = Driver(wish(), leads=True)
+def test_timed_out_tick_claim_is_retried_immediately() -> None:
+    """The outcome is unknown. The retry has the same nonce, so it gets the same answer."""
+    driver = ClaimDriver(claim_request(), leads=True)
     first = driver.step()[0].operation
     driver.pass_ms(LEASE_MS // 10)
-    driver.tick.on_timeout("1", driver.now)
-    (again,) = driver.step()
+    driver.claimer.on_timeout("1", driver.now)
+    (retry,) = driver.step()
     assert isinstance(first, ClaimScheduledRun)
-    assert isinstance(again.operation, ClaimScheduledRun)
-    assert (again.instance, again.operation.run.nonce) == ("1", first.run.nonce)
-    assert again.operation.run.age_ms == first.run.age_ms + LEASE_MS // 10
+    assert isinstance(retry.operation, ClaimScheduledRun)
+    assert (retry.instance, retry.operation.run.nonce) == ("1", first.run.nonce)
+    assert retry.operation.run.age_ms == first.run.age_ms + LEASE_MS // 10
 
 
-def test_an_instance_that_refuses_every_connection_is_asked_again_after_a_while() -> None:
-    """Its failures come at once, however often it is asked; a processor is not kept busy with that."""
-    driver = Driver(wish(), leads=False)
+def test_server_that_fails_instantly_is_retried_after_a_delay() -> None:
+    """A refused connection fails immediately every time, and must not cause a busy loop."""
+    driver = ClaimDriver(claim_request(), leads=False)
     driver.step()
     driver.answer("12", RunOperationVerdict.SEEN)
-    driver.tick.on_timeout("3", driver.now)
+    driver.claimer.on_timeout("3", driver.now)
     assert driver.step() == []
-    assert driver.tick.wake_at == LEASE_MS * NS_PER_MS // 30
-    assert [ask.instance for ask in driver.pass_ms(334)] == ["3"]
+    assert driver.claimer.wake_at == LEASE_MS * NS_PER_MS // 30
+    assert [request.instance for request in driver.pass_ms(334)] == ["3"]
 
 
-def test_a_tick_that_must_not_overlap_looks_before_it_claims() -> None:
-    """A run on a node that may live refuses it; one on a node that has long been silent does not."""
-    for seen_lately, decision in ((EVERYBODY, JobClaimDecision.OVERLAPS), (frozenset({"a"}), None)):
-        driver = Driver(wish(overlaps=False), leads=True)
+def test_no_overlap_claim_checks_for_running_runs_first() -> None:
+    """A run on a node that may be alive blocks the claim. One on a long-unseen node does not."""
+    for seen_lately, decision in ((ALL_NODES, JobClaimDecision.OVERLAPS), (frozenset({"a"}), None)):
+        driver = ClaimDriver(claim_request(overlaps=False), leads=True)
         driver.alive, driver.seen_lately = frozenset("a"), seen_lately
-        assert [type(ask.operation) for ask in driver.step()] == [ReadRuns] * 3
-        asks = driver.answer(NAMES, RunOperationVerdict.SEEN, other(before_ms=100_000))
-        assert driver.tick.decision is decision
-        assert [type(ask.operation) for ask in asks] == ([] if decision else [ClaimScheduledRun] * 3)
+        assert [type(request.operation) for request in driver.step()] == [ReadRuns] * 3
+        requests = driver.answer(NAMES, RunOperationVerdict.SEEN, other_run(before_ms=100_000))
+        assert driver.claimer.decision is decision
+        assert [type(request.operation) for request in requests] == (
+            [] if decision else [ClaimScheduledRun] * 3
+        )
 
 
-def test_an_interrupted_run_is_passed_over_only_by_who_may_run_it_twice() -> None:
-    """Told as interrupted, or running on a node that is not alive."""
-    for run, alive in ((other(RunState.INTERRUPTED), EVERYBODY), (other(), frozenset({"a"}))):
-        driver = Driver(wish(reruns=True), leads=True)
+def test_interrupted_run_is_claimed_again_only_if_reruns_are_allowed() -> None:
+    """A run is interrupted if it was reported so, or if it is running on a dead node."""
+    for run, alive in ((other_run(RunState.INTERRUPTED), ALL_NODES), (other_run(), frozenset({"a"}))):
+        driver = ClaimDriver(claim_request(reruns=True), leads=True)
         driver.alive = alive
         driver.step()
         driver.answer(NAMES, RunOperationVerdict.STARTED, run)
-        (ask, *_) = driver.pass_ms(LEASE_MS // 3)
-        assert isinstance(ask.operation, ClaimScheduledRun)
-        assert "other" in ask.operation.cleared
-        driver = Driver(wish(), leads=True)
+        (request, *_) = driver.pass_ms(LEASE_MS // 3)
+        assert isinstance(request.operation, ClaimScheduledRun)
+        assert "other" in request.operation.cleared
+        driver = ClaimDriver(claim_request(), leads=True)
         driver.step()
         driver.answer(NAMES, RunOperationVerdict.STARTED, run)
-        assert driver.tick.decision is JobClaimDecision.TAKEN
+        assert driver.claimer.decision is JobClaimDecision.TAKEN
 
 
-def test_who_may_run_it_again_waits_while_the_run_may_yet_turn_out_interrupted() -> None:
-    """It leaves when the run has ended."""
-    driver = Driver(wish(reruns=True), leads=False)
+def test_call_with_reruns_waits_while_other_run_may_be_interrupted() -> None:
+    """The call returns when that run has ended."""
+    driver = ClaimDriver(claim_request(reruns=True), leads=False)
     driver.step()
-    driver.answer(NAMES, RunOperationVerdict.SEEN, other())
+    driver.answer(NAMES, RunOperationVerdict.SEEN, other_run())
     assert not driver.is_decided()
-    driver.notice(other(RunState.FAILED))
-    assert driver.tick.decision is JobClaimDecision.TAKEN
+    driver.notice(other_run(RunState.FAILED))
+    assert driver.claimer.decision is JobClaimDecision.TAKEN
 
 
 @pytest.mark.parametrize(
     ("gap_ms", "lease_ms", "wait_ms"),
     [(45_000, 10_000, 20_000), (45_000, 30_000, 30_000), (12_000, 10_000, 0), (600_000, 2_000, 4_000)],
 )
-def test_the_default_wait_is_two_leases_within_the_gap(gap_ms: int, lease_ms: int, wait_ms: int) -> None:
+def test_default_wait_is_two_leases_within_the_gap(gap_ms: int, lease_ms: int, wait_ms: int) -> None:
     """At most 15 s less than the gap, at least 0."""
     assert default_wait_ms(gap_ms, lease_ms) == wait_ms

@@ -24,7 +24,7 @@ OWN = NodeCronSnapshot("b", inventory=CrontabInventory((ONCE_LINE,)))
         pytest.param({327: "no-lines"}, [], id="failed as a follower"),
     ],
 )
-def test_an_outage_is_reported_once_at_the_change_of_leader(states_of_a, starts_s):
+def test_leader_cron_outage_is_reported_once_at_leader_change(states_of_a, starts_s):
     """Node a leads from second 20 to 315. The outage includes the time to detect and publish the fault."""
     tracker, periods = LeaderCronOutageTracker("default", 10_000), []
     states = dict.fromkeys("abc", CronReadiness.READY)

@@ -33,7 +33,7 @@ def config_file(layout: str) -> ParsedConfigFile:
 
 
 @pytest.mark.parametrize("layout", LAYOUTS, ids=map(str, range(len(LAYOUTS))))
-def test_steps_are_adjacent_resumable_and_keep_the_rest_of_the_file(layout: str) -> None:
+def test_change_steps_are_adjacent_resumable_and_keep_rest_of_file(layout: str) -> None:
     """Each step is written over the previous one, as on a node."""
     current = config_file(layout)
     plan = make_plan(current, URLS, "15s")
@@ -63,7 +63,9 @@ def test_steps_are_adjacent_resumable_and_keep_the_rest_of_the_file(layout: str)
         (["redis://localhost"], None, "network address"),
     ],
 )
-def test_bad_values_are_rejected(addresses: list[str], lease: str | None, message: str) -> None:
+def test_invalid_addresses_and_leases_are_rejected(
+    addresses: list[str], lease: str | None, message: str
+) -> None:
     """No message repeats a password."""
     with pytest.raises(LeaderError, match=message) as raised:
         make_plan(config_file(LAYOUTS[0]), addresses, lease)
@@ -72,13 +74,13 @@ def test_bad_values_are_rejected(addresses: list[str], lease: str | None, messag
 
 @pytest.mark.parametrize("layout", LAYOUTS, ids=map(str, range(len(LAYOUTS))))
 @pytest.mark.parametrize("instances", [URLS[::-1], URLS[1:], ["redis://d"], {"west": "redis://d"}])
-def test_a_step_from_another_node_fits_every_layout(layout: str, instances: object) -> None:
+def test_step_from_another_node_applies_to_every_config_layout(layout: str, instances: object) -> None:
     """Nodes may order and name their servers differently."""
     step = {"instances": instances, "generation": 4, "previous": {"instances": {"old": "redis://e"}}}
     assert config_file(layout).with_step(step).step == step
 
 
-def test_a_second_change_waits_for_the_first() -> None:
+def test_second_quorum_change_is_refused_while_first_is_in_progress() -> None:
     """Two joint steps of one generation would refuse each other."""
     with pytest.raises(LeaderError, match="--abort"):
         make_plan(config_file(LAYOUTS[-1]), lease="20s")

@@ -21,20 +21,22 @@ def running(configuration: QuorumCompatibilityKey, **generations: int) -> Active
 @pytest.mark.parametrize(
     ("current", "new"), [(OLD, OLD), (OLD, JOINT), (JOINT, OLD), (JOINT, NEW), (NEW, JOINT)]
 )
-def test_adjacent_steps_are_accepted(current: QuorumCompatibilityKey, new: QuorumCompatibilityKey) -> None:
+def test_reload_accepts_adjacent_quorum_steps(
+    current: QuorumCompatibilityKey, new: QuorumCompatibilityKey
+) -> None:
     """In both directions."""
     assert not reload_refusal(running(current, b=current.generation), "prod", new)
 
 
 @pytest.mark.parametrize("edited", EDITS)
-def test_other_edits_are_refused_only_on_a_working_member(edited: QuorumCompatibilityKey) -> None:
+def test_reload_refuses_manual_quorum_edits_only_on_a_working_member(edited: QuorumCompatibilityKey) -> None:
     """A broken node can be corrected, and a node can move to another cluster."""
     assert "leader quorum --" in reload_refusal(running(OLD), "prod", edited)
     assert not reload_refusal(replace(running(OLD), usable=False), "prod", edited)
     assert not reload_refusal(running(OLD), "staging", edited)
 
 
-def test_a_step_two_away_from_a_live_node_is_refused() -> None:
+def test_reload_refuses_step_two_generations_from_a_live_node() -> None:
     """Their majorities need not overlap. Other settings can still be reloaded."""
     assert "node c" in reload_refusal(running(JOINT, b=2, c=1), "prod", NEW)
     assert "node c" in reload_refusal(running(JOINT, b=2, c=3), "prod", OLD)

@@ -56,7 +56,7 @@ def prompt() -> Iterator[int]:
 @pytest.mark.parametrize(
     "lines", [[TOKEN], ["", "```", *textwrap.wrap(TOKEN, 72), "```"]], ids=["line", "fenced"]
 )
-def test_a_paste_is_read_whole_and_not_echoed(lines: list[str]) -> None:
+def test_pasted_token_is_read_completely_and_not_echoed(lines: list[str]) -> None:
     """Even if its lines arrive one by one."""
     with prompt() as terminal:
         for line in lines:
@@ -66,7 +66,7 @@ def test_a_paste_is_read_whole_and_not_echoed(lines: list[str]) -> None:
 
 
 @pytest.mark.parametrize("second", [TOKEN[100:], TOKEN], ids=["rest", "all"])
-def test_the_prompt_stays_open_after_part_of_a_token(second: str) -> None:
+def test_prompt_stays_open_after_part_of_a_token(second: str) -> None:
     """A second paste completes or replaces the first."""
     with prompt() as terminal:
         os.write(terminal, f"{TOKEN[:100]}\r".encode())

@@ -16,8 +16,8 @@ TEXT = render_configuration(["rediss://10.0.0.11:7380"], "agent", password=True,
 
 @pytest.mark.parametrize("form", ["{}", "\n```text\n{}\n```", "\u201c{}\u201d", "tokeNo: {} bye", "\ufeff{}"])
 @pytest.mark.parametrize("separator", ["", "\r\n> ", "\u200b", "\x1b[0m", "\\n"])
-def test_a_token_survives_pasting(form: str, separator: str) -> None:
-    """With every length of padding removed, in UTF-8 and UTF-16."""
+def test_token_survives_pasting(form: str, separator: str) -> None:
+    """This holds for every length of removed padding, in UTF-8 and UTF-16."""
     for length in range(6):
         files = {CONFIGURATION: TEXT, PASSWORD: "Zq7%X!"[:length]}
         pasted = form.format(separator.join(textwrap.wrap(encode_token(files).rstrip("="), 72)))
@@ -25,8 +25,8 @@ def test_a_token_survives_pasting(form: str, separator: str) -> None:
             assert decode_token(pasted.encode(encoding).decode("latin-1")) == files
 
 
-def test_a_token_with_missing_characters_is_rejected() -> None:
-    """Wherever it is cut, and whichever character is lost."""
+def test_token_with_missing_characters_is_rejected() -> None:
+    """This holds wherever it is truncated and whichever character is lost."""
     token = encode_token({CONFIGURATION: TEXT}).rstrip("=")
     for index in range(len(token)):
         assert find_token(token[:index]) is None
@@ -36,14 +36,14 @@ def test_a_token_with_missing_characters_is_rejected() -> None:
 @pytest.mark.parametrize(
     "content", [[], {CONFIGURATION: 1}, {PASSWORD: ""}, {CONFIGURATION: "", "other": ""}]
 )
-def test_unexpected_content_is_rejected(content: object) -> None:
+def test_token_with_unexpected_content_is_rejected(content: object) -> None:
     """Only texts under the known file names are accepted."""
     assert (
         find_token(base64.urlsafe_b64encode(zlib.compress(json.dumps(content).encode(), 9)).decode()) is None
     )
 
 
-def test_keep_output_is_hidden_from_older_versions() -> None:
+def test_token_hides_keep_output_from_older_versions() -> None:
     """They reject unknown keys."""
     raw = json.loads(zlib.decompress(base64.urlsafe_b64decode(encode_token({CONFIGURATION: TEXT}))))
     assert tomllib.loads(TEXT)["jobs"] == {"keep_output": True}

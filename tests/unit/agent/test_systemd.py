@@ -1,4 +1,4 @@
-"""Talking to the service manager over a real datagram socket."""
+"""Notifications to systemd over a real datagram socket."""
 
 import errno
 import os
@@ -13,7 +13,7 @@ from leader.agent.systemd import SystemdNotifier
 
 @pytest.fixture
 def manager(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> socket.socket:
-    """A service manager's end of the socket."""
+    """Return the service manager's end of the socket."""
     receiving = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
     receiving.bind(str(tmp_path / "notify"))
     receiving.settimeout(5)
@@ -21,15 +21,15 @@ def manager(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> socket.socket:
     return receiving
 
 
-def test_ready_arrives_as_one_datagram(manager: socket.socket) -> None:
-    """Several assignments travel together."""
+def test_ready_notification_is_sent_as_one_datagram(manager: socket.socket) -> None:
+    """Several assignments are sent together."""
     SystemdNotifier().notify("READY=1", "STATUS=leads")
     assert manager.recv(100) == b"READY=1\nSTATUS=leads"
     manager.close()
 
 
-def test_a_reload_carries_the_monotonic_stamp(manager: socket.socket) -> None:
-    """Without the stamp systemd does not believe a reload."""
+def test_reload_notification_includes_monotonic_timestamp(manager: socket.socket) -> None:
+    """Without the timestamp, systemd ignores the reload."""
     SystemdNotifier().notify_reloading()
     first, second = manager.recv(100).decode().split("\n")
     assert first == "RELOADING=1"
@@ -37,22 +37,22 @@ def test_a_reload_carries_the_monotonic_stamp(manager: socket.socket) -> None:
     manager.close()
 
 
-def test_a_manager_that_is_gone_is_no_error(manager: socket.socket, tmp_path: Path) -> None:
-    """The agent goes on whatever becomes of the socket."""
+def test_notify_ignores_missing_socket(manager: socket.socket, tmp_path: Path) -> None:
+    """The agent keeps running whatever happens to the socket."""
     manager.close()
     (tmp_path / "notify").unlink()
     SystemdNotifier().notify("READY=1")
 
 
-def test_a_system_without_an_open_file_left_is_no_error(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Else nobody would tell any more that the agent lives, and a SIGTERM would not be carried out."""
+def test_notify_ignores_file_descriptor_exhaustion(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Otherwise the keep-alive notifications would stop, and SIGTERM would not be handled."""
 
     def refuse(*_: object) -> NoReturn:
         raise OSError(errno.ENFILE, os.strerror(errno.ENFILE))
 
     monkeypatch.setenv("NOTIFY_SOCKET", "@manager")
-    with monkeypatch.context() as scarce:
-        scarce.setattr(socket, "socket", refuse)
+    with monkeypatch.context() as patched:
+        patched.setattr(socket, "socket", refuse)
         SystemdNotifier().notify("WATCHDOG=1")
 
 
@@ -60,10 +60,10 @@ def test_a_system_without_an_open_file_left_is_no_error(monkeypatch: pytest.Monk
     ("microseconds", "pid", "expected"),
     [("3000000", None, 1.0), ("3000000", 0, None), ("", None, None), ("soon", None, None)],
 )
-def test_the_watchdog_is_fed_three_times_as_often_as_asked(
+def test_systemd_watchdog_interval_is_a_third_of_its_timeout(
     monkeypatch: pytest.MonkeyPatch, microseconds: str, pid: int | None, expected: float | None
 ) -> None:
-    """Only the process that systemd names feeds it."""
+    """Only the process that systemd names sends keep-alives."""
     monkeypatch.setenv("WATCHDOG_USEC", microseconds)
     monkeypatch.setenv("WATCHDOG_PID", str(os.getpid() if pid is None else pid))
     assert SystemdNotifier.watchdog_seconds() == expected

@@ -1,4 +1,4 @@
-"""What a machine has left, which limits it breaks, and which mounts and processes it misses."""
+"""Resource usage, exceeded limits, and missing mounts and processes."""
 
 import os
 import subprocess
@@ -13,8 +13,8 @@ from leader.config.model import HealthCheckConfig
 from tests.support.polling import until
 from tests.support.processes import running
 
-WELL = ResourceUsageSample(0.5, 60.0, free_disk_percent={"/": 40.0, "/srv": 3.0}, failures={})
-HIDDEN = ResourceUsageSample(
+READABLE_SAMPLE = ResourceUsageSample(0.5, 60.0, free_disk_percent={"/": 40.0, "/srv": 3.0}, failures={})
+UNREADABLE_SAMPLE = ResourceUsageSample(
     None, None, free_disk_percent={"/": 40.0}, failures={"/gone": "Stale file handle"}
 )
 
@@ -30,17 +30,17 @@ HIDDEN = ResourceUsageSample(
         ),
     ],
 )
-def test_a_limit_that_is_broken_is_told_with_both_numbers(limits: HealthCheckConfig, complaint: str) -> None:
-    """Who reads it knows which key to change, or what to mend."""
-    assert vitals.check_limits(limits, WELL) == [complaint]
+def test_exceeded_limit_is_reported_with_value_and_limit(limits: HealthCheckConfig, complaint: str) -> None:
+    """The message tells the reader which key to change or what to fix."""
+    assert vitals.check_limits(limits, READABLE_SAMPLE) == [complaint]
 
 
-def test_vitals_within_the_limits_are_no_complaint() -> None:
-    """At the limit is within it."""
+def test_usage_within_limits_reports_no_problem() -> None:
+    """A value equal to the limit is within it."""
     limits = HealthCheckConfig(
         max_load_per_cpu=0.5, max_memory_percent=60.0, min_free_disk_percent={"/": 40.0, "/srv": 3.0}
     )
-    assert vitals.check_limits(limits, WELL) == []
+    assert vitals.check_limits(limits, READABLE_SAMPLE) == []
 
 
 @pytest.mark.parametrize(
@@ -60,34 +60,36 @@ def test_vitals_within_the_limits_are_no_complaint() -> None:
         ),
     ],
 )
-def test_what_is_limited_and_cannot_be_read_is_a_complaint(limits: HealthCheckConfig, complaint: str) -> None:
-    """Whether it is within the limit, nobody knows."""
-    (told,) = vitals.check_limits(limits, HIDDEN)
-    assert told.startswith(complaint)
+def test_unreadable_value_with_a_limit_is_reported(limits: HealthCheckConfig, complaint: str) -> None:
+    """It is unknown whether the value is within the limit."""
+    (message,) = vitals.check_limits(limits, UNREADABLE_SAMPLE)
+    assert message.startswith(complaint)
 
 
-def test_what_cannot_be_read_and_is_not_limited_is_no_complaint() -> None:
-    """It is not shown either."""
-    assert vitals.check_limits(HealthCheckConfig(min_free_disk_percent={"/": 1.0}), HIDDEN) == []
-    assert HIDDEN.view() is None
+def test_unreadable_value_without_a_limit_is_not_reported() -> None:
+    """The value is not shown either."""
+    assert vitals.check_limits(HealthCheckConfig(min_free_disk_percent={"/": 1.0}), UNREADABLE_SAMPLE) == []
+    assert UNREADABLE_SAMPLE.view() is None
 
 
-def test_a_disk_that_is_not_there_is_a_failure_and_not_a_full_one() -> None:
-    """The others are read all the same."""
+def test_missing_disk_is_reported_as_read_failure_not_as_full() -> None:
+    """The other disks are still read."""
     found = vitals.read_vitals(["/no/such/disk"])
     assert found.failures == {"/no/such/disk": "No such file or directory"}
     assert found.free_disk_percent.keys() == {"/"}
 
 
-def test_a_proc_without_the_memory_hides_it(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """As a service with ProcSubset=pid sees it."""
+def test_memory_usage_is_unknown_without_proc_meminfo(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    """This is the case in a service with ProcSubset=pid."""
     assert vitals.read_vitals([]).view()
     monkeypatch.setattr(psutil, "PROCFS_PATH", str(tmp_path))
     assert vitals.read_vitals([]).memory_percent is None
 
 
-def test_mounts_and_processes_that_are_required_and_absent_are_named() -> None:
-    """What is there is not."""
+def test_missing_required_mounts_and_processes_are_reported() -> None:
+    """Those that exist are not reported."""
     limits = HealthCheckConfig(
         required_mounts=("/", "/no/such/mount"), required_processes=("no-such-process",)
     )
@@ -97,25 +99,25 @@ def test_mounts_and_processes_that_are_required_and_absent_are_named() -> None:
     ]
 
 
-def is_missed(name: str) -> bool:
-    """Whether this required process is said not to be there."""
+def is_reported_missing(name: str) -> bool:
+    """Return whether this required process is reported as missing."""
     return vitals.check_requirements(HealthCheckConfig(required_processes=(name,))) != []
 
 
-def test_a_process_that_has_ended_and_is_waited_for_does_not_run(tmp_path: Path) -> None:
-    """Its parent has not looked yet; its name stands in /proc still."""
+def test_zombie_does_not_satisfy_required_process(tmp_path: Path) -> None:
+    """Its parent has not reaped it yet, so its name is still in /proc."""
     program = tmp_path / "soon-a-zombie"
     program.symlink_to("/bin/sleep")
     with running([program, "600"]) as process:
-        until(lambda: not is_missed(program.name), "it runs")
+        until(lambda: not is_reported_missing(program.name), "it runs")
         process.kill()
         os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)
         assert psutil.Process(process.pid).name() == program.name
-        assert is_missed(program.name)
+        assert is_reported_missing(program.name)
 
 
-def test_a_long_name_is_found_in_full_and_as_ps_shows_it(tmp_path: Path) -> None:
-    """The kernel keeps 15 characters; a program's command line may know more, a script's does not."""
+def test_long_process_name_matches_in_full_and_truncated(tmp_path: Path) -> None:
+    """The kernel keeps 15 characters. A program's command line may have more, but a script's does not."""
     program, script = tmp_path / "a-very-long-program", tmp_path / "a-much-longer-script"
     program.symlink_to("/bin/sleep")
     script.write_text("#!/bin/sh\nread line\n")
@@ -125,6 +127,6 @@ def test_a_long_name_is_found_in_full_and_as_ps_shows_it(tmp_path: Path) -> None
         running([script], stdin=subprocess.PIPE),
     ):
         for name in ("a-very-long-program", "a-very-long-pro", "a-much-longer-script", "a-much-longer-s"):
-            until(lambda name=name: not is_missed(name), f"{name} is found")
+            until(lambda name=name: not is_reported_missing(name), f"{name} is found")
         for name in ("a-very-long", "a-very-long-prowler", "very-long-program"):
-            assert is_missed(name)
+            assert is_reported_missing(name)
