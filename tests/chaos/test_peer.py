@@ -27,6 +27,13 @@ class PeerNode(Node):
         return [*self.entrance, sys.executable, "-m", *REDLOCK.program, *arguments]
 
 
+class RedlockCluster(Cluster):
+    """A cluster of Redlock agents."""
+
+    def _nodes_see_each_other(self) -> bool:
+        return True  # Redlock has no membership, so there is no discovery to wait for
+
+
 @pytest.fixture
 def quorum() -> Iterator[LocalRedisServers]:
     """Three servers."""
@@ -38,7 +45,7 @@ def quorum() -> Iterator[LocalRedisServers]:
 def peers(quorum: LocalRedisServers) -> Iterator[Cluster]:
     """Three Redlock agents on them."""
     with short_directory() as directory:
-        cluster = Cluster(directory, Settings(quorum.urls, f"{LEASE_S}s"), names="")
+        cluster = RedlockCluster(directory, Settings(quorum.urls, f"{LEASE_S}s"), names="")
         for name in "abc":
             cluster.nodes[name] = PeerNode(name, directory, cluster.settings, cluster.group)
         with cluster:
