@@ -2,7 +2,7 @@
 
 The command runs before every cron job, so this module imports only `_socket` and modules that Python has
 already loaded; a test enforces that. It prints nothing for exit codes 0 and 1, because cron mails all output.
-Rule R6 in `leader/protocol/__init__.py` defines how long a response is valid.
+Rule R6 in `leader/election/rules/__init__.py` defines how long a response is valid.
 """
 
 import _socket
@@ -12,8 +12,8 @@ from _socket import SO_SNDTIMEO, SOL_SOCKET
 from os import environ
 from time import sleep
 
-from leader.clock import MILLISECOND_NS, SECOND_NS, now_ns
-from leader.paths import MAX_SOCKET_PATH_BYTES, choose_client_socket, may_exist
+from leader.base.clock import MILLISECOND_NS, SECOND_NS, now_ns
+from leader.base.paths import MAX_SOCKET_PATH_BYTES, choose_client_socket, may_exist
 
 EXIT_LEADER, EXIT_NOT_LEADER, EXIT_USAGE, EXIT_UNKNOWN = 0, 1, 2, 3
 LEADING, NOT_FOUND, NOT_LEADING = 200, 404, 503
@@ -131,7 +131,7 @@ def duration_option_ms(options: "dict[str, str | None]", name: str, default_ms: 
     text = options[name]
     if text is None:
         return default_ms
-    from leader.durations import parse_duration_ms  # noqa: PLC0415 - most calls pass no duration
+    from leader.base.durations import parse_duration_ms  # noqa: PLC0415 - most calls pass no duration
 
     try:
         return parse_duration_ms(text)

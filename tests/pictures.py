@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from rich.console import Console, RenderableType
 from rich.text import Text
 
-from leader import clock
+from leader.base import clock
 from leader.cli.demo import running_cluster
 from leader.cli.top import DashboardSocketClient
 from leader.demo.live import DemoChapterRunner, DemoEventLog

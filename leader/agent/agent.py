@@ -13,69 +13,69 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from leader import clock
-from leader.agent.alert_service import AlertService, AlertServiceContext
 from leader.agent.api_backend import AgentApiBackend, ApiBackendDependencies
 from leader.agent.cluster_callbacks import make_cluster_callbacks
-from leader.agent.cluster_inventory import ClusterCrontabInventory
-from leader.agent.control import OperatorCommandContext, OperatorCommandHandler
-from leader.agent.cron_follower import CronReadinessDependencies, CronReadinessMonitor
-from leader.agent.cron_memory_file import CronFailoverStateFile
-from leader.agent.due_windows import HandoverBlackoutMonitor
-from leader.agent.election_driver import ElectionDriver
-from leader.agent.elector_factory import make_electors, resume_scope
-from leader.agent.eligibility import EligibilityTracker
-from leader.agent.event_bus import AgentEventBus
-from leader.agent.fitness import HealthChecker
-from leader.agent.history import LeadershipHistory
-from leader.agent.history_file import LeadershipHistoryFile
-from leader.agent.history_recorder import LeadershipHistoryRecorder
-from leader.agent.hooks import LeadershipHookRunner
-from leader.agent.instance_worker import (
-    NodeRegistryReadRotation,
-    RedisElectionWorker,
-    RedisElectionWorkerContext,
-)
-from leader.agent.inventory import LocalCrontabInventory
-from leader.agent.job_service import JobManagementContext, JobManagementService
-from leader.agent.lease_files import LeaseFileWriter
-from leader.agent.membership import (
-    ClusterNameTypoDetector,
-    NodeRegistry,
-    NodeRegistryEntryBuilder,
-    SuccessorWaiter,
-)
-from leader.agent.notices import (
+from leader.agent.runtime_files import AgentDirectories
+from leader.alerts.service import AlertService, AlertServiceContext
+from leader.base import clock
+from leader.base.event_bus import AgentEventBus
+from leader.base.scheduling import RedisHeartbeatSchedule
+from leader.claims.coordinator import JobCoordinator
+from leader.claims.run_reports import RedisJobRequestWorker
+from leader.claims.run_tracker import JobCoordinatorContext
+from leader.config.model import Config
+from leader.cron_failover.blackout_monitor import HandoverBlackoutMonitor
+from leader.cron_failover.readiness_monitor import CronReadinessDependencies, CronReadinessMonitor
+from leader.cron_failover.state_file import CronFailoverStateFile
+from leader.cron_failover.uncertain_run_recorder import PossiblyMissedRunRecorder
+from leader.election.driver import ElectionDriver
+from leader.election.elector_factory import make_electors, resume_scope
+from leader.election.eligibility import EligibilityTracker
+from leader.election.freeze_detector import FreezeAndClockJumpDetector, FreezeOrClockJump
+from leader.election.lease_files import LeaseFileWriter
+from leader.election.notifications import (
     HandoverAnnouncer,
     LeaseNotificationBatcher,
     ReceivedNotification,
 )
-from leader.agent.pause import PauseStore
-from leader.agent.record_store import SharedRecordStore
-from leader.agent.run_reports import RedisJobRequestWorker
-from leader.agent.run_tracker import JobCoordinatorContext
-from leader.agent.runs import JobCoordinator
-from leader.agent.runtime_files import AgentDirectories
-from leader.agent.scheduling import RedisHeartbeatSchedule
-from leader.agent.shutdown import HandoverBlockingJobs, ShutdownPlan, ShutdownSignal, shut_down
-from leader.agent.stalls import FreezeAndClockJumpDetector, FreezeOrClockJump
-from leader.agent.store import ResumableLeaseStore, TermStore, boot_id
-from leader.agent.uncertain_runs import PossiblyMissedRunRecorder
-from leader.agent.watchdog import WatchdogContext, WatchdogController, configured_device
-from leader.agent.worker_group import RedisWorkerGroup
-from leader.config.model import Config
-from leader.instances.instance import RedisServerClient
-from leader.protocol.calls import (
+from leader.election.rules.calls import (
     HandoverAnnouncement,
     RawNodeRegistryEntry,
 )
-from leader.protocol.events import (
+from leader.election.rules.events import (
     NS_PER_MS,
     LeadershipEndCause,
     LeaseRecordPublished,
     NodeRegistryRead,
     StepDownRequested,
 )
+from leader.election.shutdown import HandoverBlockingJobs, ShutdownPlan, ShutdownSignal, shut_down
+from leader.election.store import ResumableLeaseStore, TermStore, boot_id
+from leader.election.worker import (
+    NodeRegistryReadRotation,
+    RedisElectionWorker,
+    RedisElectionWorkerContext,
+)
+from leader.election.worker_group import RedisWorkerGroup
+from leader.inventory.cluster_inventory import ClusterCrontabInventory
+from leader.inventory.local_inventory import LocalCrontabInventory
+from leader.job_history.service import JobManagementContext, JobManagementService
+from leader.node.health_checker import HealthChecker
+from leader.node.history import LeadershipHistory
+from leader.node.history_file import LeadershipHistoryFile
+from leader.node.history_recorder import LeadershipHistoryRecorder
+from leader.node.hooks import LeadershipHookRunner
+from leader.node.membership import (
+    ClusterNameTypoDetector,
+    NodeRegistry,
+    NodeRegistryEntryBuilder,
+    SuccessorWaiter,
+)
+from leader.node.operator_commands import OperatorCommandContext, OperatorCommandHandler
+from leader.node.pause import PauseStore
+from leader.node.watchdog import WatchdogContext, WatchdogController, configured_device
+from leader.records.store import SharedRecordStore
+from leader.redis_client.client import RedisServerClient
 
 
 async def _no_clients() -> None:

@@ -9,32 +9,33 @@ from collections import Counter
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
 
-from leader import __version__, clock
+from leader import __version__
 from leader.agent import view
-from leader.agent.alert_service import AlertService
-from leader.agent.cluster_inventory import ClusterCrontabInventory
-from leader.agent.control import OperatorCommandHandler
-from leader.agent.election_driver import ElectionDriver
-from leader.agent.eligibility import EligibilityTracker
-from leader.agent.event_bus import AgentEvent, AgentEventBus, EventListener
-from leader.agent.history import LeadershipHistory
-from leader.agent.instance_worker import RedisElectionWorker, responding_workers
-from leader.agent.job_service import JobManagementService
-from leader.agent.membership import ClusterNameTypoDetector, NodeRegistry
 from leader.agent.reload_check import describe_running_quorum
-from leader.agent.runs import JobCoordinator
-from leader.agent.uncertain_runs import PossiblyMissedRunRecorder
+from leader.alerts.problems import ProblemReport
+from leader.alerts.service import AlertService
+from leader.base import clock
+from leader.base.event_bus import AgentEvent, AgentEventBus, EventListener
+from leader.base.immutable import immutable
+from leader.base.snapshot import ClusterStatusView, JobView, LeadershipHistoryView, LeadershipStatus
+from leader.claims.coordinator import JobCoordinator
+from leader.claims.gap import MAX_CLOCK_LAG_MS
+from leader.claims.runs import RunRecord
+from leader.claims.tick_claim import JobClaimRequest, ScheduledRunClaimer
 from leader.config.model import Config
-from leader.immutable import immutable
-from leader.protocol.events import NS_PER_MS, Instant
-from leader.protocol.gap import MAX_CLOCK_LAG_MS
-from leader.protocol.inventory import NodeCronSnapshot
-from leader.protocol.problems import ProblemReport
-from leader.protocol.reload_policy import ActiveQuorumConfig
-from leader.protocol.runs import RunRecord
-from leader.protocol.snapshot import ClusterStatusView, JobView, LeadershipHistoryView, LeadershipStatus
-from leader.protocol.tick_claim import JobClaimRequest, ScheduledRunClaimer
-from leader.protocol.uncertain_runs import PossiblyMissedRunsReport
+from leader.cron_failover.uncertain_run_recorder import PossiblyMissedRunRecorder
+from leader.cron_failover.uncertain_runs import PossiblyMissedRunsReport
+from leader.election.driver import ElectionDriver
+from leader.election.eligibility import EligibilityTracker
+from leader.election.rules.events import NS_PER_MS, Instant
+from leader.election.rules.reload_policy import ActiveQuorumConfig
+from leader.election.worker import RedisElectionWorker, responding_workers
+from leader.inventory.cluster_inventory import ClusterCrontabInventory
+from leader.inventory.model import NodeCronSnapshot
+from leader.job_history.service import JobManagementService
+from leader.node.history import LeadershipHistory
+from leader.node.membership import ClusterNameTypoDetector, NodeRegistry
+from leader.node.operator_commands import OperatorCommandHandler
 from leader.server.peers import PeerCredentials, claim_denial_reason, control_denial_reason
 from leader.server.source import INCIDENTS, AgentIdentity, AgentMetricCounters, NodeControlInterface
 

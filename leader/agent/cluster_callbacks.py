@@ -2,21 +2,21 @@
 
 from collections.abc import Callable, Mapping
 
-from leader import clock
-from leader.agent.membership import (
-    NodeRegistry,
-)
-from leader.agent.worker_group import RedisWorkerGroup
+from leader.base import clock
+from leader.base.immutable import immutable
 from leader.config.model import Config
-from leader.immutable import immutable
-from leader.protocol.calls import (
+from leader.election.rules.calls import (
     LeaseHolder,
     LeaseRecordVersion,
     LeaseState,
 )
-from leader.protocol.elector import Elector
-from leader.protocol.events import (
+from leader.election.rules.elector import Elector
+from leader.election.rules.events import (
     NS_PER_MS,
+)
+from leader.election.worker_group import RedisWorkerGroup
+from leader.node.membership import (
+    NodeRegistry,
 )
 
 MAX_SILENCE_LEASES, MIN_SILENCE_NS = 3, 8_000_000_000

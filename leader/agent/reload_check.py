@@ -3,14 +3,14 @@
 from dataclasses import replace
 from pathlib import Path
 
-from leader.agent.membership import NodeRegistry
-from leader.clock import MILLISECOND_NS, now_ns
+from leader.base.clock import MILLISECOND_NS, now_ns
+from leader.base.snapshot import ClusterStatusView
 from leader.config.model import Config
+from leader.election.rules.reload_policy import ActiveQuorumConfig, is_legal_step, reload_refusal
 from leader.errors import ConfigurationError
-from leader.instances.fanout import REQUEST_TIMEOUT_NS, request_all
-from leader.instances.instance import RedisServerClient
-from leader.protocol.reload_policy import ActiveQuorumConfig, is_legal_step, reload_refusal
-from leader.protocol.snapshot import ClusterStatusView
+from leader.node.membership import NodeRegistry
+from leader.redis_client.client import RedisServerClient
+from leader.redis_client.fanout import REQUEST_TIMEOUT_NS, request_all
 
 
 def describe_running_quorum(config: Config, view: ClusterStatusView) -> ActiveQuorumConfig:

@@ -8,11 +8,11 @@ import socket
 from dataclasses import dataclass
 from pathlib import Path
 
-from leader.agent.logs import log
-from leader.agent.store import make_directory
+from leader.base.files import FileLock
+from leader.base.immutable import immutable
+from leader.base.logs import log
 from leader.config.model import ApiConfig
-from leader.files import FileLock
-from leader.immutable import immutable
+from leader.election.store import make_directory
 from leader.server.binding import TcpListener, bind_socket, make_socket_directory, set_permissions
 from leader.server.peers import group_id
 

@@ -20,17 +20,17 @@ from leader.agent import runtime_files
 from leader.agent.agent import Agent
 from leader.agent.descriptors import connection_limits, open_file_limit, raise_limit, restore_limit
 from leader.agent.interpreter import full_garbage_collections, tune_interpreter
-from leader.agent.logs import log
 from leader.agent.reload_check import check_reload
 from leader.agent.runtime_files import AgentPaths, RuntimeFileRestorer, SocketsAndLocks
-from leader.agent.shutdown import ShutdownPlan
-from leader.agent.store import directory_id
 from leader.agent.systemd import SystemdNotifier
+from leader.base.files import FileLock
+from leader.base.logs import log
 from leader.config.model import Config
+from leader.election.rules.events import NS_PER_MS
+from leader.election.shutdown import ShutdownPlan
+from leader.election.store import directory_id
 from leader.errors import ConfigurationError, LeaderError, Refused
-from leader.files import FileLock
-from leader.instances.instance import RedisServerClient
-from leader.protocol.events import NS_PER_MS
+from leader.redis_client.client import RedisServerClient
 from leader.server.binding import TcpListener, bind_socket, remove_socket
 from leader.server.server import ApiServer
 

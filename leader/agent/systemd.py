@@ -4,7 +4,7 @@ import contextlib
 import os
 import socket
 
-from leader import clock
+from leader.base import clock
 
 PINGS_PER_TIMEOUT = 3
 

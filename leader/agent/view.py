@@ -4,16 +4,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import assert_never
 
-from leader import clock
-from leader.agent.instance_worker import RedisElectionWorker
-from leader.protocol.elector import Elector
-from leader.protocol.electorate import ElectionStateTracker
-from leader.protocol.events import NS_PER_MS, Instant, LeaseClaimBlockReason, LeaseClaimsBlocked
-from leader.protocol.instance_tracker import ServerLeaseTracker
-from leader.protocol.job_history import FAILURE_STATES, JOB_EXPIRY_MS
-from leader.protocol.run_cache import CachedRun
-from leader.protocol.runs import JobKey, RunState
-from leader.protocol.snapshot import (
+from leader.base import clock
+from leader.base.snapshot import (
     NO_LEADER_YET,
     NO_MAJORITY_SEEN,
     ElectionRole,
@@ -25,6 +17,14 @@ from leader.protocol.snapshot import (
     RunView,
     ServerLeaseView,
 )
+from leader.claims.run_cache import CachedRun
+from leader.claims.runs import JobKey, RunState
+from leader.election.rules.election_state import ElectionStateTracker
+from leader.election.rules.elector import Elector
+from leader.election.rules.events import NS_PER_MS, Instant, LeaseClaimBlockReason, LeaseClaimsBlocked
+from leader.election.rules.instance_tracker import ServerLeaseTracker
+from leader.election.worker import RedisElectionWorker
+from leader.job_history.history import FAILURE_STATES, JOB_EXPIRY_MS
 
 MAX_ROUND_TRIPS = 10
 """The number of recent round-trip times included in a snapshot."""

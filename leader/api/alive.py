@@ -7,9 +7,9 @@ import os
 import sys
 
 from leader.api.claims import LIVENESS_REQUEST, OK, exchange, read_head
-from leader.clock import now_ns
+from leader.base.clock import now_ns
+from leader.base.paths import client_socket
 from leader.errors import AgentUnreachable
-from leader.paths import client_socket
 
 TIMEOUT_NS = 5_000_000_000
 

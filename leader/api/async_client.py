@@ -20,9 +20,9 @@ from leader.api.once import (
 )
 from leader.api.operations import DEFAULT_HANDOVER_TIMEOUT_S, LeadershipWaitState, SyncAsyncClientBase
 from leader.api.run_reporting import RECONNECT_INTERVAL_NS, JobRunReportBuilder, report_end_with_retries
-from leader.clock import SECOND_NS, now_ns
+from leader.base.clock import SECOND_NS, now_ns
+from leader.base.snapshot import LeadershipStatus
 from leader.fastpath import quote
-from leader.protocol.snapshot import LeadershipStatus
 
 
 async def _send_claim(path: str, request: bytes, deadline_ns: int) -> bytes:

@@ -9,8 +9,10 @@ import _socket
 import os
 from time import sleep
 
-from leader import clock
-from leader.clock import MILLISECOND_NS, SECOND_NS, now_ns
+from leader.base import clock
+from leader.base.clock import MILLISECOND_NS, SECOND_NS, now_ns
+from leader.base.sanitize import NAME_RULE, is_valid_name
+from leader.claims.gap import MANUAL_NONCE_PREFIX, default_wait_ms
 from leader.errors import (
     AgentResponseLostError,
     AgentUnreachable,
@@ -28,8 +30,6 @@ from leader.fastpath import (
     receive_headers,
     remaining_timeout_s,
 )
-from leader.protocol.gap import MANUAL_NONCE_PREFIX, default_wait_ms
-from leader.sanitize import NAME_RULE, is_valid_name
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -1,6 +1,7 @@
 """The blocking client for querying and controlling the local agent, using only the standard library.
 
-Every request has a deadline. Rule R6 in `leader/protocol/__init__.py` defines how long a response is valid.
+Every request has a deadline.
+Rule R6 in `leader/election/rules/__init__.py` defines how long a response is valid.
 """
 
 import json
@@ -25,9 +26,9 @@ from leader.api.queries import DEFAULT_TIMEOUT_S, ReadOnlyAgentClient
 from leader.api.run_reporting import JobRunReportBuilder
 from leader.api.transport import open_stream, parse_json_object, send_request, unreachable_error
 from leader.api.watch import LeadershipLossNotifier, Leading, OnLoss
+from leader.base.snapshot import LeadershipStatus
 from leader.errors import AgentUnreachable
 from leader.fastpath import quote
-from leader.protocol.snapshot import LeadershipStatus
 
 
 class Client(ReadOnlyAgentClient, SyncAsyncClientBase[HandoverGuardConnection]):

@@ -12,11 +12,11 @@ from leader.api.transport import (
     send_request,
     unreachable_error,
 )
-from leader.clock import SECOND_NS, now_ns
+from leader.base.clock import SECOND_NS, now_ns
+from leader.base.immutable import immutable
 from leader.errors import Refused, UsageError
 from leader.fastpath import quote
-from leader.immutable import immutable
-from leader.protocol.job_status import JobOutputView, JobStatus, JobStatusReport, decode_job_document
+from leader.job_history.status import JobOutputView, JobStatus, JobStatusReport, decode_job_document
 
 METHOD_NOT_ALLOWED = 405
 Model = TypeVar("Model")

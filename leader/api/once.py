@@ -12,9 +12,9 @@ from typing import Literal, Self
 
 from leader.api.claims import Headers, JobClaimRetryState, JobInvocation, RequestFields, is_claim_granted
 from leader.api.run_reporting import JobRunLivenessConnection, JobRunReportBuilder, report_end
-from leader.clock import SECOND_MS
+from leader.base.clock import SECOND_MS
+from leader.claims.gap import DEFAULT_GAP_MS, max_wait_ms
 from leader.errors import LeadershipLost, UsageError
-from leader.protocol.gap import DEFAULT_GAP_MS, max_wait_ms
 
 DEFAULT_GAP_S = DEFAULT_GAP_MS / SECOND_MS
 MAX_DURATION_S = 2**31

@@ -21,10 +21,10 @@ from leader.api.transport import (
     parse_json_object,
     unreachable_error,
 )
-from leader.clock import SECOND_NS, now_ns
-from leader.durations import format_duration
+from leader.base.clock import SECOND_NS, now_ns
+from leader.base.durations import format_duration
+from leader.base.snapshot import LeadershipStatus
 from leader.errors import AgentUnreachable, LeadershipLost, UsageError
-from leader.protocol.snapshot import LeadershipStatus
 
 POLL_S = 0.1
 RESUME_RETRY_S = 0.05

@@ -13,8 +13,8 @@ from leader.api.transport import (
     send_request,
     unreachable_error,
 )
-from leader.clock import SECOND_NS, now_ns
-from leader.paths import client_socket
+from leader.base.clock import SECOND_NS, now_ns
+from leader.base.paths import client_socket
 
 DEFAULT_TIMEOUT_S = 1.0
 

@@ -20,7 +20,8 @@ from leader.api.claims import (
     send_blocking,
     sleep_blocking,
 )
-from leader.clock import MILLISECOND_NS, SECOND_NS, now_ns
+from leader.base.clock import MILLISECOND_NS, SECOND_NS, now_ns
+from leader.claims.gap import MAX_OUTPUT_BYTES
 from leader.errors import (
     AgentUnreachable,
     suppress,
@@ -28,7 +29,6 @@ from leader.errors import (
 from leader.fastpath import (
     connect,
 )
-from leader.protocol.gap import MAX_OUTPUT_BYTES
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -3,10 +3,10 @@
 import os
 from collections.abc import Mapping
 
-from leader.clock import SECOND_MS
+from leader.base.clock import SECOND_MS
+from leader.base.immutable import immutable
+from leader.base.snapshot import LeadershipStatus
 from leader.errors import UsageError
-from leader.immutable import immutable
-from leader.protocol.snapshot import LeadershipStatus
 
 
 @immutable

@@ -1,7 +1,7 @@
 """Blocking requests to the local agent, and decoding of its JSON responses.
 
 `http.client` is avoided because importing it takes longer than a request. Rule R6 in
-`leader/protocol/__init__.py` defines how long a response is valid.
+`leader/election/rules/__init__.py` defines how long a response is valid.
 """
 
 import contextlib
@@ -11,7 +11,9 @@ from collections.abc import Iterator, Mapping
 from dataclasses import MISSING, fields, replace
 from typing import Any
 
-from leader.clock import MILLISECOND_NS, now_ns
+from leader.base.clock import MILLISECOND_NS, now_ns
+from leader.base.immutable import immutable
+from leader.base.snapshot import LeadershipStatus
 from leader.errors import AgentUnreachable, Refused, UnknownElection, UsageError
 from leader.fastpath import (
     build_request,
@@ -22,8 +24,6 @@ from leader.fastpath import (
     receive_headers,
     remaining_timeout_s,
 )
-from leader.immutable import immutable
-from leader.protocol.snapshot import LeadershipStatus
 
 READ_BYTES = 65_536
 OK, BAD_REQUEST, FORBIDDEN, NOT_FOUND, CONFLICT = 200, 400, 403, 404, 409

@@ -7,14 +7,10 @@ import os
 import tempfile
 from pathlib import Path
 
-from leader.agent.logs import log, set_up
 from leader.agent.runtime_files import AgentDirectories, AgentPaths
 from leader.agent.service import AgentProcessRunner
-from leader.config.load import from_document, load
-from leader.errors import AgentAlreadyRunningError, UsageError
-from leader.instances.factory import make_instances
-from leader.jobs.options import parse_arguments
-from leader.paths import (
+from leader.base.logs import log, set_up
+from leader.base.paths import (
     CRON_ROOT_VARIABLE,
     NO_CRON_ROOT,
     agent_runtime_directory,
@@ -22,6 +18,10 @@ from leader.paths import (
     agent_state_directory,
     client_socket,
 )
+from leader.config.load import from_document, load
+from leader.errors import AgentAlreadyRunningError, UsageError
+from leader.jobs.options import parse_arguments
+from leader.redis_client.factory import make_instances
 
 LOG_STYLES = ("text", "json")
 DEV_LEASE = "2s"
@@ -81,7 +81,7 @@ def run_dev(node: str, socket: str) -> int:
 
     Without a `node` name the agent listens on the default socket; a named agent gets its own.
     """
-    from leader.instances.dev import join_dev_quorum  # noqa: PLC0415 - only --dev needs it
+    from leader.demo.dev_quorum import join_dev_quorum  # noqa: PLC0415 - only --dev needs it
 
     directory = Path(os.environ.get("XDG_RUNTIME_DIR") or tempfile.gettempdir(), f"leader-dev-{os.geteuid()}")
     os.environ[CRON_ROOT_VARIABLE] = NO_CRON_ROOT

@@ -9,14 +9,14 @@ from typing import Annotated
 
 import typer
 
+from leader.base.durations import format_duration
+from leader.base.paths import agent_state_directory
 from leader.cli.problems import send_test_alert
 from leader.config.keys import VARIABLES
 from leader.config.load import configuration_path, load
 from leader.config.model import Config
 from leader.config.show import example, render
-from leader.durations import format_duration
 from leader.errors import AgentUnreachable, ConfigurationError, Refused, UsageError
-from leader.paths import agent_state_directory
 from leader.reconfigure.local_agent import fetch_running_quorum, is_agents_file
 
 config = typer.Typer(rich_markup_mode=None)

@@ -13,9 +13,9 @@ from leader.api.operations import LeadershipWaitState
 from leader.api.queries import fetch_document
 from leader.api.token import drain_exemption
 from leader.api.transport import election_path
-from leader.durations import parse_duration_ms
+from leader.base.durations import parse_duration_ms
+from leader.base.sanitize import printable
 from leader.errors import AgentUnreachable, UsageError
-from leader.sanitize import printable
 
 MS_PER_SECOND = 1000
 CONTROL_TIMEOUT = "10s"

@@ -4,8 +4,8 @@ import os
 from collections.abc import Sequence
 from functools import cache
 
-from leader.paths import CRON_ROOT_VARIABLE, NO_CRON_ROOT
-from leader.protocol.job_status import JobCrontabLineView, JobStatusReport
+from leader.base.paths import CRON_ROOT_VARIABLE, NO_CRON_ROOT
+from leader.job_history.status import JobCrontabLineView, JobStatusReport
 
 MAX_CRONTAB_BYTES = 2 * 1024 * 1024
 

@@ -14,11 +14,11 @@ from typing import Any
 
 import typer
 
-from leader.agent.cron_process import CronDaemonMonitor, has_unknown_scheduler
+from leader.base.clock import wall_ms
+from leader.base.paths import choose_client_socket
 from leader.cli.app import build, format_usage_error
 from leader.cli.control import parse_duration_option
 from leader.cli.host_facts import listener_credentials
-from leader.clock import wall_ms
 from leader.config.model import Config
 from leader.cron.clock_change import skipped_minutes
 from leader.cron.guarded_lines import LeaderCommandArguments
@@ -28,7 +28,7 @@ from leader.cron.resolve import resolve_call
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.doctor.crontab import check_file
 from leader.errors import UsageError
-from leader.paths import choose_client_socket
+from leader.inventory.cron_daemon import CronDaemonMonitor, has_unknown_scheduler
 
 SHELL_TIMEOUT_S = 5.0
 ERROR_PREFIX = re.compile(r"^.*?: (?:line )?\d+: ")

@@ -13,9 +13,9 @@ import typer
 from rich.console import Console
 from rich.live import Live
 
-from leader import clock
+from leader.base import clock
+from leader.base.clock import SECOND_MS
 from leader.cli.output import show
-from leader.clock import SECOND_MS
 from leader.demo.chapters import STORY, DemoChapter
 from leader.demo.live import DemoChapterRunner, DemoEventLog, DemoResults, result_rows, run_chapter
 from leader.demo.stage import DemoCluster, elapsed_ms

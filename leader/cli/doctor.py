@@ -16,12 +16,13 @@ import typer
 
 from leader import __version__
 from leader.api.transport import parse_json_object, send_request
+from leader.base.clock import MILLISECOND_NS, now_ns, wall_ms
+from leader.base.paths import choose_client_socket, may_exist
 from leader.cli.config import as_service_user
 from leader.cli.control import SocketOption, make_client, parse_duration_option
 from leader.cli.crontabs import check_crontabs, check_installed_crontabs
 from leader.cli.host_facts import collect_agent_facts, collect_host_facts, listener_credentials
 from leader.cli.output import show, show_json
-from leader.clock import MILLISECOND_NS, now_ns, wall_ms
 from leader.config.keys import VARIABLES
 from leader.config.load import configuration_path, load
 from leader.config.model import Config, WatchdogMode
@@ -29,13 +30,12 @@ from leader.config.rules import describe_current_user
 from leader.cron.crontab_file import find_crontabs
 from leader.doctor import DoctorFinding, FindingSeverity, instances, needs_attention, nodes, this_node
 from leader.doctor.inventory import check_inventories
+from leader.doctor.probe import WATCHED_LEASES, RedisProbeResult
+from leader.election.rules.calls import RawNodeRegistryEntry
 from leader.errors import ConfigurationError, UsageError
-from leader.instances.error_replies import RedisProblemKind
-from leader.instances.factory import make_probes
-from leader.instances.node_entry import decode
-from leader.instances.probe import WATCHED_LEASES, RedisProbeResult
-from leader.paths import choose_client_socket, may_exist
-from leader.protocol.calls import RawNodeRegistryEntry
+from leader.node.registry_entry import decode
+from leader.redis_client.error_replies import RedisProblemKind
+from leader.redis_client.factory import make_probes
 from leader.tui.formatting import cell
 from leader.tui.table import OutputPart, StyledText
 

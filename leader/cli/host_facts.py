@@ -8,11 +8,11 @@ import socket
 from pathlib import Path
 
 from leader.api.client import Client
+from leader.base.clock import MILLISECOND_NS, monotonic_ns, now_ns
+from leader.base.paths import may_exist
 from leader.cli.status import wait_for_leaders
-from leader.clock import MILLISECOND_NS, monotonic_ns, now_ns
 from leader.doctor.this_node import AgentDiagnosticData, HostDiagnosticData
 from leader.errors import AgentUnreachable
-from leader.paths import may_exist
 from leader.server.peers import read_peer_credentials
 from leader.tui.decode import read_agent, read_history
 

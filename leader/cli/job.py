@@ -9,6 +9,7 @@ from typing import Annotated
 import typer
 
 from leader.api.job_control import JobChangeResult, change_job, fetch_job_output
+from leader.claims.gap import MAX_OUTPUT_BYTES
 from leader.cli.control import (
     CONTROL_TIMEOUT,
     SocketOption,
@@ -19,10 +20,9 @@ from leader.cli.control import (
 from leader.cli.job_run import describe_run, print_note, run_job
 from leader.cron.job_lines import job_line_text
 from leader.errors import UsageError
+from leader.inventory.model import CronGuardCommand
+from leader.job_history.status import JobStatus
 from leader.jobs.line_name import ALPHABET, HASH_LENGTH
-from leader.protocol.gap import MAX_OUTPUT_BYTES
-from leader.protocol.inventory import CronGuardCommand
-from leader.protocol.job_status import JobStatus
 
 job = typer.Typer(rich_markup_mode=None)
 

@@ -5,14 +5,14 @@ from collections.abc import Iterator, Sequence
 
 from leader.api.job_control import OutdatedAgentError, UnknownJobError, fetch_job_status
 from leader.api.queries import ReadOnlyAgentClient
+from leader.base.clock import wall_ms
+from leader.base.sanitize import MAX_NAME_LENGTH, printable
+from leader.base.snapshot import ClusterStatusView
 from leader.cli.crontab_commands import read_commands
 from leader.cli.output import show, show_json
 from leader.cli.problems import fetch_problems
-from leader.clock import wall_ms
 from leader.errors import AgentUnreachable, Refused
-from leader.protocol.job_status import JobStatusReport
-from leader.protocol.snapshot import ClusterStatusView
-from leader.sanitize import MAX_NAME_LENGTH, printable
+from leader.job_history.status import JobStatusReport
 from leader.tui.decode import read_job
 from leader.tui.formatting import cell
 from leader.tui.job_list import JobStatusPresenter, report_from_views, summarize_jobs

@@ -6,16 +6,16 @@ import sys
 
 from leader.api.client import Client
 from leader.api.job_control import fetch_job_status
-from leader.clock import utc_iso
+from leader.base.clock import utc_iso
+from leader.base.sanitize import printable
+from leader.claims.runs import RunState
 from leader.cron.job_lines import LocalJobCrontabLine, read_job_lines
 from leader.cron.manual_run import run_line
 from leader.errors import LeaderError, Refused, UsageError
+from leader.inventory.model import CronGuardCommand
+from leader.job_history.status import JobRunSummary, JobStatus
 from leader.jobs.crontab_shell import current_user
 from leader.jobs.once import UNDECIDED
-from leader.protocol.inventory import CronGuardCommand
-from leader.protocol.job_status import JobRunSummary, JobStatus
-from leader.protocol.runs import RunState
-from leader.sanitize import printable
 from leader.tui.formatting import short_duration
 
 RESULT_VERBS: dict[str, str] = {

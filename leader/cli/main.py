@@ -12,9 +12,9 @@ import sys
 from collections.abc import Sequence
 
 from leader import __version__
+from leader.base.sanitize import printable
 from leader.errors import ConfigurationError, LeaderError, Refused
 from leader.jobs.start import open_standard_streams
-from leader.sanitize import printable
 
 COMMANDS = {
     "setup": ("leader.cli.setup", "Make this machine a node, and one of the Redis servers."),

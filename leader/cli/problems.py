@@ -2,13 +2,13 @@
 
 from contextlib import suppress
 
-from leader import clock
+from leader.alerts.problems import ProblemReport
 from leader.api.queries import ReadOnlyAgentClient, fetch_document
 from leader.api.transport import parse_json_object, send_request, unreachable_error
+from leader.base import clock
+from leader.base.sanitize import printable
+from leader.base.snapshot import ClusterStatusView, StallOrClockJumpView
 from leader.errors import AgentUnreachable, Refused
-from leader.protocol.problems import ProblemReport
-from leader.protocol.snapshot import ClusterStatusView, StallOrClockJumpView
-from leader.sanitize import printable
 from leader.tui.decode import read_agent, read_history, read_job
 
 TEST_TIMEOUT_NS = 40 * clock.SECOND_NS
@@ -28,7 +28,7 @@ def fetch_problems(
     for query in ("?refresh", "") if refresh else ("",):
         with suppress(AgentUnreachable, KeyError, TypeError):
             return ProblemReport.from_json(fetch_document(agent, f"/v1/problems{query}"))
-    from leader.protocol.problem_rules import report_from_status  # noqa: PLC0415 - slow to import
+    from leader.alerts.problem_rules import report_from_status  # noqa: PLC0415 - slow to import
 
     view = view or read_agent(agent.status())
     jobs, incidents = view.jobs, tuple[StallOrClockJumpView, ...]()

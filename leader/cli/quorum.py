@@ -8,20 +8,20 @@ from typing import Annotated
 
 import typer
 
-from leader.clock import SECOND_NS, now_ns
+from leader.base.clock import SECOND_NS, now_ns
+from leader.base.durations import format_duration
 from leader.config.load import configuration_path, load
 from leader.config.model import Config
-from leader.durations import format_duration
+from leader.election.rules.calls import HeartbeatReply, QuorumCompatibilityKey
 from leader.errors import Refused, UsageError
-from leader.instances.fanout import REQUEST_TIMEOUT_NS, request_all
-from leader.instances.problems import RedisProblem
-from leader.protocol.calls import HeartbeatReply, QuorumCompatibilityKey
 from leader.reconfigure.change import QuorumChangeExecutor
 from leader.reconfigure.cluster_state import read_cluster_state
 from leader.reconfigure.machine import LocalQuorumChangeHost, QuorumChangeHost, read_config_file
 from leader.reconfigure.plan import QuorumChangePlan, make_plan
 from leader.reconfigure.preflight import join_files
 from leader.reconfigure.ssh import connect, serve_requests
+from leader.redis_client.fanout import REQUEST_TIMEOUT_NS, request_all
+from leader.redis_client.problems import RedisProblem
 from leader.setup.tokens import encode_token
 from leader.tui.progress import ProgressDisplay
 

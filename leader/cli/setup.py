@@ -11,12 +11,12 @@ from typing import Annotated
 
 import typer
 
-from leader.agent.cron_process import CronDaemonMonitor, has_unknown_scheduler
-from leader.agent.store import TermStore
+from leader.base.paths import agent_state_directory
 from leader.config.model import Config
+from leader.election.store import TermStore
 from leader.errors import ConfigurationError, Refused, UsageError
-from leader.instances.problems import RedisProblem
-from leader.paths import agent_state_directory
+from leader.inventory.cron_daemon import CronDaemonMonitor, has_unknown_scheduler
+from leader.redis_client.problems import RedisProblem
 from leader.setup import files, services
 from leader.setup.cluster import PORT, create_cluster, generate_new_secrets, load_local_config, shared_files
 from leader.setup.join import join_cluster

@@ -6,11 +6,11 @@ from time import sleep
 from typing import Any, TypeVar
 
 from leader.api.queries import ReadOnlyAgentClient, fetch_document
+from leader.base.clock import SECOND_MS, SECOND_NS, now_ns
+from leader.base.snapshot import ClusterStatusView, ElectionView, LeadershipHistoryView
 from leader.cli.output import show, show_json
-from leader.clock import SECOND_MS, SECOND_NS, now_ns
 from leader.errors import AgentUnreachable, UnknownElection, UsageError
 from leader.jobs.options import parse_arguments
-from leader.protocol.snapshot import ClusterStatusView, ElectionView, LeadershipHistoryView
 from leader.tui.decode import read_agent, read_history
 from leader.tui.status import status_report
 
@@ -79,7 +79,7 @@ def show_history(agent: ReadOnlyAgentClient, election: str, limit: str, *, as_js
 
     `limit` is the value of `--limit`: the maximum number of entries of each kind, or "0" for all.
     """
-    from leader.protocol.uncertain_runs import PossiblyMissedRunsReport  # noqa: PLC0415 - only needed here
+    from leader.cron_failover.uncertain_runs import PossiblyMissedRunsReport  # noqa: PLC0415 - only needed here
     from leader.tui.history import history_report  # noqa: PLC0415 - only needed here
 
     if not limit.isdecimal():

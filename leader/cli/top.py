@@ -21,12 +21,12 @@ from leader.api.transport import (
     parse_json_object,
     unreachable_error,
 )
+from leader.base.clock import SECOND_NS, now_ns
 from leader.cli.control import SocketOption, TimeoutOption, make_client
 from leader.cli.crontab_commands import read_commands
-from leader.clock import SECOND_NS, now_ns
 from leader.errors import AgentUnreachable, LeaderError, UsageError
 from leader.fastpath import parse_response, quote
-from leader.protocol.job_status import JobStatusReport
+from leader.job_history.status import JobStatusReport
 from leader.tui.jobs import CrontabCommands
 from leader.tui.top.following import AgentOfflineError, AgentRejectedRequestError
 

@@ -12,7 +12,7 @@ from ipaddress import IPv6Address, ip_address
 from posixpath import normpath
 from urllib.parse import SplitResult, parse_qsl, unquote, urlsplit
 
-from leader.immutable import immutable
+from leader.base.immutable import immutable
 
 SCHEMES = ("redis", "rediss", "unix")
 DEFAULT_PORT = 6379

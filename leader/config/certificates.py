@@ -6,7 +6,7 @@ Connections and `leader config check` both use this module, so they find the sam
 import re
 import ssl
 
-from leader.files import read_limited
+from leader.base.files import read_limited
 
 MAX_FILE_BYTES = 4_000_000
 """File size limit. A system trust store has about 150 certificates in 250,000 bytes."""

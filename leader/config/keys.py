@@ -4,7 +4,7 @@
 the parser's.
 """
 
-from leader.immutable import immutable
+from leader.base.immutable import immutable
 
 
 @immutable

@@ -13,7 +13,10 @@ import unicodedata
 from collections.abc import Mapping
 from dataclasses import replace
 
-from leader.clock import SECOND_MS
+from leader.base.clock import SECOND_MS
+from leader.base.durations import format_duration
+from leader.base.files import read_limited
+from leader.base.paths import may_exist
 from leader.config import rules
 from leader.config.jobs_tables import merge_jobs_tables
 from leader.config.keys import VARIABLES
@@ -29,10 +32,7 @@ from leader.config.model import (
 )
 from leader.config.quorum import read_quorum
 from leader.config.table import ConfigDiagnostics, TomlTableReader
-from leader.durations import format_duration
 from leader.errors import ConfigurationError
-from leader.files import read_limited
-from leader.paths import may_exist
 
 MIN_MARGIN_MS = 100
 MAX_MARGIN_MS = 600_000

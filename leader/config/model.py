@@ -8,10 +8,10 @@ from dataclasses import field
 from enum import StrEnum
 from hashlib import sha256
 
-from leader.durations import format_duration
-from leader.immutable import immutable
-from leader.protocol.calls import QuorumCompatibilityKey
-from leader.protocol.quorum import JointQuorum, majority
+from leader.base.durations import format_duration
+from leader.base.immutable import immutable
+from leader.election.rules.calls import QuorumCompatibilityKey
+from leader.election.rules.quorum import JointQuorum, majority
 
 
 @immutable

@@ -9,8 +9,8 @@ import pwd
 from collections.abc import Callable
 from typing import TypeGuard
 
-from leader.durations import format_duration, parse_duration_ms
-from leader.sanitize import NAME_RULE, is_valid_name
+from leader.base.durations import format_duration, parse_duration_ms
+from leader.base.sanitize import NAME_RULE, is_valid_name
 
 MAX_GENERATION = 2**31 - 1
 

@@ -10,9 +10,9 @@ import stat
 from collections.abc import Iterator
 from pathlib import Path
 
+from leader.base.files import read_limited
 from leader.config import rules
 from leader.config.table import REDACTED, ConfigDiagnostics, TomlTableReader
-from leader.files import read_limited
 
 CREDENTIAL = "leader.password"
 """The systemd credential name, as in `LoadCredential=leader.password:/etc/leader/password`."""

@@ -9,6 +9,8 @@ import textwrap
 from collections.abc import Iterator, Mapping
 from dataclasses import asdict
 
+from leader.base.durations import format_duration
+from leader.base.sanitize import NAME_CHARACTERS
 from leader.config.keys import SECTIONS, VARIABLES, ConfigKeyDoc, ConfigSectionDoc
 from leader.config.model import (
     Config,
@@ -19,8 +21,6 @@ from leader.config.model import (
     TlsConfig,
     WatchdogConfig,
 )
-from leader.durations import format_duration
-from leader.sanitize import NAME_CHARACTERS
 
 HEAD = f"""\
 # The configuration of this node's leader agent. To set a key, remove the # in front of it.

@@ -11,8 +11,8 @@ from functools import lru_cache
 from itertools import pairwise, repeat
 from pathlib import Path
 
-from leader.files import read_limited
-from leader.immutable import immutable
+from leader.base.files import read_limited
+from leader.base.immutable import immutable
 
 PROGRAMS = ("/usr/sbin/cron", "/usr/sbin/crond", "/sbin/crond", "/usr/bin/crond", "/bin/busybox")
 GENERATOR = "systemd-crontab-generator"

@@ -9,6 +9,8 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import pairwise
 
+from leader.base.durations import parse_duration_ms
+from leader.base.immutable import immutable
 from leader.cron.shell_parser import (
     ShellCommandList,
     ShellPipeline,
@@ -19,8 +21,6 @@ from leader.cron.shell_parser import (
     parse,
     unquote,
 )
-from leader.durations import parse_duration_ms
-from leader.immutable import immutable
 
 COMMANDS = ("is-leader", "run", "once", "wait", "fence", "status", "health", "jobs", "history")
 OTHER_COMMANDS = (

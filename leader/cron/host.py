@@ -11,13 +11,13 @@ from collections.abc import Collection
 from functools import lru_cache
 from pathlib import Path
 
+from leader.base.paths import CRON_D, CRON_SPOOLS
 from leader.cron.dialects import detect_cron
 from leader.cron.parser import CronHostEnvironment
 from leader.cron.resolve import (
     resolve_call,
     resolve_line,
 )
-from leader.paths import CRON_D, CRON_SPOOLS
 
 MAX_CRONTAB_BYTES = 2_000_000
 """About 20,000 lines, twice the limit of Debian's cron."""

@@ -3,18 +3,18 @@
 import os
 from collections.abc import Iterable, Iterator
 
+from leader.base.immutable import immutable
+from leader.base.paths import choose_client_socket
+from leader.base.sanitize import is_valid_name
+from leader.claims.gap import DEFAULT_GAP_MS
 from leader.cron.dialects import HOUR, NAMED, CronDialect, shortest_period_ms
 from leader.cron.guarded_lines import ASSIGNMENT, ParsedLeaderCommand, ParsedShellLine, simple_commands
 from leader.cron.parser import ONCE_SHELL, CrontabLine, ParsedCrontab
 from leader.cron.syntax import CronEntry
 from leader.cron.time_zones import named_zone
-from leader.immutable import immutable
+from leader.inventory.model import CronGuardCommand, GuardedCrontabLine
+from leader.inventory.schedule import Schedule, TimeZone
 from leader.jobs.line_name import job_name_for_line
-from leader.paths import choose_client_socket
-from leader.protocol.gap import DEFAULT_GAP_MS
-from leader.protocol.inventory import CronGuardCommand, GuardedCrontabLine
-from leader.protocol.schedule import Schedule, TimeZone
-from leader.sanitize import is_valid_name
 
 
 class UnresolvableCronLineError(Exception):

@@ -10,6 +10,9 @@ import stat
 import subprocess
 from pathlib import Path
 
+from leader.base.immutable import immutable
+from leader.base.paths import CRON_D, SYSTEM_CRONTAB
+from leader.base.sanitize import printable
 from leader.cron.crontab_file import decode_crontab, load_crontab
 from leader.cron.dialects import CronDialect
 from leader.cron.host import MAX_CRONTAB_BYTES, local_host
@@ -17,13 +20,10 @@ from leader.cron.inventory_lines import UnresolvableCronLineError, inventory_lin
 from leader.cron.parser import CrontabLine
 from leader.cron.scanner import has_valid_name, has_valid_permissions, spool_owner
 from leader.errors import Refused
-from leader.immutable import immutable
+from leader.inventory.model import GuardedCrontabLine
+from leader.inventory.schedule import TimeZone
+from leader.job_history.status import JobStatus
 from leader.jobs.crontab_shell import current_user
-from leader.paths import CRON_D, SYSTEM_CRONTAB
-from leader.protocol.inventory import GuardedCrontabLine
-from leader.protocol.job_status import JobStatus
-from leader.protocol.schedule import TimeZone
-from leader.sanitize import printable
 
 CRONTAB_COMMAND = ("/usr/bin/crontab", "-l")
 CRONTAB_TIMEOUT_S = 10

@@ -18,10 +18,10 @@ from leader.cron.dialects import DEBIAN
 from leader.cron.job_lines import LocalJobCrontabLine, cron_root
 from leader.cron.parser import PERCENT
 from leader.errors import Refused
+from leader.job_history.status import escape_output
 from leader.jobs.output_relay import JobOutputRelay
 from leader.jobs.start import SHELL
 from leader.jobs.supervisor import SIGNALLED, TERMINATING_SIGNALS
-from leader.protocol.job_status import escape_output
 
 CRON_UMASK = 0o022
 CRON_OPTION_FILES = ("lib/systemd/system/cron.service", "etc/default/cron", "etc/sysconfig/crond")

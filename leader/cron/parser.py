@@ -9,6 +9,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import replace
 from functools import cached_property
 
+from leader.base.immutable import immutable
 from leader.cron.dialects import CronDialect
 from leader.cron.guard_coverage import HARMLESS, IncompleteCrontabGuard, find_incomplete_guards
 from leader.cron.guarded_lines import (
@@ -27,7 +28,6 @@ from leader.cron.syntax import (
     CrontabContents,
     parse_crontab,
 )
-from leader.immutable import immutable
 from leader.jobs.crontab_shell import FROM_CRONTAB
 from leader.jobs.line_name import leading_assignments
 

@@ -13,14 +13,14 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path, PurePath
 
-from leader.clock import MILLISECOND_NS
+from leader.base.clock import MILLISECOND_NS
+from leader.base.paths import CRON_D, CRON_SPOOLS, SYSTEM_CRONTAB
 from leader.cron.crontab_file import decode_crontab, load_crontab
 from leader.cron.dialects import DEBIAN, CronDialect
 from leader.cron.host import MAX_CRONTAB_BYTES
 from leader.cron.inventory_lines import UnresolvableCronLineError, inventory_lines
 from leader.cron.parser import CronHostEnvironment, ParsedCrontab
-from leader.paths import CRON_D, CRON_SPOOLS, SYSTEM_CRONTAB
-from leader.protocol.inventory import (
+from leader.inventory.model import (
     MAX_ISSUES,
     MAX_LINES,
     CrontabInventory,
@@ -28,7 +28,7 @@ from leader.protocol.inventory import (
     GuardedCrontabLine,
     IncompleteScanReason,
 )
-from leader.protocol.schedule import TimeZone
+from leader.inventory.schedule import TimeZone
 
 MAX_CPU_S, MAX_UNPRIVILEGED_CPU_S = 15.0, 1.0
 MAX_UNPRIVILEGED_BYTES, MAX_UNPRIVILEGED_LINES = 65_536, 200

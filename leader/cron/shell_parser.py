@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 
-from leader.immutable import immutable
+from leader.base.immutable import immutable
 
 OPERATOR = re.compile(
     r"(?P<redirect>\d*+(?:>>|>\||>&|<&|<<<|<<|<>|>|<))|(?P<operator>&&|\|\||;;|[;|&()\n])", re.DOTALL

@@ -6,8 +6,8 @@ Sources: load_env and load_entry of Debian's cron and cronie, load_crontab and c
 import re
 from collections.abc import Iterator, Mapping
 
+from leader.base.immutable import immutable
 from leader.cron.dialects import FIELDS, CronDialect, CronSchedule, CronSyntaxError, parse_schedule
-from leader.immutable import immutable
 
 SPACE = r"[ \t\r\f\v]"
 SETTING = re.compile(

@@ -12,10 +12,10 @@ from bisect import bisect_left
 from functools import cache
 from pathlib import Path
 
-from leader import clock
+from leader.base import clock
+from leader.base.files import read_limited
 from leader.cron.dialects import MAX_OPTIONS_BYTES
-from leader.files import read_limited
-from leader.protocol.schedule import TimeZone
+from leader.inventory.schedule import TimeZone
 
 DAY_S = 24 * 3600
 TZ_OPTION = re.compile(rb"""^[ \t]*TZ=["']?([^\s"']+)""", re.MULTILINE)

@@ -7,8 +7,9 @@ The two chapters on losing the majority do so only as a pair.
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from leader import clock
-from leader.clock import SECOND_MS
+from leader.base import clock
+from leader.base.clock import SECOND_MS
+from leader.base.immutable import immutable
 from leader.demo.stage import (
     EMPTIED,
     FINE_POLL_S,
@@ -23,7 +24,6 @@ from leader.demo.stage import (
     ObservedLeader,
     elapsed_ms,
 )
-from leader.immutable import immutable
 from leader.tui.formatting import short_duration
 
 HEARTBEAT_MS = LEASE_MS // 3

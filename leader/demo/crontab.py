@@ -12,10 +12,10 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from leader import clock
-from leader.clock import SECOND_NS
+from leader.base import clock
+from leader.base.clock import SECOND_NS
+from leader.base.immutable import immutable
 from leader.demo.nodes import DemoNode, clean_environment
-from leader.immutable import immutable
 
 RECENT_TICKS = 60
 

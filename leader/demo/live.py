@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from types import TracebackType
 from typing import Any, Self
 
-from leader import clock
+from leader.base import clock
 from leader.demo.chapters import STORY, DemoChapter, DemoMeasurement, format_elapsed
 from leader.demo.crontab import RECENT_TICKS, DemoRunTotals
 from leader.demo.nodes import DemoNode

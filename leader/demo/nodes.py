@@ -6,10 +6,10 @@ import sys
 from pathlib import Path
 
 from leader.api.client import Client
-from leader.durations import format_duration
+from leader.base.durations import format_duration
+from leader.base.paths import CRON_ROOT_VARIABLE, NO_CRON_ROOT
+from leader.base.snapshot import LeadershipStatus
 from leader.errors import AgentUnreachable
-from leader.paths import CRON_ROOT_VARIABLE, NO_CRON_ROOT
-from leader.protocol.snapshot import LeadershipStatus
 
 CLUSTER = "demo"
 ELECTION = "default"

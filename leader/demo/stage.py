@@ -11,12 +11,12 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Self, TypeVar
 
-from leader import clock
-from leader.clock import MILLISECOND_NS
+from leader.base import clock
+from leader.base.clock import MILLISECOND_NS
+from leader.base.immutable import immutable
 from leader.demo.crontab import DemoCronScheduler
+from leader.demo.local_servers import KillOnExitProcessGroup, LocalRedisServers
 from leader.demo.nodes import DemoNode, render_config
-from leader.immutable import immutable
-from leader.instances.embedded import KillOnExitProcessGroup, LocalRedisServers
 
 LEASE_MS = 2000
 NODES = ("node-1", "node-2", "node-3")

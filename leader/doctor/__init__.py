@@ -7,7 +7,7 @@ must be enough to fix the problem.
 from collections.abc import Iterable
 from enum import StrEnum
 
-from leader.immutable import immutable
+from leader.base.immutable import immutable
 
 
 class FindingSeverity(StrEnum):

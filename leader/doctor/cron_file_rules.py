@@ -5,11 +5,11 @@ import stat
 from collections.abc import Iterator
 from pathlib import PurePath
 
+from leader.base.sanitize import NAME_CHARACTERS
 from leader.cron.dialects import ANACRON, FIELDS, SYSTEMD, WHITESPACE
 from leader.cron.parser import PASTED_CHARACTER, PASTED_CHARACTERS, ParsedCrontab
 from leader.cron.shell_parser import TextEdit
 from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem
-from leader.sanitize import NAME_CHARACTERS
 
 PORTABLE_FIELD = re.compile(r"[\w*,/-]*")
 """The schedule field syntax that every cron supports."""

@@ -2,10 +2,10 @@
 
 from collections.abc import Iterable
 
+from leader.base.immutable import immutable
 from leader.cron.parser import CrontabLine
 from leader.cron.shell_parser import TextEdit
 from leader.doctor import FindingSeverity
-from leader.immutable import immutable
 
 CRITICAL, WARNING, INFO = FindingSeverity.CRITICAL, FindingSeverity.WARNING, FindingSeverity.INFO
 USUAL_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterator
 
+from leader.base.durations import format_duration
 from leader.cron.dialects import shortest_period_ms
 from leader.cron.guarded_lines import (
     GUARDS,
@@ -15,7 +16,6 @@ from leader.doctor.cron_problem import (
     CrontabProblem,
     format_line_numbers,
 )
-from leader.durations import format_duration
 
 RANDOM_SOURCE = re.compile(r"\b(?:S?RANDOM|u?random|s?rand|randint|shuf|jot)\b|\$\$")
 

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from difflib import get_close_matches
 from itertools import pairwise
 
+from leader.base.paths import choose_client_socket
 from leader.config.keys import VARIABLES
 from leader.cron.guarded_lines import (
     ASSIGNMENT,
@@ -22,7 +23,6 @@ from leader.doctor.cron_problem import (
     WARNING,
     CrontabProblem,
 )
-from leader.paths import choose_client_socket
 
 ONCE_VARIABLES = ("LEADER_JOB", "LEADER_MAX_RUN", "LEADER_OVERLAP", "LEADER_SHELL")
 """Variables that only leader-once reads."""

@@ -1,6 +1,6 @@
 """Rules for the Redis servers, individually and as a quorum, and for their clocks.
 
-The inputs are probe results (`leader/instances/probe.py`), the lease and the majority. Leases never depend on
+The inputs are probe results (`leader/doctor/probe.py`), the lease and the majority. Leases never depend on
 wall clocks.
 """
 
@@ -11,16 +11,16 @@ from itertools import combinations
 from math import ceil
 from statistics import median
 
+from leader.base.durations import format_duration
+from leader.base.immutable import immutable
 from leader.config.quorum import MIN_LEASE_MS
 from leader.doctor import DoctorFinding, FindingSeverity
-from leader.durations import format_duration
-from leader.immutable import immutable
-from leader.instances.error_replies import RedisProblemKind
-from leader.instances.executable import MIN_VERSION
-from leader.instances.probe import RedisProbeResult
-from leader.protocol.calls import QuorumCompatibilityKey
-from leader.protocol.events import NS_PER_MS
-from leader.protocol.quorum import JointQuorum
+from leader.doctor.probe import RedisProbeResult
+from leader.election.rules.calls import QuorumCompatibilityKey
+from leader.election.rules.events import NS_PER_MS
+from leader.election.rules.quorum import JointQuorum
+from leader.redis_client.error_replies import RedisProblemKind
+from leader.redis_client.executable import MIN_VERSION
 
 MAX_SKEW_MS = 1_000
 JUMP_MS = 250

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from leader.doctor import DoctorFinding, FindingSeverity
-from leader.protocol.inventory import MAX_LINES, CronGuardCommand, CrontabIssue, IncompleteScanReason
+from leader.inventory.model import MAX_LINES, CronGuardCommand, CrontabIssue, IncompleteScanReason
 
 SCAN_ERRORS: Mapping[str, tuple[str, str]] = {
     IncompleteScanReason.UNREADABLE: (

@@ -3,12 +3,12 @@
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from itertools import groupby
 
+from leader.base.durations import format_duration
+from leader.base.immutable import immutable
+from leader.base.snapshot import describe_clock_skew
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.doctor.cron_readiness import check_cron_readiness
-from leader.durations import format_duration
-from leader.immutable import immutable
-from leader.instances.node_entry import NodeRegistryEntry
-from leader.protocol.snapshot import describe_clock_skew
+from leader.node.registry_entry import NodeRegistryEntry
 
 LIVE_LEASES = 3
 """A node that registered within this many leases is live; older entries may be stale."""

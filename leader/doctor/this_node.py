@@ -5,12 +5,12 @@ The facts are collected by `leader/cli/host_facts.py`, so that tests can supply 
 
 from collections.abc import Iterator
 
+from leader.base.durations import format_duration
+from leader.base.immutable import immutable
+from leader.base.snapshot import NO_LEADER_YET, ClusterStatusView, LeadershipHistoryView, NodeView
+from leader.claims.runs import MAX_JOBS
 from leader.config.model import Config
 from leader.doctor import DoctorFinding, FindingSeverity
-from leader.durations import format_duration
-from leader.immutable import immutable
-from leader.protocol.runs import MAX_JOBS
-from leader.protocol.snapshot import NO_LEADER_YET, ClusterStatusView, LeadershipHistoryView, NodeView
 
 RECENT_MS = 60 * 60 * 1000
 _START = "start it: systemctl start leader, or `leader agent`"

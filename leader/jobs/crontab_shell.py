@@ -10,14 +10,14 @@ import os
 import pwd
 import stat
 
-from leader import clock
-from leader.durations import parse_duration_ms
+from leader.base import clock
+from leader.base.durations import parse_duration_ms
+from leader.base.paths import client_socket
 from leader.errors import LeaderError, Refused, UsageError, suppress
 from leader.jobs.line_name import is_once_call, job_name_for_line, leading_assignments
 from leader.jobs.once import UNDECIDED, exit_code_for, once, parse_overlap
 from leader.jobs.options import ParsedArguments
 from leader.jobs.start import SHELL, exec_or_report, open_standard_streams, print_error, shell_argv
-from leader.paths import client_socket
 
 PROGRAM = "leader-once"
 EXIT_USAGE = 2

@@ -19,7 +19,7 @@ import stat
 from collections.abc import Iterator
 from typing import NoReturn
 
-from leader.durations import format_duration
+from leader.base.durations import format_duration
 from leader.errors import LeaderError, Refused, UsageError, describe_resource_error
 from leader.jobs.options import ParsedArguments, parse_job_arguments
 from leader.jobs.start import exec_or_report, open_standard_streams, print_error

@@ -7,7 +7,7 @@ import time
 
 from leader.api.guard import HandoverGuardConnection
 from leader.api.lease_policy import JobStopPolicy
-from leader.clock import MILLISECOND_NS, now_ns
+from leader.base.clock import MILLISECOND_NS, now_ns
 from leader.errors import AgentUnreachable, UnknownElection
 from leader.fastpath import (
     EXIT_LEADER,

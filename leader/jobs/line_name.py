@@ -7,8 +7,8 @@ secrets. Lines are handled as bytes, so the locale has no effect.
 
 from _collections_abc import Iterator
 
+from leader.base.sanitize import MAX_NAME_LENGTH
 from leader.jobs.start import DIGITS, LETTERS, is_assignment
-from leader.sanitize import MAX_NAME_LENGTH
 
 ALPHABET = "abcdefghijklmnopqrstuvwxyz234567"
 """Source: base 32, RFC 4648."""

@@ -2,7 +2,7 @@
 
 Every node calls it at the same time. The leader's agent claims the tick on the quorum and the command starts
 there; the other callers see the claim and exit. The claim outlives the command and prevents a second start
-until the gap has passed. See `leader/protocol/__init__.py` for the safety argument.
+until the gap has passed. See `leader/election/rules/__init__.py` for the safety argument.
 """
 
 import os
@@ -17,8 +17,10 @@ from leader.api.claims import (
 )
 from leader.api.lease_policy import NEVER_NS, JobStopPolicy
 from leader.api.run_reporting import JobRunLivenessConnection, JobRunReportBuilder, report_end
-from leader.clock import MILLISECOND_NS, now_ns
-from leader.durations import format_duration
+from leader.base.clock import MILLISECOND_NS, now_ns
+from leader.base.durations import format_duration
+from leader.base.paths import client_socket
+from leader.claims.gap import DEFAULT_GAP_MS, MAX_GAP_MS, max_wait_ms
 from leader.errors import AgentUnreachable, LeaderError, Refused, UsageError
 from leader.fastpath import NOT_LEADING, LeadershipUnknownError, request_leadership
 from leader.jobs.late_result import retry_in_process
@@ -35,8 +37,6 @@ from leader.jobs.start import (
     shell_required_message,
 )
 from leader.jobs.supervisor import ForegroundJobRunner, JobExitStatus
-from leader.paths import client_socket
-from leader.protocol.gap import DEFAULT_GAP_MS, MAX_GAP_MS, max_wait_ms
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

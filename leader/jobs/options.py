@@ -5,7 +5,7 @@ dataclasses, typing, pathlib, contextlib and enum. It uses `_signal`, which is `
 `_collections_abc`, which is `collections.abc` without `collections`.
 """
 
-from leader.durations import parse_duration_ms
+from leader.base.durations import parse_duration_ms
 from leader.errors import UsageError
 
 MAX_EXIT_CODE = 254

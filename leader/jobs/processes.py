@@ -12,7 +12,7 @@ import sys
 import time
 from _collections_abc import Mapping
 
-from leader.clock import now_ns
+from leader.base.clock import now_ns
 from leader.errors import suppress
 from leader.jobs.start import describe_exec_error, execute, original_environment, print_error, restore_signals
 

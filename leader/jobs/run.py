@@ -7,15 +7,15 @@ import os
 
 from leader.api.guard import HandoverGuardConnection
 from leader.api.lease_policy import NEVER_NS
-from leader.clock import MILLISECOND_NS, now_ns
-from leader.durations import format_duration
+from leader.base.clock import MILLISECOND_NS, now_ns
+from leader.base.durations import format_duration
+from leader.base.paths import client_socket
 from leader.errors import LeaderError, UsageError
 from leader.jobs.lease import JobLeadershipClient, wait_to_lead
 from leader.jobs.options import ParsedArguments, parse_job_arguments
 from leader.jobs.processes import ignored_signals
 from leader.jobs.start import job_environment, open_standard_streams, print_error
 from leader.jobs.supervisor import ForegroundJobRunner
-from leader.paths import client_socket
 
 PROGRAM = "leader run"
 STOPPED = 75

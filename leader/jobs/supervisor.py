@@ -12,7 +12,7 @@ import select
 from _collections_abc import Mapping
 
 from leader.api.lease_policy import REASON_HANDOVER, JobStopPolicy, JobSupervisionAction
-from leader.clock import MILLISECOND_NS, now_ns
+from leader.base.clock import MILLISECOND_NS, now_ns
 from leader.errors import AgentUnreachable, UnknownElection, suppress
 from leader.jobs import processes
 from leader.jobs.processes import HANDLED_SIGNALS, JobCommand, open_terminal, set_foreground_group, spawn

@@ -6,9 +6,9 @@ It is read from the same declarations as `--help`, so they cannot disagree.
 from collections.abc import Iterator
 from typing import Any
 
+from leader.base.immutable import immutable
 from leader.cli.app import build
 from leader.cli.main import COMMANDS
-from leader.immutable import immutable
 
 NAMES = ("ELECTION", "NODE", "JOB")
 """Metavars that are completed with the names under these headings of `leader status` or `leader jobs`."""

@@ -17,18 +17,18 @@ from contextlib import suppress
 from time import sleep
 from typing import Protocol
 
-from leader.clock import MILLISECOND_NS, now_ns
-from leader.durations import format_duration
+from leader.base.clock import MILLISECOND_NS, now_ns
+from leader.base.durations import format_duration
+from leader.claims.gap import DEFAULT_GAP_MS
 from leader.errors import LeaderError, Refused
-from leader.instances.fanout import REQUEST_TIMEOUT_NS, request_all
-from leader.instances.instance import RedisServerClient
-from leader.protocol.gap import DEFAULT_GAP_MS
 from leader.reconfigure import preflight
 from leader.reconfigure.cluster_state import STILL_RUNNING_LEASES, NodeAndRedisSnapshot, read_cluster_state
 from leader.reconfigure.job_copy import copy_jobs
 from leader.reconfigure.machine import QuorumChangeHost
 from leader.reconfigure.plan import ParsedConfigFile, QuorumChangePlan
 from leader.reconfigure.preflight import HostWithPreflightReport
+from leader.redis_client.client import RedisServerClient
+from leader.redis_client.fanout import REQUEST_TIMEOUT_NS, request_all
 
 POLL_INTERVAL_S = 0.5
 START_TIMEOUT_MS = 30_000

@@ -7,18 +7,18 @@ leader has renewed under it: then every later leader has a majority in common wi
 import asyncio
 from collections.abc import Mapping
 
-from leader.agent.membership import NodeRegistry
-from leader.clock import MILLISECOND_NS, now_ns, wall_ms
+from leader.base.clock import MILLISECOND_NS, now_ns, wall_ms
+from leader.base.durations import format_duration
+from leader.base.immutable import immutable
+from leader.claims.gap import DEFAULT_GAP_MS
 from leader.config.model import Config
-from leader.durations import format_duration
-from leader.immutable import immutable
-from leader.instances.fanout import REQUEST_TIMEOUT_NS, request_all
-from leader.instances.instance import RedisServerClient
-from leader.instances.node_entry import NodeRegistryEntry
-from leader.instances.problems import RedisProblem
-from leader.protocol.calls import HeartbeatReply, QuorumCompatibilityKey
-from leader.protocol.gap import DEFAULT_GAP_MS
-from leader.protocol.quorum import JointQuorum
+from leader.election.rules.calls import HeartbeatReply, QuorumCompatibilityKey
+from leader.election.rules.quorum import JointQuorum
+from leader.node.membership import NodeRegistry
+from leader.node.registry_entry import NodeRegistryEntry
+from leader.redis_client.client import RedisServerClient
+from leader.redis_client.fanout import REQUEST_TIMEOUT_NS, request_all
+from leader.redis_client.problems import RedisProblem
 
 STILL_RUNNING_LEASES = 3
 """A node that was seen within this many leases may still be running, or restarting."""

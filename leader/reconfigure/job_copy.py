@@ -7,15 +7,15 @@ import asyncio
 from collections.abc import Mapping
 from dataclasses import replace
 
-from leader.clock import MILLISECOND_NS, now_ns
+from leader.base.clock import MILLISECOND_NS, now_ns
+from leader.claims.gap import DEFAULT_GAP_MS
+from leader.claims.run_cache import RunCache
+from leader.claims.runs import JobRunsRedisRequest, ReadRuns, ReportRunOutcome
 from leader.config.model import Config
 from leader.errors import Refused
-from leader.instances.fanout import REQUEST_TIMEOUT_NS, request_all
-from leader.instances.instance import RedisServerClient
-from leader.instances.problems import RedisProblem
-from leader.protocol.gap import DEFAULT_GAP_MS
-from leader.protocol.run_cache import RunCache
-from leader.protocol.runs import JobRunsRedisRequest, ReadRuns, ReportRunOutcome
+from leader.redis_client.client import RedisServerClient
+from leader.redis_client.fanout import REQUEST_TIMEOUT_NS, request_all
+from leader.redis_client.problems import RedisProblem
 
 
 def copy_jobs(old: Config, new: Config) -> None:

@@ -6,12 +6,12 @@ import socket
 from pathlib import Path
 
 from leader.api.transport import OK, parse_json_object, send_request, unreachable_error
-from leader.clock import SECOND_NS, now_ns
+from leader.base.clock import SECOND_NS, now_ns
+from leader.base.paths import client_socket
 from leader.config.model import Config
+from leader.election.rules.calls import QuorumCompatibilityKey
+from leader.election.rules.reload_policy import ActiveQuorumConfig
 from leader.errors import AgentUnreachable, Refused
-from leader.paths import client_socket
-from leader.protocol.calls import QuorumCompatibilityKey
-from leader.protocol.reload_policy import ActiveQuorumConfig
 from leader.server.peers import read_peer_credentials
 
 TIMEOUT_S = 15

@@ -11,13 +11,13 @@ from pathlib import Path
 from typing import Any, Protocol, TypedDict
 
 from leader.agent.reload_check import check_reload
+from leader.base.paths import may_exist
 from leader.config.load import load
 from leader.config.model import Config
 from leader.errors import Refused
-from leader.instances.problems import RedisProblem
-from leader.paths import may_exist
 from leader.reconfigure.local_agent import fetch_running_quorum, is_agents_file, reload_agent
 from leader.reconfigure.plan import ParsedConfigFile
+from leader.redis_client.problems import RedisProblem
 from leader.setup import files
 from leader.setup.cluster import CONFIG_PATH
 from leader.setup.quorum_edit import QuorumStep

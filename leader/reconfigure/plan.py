@@ -5,15 +5,15 @@ import re
 import tomllib
 from collections.abc import Mapping, Sequence
 
+from leader.base.durations import format_duration
+from leader.base.immutable import immutable
 from leader.config.address import RedisAddress, hide_password, parse_address
 from leader.config.jobs_tables import merge_jobs_tables
 from leader.config.load import from_document
 from leader.config.model import Config, RedisServerConfig
 from leader.config.quorum import LEASE
-from leader.durations import format_duration
+from leader.election.rules.calls import QuorumCompatibilityKey
 from leader.errors import Refused, UsageError
-from leader.immutable import immutable
-from leader.protocol.calls import QuorumCompatibilityKey
 from leader.setup.cluster import server_url
 from leader.setup.quorum_edit import QuorumStep, read_step, write_step
 from leader.setup.redis_server import runs_servers

@@ -2,9 +2,9 @@
 
 from collections.abc import Sequence
 
+from leader.base.immutable import immutable
+from leader.election.rules.calls import QuorumCompatibilityKey, run_id_of
 from leader.errors import Refused
-from leader.immutable import immutable
-from leader.protocol.calls import QuorumCompatibilityKey, run_id_of
 from leader.reconfigure.cluster_state import NodeAndRedisSnapshot
 from leader.reconfigure.machine import MachinePreflightReport, QuorumChangeHost
 from leader.reconfigure.plan import ParsedConfigFile, QuorumChangePlan

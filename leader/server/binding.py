@@ -15,11 +15,11 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Self
 
+from leader.base.immutable import immutable
+from leader.base.paths import MAX_SOCKET_PATH_BYTES
+from leader.base.threads import start_with_signals_blocked
 from leader.errors import AgentAlreadyRunningError, ConfigurationError, Refused
-from leader.immutable import immutable
-from leader.paths import MAX_SOCKET_PATH_BYTES
 from leader.server.peers import group_id
-from leader.threads import start_with_signals_blocked
 
 BACKLOG = 4096
 """A backlog of 100 rejects 900 of 1,000 simultaneous clients. The kernel's own limit also applies."""

@@ -10,7 +10,7 @@ from urllib.parse import unquote
 
 import h11
 
-from leader.immutable import immutable
+from leader.base.immutable import immutable
 from leader.server.peers import PeerCredentials
 from leader.server.source import EventListener, Unsubscribe
 

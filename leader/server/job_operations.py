@@ -3,9 +3,9 @@
 from collections.abc import Sequence
 from typing import Protocol
 
-from leader.protocol.job_status import JobOutputView, JobStatus, JobStatusReport
-from leader.protocol.runs import RunRecord
-from leader.protocol.tick_claim import JobClaimRequest
+from leader.claims.runs import RunRecord
+from leader.claims.tick_claim import JobClaimRequest
+from leader.job_history.status import JobOutputView, JobStatus, JobStatusReport
 from leader.server.peers import PeerCredentials
 
 

@@ -10,8 +10,8 @@ from collections.abc import Callable, Hashable
 from ipaddress import IPv6Address
 from typing import Generic, TypeVar
 
-from leader import clock
-from leader.immutable import immutable
+from leader.base import clock
+from leader.base.immutable import immutable
 from leader.server.peers import peer_uid
 
 ClientId = Hashable

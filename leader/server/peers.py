@@ -11,7 +11,7 @@ import socket
 import struct
 from collections.abc import Collection
 
-from leader.immutable import immutable
+from leader.base.immutable import immutable
 
 SO_PEERGROUPS = 59
 GROUPS_BYTES = 1024

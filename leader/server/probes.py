@@ -8,7 +8,7 @@ its responses equal those of h11 byte for byte.
 import re
 from http import HTTPStatus
 
-from leader.immutable import immutable
+from leader.base.immutable import immutable
 from leader.server.http import HttpResponse, headers_of
 
 MAX_PROBE_BYTES = 2048

@@ -3,9 +3,9 @@
 import json
 from collections.abc import Mapping
 
-from leader import clock
-from leader.protocol.gap import MAX_GAP_MS
-from leader.sanitize import NAME_RULE, is_printable, is_valid_name
+from leader.base import clock
+from leader.base.sanitize import NAME_RULE, is_printable, is_valid_name
+from leader.claims.gap import MAX_GAP_MS
 
 MAX_DURATION_MS = 2**53
 MAX_TIMESTAMP_NS = 2**63

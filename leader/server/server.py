@@ -10,10 +10,10 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Generic, TypeVar
 
+from leader.agent.routes import respond
 from leader.server.http import READ_METHODS, HttpRequest, HttpResponse, deferred, error_response, split_path
 from leader.server.limits import TCP_LIMITS, HttpServerLimits
 from leader.server.listener import HttpListener, PrivilegeCheck
-from leader.server.routes import respond
 from leader.server.source import ApiBackendInterface
 
 Result = TypeVar("Result")

@@ -9,20 +9,20 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import field
 from typing import Protocol
 
-from leader.immutable import immutable
-from leader.protocol.inventory import NodeCronSnapshot
-from leader.protocol.problems import ProblemReport
-from leader.protocol.reload_policy import ActiveQuorumConfig
-from leader.protocol.runs import RunRecord
-from leader.protocol.snapshot import (
+from leader.alerts.problems import ProblemReport
+from leader.base.immutable import immutable
+from leader.base.snapshot import (
     ClusterStatusView,
     JobView,
     LeadershipHistoryView,
     LeadershipStatus,
     NodePauseView,
 )
-from leader.protocol.tick_claim import JobClaimRequest, ScheduledRunClaimer
-from leader.protocol.uncertain_runs import PossiblyMissedRunsReport
+from leader.claims.runs import RunRecord
+from leader.claims.tick_claim import JobClaimRequest, ScheduledRunClaimer
+from leader.cron_failover.uncertain_runs import PossiblyMissedRunsReport
+from leader.election.rules.reload_policy import ActiveQuorumConfig
+from leader.inventory.model import NodeCronSnapshot
 from leader.server.job_operations import JobControlInterface
 from leader.server.peers import PeerCredentials
 

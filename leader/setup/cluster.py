@@ -9,8 +9,8 @@ from leader.config.address import parse_address
 from leader.config.jobs_tables import merge_jobs_tables
 from leader.config.load import from_document, load
 from leader.config.model import Config, RedisServerConfig
+from leader.election.rules.calls import HeartbeatReply
 from leader.errors import ConfigurationError, Refused, UsageError
-from leader.protocol.calls import HeartbeatReply
 from leader.setup import files, services
 from leader.setup.addresses import local_addresses
 from leader.setup.quorum_edit import read_step, write_step

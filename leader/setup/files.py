@@ -11,10 +11,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from leader.base.files import read_limited
 from leader.config.load import load
 from leader.config.model import Config
 from leader.errors import Refused
-from leader.files import read_limited
 
 FOLDER = "/etc/leader"
 CONFIGURATION, PASSWORD, CERTIFICATE = "leader.toml", "password", "server.pem"

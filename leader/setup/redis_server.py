@@ -9,10 +9,10 @@ from threading import Timer
 from typing import NoReturn
 
 from leader.config.model import Config, RedisServerConfig
+from leader.demo.local_servers import KillOnExitProcessGroup
 from leader.errors import ConfigurationError, RedisServerUnusableError
-from leader.instances.embedded import KillOnExitProcessGroup
-from leader.instances.error_replies import MINIMAL_ACL
-from leader.instances.executable import find_system_server, server_name
+from leader.redis_client.error_replies import MINIMAL_ACL
+from leader.redis_client.executable import find_system_server, server_name
 from leader.setup.addresses import is_own_name, local_addresses
 
 SETTINGS = """\

@@ -6,13 +6,13 @@ from collections.abc import Collection
 from contextlib import suppress
 
 from leader.config.model import Config
+from leader.election.rules.calls import HeartbeatReply, RawNodeRegistryEntry
+from leader.election.rules.reload_policy import ActiveQuorumConfig, reload_refusal
 from leader.errors import Refused
-from leader.instances import node_entry
-from leader.instances.error_replies import RedisProblemKind
-from leader.instances.fanout import REQUEST_TIMEOUT_NS, request_all
-from leader.instances.problems import RedisProblem
-from leader.protocol.calls import HeartbeatReply, RawNodeRegistryEntry
-from leader.protocol.reload_policy import ActiveQuorumConfig, reload_refusal
+from leader.node import registry_entry as node_entry
+from leader.redis_client.error_replies import RedisProblemKind
+from leader.redis_client.fanout import REQUEST_TIMEOUT_NS, request_all
+from leader.redis_client.problems import RedisProblem
 from leader.setup.redis_server import ALL_INTERFACES, check_server_starts, find_local_server
 
 UNREACHABLE_ERRORS = {

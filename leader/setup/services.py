@@ -6,11 +6,11 @@ import subprocess
 from dataclasses import replace
 from time import sleep
 
-from leader.clock import now_ns
+from leader.base.clock import now_ns
 from leader.config.model import Config
 from leader.errors import Refused
-from leader.instances.error_replies import RedisProblemKind
-from leader.instances.problems import RedisProblem
+from leader.redis_client.error_replies import RedisProblemKind
+from leader.redis_client.problems import RedisProblem
 from leader.setup.redis_server import log_tail
 from leader.setup.servers import check_local_server, query_servers
 

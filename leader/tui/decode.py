@@ -9,8 +9,8 @@ from dataclasses import fields
 from functools import cache
 from typing import Any, TypeVar, cast
 
-from leader.protocol.problems import Problem, ProblemReport
-from leader.protocol.snapshot import (
+from leader.alerts.problems import Problem, ProblemReport
+from leader.base.snapshot import (
     ClusterStatusView,
     ElectionRole,
     ElectionView,

@@ -6,8 +6,8 @@ from rich.console import Group
 from rich.table import Table as RichTable
 from rich.text import Text
 
-from leader.immutable import immutable
-from leader.sanitize import printable
+from leader.base.immutable import immutable
+from leader.base.sanitize import printable
 from leader.tui import formatting
 from leader.tui.formatting import short_duration
 from leader.tui.table import EMPTY_VALUE, TableColumn, TableData

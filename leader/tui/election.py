@@ -2,8 +2,7 @@
 
 from collections.abc import Iterable
 
-from leader.protocol.cron_readiness import mentions_cron_fault
-from leader.protocol.snapshot import (
+from leader.base.snapshot import (
     ClusterStatusView,
     ElectionRole,
     ElectionView,
@@ -11,7 +10,8 @@ from leader.protocol.snapshot import (
     NodeView,
     ServerLeaseView,
 )
-from leader.protocol.successors import rank_key
+from leader.cron_failover.readiness import mentions_cron_fault
+from leader.election.rules.successors import rank_key
 from leader.tui.formatting import cell, format_age, short_duration
 from leader.tui.status import NodeEligibilityState, node_state, section, summary_lines
 from leader.tui.table import OutputPart, StyledText, TableColumn, TableData

@@ -2,10 +2,10 @@
 
 from collections.abc import Iterable, Iterator
 
-from leader.clock import SECOND_MS
-from leader.durations import format_duration
-from leader.protocol.snapshot import ElectionView
-from leader.sanitize import printable
+from leader.base.clock import SECOND_MS
+from leader.base.durations import format_duration
+from leader.base.sanitize import printable
+from leader.base.snapshot import ElectionView
 from leader.tui.table import EMPTY_VALUE, StyledText
 
 MAX_LISTED_NAMES = 3

@@ -8,9 +8,9 @@ Source: Monitoring Plugins Development Guidelines, "Plugin Output" and "Performa
 
 from collections.abc import Iterable
 
-from leader.protocol.problems import ProblemReport
-from leader.protocol.snapshot import ClusterStatusView
-from leader.sanitize import printable
+from leader.alerts.problems import ProblemReport
+from leader.base.sanitize import printable
+from leader.base.snapshot import ClusterStatusView
 from leader.tui.verdict import NagiosCheckSeverity, verdict
 
 

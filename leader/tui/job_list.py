@@ -3,10 +3,10 @@
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from leader.clock import SECOND_MS
-from leader.protocol.job_status import JobRunSummary, JobStatus, JobStatusReport
-from leader.protocol.problems import FAILURE_KINDS, Problem, ProblemKind
-from leader.protocol.snapshot import JobView
+from leader.alerts.problems import FAILURE_KINDS, Problem, ProblemKind
+from leader.base.clock import SECOND_MS
+from leader.base.snapshot import JobView
+from leader.job_history.status import JobRunSummary, JobStatus, JobStatusReport
 from leader.tui.formatting import cell, short_duration
 from leader.tui.table import StyledText
 
@@ -152,7 +152,7 @@ def summarize_jobs(report: JobStatusReport, problems: Iterable[Problem] = ()) ->
 
 def report_from_views(node: str, views: Iterable[JobView], now_ms: int) -> JobStatusReport:
     """Build a job status report from the job list of an agent that is too old for `/v1/job-status`."""
-    from leader.protocol.cluster_state import parse_utc  # noqa: PLC0415 - slow to import
+    from leader.alerts.cluster_state import parse_utc  # noqa: PLC0415 - slow to import
 
     jobs = []
     for view in views:

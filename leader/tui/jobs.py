@@ -5,9 +5,9 @@ Scripts read the piped tables by position, so new columns are only appended, and
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from leader.clock import utc_iso
-from leader.protocol.job_status import JobCrontabLineView, JobRunSummary, JobStatusReport
-from leader.protocol.problems import Problem, ProblemKind, list_names
+from leader.alerts.problems import Problem, ProblemKind, list_names
+from leader.base.clock import utc_iso
+from leader.job_history.status import JobCrontabLineView, JobRunSummary, JobStatusReport
 from leader.tui.formatting import cell, short_duration
 from leader.tui.job_list import STATE_STYLES, JobStatusPresenter
 from leader.tui.table import EMPTY_VALUE, OutputPart, StyledText, TableColumn, TableData

@@ -8,10 +8,10 @@ from base64 import b64encode
 from collections.abc import Iterator, Sequence
 from hashlib import sha256
 
-from leader.clock import utc_iso
-from leader.protocol.job_status import JobStatusReport
-from leader.protocol.problems import ProblemReport
-from leader.protocol.snapshot import ClusterStatusView, LeadershipHistoryView
+from leader.alerts.problems import ProblemReport
+from leader.base.clock import utc_iso
+from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView
+from leader.job_history.status import JobStatusReport
 from leader.tui.formatting import cell, short_duration
 from leader.tui.history import incident_table, leadership_table
 from leader.tui.job_list import (

@@ -5,7 +5,7 @@ from typing import Self
 from rich.console import Console
 from rich.text import Text
 
-from leader.sanitize import printable
+from leader.base.sanitize import printable
 
 
 class ProgressDisplay:

@@ -6,8 +6,8 @@ They depend on neither the agent nor the terminal, so values look the same where
 from collections.abc import Iterable, Mapping
 from enum import StrEnum
 
-from leader.durations import format_duration
-from leader.protocol.snapshot import (
+from leader.base.durations import format_duration
+from leader.base.snapshot import (
     ClusterStatusView,
     ElectionRole,
     ElectionView,

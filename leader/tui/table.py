@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 from unicodedata import combining, east_asian_width
 
-from leader.immutable import immutable
+from leader.base.immutable import immutable
 
 EMPTY_VALUE = "-"
 GAP = "  "

@@ -2,9 +2,9 @@
 
 from enum import IntEnum
 
-from leader.protocol.problems import CRITICAL, MAX_LISTED_NAMES, Problem, ProblemKind, ProblemReport
-from leader.protocol.snapshot import ClusterStatusView
-from leader.sanitize import printable
+from leader.alerts.problems import CRITICAL, MAX_LISTED_NAMES, Problem, ProblemKind, ProblemReport
+from leader.base.sanitize import printable
+from leader.base.snapshot import ClusterStatusView
 from leader.tui.formatting import format_age
 
 

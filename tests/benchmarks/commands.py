@@ -18,7 +18,7 @@ import termios
 from pathlib import Path
 from statistics import median
 
-from leader.clock import now_ns
+from leader.base.clock import now_ns
 from tests.benchmarks.own import own_cluster
 from tests.benchmarks.rows import OWN, Figure, exit_code, latency_figures, report_row
 from tests.e2e.installed import install

@@ -19,13 +19,13 @@ from pathlib import Path
 from leader.agent.agent import Agent
 from leader.agent.descriptors import raise_limit
 from leader.agent.runtime_files import AgentDirectories
-from leader.agent.shutdown import ShutdownPlan
-from leader.clock import now_ns
+from leader.base.clock import now_ns
 from leader.config.load import from_document
 from leader.config.model import Config
-from leader.instances.factory import make_instances
-from leader.instances.instance import RedisServerClient
-from leader.protocol.calls import HeartbeatReply, LeaseRequest, TakeLease
+from leader.election.rules.calls import HeartbeatReply, LeaseRequest, TakeLease
+from leader.election.shutdown import ShutdownPlan
+from leader.redis_client.client import RedisServerClient
+from leader.redis_client.factory import make_instances
 
 
 @dataclass(frozen=True, slots=True)

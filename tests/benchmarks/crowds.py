@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
-from leader.clock import now_ns
-from leader.protocol.successors import rank_key
+from leader.base.clock import now_ns
+from leader.election.rules.successors import rank_key
 from tests.benchmarks.crowd import AgentHostOptions
 
 PROCESSES, TOP_RANKED_COUNT = 3, 8

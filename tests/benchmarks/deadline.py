@@ -15,9 +15,9 @@ import tempfile
 import time
 from pathlib import Path
 
-from leader.clock import now_ns
+from leader.base.clock import now_ns
+from leader.demo.local_servers import LocalRedisServers
 from leader.errors import AgentUnreachable
-from leader.instances.embedded import LocalRedisServers
 from tests.benchmarks.goals import check_max, exit_code
 from tests.benchmarks.nodes import Cluster, Node
 from tests.support.polling import until

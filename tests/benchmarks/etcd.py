@@ -13,7 +13,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from leader.clock import now_ns
+from leader.base.clock import now_ns
 from tests.support.ports import free_port
 
 NODES = 3

@@ -23,7 +23,7 @@ from functools import partial
 from pathlib import Path
 from statistics import median
 
-from leader.instances.embedded import LocalRedisServers
+from leader.demo.local_servers import LocalRedisServers
 from tests.benchmarks import etcd
 from tests.benchmarks.own import measure_failover_ms, own_cluster
 from tests.benchmarks.peers import Peers

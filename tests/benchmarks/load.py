@@ -18,8 +18,8 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, nullco
 from dataclasses import dataclass
 from pathlib import Path
 
-from leader.clock import now_ns
-from leader.instances.embedded import LocalRedisServers
+from leader.base.clock import now_ns
+from leader.demo.local_servers import LocalRedisServers
 from leader.tui.decode import read_history
 from tests.benchmarks.burdens import enable_packet_loss, expect_packet_loss, run_stressors, with_slow_instance
 from tests.benchmarks.nodes import Cluster

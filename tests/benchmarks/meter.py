@@ -13,7 +13,7 @@ from pathlib import Path
 
 from redis import Redis
 
-from leader.clock import now_ns
+from leader.base.clock import now_ns
 
 SCHEDULED = 2
 """The clock type for scheduler-accounted CPU time (clock_getcpuclockid(3))."""

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from leader.api.client import Client
-from leader.clock import now_ns
+from leader.base.clock import now_ns
 from leader.errors import AgentUnreachable
 
 TIMEOUT_NS = 60_000_000_000

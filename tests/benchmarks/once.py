@@ -21,8 +21,8 @@ import tempfile
 from collections import Counter
 from pathlib import Path
 
-from leader.clock import now_ns
-from leader.instances.embedded import LocalRedisServers
+from leader.base.clock import now_ns
+from leader.demo.local_servers import LocalRedisServers
 from tests.benchmarks.goals import check_max, exit_code
 from tests.benchmarks.nodes import Cluster, Node
 
@@ -146,7 +146,7 @@ def settle(waiter: "subprocess.Popen[str]") -> None:
 PROBE_SCRIPT = """
 import sys, time
 from tests.support.unix import UnixConnection
-from leader.clock import now_ns
+from leader.base.clock import now_ns
 connection = UnixConnection(sys.argv[1], now_ns() + 3600 * 10**9)
 print("asks", flush=True)
 while True:

@@ -20,7 +20,7 @@ from secrets import token_hex
 
 import psutil
 
-from leader.clock import MILLISECOND_NS, now_ns
+from leader.base.clock import MILLISECOND_NS, now_ns
 from tests.benchmarks.goals import check_max, exit_code
 from tests.e2e.installed import install
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from leader.clock import now_ns
-from leader.instances.embedded import LocalRedisServers
+from leader.base.clock import now_ns
+from leader.demo.local_servers import LocalRedisServers
 from tests.benchmarks.nodes import Cluster, Node
 from tests.benchmarks.precedence import realtime_priority
 

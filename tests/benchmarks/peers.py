@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from types import TracebackType
 from typing import Self
 
-from leader.clock import now_ns
+from leader.base.clock import now_ns
 from tests.benchmarks.precedence import realtime_priority
 
 TIMEOUT_S = 60.0

@@ -19,8 +19,8 @@ from functools import partial
 from statistics import median
 from typing import NamedTuple
 
-from leader.clock import SECOND_NS, now_ns
-from leader.protocol.runs import MAX_STORED_RUNS
+from leader.base.clock import SECOND_NS, now_ns
+from leader.claims.runs import MAX_STORED_RUNS
 from tests.benchmarks.meter import cpu_ns
 from tests.benchmarks.rows import OWN, Figure, exit_code, report_row
 from tests.e2e.installed import PROJECT, install

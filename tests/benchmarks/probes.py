@@ -17,7 +17,7 @@ from pathlib import Path
 
 import psutil
 
-from leader.instances.embedded import LocalRedisServers
+from leader.demo.local_servers import LocalRedisServers
 from tests.benchmarks.goals import check_min, exit_code
 from tests.support.agents import Cluster, Node, Settings
 from tests.support.ports import free_port

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from leader.clock import utc_iso, wall_ms
+from leader.base.clock import utc_iso, wall_ms
 
 RECORD = "LEADER_BENCH_RECORD"
 MISSED = 3

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from leader.clock import now_ns, utc_iso, wall_ms
+from leader.base.clock import now_ns, utc_iso, wall_ms
 from leader.jobs.processes import kill_all
 from tests.benchmarks import surroundings
 from tests.benchmarks.plan import GRACE_S, Group, Step

@@ -23,7 +23,7 @@ from dataclasses import dataclass
 from itertools import product
 from pathlib import Path
 
-from leader.instances.embedded import LocalRedisServers
+from leader.demo.local_servers import LocalRedisServers
 from tests.benchmarks.crowds import AgentPool, FailoverResult, start_agent_pool
 from tests.benchmarks.meter import ProcessUsage, ServerTraffic, measure_traffic, measure_usage
 from tests.benchmarks.rows import OWN, Figure, exit_code, report_row

@@ -24,11 +24,11 @@ from pathlib import Path
 
 from redis import Redis
 
-from leader import clock
-from leader.instances.embedded import LocalRedisServers
-from leader.instances.instance import RedisServerClient
-from leader.instances.registry import NodeRegistryPayloadCache
-from leader.protocol.calls import LeaseRequest, ObserveLease, QuorumCompatibilityKey
+from leader.base import clock
+from leader.demo.local_servers import LocalRedisServers
+from leader.election.rules.calls import LeaseRequest, ObserveLease, QuorumCompatibilityKey
+from leader.node.registry_reader import NodeRegistryPayloadCache
+from leader.redis_client.client import RedisServerClient
 from tests.benchmarks.meter import cpu_ns, measure_traffic, measure_usage
 from tests.benchmarks.nodes import Cluster
 from tests.benchmarks.rows import OWN, Figure, exit_code, report_row

@@ -25,13 +25,13 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from leader.agent.membership import NodeRegistry
-from leader.clock import now_ns
-from leader.instances.node_entry import NodeRegistryEntry, encode
-from leader.protocol.calls import RawNodeRegistryEntry
-from leader.protocol.job_status import JobStatusReport
-from leader.protocol.problems import ProblemReport
-from leader.protocol.snapshot import ClusterStatusView, LeadershipHistoryView
+from leader.alerts.problems import ProblemReport
+from leader.base.clock import now_ns
+from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView
+from leader.election.rules.calls import RawNodeRegistryEntry
+from leader.job_history.status import JobStatusReport
+from leader.node.membership import NodeRegistry
+from leader.node.registry_entry import NodeRegistryEntry, encode
 from leader.server.binding import bind_socket
 from leader.server.http import json_line
 from leader.server.server import ApiServer

@@ -10,7 +10,7 @@ from pathlib import Path
 import psutil
 
 from leader import __version__
-from leader.instances.executable import find_server, server_name
+from leader.redis_client.executable import find_server, server_name
 from tests.benchmarks import etcd
 
 PROJECT = Path(__file__).resolve().parents[2]

@@ -9,7 +9,7 @@ import sys
 from collections.abc import Iterator, Sequence
 
 from leader.api.transport import send_request
-from leader.clock import now_ns
+from leader.base.clock import now_ns
 from tests.chaos.history import NS_PER_S, SET_CLOCK
 from tests.chaos.kinds import FaultTarget, TargetType, kind
 from tests.support.polling import until

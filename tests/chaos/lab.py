@@ -14,8 +14,8 @@ from pathlib import Path
 from random import Random
 from typing import Self
 
-from leader.clock import now_ns
-from leader.instances.embedded import KillOnExitProcessGroup
+from leader.base.clock import now_ns
+from leader.demo.local_servers import KillOnExitProcessGroup
 from tests.chaos.clocks import compiled_shim
 from tests.chaos.history import NS_PER_MS, NS_PER_S, RecoveryPeriod
 from tests.chaos.load import OverloadMonitor

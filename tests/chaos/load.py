@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Self
 
-from leader.clock import now_ns
+from leader.base.clock import now_ns
 from tests.chaos.history import NS_PER_MS, NS_PER_S, Overload
 
 SAMPLE_INTERVAL_S = 0.1

@@ -20,7 +20,7 @@ from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 from socketserver import ThreadingUnixStreamServer
 
-from leader.durations import parse_duration_ms
+from leader.base.durations import parse_duration_ms
 from tests.chaos.peer_lock import HeldLock
 
 

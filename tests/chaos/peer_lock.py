@@ -28,7 +28,7 @@ from redis import Redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-from leader.clock import now_ns
+from leader.base.clock import now_ns
 
 KEY = "leader"
 NS_PER_S, NS_PER_MS, MS_PER_S = 1_000_000_000, 1_000_000, 1000

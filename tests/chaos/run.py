@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from random import Random
 
-from leader.clock import now_ns
+from leader.base.clock import now_ns
 from tests.chaos.changes import LONGER_LEASE_FACTOR, Operator
 from tests.chaos.checker import Violation, check, counts, promised, recovery_ns
 from tests.chaos.history import (

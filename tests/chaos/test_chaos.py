@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 import pytest
 
-from leader.instances.embedded import LocalRedisServers
+from leader.demo.local_servers import LocalRedisServers
 from tests.chaos.faults_memory import evict
 from tests.chaos.kinds import KINDS, ServerEffect
 from tests.chaos.nemesis import Deck, kinds_for, plan_round

@@ -10,7 +10,7 @@ from itertools import count
 from pathlib import Path
 from typing import Self
 
-from leader.clock import now_ns
+from leader.base.clock import now_ns
 from tests.chaos.history import NS_PER_S, Start, Tick
 from tests.chaos.lab import Lab
 

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from leader.clock import now_ns
+from leader.base.clock import now_ns
 from tests.chaos.history import NS_PER_S, FaultInterval, RecoveryPeriod
 
 

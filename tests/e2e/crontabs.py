@@ -13,7 +13,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from shlex import quote
 
-from leader.clock import wall_ms
+from leader.base.clock import wall_ms
 from tests.chaos.clocks import WallClock, compiled_shim
 from tests.support.agents import short_directory
 

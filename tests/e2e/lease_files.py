@@ -5,8 +5,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from leader.agent.lease_files import process_marker
-from leader.clock import now_ns
+from leader.base.clock import now_ns
+from leader.election.lease_files import process_marker
 
 TICKS_PER_S = 100
 NS_PER_TICK = 10_000_000

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.clock import wall_ms
+from leader.base.clock import wall_ms
 from tests.e2e.crontabs import MINUTE_MS, STARTUP_MARGIN_MS, Machine, next_minute
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.polling import until

@@ -17,7 +17,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from leader.instances.embedded import LocalRedisServers
+from leader.demo.local_servers import LocalRedisServers
 from tests.support.agents import PROJECT, Node, ProcessResult, Settings, quorum_of, short_directory, term_of
 from tests.support.fences import environment
 from tests.support.lone import standalone_node

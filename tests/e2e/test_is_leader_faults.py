@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.clock import SECOND_NS, now_ns
+from leader.base.clock import SECOND_NS, now_ns
 from tests.e2e.asking import IsLeaderRunner, fixed_response_server, is_one_line_error, wait_until_polling
 from tests.unit.api.fakes import InitiallyExpiredSource, process, thread
 

@@ -18,9 +18,10 @@ NEEDED = {
     "_socket",
     "leader",
     "leader.__main__",
-    "leader.clock",
+    "leader.base",
+    "leader.base.clock",
     "leader.fastpath",
-    "leader.paths",
+    "leader.base.paths",
 }
 """All that is-leader may load on top of what Python itself loads."""
 
@@ -74,7 +75,7 @@ def test_a_duration_loads_its_parser_and_nothing_else(
             check=False,
         )
     own = {name for name in done.stderr.splitlines() if name.partition(".")[0] == "leader"}
-    assert own == {*NEEDED, "leader.durations"} - {"_socket"}
+    assert own == {*NEEDED, "leader.base.durations"} - {"_socket"}
     assert "re" not in done.stderr.splitlines()
 
 

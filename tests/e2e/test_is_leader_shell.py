@@ -208,7 +208,7 @@ def test_closed_and_full_streams_change_nothing(
 
 PLACES = """
 import itertools, os, pathlib, shutil, subprocess, sys
-from leader.paths import choose_client_socket
+from leader.base.paths import choose_client_socket
 script, name, base = sys.argv[1:]
 subprocess.run(["mount", "-t", "tmpfs", "none", "/run"], check=True)
 places = {

@@ -18,7 +18,7 @@ from typing import Any
 
 import pytest
 
-from leader.instances.embedded import LocalRedisServers
+from leader.demo.local_servers import LocalRedisServers
 from tests.e2e.terminal import on_terminal
 from tests.support.agents import (
     PROJECT,

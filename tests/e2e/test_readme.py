@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from leader.cli.main import COMMANDS
-from leader.instances.error_replies import MINIMAL_ACL
+from leader.redis_client.error_replies import MINIMAL_ACL
 from tests.support.certificates import Authority
 from tests.support.node import PROJECT
 from tests.support.pages import all_pages_text, blocks

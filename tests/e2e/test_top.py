@@ -10,7 +10,7 @@ from uuid import uuid4
 
 import pytest
 
-from leader.clock import now_ns
+from leader.base.clock import now_ns
 from leader.tui.top.app import OFFLINE_MESSAGE
 from tests.e2e.terminal import on_terminal
 from tests.support.agents import PROJECT, Cluster, Node, Settings, quorum_of, short_directory

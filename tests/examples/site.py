@@ -14,7 +14,7 @@ from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-from leader.clock import wall_ms
+from leader.base.clock import wall_ms
 from tests.support.examples import EXAMPLES, example
 from tests.support.mail import Mailbox
 from tests.support.postgres import Postgres

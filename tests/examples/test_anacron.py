@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.clock import wall_ms
+from leader.base.clock import wall_ms
 from tests.examples.as_told import documented_command, environment_of, shell
 from tests.examples.site import Site
 from tests.support.agents import Cluster, Node, ProcessResult

@@ -14,7 +14,7 @@ from random import Random
 
 from hiredis import Reader
 
-from leader.protocol.calls import MAX_TERM
+from leader.election.rules.calls import MAX_TERM
 from tests.fuzz import replies
 from tests.fuzz.replies import packed
 

@@ -8,7 +8,7 @@ from typing import Self
 
 import pytest
 
-from leader.clock import now_ns
+from leader.base.clock import now_ns
 from tests.faults.proxy import Fault, Proxy, connect
 from tests.support.agents import short_directory
 

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import ProcessPoolExecutor
 
-from leader import clock
+from leader.base import clock
 from tests.fuzz.runs import run_messages, run_replies, run_requests
 
 CHUNK = 5000

@@ -12,11 +12,11 @@ from typing import Any
 
 import h11
 
+from leader.agent.routes import respond
 from leader.server.connection import HttpConnection
 from leader.server.http import HttpRequest, HttpResponse
 from leader.server.limits import FairRequestScheduler, HttpServerLimits
 from leader.server.peers import PeerCredentials
-from leader.server.routes import respond
 from leader.server.source import EventListener, Unsubscribe
 from tests.unit.api.fakes import FakeSource
 

@@ -4,12 +4,13 @@ import json
 from random import Random
 from typing import Any
 
-from leader.instances import jobs_wire, wire
-from leader.instances.registry import DAY_MS, read_index
-from leader.instances.wire import require_strings
-from leader.protocol.calls import MAX_TERM, HeartbeatReply, LeaseRequest, ObserveLease
-from leader.protocol.runs import JobRunsRedisRequest, ReadRuns
-from leader.sanitize import is_valid_name
+from leader.base.sanitize import is_valid_name
+from leader.claims import wire as jobs_wire
+from leader.claims.runs import JobRunsRedisRequest, ReadRuns
+from leader.election import wire
+from leader.election.rules.calls import MAX_TERM, HeartbeatReply, LeaseRequest, ObserveLease
+from leader.election.wire import require_strings
+from leader.node.registry_reader import DAY_MS, read_index
 
 CALLS = [LeaseRequest("default", "x1", 6, ObserveLease())]
 TICKS = [JobRunsRedisRequest("report", ReadRuns())]

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from leader.instances.embedded import LocalRedisServers
+from leader.demo.local_servers import LocalRedisServers
 from tests.support.agents import Cluster, Settings, quorum_of, short_directory
 
 

@@ -1,4 +1,4 @@
-"""Real Redis servers and a lease client for the tests of `leader.instances`."""
+"""Real Redis servers and a lease client for the tests of `leader.redis_client`."""
 
 import contextlib
 import itertools
@@ -11,10 +11,8 @@ from typing import Any
 
 import redis
 
-from leader.instances.embedded import LocalRedisServers, SocketKind
-from leader.instances.endpoint import RedisCredentials
-from leader.instances.instance import RedisServerClient
-from leader.protocol.calls import (
+from leader.demo.local_servers import LocalRedisServers, SocketKind
+from leader.election.rules.calls import (
     HeartbeatReply,
     LeaseHolder,
     LeaseOperation,
@@ -23,6 +21,8 @@ from leader.protocol.calls import (
     QuorumCompatibilityKey,
     RawNodeRegistryEntry,
 )
+from leader.redis_client.client import RedisServerClient
+from leader.redis_client.endpoint import RedisCredentials
 from tests.support.polling import until
 from tests.support.ports import reserve_ports
 from tests.support.servers import PROGRAMS, server_program

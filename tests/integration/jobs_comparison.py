@@ -16,12 +16,13 @@ from pathlib import Path
 
 import pytest
 
-from leader.instances import instance, jobs_wire
-from leader.instances.connection import raise_on_error
-from leader.instances.embedded import LocalRedisServers
-from leader.instances.instance import RedisServerClient
-from leader.protocol.calls import LeaseRequest
-from leader.protocol.runs import JobsLuaScriptReply, RunOperationResult, RunRecord
+from leader.claims import wire as jobs_wire
+from leader.claims.runs import JobsLuaScriptReply, RunOperationResult, RunRecord
+from leader.demo.local_servers import LocalRedisServers
+from leader.election.rules.calls import LeaseRequest
+from leader.redis_client import client as instance
+from leader.redis_client.client import RedisServerClient
+from leader.redis_client.connection import raise_on_error
 from tests.integration.instances_on_servers import CONFIGURATION, TIMEOUT_NS, lease_client
 from tests.integration.jobs_outcomes import Outcome, classify
 from tests.integration.jobs_sequences import MAX_JOBS, JobsCall, JobsSequence, Step

@@ -3,8 +3,7 @@
 from collections.abc import Iterator
 from enum import Enum, auto
 
-from leader.protocol.calls import LeaseState
-from leader.protocol.runs import (
+from leader.claims.runs import (
     MAX_STORED_RUNS,
     ClaimScheduledRun,
     JobRunsRedisRequest,
@@ -13,6 +12,7 @@ from leader.protocol.runs import (
     RunRecord,
     RunState,
 )
+from leader.election.rules.calls import LeaseState
 from tests.simulation.instance import InstanceSnapshot, ModelInstance, ScriptResult
 
 

@@ -11,7 +11,15 @@ from dataclasses import dataclass, replace
 from random import Random
 from typing import TypeVar
 
-from leader.protocol.calls import (
+from leader.claims.runs import (
+    ClaimScheduledRun,
+    JobRunsRedisRequest,
+    ReadRuns,
+    ReportRunOutcome,
+    RunRecord,
+    RunState,
+)
+from leader.election.rules.calls import (
     MAX_TERM,
     LeaseHolder,
     LeaseOperation,
@@ -20,14 +28,6 @@ from leader.protocol.calls import (
     ObserveLease,
     ReleaseLease,
     TakeLease,
-)
-from leader.protocol.runs import (
-    ClaimScheduledRun,
-    JobRunsRedisRequest,
-    ReadRuns,
-    ReportRunOutcome,
-    RunRecord,
-    RunState,
 )
 from tests.integration.sequences import ServerFault
 from tests.simulation.instance import ModelInstance

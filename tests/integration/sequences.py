@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from random import Random
 
-from leader.protocol.calls import (
+from leader.election.rules.calls import (
     MAX_TERM,
     LeaseHolder,
     LeaseOperation,

@@ -12,19 +12,7 @@ from typing import Any
 import pytest
 import redis
 
-from leader.cli.main import main
-from leader.errors import Refused
-from leader.instances import pubsub
-from leader.instances.connection import RedisConnection
-from leader.instances.embedded import LocalRedisServers
-from leader.instances.endpoint import RedisCredentials, RedisEndpoint
-from leader.instances.error_replies import MINIMAL_ACL
-from leader.instances.probe import MissingAclPermissions, find_missing_permissions
-from leader.instances.problems import RedisNoReplyError, RedisRefusalError
-from leader.instances.resolver import CachingDnsResolver
-from leader.instances.wire import ClusterRedisKeyspace
-from leader.protocol.calls import ObserveLease, TakeLease
-from leader.protocol.runs import (
+from leader.claims.runs import (
     MAX_JOBS,
     ClaimScheduledRun,
     JobRunsRedisRequest,
@@ -32,6 +20,18 @@ from leader.protocol.runs import (
     RunRecord,
     RunState,
 )
+from leader.cli.main import main
+from leader.demo.local_servers import LocalRedisServers
+from leader.doctor.probe import MissingAclPermissions, find_missing_permissions
+from leader.election.rules.calls import ObserveLease, TakeLease
+from leader.election.wire import ClusterRedisKeyspace
+from leader.errors import Refused
+from leader.redis_client import pubsub
+from leader.redis_client.connection import RedisConnection
+from leader.redis_client.endpoint import RedisCredentials, RedisEndpoint
+from leader.redis_client.error_replies import MINIMAL_ACL
+from leader.redis_client.problems import RedisNoReplyError, RedisRefusalError
+from leader.redis_client.resolver import CachingDnsResolver
 from tests.integration.instances_on_servers import (
     CONFIGURATION,
     PROGRAMS,

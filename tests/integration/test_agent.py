@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from leader.clock import now_ns
-from leader.instances.embedded import LocalRedisServers
-from leader.protocol import successors
+from leader.base.clock import now_ns
+from leader.demo.local_servers import LocalRedisServers
+from leader.election.rules import successors
 from tests.support.agents import HEARTBEAT_S, LEASE_S, LEASE_VALIDITY_S, Cluster, Node, term_of
 from tests.support.notices import LeaseSubscriber
 from tests.support.polling import NS_PER_S, always, until

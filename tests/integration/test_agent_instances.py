@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 import pytest
 
-from leader.instances.embedded import LocalRedisServers
+from leader.demo.local_servers import LocalRedisServers
 from tests.integration.instances_on_servers import admin, back_up, replication_id
 from tests.support.agents import HEARTBEAT_S, LEASE_S, Cluster, Node, record_of, term_of
 from tests.support.notices import LeaseSubscriber

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.instances.embedded import LocalRedisServers
+from leader.demo.local_servers import LocalRedisServers
 from tests.support.agents import Cluster, Node, ProcessResult, Settings, quorum_of, term_of
 from tests.support.crowd import PollingClients
 from tests.support.lone import standalone_node

@@ -11,7 +11,7 @@ import pytest
 
 from leader.api.run_reporting import JobRunLivenessConnection, report_end
 from leader.api.transport import send_request
-from leader.clock import MINUTE_NS, now_ns
+from leader.base.clock import MINUTE_NS, now_ns
 from tests.e2e.released import install_release
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.cron_cluster import CronCluster, cron_cluster, needs_cron_cluster

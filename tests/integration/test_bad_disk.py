@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.instances.embedded import LocalRedisServers
+from leader.demo.local_servers import LocalRedisServers
 from tests.support.agents import LEASE_S, Node, ProcessResult, Settings, term_of
 from tests.support.lone import only_error_line, standalone_node
 from tests.support.polling import always, until

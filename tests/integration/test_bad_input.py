@@ -10,7 +10,7 @@ from dataclasses import replace
 
 import pytest
 
-from leader.instances.embedded import LocalRedisServers
+from leader.demo.local_servers import LocalRedisServers
 from tests.faults.wall import wall
 from tests.support.agents import CLUSTER, LEASE_S, Cluster, Node, Settings, record_of, term_of
 from tests.support.lone import only_error_line, standalone_node

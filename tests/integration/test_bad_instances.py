@@ -5,7 +5,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from leader.instances.embedded import LocalRedisServers
+from leader.demo.local_servers import LocalRedisServers
 from tests.support.agents import Node, Settings, quorum_of
 from tests.support.lone import standalone_node
 from tests.support.polling import until

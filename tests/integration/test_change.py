@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 
 import pytest
 
-from leader.instances.embedded import LocalRedisServers
+from leader.demo.local_servers import LocalRedisServers
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.polling import until
 from tests.support.watch import LeaderMonitor

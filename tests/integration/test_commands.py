@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from leader import __version__
-from leader.instances.embedded import LocalRedisServers
+from leader.demo.local_servers import LocalRedisServers
 from tests.support.agents import Cluster
 from tests.support.lone import only_error_line
 

@@ -12,9 +12,8 @@ from typing import NamedTuple
 
 import pytest
 
-from leader.instances.embedded import LocalRedisServers
-from leader.instances.problems import RedisNoReplyError
-from leader.protocol.calls import (
+from leader.demo.local_servers import LocalRedisServers
+from leader.election.rules.calls import (
     HeartbeatReply,
     LeaseOperationResult,
     LeaseRecord,
@@ -22,6 +21,7 @@ from leader.protocol.calls import (
     PublishedLeaseRecord,
     RawNodeRegistryEntry,
 )
+from leader.redis_client.problems import RedisNoReplyError
 from tests.integration.instances_on_servers import (
     PROGRAMS,
     TIMEOUT_NS,

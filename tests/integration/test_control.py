@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from leader.instances.embedded import LocalRedisServers
+from leader.demo.local_servers import LocalRedisServers
 from tests.support.agents import (
     LEASE_S,
     PROJECT,
@@ -31,7 +31,7 @@ NOBODY = 65_534
 ASK = """
 import os, sys
 from leader.api.transport import send_request
-from leader.clock import now_ns
+from leader.base.clock import now_ns
 os.setgroups([])
 os.setgid(int(sys.argv[1]))
 os.setuid(int(sys.argv[1]))

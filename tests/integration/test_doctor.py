@@ -11,12 +11,12 @@ from pathlib import Path
 import pytest
 
 from leader import __version__
+from leader.base.clock import wall_ms
 from leader.cli.doctor import check_configuration
-from leader.clock import wall_ms
-from leader.instances.embedded import LocalRedisServers
-from leader.instances.error_replies import MINIMAL_ACL
-from leader.instances.node_entry import NodeRegistryEntry, encode
-from leader.instances.wire import registration_digest
+from leader.demo.local_servers import LocalRedisServers
+from leader.election.wire import registration_digest
+from leader.node.registry_entry import NodeRegistryEntry, encode
+from leader.redis_client.error_replies import MINIMAL_ACL
 from tests.e2e.terminal import on_terminal
 from tests.support.agents import CLUSTER, HEARTBEAT_S, Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.polling import until

@@ -11,10 +11,10 @@ from pathlib import Path
 import psutil
 import pytest
 
-from leader import clock
+from leader.base import clock
+from leader.demo import dev_quorum as dev
+from leader.demo.dev_quorum import DevRedisServersHandle, join_dev_quorum, locked
 from leader.errors import RedisServerUnusableError
-from leader.instances import dev
-from leader.instances.dev import DevRedisServersHandle, join_dev_quorum, locked
 from tests.integration.instances_on_servers import short_directory
 from tests.support.processes import running
 
@@ -26,7 +26,7 @@ WITHIN_NS = 10_000_000_000
 AGENT = """
 import sys, time
 from pathlib import Path
-from leader.instances.dev import join_dev_quorum
+from leader.demo.dev_quorum import join_dev_quorum
 quorum = join_dev_quorum(Path(sys.argv[1]))
 print("joined", flush=True)
 time.sleep(600)

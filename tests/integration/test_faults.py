@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from leader.clock import now_ns
-from leader.instances.embedded import LocalRedisServers
+from leader.base.clock import now_ns
+from leader.demo.local_servers import LocalRedisServers
 from tests.faults.proxy import Fault
 from tests.faults.wall import ProxyGroup, wall
 from tests.support.agents import (

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from leader.clock import now_ns
-from leader.instances.embedded import LocalRedisServers
+from leader.base.clock import now_ns
+from leader.demo.local_servers import LocalRedisServers
 from tests.support.agents import LEASE_S, Cluster, Node, Settings, quorum_of, short_directory, term_of
 from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, always, until
 from tests.support.unix import UnixConnection
@@ -16,7 +16,7 @@ from tests.support.unix import UnixConnection
 pytestmark = pytest.mark.xdist_group("history")
 SHIFTED = """
 import pathlib, sys
-from leader import clock
+from leader.base import clock
 real = clock.wall_ns
 shift = pathlib.Path(sys.argv.pop(1))
 clock.wall_ns = lambda: real() + int(shift.read_text())

@@ -2,7 +2,7 @@
 
 import pytest
 
-from leader.clock import SECOND_NS, now_ns
+from leader.base.clock import SECOND_NS, now_ns
 from tests.support.agents import Cluster, ProcessResult, Settings
 from tests.support.lone import standalone_node
 from tests.support.polling import until

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from leader.instances.embedded import LocalRedisServers
+from leader.demo.local_servers import LocalRedisServers
 from tests.faults.proxy import Fault
 from tests.faults.wall import wall
 from tests.support.agents import LEASE_S, Cluster, Node, Settings, quorum_of, short_directory, term_of

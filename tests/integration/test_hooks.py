@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from leader.clock import now_ns
-from leader.instances.embedded import LocalRedisServers
+from leader.base.clock import now_ns
+from leader.demo.local_servers import LocalRedisServers
 from tests.support.agents import (
     LEASE_S,
     LEASE_VALIDITY_S,

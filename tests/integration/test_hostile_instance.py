@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from leader import clock
-from leader.instances.embedded import LocalRedisServers
+from leader.base import clock
+from leader.demo.local_servers import LocalRedisServers
 from tests.faults.hostile import (
     REPLY_GENERATORS,
     MisbehavingServer,

@@ -7,11 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from leader.instances.embedded import LocalRedisServers
-from leader.instances.instance import RedisServerClient
-from leader.instances.problems import RedisRefusalError
-from leader.protocol.calls import LeaseHolder, ObserveLease, ReleaseLease, TakeLease
-from leader.protocol.runs import (
+from leader.claims.runs import (
     MAX_JOBS,
     MAX_STORED_RUNS,
     ClaimScheduledRun,
@@ -24,6 +20,10 @@ from leader.protocol.runs import (
     RunState,
     TickOperation,
 )
+from leader.demo.local_servers import LocalRedisServers
+from leader.election.rules.calls import LeaseHolder, ObserveLease, ReleaseLease, TakeLease
+from leader.redis_client.client import RedisServerClient
+from leader.redis_client.problems import RedisRefusalError
 from tests.integration.instances_on_servers import (
     CONFIGURATION,
     PROGRAMS,

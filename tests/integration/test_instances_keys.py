@@ -4,10 +4,16 @@ from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
-from leader import clock
-from leader.instances.embedded import LocalRedisServers
-from leader.instances.problems import RedisRefusalError
-from leader.protocol.calls import LeaseState, LeaseVerdict, ObserveLease, RawNodeRegistryEntry, TakeLease
+from leader.base import clock
+from leader.demo.local_servers import LocalRedisServers
+from leader.election.rules.calls import (
+    LeaseState,
+    LeaseVerdict,
+    ObserveLease,
+    RawNodeRegistryEntry,
+    TakeLease,
+)
+from leader.redis_client.problems import RedisRefusalError
 from tests.integration.instances_on_servers import (
     CONFIGURATION,
     PROGRAMS,

@@ -9,13 +9,9 @@ from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
-from leader import clock
-from leader.instances import pubsub
-from leader.instances.embedded import LocalRedisServers
-from leader.instances.endpoint import RedisCredentials
-from leader.instances.error_replies import RedisProblemKind
-from leader.instances.problems import RedisNoReplyError, RedisProblem, RedisRefusalError
-from leader.protocol.calls import (
+from leader.base import clock
+from leader.demo.local_servers import LocalRedisServers
+from leader.election.rules.calls import (
     MAX_TERM,
     HandoverAnnouncement,
     LeaseState,
@@ -25,6 +21,10 @@ from leader.protocol.calls import (
     RenewLease,
     TakeLease,
 )
+from leader.redis_client import pubsub
+from leader.redis_client.endpoint import RedisCredentials
+from leader.redis_client.error_replies import RedisProblemKind
+from leader.redis_client.problems import RedisNoReplyError, RedisProblem, RedisRefusalError
 from tests.faults.proxy import Proxy
 from tests.integration.instances_on_servers import (
     CONFIGURATION,

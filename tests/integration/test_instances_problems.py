@@ -9,11 +9,7 @@ from random import Random
 import pytest
 import redis
 
-from leader.instances.endpoint import RedisCredentials
-from leader.instances.error_replies import MINIMAL_ACL, RedisProblemKind
-from leader.instances.problems import RedisNoReplyError, RedisProblem, RedisRefusalError
-from leader.protocol.calls import LeaseVerdict, ObserveLease, TakeLease
-from leader.protocol.runs import (
+from leader.claims.runs import (
     ClaimScheduledRun,
     JobRunsRedisRequest,
     ReadRuns,
@@ -21,6 +17,10 @@ from leader.protocol.runs import (
     RunRecord,
     RunState,
 )
+from leader.election.rules.calls import LeaseVerdict, ObserveLease, TakeLease
+from leader.redis_client.endpoint import RedisCredentials
+from leader.redis_client.error_replies import MINIMAL_ACL, RedisProblemKind
+from leader.redis_client.problems import RedisNoReplyError, RedisProblem, RedisRefusalError
 from tests.integration.instances_on_servers import (
     CONFIGURATION,
     PROGRAMS,

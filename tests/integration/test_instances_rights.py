@@ -2,14 +2,14 @@
 
 import pytest
 
-from leader.instances.connection import RedisConnection
-from leader.instances.endpoint import RedisCredentials, RedisEndpoint
-from leader.instances.error_replies import MINIMAL_ACL, RedisProblemKind
-from leader.instances.probe import MissingAclPermissions, RedisProbe, find_missing_permissions
-from leader.instances.problems import RedisRefusalError
-from leader.instances.resolver import CachingDnsResolver
-from leader.instances.wire import ClusterRedisKeyspace
-from leader.protocol.calls import LeaseVerdict, ObserveLease
+from leader.doctor.probe import MissingAclPermissions, RedisProbe, find_missing_permissions
+from leader.election.rules.calls import LeaseVerdict, ObserveLease
+from leader.election.wire import ClusterRedisKeyspace
+from leader.redis_client.connection import RedisConnection
+from leader.redis_client.endpoint import RedisCredentials, RedisEndpoint
+from leader.redis_client.error_replies import MINIMAL_ACL, RedisProblemKind
+from leader.redis_client.problems import RedisRefusalError
+from leader.redis_client.resolver import CachingDnsResolver
 from tests.integration.instances_on_servers import (
     CONFIGURATION,
     PROGRAMS,

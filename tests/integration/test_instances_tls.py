@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from leader.instances.endpoint import RedisCredentials
-from leader.instances.error_replies import RedisProblemKind
-from leader.instances.problems import RedisNoReplyError, RedisProblem
-from leader.protocol.calls import LeaseVerdict, ObserveLease
+from leader.election.rules.calls import LeaseVerdict, ObserveLease
+from leader.redis_client.endpoint import RedisCredentials
+from leader.redis_client.error_replies import RedisProblemKind
+from leader.redis_client.problems import RedisNoReplyError, RedisProblem
 from tests.integration.instances_on_servers import NS_PER_MS, lease_client, servers, short_directory
 from tests.integration.tls_servers import tls_server
 from tests.support.certificates import VALID_NAMES, Authority, encrypted, self_signed_certificate

@@ -5,9 +5,8 @@ from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
-from leader.instances.embedded import LocalRedisServers
-from leader.instances.problems import RedisNoReplyError, RedisRefusalError
-from leader.protocol.calls import (
+from leader.demo.local_servers import LocalRedisServers
+from leader.election.rules.calls import (
     MAX_TERM,
     LeaseRecordVersion,
     LeaseState,
@@ -19,6 +18,7 @@ from leader.protocol.calls import (
     ResumeLease,
     TakeLease,
 )
+from leader.redis_client.problems import RedisNoReplyError, RedisRefusalError
 from tests.integration.instances_on_servers import (
     CONFIGURATION,
     PROGRAMS,

@@ -9,7 +9,7 @@ import pytest
 
 from leader.api.run_reporting import JobRunLivenessConnection
 from leader.errors import Refused
-from leader.protocol.job_history import MAX_JOB_HISTORIES
+from leader.job_history.history import MAX_JOB_HISTORIES
 from tests.e2e.released import install_release
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.job_api import claim, operate, request, run_job, status_of

@@ -6,11 +6,11 @@ from contextlib import closing
 
 import pytest
 
-from leader import clock
 from leader.api.claims import JobClaimRetryState, JobInvocation, claim_tick
 from leader.api.run_reporting import JobRunLivenessConnection, JobRunReportBuilder, report_end
-from leader.protocol.job_history import JOB_EXPIRY_MS
-from leader.protocol.schedule import DAY_MS
+from leader.base import clock
+from leader.inventory.schedule import DAY_MS
+from leader.job_history.history import JOB_EXPIRY_MS
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.inventories import CrontabTree
 from tests.support.job_api import claim, operate, request, run_job, status_of

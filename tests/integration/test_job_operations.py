@@ -7,8 +7,8 @@ from contextlib import closing
 import pytest
 
 from leader.api.run_reporting import JobRunLivenessConnection, report_end
+from leader.demo.local_servers import LocalRedisServers
 from leader.errors import Refused
-from leader.instances.embedded import LocalRedisServers
 from tests.support.agents import Cluster, Node, Settings, short_directory
 from tests.support.inventories import CrontabTree
 from tests.support.job_api import claim, operate, request, run_job, status_of

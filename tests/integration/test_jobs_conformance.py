@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from leader.instances.embedded import LocalRedisServers
+from leader.demo.local_servers import LocalRedisServers
 from tests.integration.instances_on_servers import PROGRAMS, servers
 from tests.integration.jobs_comparison import JOBS_LUA, JobsComparison, ModelMismatchError, jobs_comparison
 from tests.integration.jobs_outcomes import Outcome

@@ -5,14 +5,14 @@ from pathlib import Path
 
 import pytest
 
-from leader import clock
 from leader.agent.agent import Agent
 from leader.agent.runtime_files import AgentDirectories
-from leader.agent.shutdown import ShutdownPlan
+from leader.base import clock
 from leader.config.load import from_document
-from leader.instances.embedded import LocalRedisServers
-from leader.instances.factory import make_instances
-from leader.protocol.events import StepDownRequested
+from leader.demo.local_servers import LocalRedisServers
+from leader.election.rules.events import StepDownRequested
+from leader.election.shutdown import ShutdownPlan
+from leader.redis_client.factory import make_instances
 from leader.server.peers import PeerCredentials
 from leader.server.source import StepDownRequest
 from tests.support.polling import eventually

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.clock import now_ns
+from leader.base.clock import now_ns
 from tests.e2e.shells import SHELLS, Script
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.polling import always, until

@@ -14,9 +14,9 @@ from pathlib import Path
 import pytest
 
 from leader.api.client import Client
-from leader.clock import now_ns
+from leader.base.clock import now_ns
+from leader.demo.local_servers import LocalRedisServers
 from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection
-from leader.instances.embedded import LocalRedisServers
 from tests.integration.workers import KINDS, Worker, seconds, working
 from tests.support.agents import (
     LEASE_S,

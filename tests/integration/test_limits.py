@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from leader.clock import now_ns
-from leader.instances.embedded import LocalRedisServers
+from leader.base.clock import now_ns
+from leader.demo.local_servers import LocalRedisServers
 from tests.support.agents import Node, Settings, quorum_of, term_of
 from tests.support.lone import standalone_node
 from tests.support.polling import NS_PER_S, until

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from leader.clock import now_ns
-from leader.instances.embedded import LocalRedisServers
+from leader.base.clock import now_ns
+from leader.demo.local_servers import LocalRedisServers
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.mail import mail_server
 from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, always, until

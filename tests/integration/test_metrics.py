@@ -10,7 +10,7 @@ import pytest
 from prometheus_client.metrics_core import Metric
 from prometheus_client.parser import text_string_to_metric_families
 
-from leader.clock import now_ns
+from leader.base.clock import now_ns
 from tests.support.agents import PROJECT, Cluster, Node
 from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, until
 from tests.support.unix import UnixConnection

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from leader.instances.embedded import LocalRedisServers
+from leader.demo.local_servers import LocalRedisServers
 from tests.support.agents import Settings, quorum_of
 from tests.support.lone import standalone_node
 from tests.support.polling import until

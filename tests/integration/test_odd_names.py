@@ -9,15 +9,15 @@ from urllib.parse import quote
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
+from leader.agent.metrics import render
+from leader.agent.routes import respond
+from leader.base.sanitize import is_valid_name
+from leader.base.snapshot import LeadershipStatus
 from leader.config.load import from_document
 from leader.errors import ConfigurationError
-from leader.protocol.snapshot import LeadershipStatus
-from leader.sanitize import is_valid_name
 from leader.server.http import HttpRequest, headers_of
-from leader.server.metrics import render
 from leader.server.peers import PeerCredentials
 from leader.server.probes import LeadershipProbeRequest, encode_probe_response
-from leader.server.routes import respond
 from leader.server.source import AgentMetricCounters
 from tests.support.agents import Node, Settings
 from tests.support.lone import standalone_node

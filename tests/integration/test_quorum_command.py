@@ -9,13 +9,13 @@ from dataclasses import replace
 import pytest
 
 from leader.api.transport import send_request
-from leader.clock import SECOND_NS, now_ns, wall_ms
+from leader.base.clock import SECOND_NS, now_ns, wall_ms
+from leader.claims.runs import JobRunsRedisRequest, ReportRunOutcome, RunRecord, RunState
 from leader.config.load import from_document
+from leader.demo.local_servers import LocalRedisServers
 from leader.errors import Refused
-from leader.instances.embedded import LocalRedisServers
-from leader.instances.fanout import request_all
-from leader.protocol.runs import JobRunsRedisRequest, ReportRunOutcome, RunRecord, RunState
 from leader.reconfigure.job_copy import copy_jobs
+from leader.redis_client.fanout import request_all
 from tests.support import schemas
 from tests.support.agents import Cluster, quorum_of, short_directory
 from tests.support.node import CLUSTER, Node, ProcessResult, Settings

@@ -19,11 +19,11 @@ import psutil
 import pytest
 import redis
 
+from leader.base.clock import now_ns
 from leader.cli.main import main
-from leader.clock import now_ns
-from leader.instances.embedded import LocalRedisServers
-from leader.instances.endpoint import RedisCredentials
-from leader.instances.problems import RedisRefusalError
+from leader.demo.local_servers import LocalRedisServers
+from leader.redis_client.endpoint import RedisCredentials
+from leader.redis_client.problems import RedisRefusalError
 from tests.integration.instances_on_servers import lease_client
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.polling import NS_PER_S, until

@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
-from leader.protocol.calls import LeaseVerdict, ObserveLease
+from leader.election.rules.calls import LeaseVerdict, ObserveLease
 from tests.integration.instances_on_servers import PROGRAMS, lease_client, servers
 from tests.support import servers as table
 

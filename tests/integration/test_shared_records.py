@@ -7,16 +7,16 @@ from pathlib import Path
 
 import pytest
 
-from leader.agent.record_store import SharedRecordStore
-from leader.agent.record_table import ReplicatedRecordTable
-from leader.clock import SECOND_NS
-from leader.instances.embedded import LocalRedisServers
-from leader.instances.endpoint import RedisCredentials
-from leader.instances.error_replies import MINIMAL_ACL
-from leader.instances.instance import RedisServerClient
-from leader.protocol.calls import QuorumCompatibilityKey
-from leader.protocol.quorum import JointQuorum
-from leader.protocol.records import ReplicatedTableSchema
+from leader.base.clock import SECOND_NS
+from leader.demo.local_servers import LocalRedisServers
+from leader.election.rules.calls import QuorumCompatibilityKey
+from leader.election.rules.quorum import JointQuorum
+from leader.records.model import ReplicatedTableSchema
+from leader.records.store import SharedRecordStore
+from leader.records.table import ReplicatedRecordTable
+from leader.redis_client.client import RedisServerClient
+from leader.redis_client.endpoint import RedisCredentials
+from leader.redis_client.error_replies import MINIMAL_ACL
 from tests.support.polling import WAIT_TIMEOUT_S, eventually
 
 pytestmark = pytest.mark.xdist_group("shared-records")

@@ -10,7 +10,7 @@ from dataclasses import replace
 
 import pytest
 
-from leader.instances.embedded import LocalRedisServers
+from leader.demo.local_servers import LocalRedisServers
 from tests.support.agents import PROJECT, Cluster, Node, ProcessResult, Settings, short_directory
 from tests.support.polling import WAIT_TIMEOUT_S, until
 from tests.support.ports import fetch, free_port

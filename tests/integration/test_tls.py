@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from leader.instances.embedded import LocalRedisServers
+from leader.demo.local_servers import LocalRedisServers
 from tests.integration.instances_on_servers import servers
 from tests.integration.tls_servers import tls_options
 from tests.support.agents import CLUSTER, Cluster, Node, Settings, short_directory

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.instances.embedded import LocalRedisServers
+from leader.demo.local_servers import LocalRedisServers
 from tests.support.agents import Node, Settings, record_of
 from tests.support.lone import standalone_node
 from tests.support.polling import until

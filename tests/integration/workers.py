@@ -9,7 +9,7 @@ from pathlib import Path
 
 from leader.api.async_client import AsyncClient
 from leader.api.client import Client
-from leader.clock import now_ns
+from leader.base.clock import now_ns
 from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, until
 
 POLL_S = 0.005

@@ -8,7 +8,7 @@ from itertools import pairwise
 from pathlib import Path
 
 from leader.api.client import Client
-from leader.clock import wall_ms
+from leader.base.clock import wall_ms
 from leader.errors import AgentUnreachable
 from tests.packaging.bare import ADDRESSES, PACKAGE, bare_machines
 from tests.packaging.machine import SHARED, Machine

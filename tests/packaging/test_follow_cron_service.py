@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.clock import wall_ms
+from leader.base.clock import wall_ms
 from tests.packaging.bare import ADDRESSES, PACKAGE, bare_machines, join, token_of
 from tests.packaging.machine import SHARED, Machine
 from tests.support.polling import until

@@ -15,7 +15,7 @@ import pytest
 
 from leader.api.client import Client
 from leader.errors import AgentUnreachable
-from leader.instances.error_replies import MINIMAL_ACL
+from leader.redis_client.error_replies import MINIMAL_ACL
 from tests.examples.street import connected
 from tests.packaging.machine import SHARED, Machine, machine
 from tests.support.node import PROJECT

@@ -9,7 +9,7 @@ from enum import Enum, auto
 from random import Random
 from typing import TypeVar
 
-from leader.protocol.calls import (
+from leader.election.rules.calls import (
     LeaseHolder,
     LeaseOperation,
     LeaseOperationResult,
@@ -25,8 +25,8 @@ from leader.protocol.calls import (
     ResumeLease,
     TakeLease,
 )
-from leader.protocol.elector import Elector, ElectorSettings
-from leader.protocol.events import (
+from leader.election.rules.elector import Elector, ElectorSettings
+from leader.election.rules.events import (
     NS_PER_MS,
     ElectorEffect,
     ElectorEvent,
@@ -44,7 +44,7 @@ from leader.protocol.events import (
     TermSaved,
     TimerFired,
 )
-from leader.protocol.quorum import JointQuorum
+from leader.election.rules.quorum import JointQuorum
 
 LEASE_MS = 12_000
 NAMES = ("x", "y", "z")

@@ -1,6 +1,6 @@
 """Three model instances that reply immediately to driven electors, for tests that need several nodes."""
 
-from leader.protocol.events import LeaseRecordPublished, LeaseReplyReceived
+from leader.election.rules.events import LeaseRecordPublished, LeaseReplyReceived
 from tests.rules.driver import LEASE_MS, NAMES, WALL_MS, Driver
 from tests.simulation.instance import ModelInstance, Request
 

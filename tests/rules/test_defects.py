@@ -5,8 +5,8 @@ integration tests.
 """
 
 from leader.agent import view
-from leader.protocol.calls import LeaseVerdict, ReleaseLease, RenewLease, TakeLease
-from leader.protocol.events import (
+from leader.election.rules.calls import LeaseVerdict, ReleaseLease, RenewLease, TakeLease
+from leader.election.rules.events import (
     NS_PER_MS,
     EligibilityChanged,
     LeaderJobsEnded,

@@ -9,8 +9,8 @@ from random import Random
 
 from leader.agent import view
 from leader.config.quorum import DEFAULT_LEASE_MS
-from leader.protocol.calls import LeaseVerdict, ObserveLease, ReleaseLease, RenewLease, TakeLease
-from leader.protocol.events import (
+from leader.election.rules.calls import LeaseVerdict, ObserveLease, ReleaseLease, RenewLease, TakeLease
+from leader.election.rules.events import (
     NS_PER_MS,
     CandidateNode,
     LeadershipEnded,

@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from leader.protocol.calls import LeaseHolder, ReleaseLease, TakeLease
-from leader.protocol.events import (
+from leader.election.rules.calls import LeaseHolder, ReleaseLease, TakeLease
+from leader.election.rules.events import (
     NS_PER_MS,
     CandidateNode,
     LeadershipEndCause,

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from leader.protocol.events import NS_PER_MS, CandidateNode, NodeRegistryRead, StepDownRequested
+from leader.election.rules.events import NS_PER_MS, CandidateNode, NodeRegistryRead, StepDownRequested
 from tests.rules.driver import IDENTITY, LEASE_MS, Driver
 from tests.rules.quorum import STEP_MS, Quorum
 from tests.simulation.instance import EMPTY_SNAPSHOT

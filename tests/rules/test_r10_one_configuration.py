@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from leader.protocol.calls import LeaseVerdict, QuorumCompatibilityKey, RenewLease, TakeLease
-from leader.protocol.events import LeaseClaimFailed
+from leader.election.rules.calls import LeaseVerdict, QuorumCompatibilityKey, RenewLease, TakeLease
+from leader.election.rules.events import LeaseClaimFailed
 from tests.rules.driver import CONFIGURATION, LEASE_MS, Driver, fresh, released
 
 OTHER_CONFIGURATIONS = [

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from leader.protocol.calls import LeaseRecord, LeaseRecordVersion, LeaseVerdict, TakeLease
+from leader.election.rules.calls import LeaseRecord, LeaseRecordVersion, LeaseVerdict, TakeLease
 from tests.rules.driver import LEASE_MS, Driver, fresh, held, released
 
 

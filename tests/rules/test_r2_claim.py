@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from leader.protocol.calls import LeaseVerdict, ReleaseLease, TakeLease
-from leader.protocol.events import LeadershipGained, LeaseClaimFailed
-from leader.protocol.quorum import JointQuorum
+from leader.election.rules.calls import LeaseVerdict, ReleaseLease, TakeLease
+from leader.election.rules.events import LeadershipGained, LeaseClaimFailed
+from leader.election.rules.quorum import JointQuorum
 from tests.rules.driver import IDENTITY, LEASE_MS, OTHER, WALL_MS, Driver, fresh, held, released
 
 TEN_YEARS_MS = 10 * 366 * 24 * 3600 * 1000

@@ -1,7 +1,7 @@
 """Rule R3, deadline: the Q-th newest send time of a granted request + 0.9 lease, renewed per instance."""
 
-from leader.protocol.calls import LeaseVerdict, ObserveLease, RenewLease, TakeLease
-from leader.protocol.events import LeadershipEnded
+from leader.election.rules.calls import LeaseVerdict, ObserveLease, RenewLease, TakeLease
+from leader.election.rules.events import LeadershipEnded
 from tests.rules.driver import LEASE_MS, Driver, fresh
 
 VALIDITY_MS = LEASE_MS * 9 // 10

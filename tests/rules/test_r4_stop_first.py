@@ -1,7 +1,7 @@
 """Rule R4, stop first: stop leading, erase the holder from the file, discard the grants, then release."""
 
-from leader.protocol.calls import LeaseVerdict, ReleaseLease, RenewLease, TakeLease
-from leader.protocol.events import (
+from leader.election.rules.calls import LeaseVerdict, ReleaseLease, RenewLease, TakeLease
+from leader.election.rules.events import (
     NS_PER_MS,
     CandidateNode,
     EligibilityChanged,

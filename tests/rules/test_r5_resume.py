@@ -4,7 +4,7 @@ from dataclasses import asdict, replace
 
 import pytest
 
-from leader.protocol.calls import (
+from leader.election.rules.calls import (
     LeaseHolder,
     LeaseVerdict,
     ObserveLease,
@@ -13,7 +13,7 @@ from leader.protocol.calls import (
     ResumeLease,
     TakeLease,
 )
-from leader.protocol.events import (
+from leader.election.rules.events import (
     EligibilityChanged,
     LeadershipEndCause,
     LeadershipEnded,
@@ -23,7 +23,7 @@ from leader.protocol.events import (
     SendLeaseRequest,
     StepDownRequested,
 )
-from leader.protocol.resume import LeaseResumeScope, encode_holder_file, resumable_holders
+from leader.election.rules.resume import LeaseResumeScope, encode_holder_file, resumable_holders
 from tests.rules.driver import CONFIGURATION, IDENTITY, LEASE_MS, OTHER, Disk, Driver, fresh, held
 
 OLD = LeaseHolder("a", "a-0", 42)

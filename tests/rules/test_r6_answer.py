@@ -1,8 +1,8 @@
 """Rule R6, answer: leadership is computed from the deadline at each query, and never stored."""
 
-from leader.protocol.calls import RenewLease
-from leader.protocol.events import LeadershipEnded, TimerFired
-from leader.protocol.snapshot import ElectionRole
+from leader.base.snapshot import ElectionRole
+from leader.election.rules.calls import RenewLease
+from leader.election.rules.events import LeadershipEnded, TimerFired
 from tests.rules.driver import LEASE_MS, Driver
 
 VALIDITY_MS = LEASE_MS * 9 // 10

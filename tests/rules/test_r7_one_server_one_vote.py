@@ -1,7 +1,7 @@
 """Rule R7, one server, one vote: grants count per process, and an ambiguous server name blocks claims."""
 
-from leader.protocol.calls import TakeLease
-from leader.protocol.events import (
+from leader.election.rules.calls import TakeLease
+from leader.election.rules.events import (
     CandidateNode,
     LeaseClaimBlockReason,
     LeaseClaimsBlocked,

@@ -1,7 +1,7 @@
 """Rule R8, silence is unknown: an unanswered request may have been executed, or may still be."""
 
-from leader.protocol.calls import LeaseVerdict, ObserveLease, ReleaseLease, RenewLease, TakeLease
-from leader.protocol.events import LeaseClaimFailed
+from leader.election.rules.calls import LeaseVerdict, ObserveLease, ReleaseLease, RenewLease, TakeLease
+from leader.election.rules.events import LeaseClaimFailed
 from tests.rules.driver import LEASE_MS, Driver, fresh, held, released
 
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from leader.protocol.calls import MAX_TERM, RenewLease, TakeLease
-from leader.protocol.events import HandoverAnnounced, SaveTerm, SendLeaseRequest, TermSaved
+from leader.election.rules.calls import MAX_TERM, RenewLease, TakeLease
+from leader.election.rules.events import HandoverAnnounced, SaveTerm, SendLeaseRequest, TermSaved
 from tests.rules.driver import LEASE_MS, WALL_MS, Disk, Driver, fresh, held, released
 
 

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 
-from leader.protocol.events import NS_PER_MS
+from leader.election.rules.events import NS_PER_MS
 from tests.simulation.jobs_once import JOB, Once, Schedule
 from tests.simulation.jobs_promises import SAMPLE_NS, TickChecker
 from tests.simulation.world import World

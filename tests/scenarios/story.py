@@ -8,7 +8,7 @@ test compares or, on request, regenerates. The idea comes from etcd-raft's `test
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from leader.protocol.events import NS_PER_MS, ElectorEffect, PreemptionDeferred
+from leader.election.rules.events import NS_PER_MS, ElectorEffect, PreemptionDeferred
 from tests.scenarios.crontab import Crontab, Diverged
 from tests.simulation import changes
 from tests.simulation.agent import Agent

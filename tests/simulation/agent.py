@@ -12,12 +12,20 @@ from random import Random
 from types import coroutine
 from typing import Any, assert_never
 
-from leader.agent.shutdown import ShutdownPlan, shut_down
-from leader.protocol import resume
-from leader.protocol.calls import LeaseHolder, LeaseRequest, PublishedLeaseRecord
-from leader.protocol.cron_readiness import CronReadinessReport
-from leader.protocol.elector import Elector, ElectorSettings
-from leader.protocol.events import (
+from leader.claims.runs import RunRecord
+from leader.cron_failover.readiness import CronReadinessReport
+from leader.election.rules import resume
+from leader.election.rules.calls import LeaseHolder, LeaseRequest, PublishedLeaseRecord
+from leader.election.rules.coordinator import (
+    ElectionWithdrawn,
+    HooksEnded,
+    MemberEffect,
+    MemberEvent,
+    NodeElectionCoordinator,
+    RunLeadershipHooks,
+)
+from leader.election.rules.elector import Elector, ElectorSettings
+from leader.election.rules.events import (
     NS_PER_MS,
     ElectorEvent,
     EligibilityChanged,
@@ -43,15 +51,7 @@ from leader.protocol.events import (
     TermSaved,
     TimerFired,
 )
-from leader.protocol.member import (
-    ElectionWithdrawn,
-    HooksEnded,
-    MemberEffect,
-    MemberEvent,
-    NodeElectionCoordinator,
-    RunLeadershipHooks,
-)
-from leader.protocol.runs import RunRecord
+from leader.election.shutdown import ShutdownPlan, shut_down
 from tests.simulation import registry
 from tests.simulation.instance import Request, ScriptResult
 from tests.simulation.machine import Disk, Setup, describe_effect, outcome

@@ -9,21 +9,21 @@ from dataclasses import dataclass, replace
 from functools import cache
 from typing import Any, NamedTuple
 
-from leader.clock import utc_iso
-from leader.protocol.alert_engine import AlertEngine, AlertTables
-from leader.protocol.cluster_state import ClusterState
-from leader.protocol.gap import DEFAULT_GAP_MS
-from leader.protocol.inventory import (
+from leader.alerts.cluster_state import ClusterState
+from leader.alerts.engine import AlertEngine, AlertTables
+from leader.alerts.missed_runs import is_false_miss
+from leader.alerts.notification_policy import Notification
+from leader.base.clock import utc_iso
+from leader.base.snapshot import ClusterStatusView, LeadershipPeriodView
+from leader.claims.gap import DEFAULT_GAP_MS
+from leader.inventory.model import (
     CrontabInventory,
     GuardedCrontabLine,
     NodeCronSnapshot,
     NodeCronStatus,
 )
-from leader.protocol.job_history import DISABLED, SKIPPED, JobHistory, JobHistoryEntry
-from leader.protocol.missed_runs import is_false_miss
-from leader.protocol.notification_policy import Notification
-from leader.protocol.schedule import DAY_MS, HOUR_MS, MINUTE_MS, UTC, Schedule, TimeZone
-from leader.protocol.snapshot import ClusterStatusView, LeadershipPeriodView
+from leader.inventory.schedule import DAY_MS, HOUR_MS, MINUTE_MS, UTC, Schedule, TimeZone
+from leader.job_history.history import DISABLED, SKIPPED, JobHistory, JobHistoryEntry
 from tests.unit.tui import examples
 
 START_MS = 20_000 * DAY_MS

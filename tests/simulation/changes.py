@@ -8,8 +8,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from random import Random
 
-from leader.protocol.calls import QuorumCompatibilityKey
-from leader.protocol.quorum import JointQuorum
+from leader.election.rules.calls import QuorumCompatibilityKey
+from leader.election.rules.quorum import JointQuorum
 from tests.simulation.node import Node
 from tests.simulation.timeline import LEASE_MS
 from tests.simulation.world import World, configuration

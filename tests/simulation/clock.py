@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from leader.protocol.events import Instant
+from leader.election.rules.events import Instant
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,18 +4,18 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from leader.protocol.cron_detector import CronReadinessDetector, SavedCronObservations, next_call_timeout
-from leader.protocol.cron_policy import SavedCronHandoverState
-from leader.protocol.cron_readiness import CronReadinessReport
-from leader.protocol.events import NS_PER_MS, CronReadinessObserved, NodeRegistryRead
-from leader.protocol.inventory import (
+from leader.claims.tick_claim import JobClaimRequest
+from leader.cron_failover.detector import CronReadinessDetector, SavedCronObservations, next_call_timeout
+from leader.cron_failover.policy import SavedCronHandoverState
+from leader.cron_failover.readiness import CronReadinessReport
+from leader.election.rules.events import NS_PER_MS, CronReadinessObserved, NodeRegistryRead
+from leader.inventory.model import (
     CrontabInventory,
     CrontabIssue,
     GuardedCrontabLine,
     NodeCronSnapshot,
     NodeCronStatus,
 )
-from leader.protocol.tick_claim import JobClaimRequest
 from tests.simulation.agent import HEARTBEAT_NS, QueuedEvent
 from tests.simulation.jobs_agent import JobAgent
 from tests.simulation.jobs_calls import ClaimResponse
@@ -61,7 +61,7 @@ class CronHost:
 
 
 class CronAgent(JobAgent):
-    """An agent that observes its cron, standing in for `leader/agent/cron_follower.py`."""
+    """An agent that observes its cron, standing in for `leader/cron_failover/readiness_monitor.py`."""
 
     def __init__(self, host: CronHost, *arguments: Any) -> None:
         super().__init__(*arguments)

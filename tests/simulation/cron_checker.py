@@ -7,7 +7,7 @@ those of the design: a hand-over is blocked (then the leader must say so), or th
 from collections import Counter
 from collections.abc import Mapping
 
-from leader.clock import SECOND_NS
+from leader.base.clock import SECOND_NS
 from tests.simulation.cron_agent import ELECTION, CronHost
 from tests.simulation.jobs_once import Once, Watch
 from tests.simulation.promises import Agent, InvariantViolation

@@ -3,8 +3,8 @@
 from tests.simulation.cron_seeds import CronScenario
 from tests.simulation.mutants import ELECTOR, PREFERENCE, Mutant
 
-POLICY = "leader/protocol/cron_policy.py"
-DETECTOR = "leader/protocol/cron_detector.py"
+POLICY = "leader/cron_failover/policy.py"
+DETECTOR = "leader/cron_failover/detector.py"
 STOP_A, HANG_A = ("stop cron", "A"), ("hang cron", "A")
 
 SCENARIOS = {

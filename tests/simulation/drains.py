@@ -8,8 +8,8 @@ from collections import defaultdict
 from collections.abc import Callable
 from typing import Protocol
 
-from leader.agent.shutdown import ShutdownPlan
-from leader.protocol.member import NodeElectionCoordinator
+from leader.election.rules.coordinator import NodeElectionCoordinator
+from leader.election.shutdown import ShutdownPlan
 
 
 class Agent(Protocol):

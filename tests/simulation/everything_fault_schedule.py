@@ -5,7 +5,7 @@ Each is enabled in many seeds, so that they occur in every pair and all together
 
 from random import Random
 
-from leader.protocol.events import NS_PER_MS
+from leader.election.rules.events import NS_PER_MS
 from tests.simulation.fault_schedule import FaultSimulation
 from tests.simulation.jobs_agent import JobAgent
 from tests.simulation.jobs_crontab import Crontab

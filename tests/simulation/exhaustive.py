@@ -11,7 +11,7 @@ from collections import deque
 from dataclasses import dataclass
 from math import inf
 
-from leader.clock import now_ns
+from leader.base.clock import now_ns
 from tests.simulation.small_key import key_of
 from tests.simulation.small_state import HEARTBEAT_NS, BrokenPromiseError, Budget, World
 from tests.simulation.small_world import begin_led, check, steps

@@ -2,7 +2,7 @@
 
 from random import Random
 
-from leader.protocol.events import NS_PER_MS
+from leader.election.rules.events import NS_PER_MS
 from tests.simulation.faults import HOUR_MS, FaultInjector
 from tests.simulation.machine import HostBehavior
 from tests.simulation.network import NetworkConditions

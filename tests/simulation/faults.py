@@ -2,8 +2,8 @@
 
 from collections.abc import Callable, Sequence
 
-from leader.protocol.calls import ObserveLease, RenewLease
-from leader.protocol.events import (
+from leader.election.rules.calls import ObserveLease, RenewLease
+from leader.election.rules.events import (
     ElectorEffect,
     LeadershipEndCause,
     LeadershipEnded,

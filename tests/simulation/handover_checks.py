@@ -7,8 +7,14 @@ from dataclasses import replace
 from itertools import product
 from pathlib import Path
 
-from leader.protocol.handover import due_windows
-from leader.protocol.inventory import (
+from leader.cron_failover.handover import due_windows
+from leader.cron_failover.uncertain_runs import (
+    LastKnownLeader,
+    LeaderlessPeriod,
+    LeaderlessPeriodTracker,
+    find_uncertain_runs,
+)
+from leader.inventory.model import (
     CronGuardCommand,
     CrontabInventory,
     CrontabIssue,
@@ -16,13 +22,7 @@ from leader.protocol.inventory import (
     NodeCronSnapshot,
     NodeCronStatus,
 )
-from leader.protocol.schedule import DAY_MS, MINUTE_MS, Schedule
-from leader.protocol.uncertain_runs import (
-    LastKnownLeader,
-    LeaderlessPeriod,
-    LeaderlessPeriodTracker,
-    find_uncertain_runs,
-)
+from leader.inventory.schedule import DAY_MS, MINUTE_MS, Schedule
 from tests.scenarios.story import play
 
 DUE = 20_000 * DAY_MS

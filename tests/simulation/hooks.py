@@ -8,9 +8,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol
 
-from leader.protocol.elector import Elector
-from leader.protocol.events import Instant
-from leader.protocol.member import RunLeadershipHooks
+from leader.election.rules.coordinator import RunLeadershipHooks
+from leader.election.rules.elector import Elector
+from leader.election.rules.events import Instant
 from tests.simulation.machine import Disk, Setup
 
 

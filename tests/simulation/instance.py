@@ -1,4 +1,4 @@
-"""A Python model of an instance that runs `leader/instances/beat.lua`.
+"""A Python model of an instance that runs `leader/election/beat.lua`.
 
 The simulation and the exhaustive search use this model; the conformance tests send the same requests to it
 and to real servers and compare the replies. Its only source of time is the wall clock value passed in.
@@ -6,7 +6,8 @@ and to real servers and compare the replies. Its only source of time is the wall
 
 from dataclasses import dataclass, field, replace
 
-from leader.protocol.calls import (
+from leader.claims.runs import JobRunsRedisRequest, JobsLuaScriptReply, RunRecord
+from leader.election.rules.calls import (
     HeartbeatReply,
     LeaseHolder,
     LeaseOperation,
@@ -25,7 +26,6 @@ from leader.protocol.calls import (
     ResumeLease,
     TakeLease,
 )
-from leader.protocol.runs import JobRunsRedisRequest, JobsLuaScriptReply, RunRecord
 from tests.simulation.jobs_instance import Kept, ModelRunStore
 
 DAY_MS = 24 * 3600 * 1000

@@ -7,10 +7,8 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
-from leader.protocol.calls import LeaseHolder, LeaseRecordVersion, LeaseState, PublishedLeaseRecord
-from leader.protocol.events import NS_PER_MS
-from leader.protocol.run_cache import RunCache
-from leader.protocol.runs import (
+from leader.claims.run_cache import RunCache
+from leader.claims.runs import (
     JobRunsRedisRequest,
     ReadRuns,
     ReportRunOutcome,
@@ -19,13 +17,15 @@ from leader.protocol.runs import (
     RunRecord,
     RunState,
 )
-from leader.protocol.tick_claim import (
+from leader.claims.tick_claim import (
     JobClaimClusterState,
     JobClaimDecision,
     JobClaimRequest,
     PerServerRunOperation,
     ScheduledRunClaimer,
 )
+from leader.election.rules.calls import LeaseHolder, LeaseRecordVersion, LeaseState, PublishedLeaseRecord
+from leader.election.rules.events import NS_PER_MS
 from tests.simulation.agent import HEARTBEAT_NS, REQUEST_TIMEOUT_NS, Agent
 from tests.simulation.instance import Request, ScriptResult
 from tests.simulation.jobs_calls import WRITTEN_BEFORE, ClaimResponse, PendingClaim, PendingReport, TickSent

@@ -3,8 +3,8 @@
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from leader.protocol.runs import ReportRunOutcome, RunOperationResult, RunRecord
-from leader.protocol.tick_claim import JobClaimDecision, ScheduledRunClaimer
+from leader.claims.runs import ReportRunOutcome, RunOperationResult, RunRecord
+from leader.claims.tick_claim import JobClaimDecision, ScheduledRunClaimer
 from tests.simulation.network import InFlightRequest
 
 WRITTEN_BEFORE = -1

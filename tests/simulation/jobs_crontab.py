@@ -5,7 +5,7 @@ This module covers the schedule and the callers. The fault schedules control eve
 
 from collections.abc import Callable, Mapping
 
-from leader.protocol.events import NS_PER_MS
+from leader.election.rules.events import NS_PER_MS
 from tests.simulation.jobs_once import RESPONSE_TIMEOUT_NS, Once, Schedule
 from tests.simulation.jobs_promises import SAMPLE_NS, TickChecker
 from tests.simulation.node import Node

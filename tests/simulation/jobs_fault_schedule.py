@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from functools import partial
 
-from leader.protocol.events import NS_PER_MS
+from leader.election.rules.events import NS_PER_MS
 from tests.simulation.instance import EMPTY_SNAPSHOT
 from tests.simulation.instance_faults import InstanceFaultInjector
 from tests.simulation.jobs_agent import JobAgent

@@ -1,4 +1,4 @@
-"""A Python model of `leader/instances/jobs.lua`, which stores job runs on one instance.
+"""A Python model of `leader/claims/jobs.lua`, which stores job runs on one instance.
 
 The wall clock and the instance's lease records are passed in.
 `tests/integration/test_jobs_conformance.py` compares this model with the script on real servers. They may
@@ -9,8 +9,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from leader.protocol.calls import LeaseRecord
-from leader.protocol.runs import (
+from leader.claims.runs import (
     MAX_JOBS,
     MAX_STORED_RUNS,
     ClaimScheduledRun,
@@ -23,6 +22,7 @@ from leader.protocol.runs import (
     RunState,
     TickOperation,
 )
+from leader.election.rules.calls import LeaseRecord
 
 
 @dataclass(frozen=True, slots=True)

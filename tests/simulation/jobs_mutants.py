@@ -4,9 +4,9 @@ from functools import partial
 
 from tests.simulation.mutants import Mutant
 
-TICKS = "leader/protocol/tick_claim.py"
+TICKS = "leader/claims/tick_claim.py"
 RUN_STORE = "tests/simulation/jobs_instance.py"
-MEMORY = "leader/protocol/run_cache.py"
+MEMORY = "leader/claims/run_cache.py"
 AGENT = "tests/simulation/jobs_agent.py"
 ONCE = "tests/simulation/jobs_once.py"
 

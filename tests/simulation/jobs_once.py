@@ -7,9 +7,9 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 
-from leader.protocol.events import NS_PER_MS
-from leader.protocol.runs import ReportRunOutcome, RunRecord, RunState
-from leader.protocol.tick_claim import JobClaimDecision, JobClaimRequest
+from leader.claims.runs import ReportRunOutcome, RunRecord, RunState
+from leader.claims.tick_claim import JobClaimDecision, JobClaimRequest
+from leader.election.rules.events import NS_PER_MS
 from tests.simulation.jobs_agent import JobAgent
 from tests.simulation.jobs_calls import ClaimResponse
 from tests.simulation.node import Node

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from random import Random
 
-from leader.protocol.events import NS_PER_MS
+from leader.election.rules.events import NS_PER_MS
 from tests.simulation.clock import BootClock
 from tests.simulation.jobs_once import Schedule
 from tests.simulation.network import NetworkConditions

@@ -7,10 +7,10 @@ data, but not the internal state of a `ScheduledRunClaimer`.
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from leader.protocol.calls import LeaseHolder
-from leader.protocol.events import NS_PER_MS
-from leader.protocol.runs import ClaimScheduledRun, RunOperationVerdict, RunRecord, RunState
-from leader.protocol.tick_claim import JobClaimDecision
+from leader.claims.runs import ClaimScheduledRun, RunOperationVerdict, RunRecord, RunState
+from leader.claims.tick_claim import JobClaimDecision
+from leader.election.rules.calls import LeaseHolder
+from leader.election.rules.events import NS_PER_MS
 from tests.simulation.instance import ScriptResult
 from tests.simulation.jobs_agent import JobAgent
 from tests.simulation.jobs_calls import WRITTEN_BEFORE

@@ -6,7 +6,7 @@ step, and every majority of the late node's own list includes an instance that s
 
 from collections.abc import Callable
 
-from leader.protocol.quorum import majority
+from leader.election.rules.quorum import majority
 from tests.simulation.changes import QuorumChangeDriver, QuorumStep
 from tests.simulation.node import Node
 from tests.simulation.parameters import MISCONFIGURED_NODE

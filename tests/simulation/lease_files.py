@@ -1,6 +1,6 @@
 """Simulated agents that write real lease files, checked with the real `is-leader` shell script.
 
-`leader.agent.lease_files` writes the files, in one directory per node. A shell runs the script's source
+`leader.election.lease_files` writes the files, in one directory per node. A shell runs the script's source
 against the processes and clocks of the simulated hosts. Each "yes" is checked against the protocol state.
 """
 
@@ -13,11 +13,11 @@ from random import Random
 
 import pytest
 
-from leader import clock
-from leader.agent.election_driver import lease_deadline
-from leader.agent.lease_files import UPTIME_RESOLUTION_NS, LeaseDeadline, LeaseFileWriter
-from leader.protocol.calls import LeaseHolder
-from leader.protocol.events import (
+from leader.base import clock
+from leader.election.driver import lease_deadline
+from leader.election.lease_files import UPTIME_RESOLUTION_NS, LeaseDeadline, LeaseFileWriter
+from leader.election.rules.calls import LeaseHolder
+from leader.election.rules.events import (
     ElectorEffect,
     ElectorEvent,
     LeadershipEnded,

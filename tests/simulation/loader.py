@@ -18,7 +18,7 @@ from types import ModuleType
 from typing import Protocol
 
 ROOT = Path(__file__).resolve().parents[2]
-COPIED = ("leader.protocol.", "leader.agent.shutdown", "tests.simulation.", "tests.scenarios.")
+COPIED = ("leader.", "tests.simulation.", "tests.scenarios.")
 
 
 class Change(Protocol):

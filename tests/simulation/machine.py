@@ -4,10 +4,10 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import cache
 
-from leader.protocol.calls import LeaseOperation, LeaseVerdict, QuorumCompatibilityKey
-from leader.protocol.events import ElectorEffect, LeadershipEnded, LeadershipGained, LeaseClaimFailed
-from leader.protocol.quorum import JointQuorum
-from leader.protocol.resume import LeaseResumeScope
+from leader.election.rules.calls import LeaseOperation, LeaseVerdict, QuorumCompatibilityKey
+from leader.election.rules.events import ElectorEffect, LeadershipEnded, LeadershipGained, LeaseClaimFailed
+from leader.election.rules.quorum import JointQuorum
+from leader.election.rules.resume import LeaseResumeScope
 from tests.simulation.clock import BootClock
 
 MIN_LATENCY_NS = 1000

@@ -6,18 +6,18 @@ description. It names the scenario in `tests/scenarios` in which it violates an 
 
 from dataclasses import dataclass
 
-ELECTOR = "leader/protocol/elector.py"
-ELECTORATE = "leader/protocol/electorate.py"
-CALLS = "leader/protocol/calls.py"
+ELECTOR = "leader/election/rules/elector.py"
+ELECTORATE = "leader/election/rules/election_state.py"
+CALLS = "leader/election/rules/calls.py"
 AGENT = "tests/simulation/agent.py"
-SHUTDOWN = "leader/agent/shutdown.py"
+SHUTDOWN = "leader/election/shutdown.py"
 INSTANCE = "tests/simulation/instance.py"
-MEMBER = "leader/protocol/member.py"
-PREFERENCE = "leader/protocol/successors.py"
-QUORUM = "leader/protocol/quorum.py"
-RESUME = "leader/protocol/resume.py"
-TENURE = "leader/protocol/tenure.py"
-INSTANCE_TRACKER = "leader/protocol/instance_tracker.py"
+MEMBER = "leader/election/rules/coordinator.py"
+PREFERENCE = "leader/election/rules/successors.py"
+QUORUM = "leader/election/rules/quorum.py"
+RESUME = "leader/election/rules/resume.py"
+TENURE = "leader/election/rules/tenure.py"
+INSTANCE_TRACKER = "leader/election/rules/instance_tracker.py"
 
 CHANGES = "tests.simulation.changes_seeds"
 OPERATORS = "tests.simulation.operators_seeds"

@@ -4,9 +4,9 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from leader.protocol.calls import LeaseRequest, PublishedLeaseRecord
-from leader.protocol.events import NS_PER_MS, Instant
-from leader.protocol.runs import RunRecord
+from leader.claims.runs import RunRecord
+from leader.election.rules.calls import LeaseRequest, PublishedLeaseRecord
+from leader.election.rules.events import NS_PER_MS, Instant
 from tests.simulation.instance import Request, ScriptResult
 from tests.simulation.timeline import LEASE_NS, Timeline
 

@@ -4,16 +4,16 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from leader.agent.shutdown import ShutdownPlan
-from leader.protocol.calls import QuorumCompatibilityKey
-from leader.protocol.events import (
+from leader.election.rules.calls import QuorumCompatibilityKey
+from leader.election.rules.events import (
     EligibilityChanged,
     HandoverAnnounced,
     LeadershipEndCause,
     StepDownRequested,
 )
-from leader.protocol.quorum import JointQuorum
-from leader.protocol.resume import LeaseResumeScope
+from leader.election.rules.quorum import JointQuorum
+from leader.election.rules.resume import LeaseResumeScope
+from leader.election.shutdown import ShutdownPlan
 from tests.simulation.agent import Agent
 from tests.simulation.clock import BootClock
 from tests.simulation.machine import Disk, HostBehavior, Setup

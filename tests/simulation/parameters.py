@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 from random import Random
 from typing import TypeVar
 
-from leader.protocol.events import NS_PER_MS
+from leader.election.rules.events import NS_PER_MS
 from tests.simulation.clock import BootClock
 from tests.simulation.network import NetworkConditions
 from tests.simulation.timeline import LEASE_MS

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from leader.protocol.calls import LeaseState
+from leader.election.rules.calls import LeaseState
 from tests.simulation.instance import EMPTY_SNAPSHOT
 from tests.simulation.node import Node
 from tests.simulation.parameters import SPARE

@@ -6,7 +6,7 @@ It uses only input events and the resulting leaderships, never an elector's inte
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from leader.protocol.events import NS_PER_MS, CandidateNode, Instant
+from leader.election.rules.events import NS_PER_MS, CandidateNode, Instant
 
 
 @dataclass(slots=True)

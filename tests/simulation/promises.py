@@ -8,8 +8,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from leader.agent.shutdown import ShutdownPlan
-from leader.protocol.calls import (
+from leader.election.rules.calls import (
     LeaseHolder,
     LeaseRequest,
     LeaseVerdict,
@@ -18,8 +17,9 @@ from leader.protocol.calls import (
     ResumeLease,
     TakeLease,
 )
-from leader.protocol.elector import Elector
-from leader.protocol.events import (
+from leader.election.rules.coordinator import ElectionWithdrawn, NodeElectionCoordinator
+from leader.election.rules.elector import Elector
+from leader.election.rules.events import (
     CandidateNode,
     EligibilityChanged,
     Instant,
@@ -30,8 +30,8 @@ from leader.protocol.events import (
     LeaseReplyReceived,
     StepDownRequested,
 )
-from leader.protocol.member import ElectionWithdrawn, NodeElectionCoordinator
-from leader.protocol.quorum import JointQuorum
+from leader.election.rules.quorum import JointQuorum
+from leader.election.shutdown import ShutdownPlan
 from tests.simulation.clock import BootClock
 from tests.simulation.drains import DrainChecker
 from tests.simulation.hooks import HookChecker

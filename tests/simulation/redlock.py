@@ -11,9 +11,9 @@ Source: Redis documentation, "Distributed Locks with Redis": "The Redlock Algori
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from leader.protocol.calls import PublishedLeaseRecord
-from leader.protocol.events import NS_PER_MS, Instant
-from leader.protocol.runs import RunRecord
+from leader.claims.runs import RunRecord
+from leader.election.rules.calls import PublishedLeaseRecord
+from leader.election.rules.events import NS_PER_MS, Instant
 from tests.simulation.clock import BootClock
 from tests.simulation.instance import ScriptResult
 from tests.simulation.network import InFlightRequest, Network

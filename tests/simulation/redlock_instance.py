@@ -8,7 +8,7 @@ Source: Redis documentation, "Distributed Locks with Redis".
 from dataclasses import dataclass
 from enum import Enum
 
-from leader.protocol.calls import HeartbeatReply, QuorumCompatibilityKey
+from leader.election.rules.calls import HeartbeatReply, QuorumCompatibilityKey
 from tests.simulation.instance import InstanceSnapshot, ModelInstance, Request, ScriptResult
 from tests.simulation.network import Network
 from tests.simulation.server import Server

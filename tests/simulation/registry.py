@@ -4,9 +4,9 @@ from collections.abc import Iterable
 from functools import lru_cache
 from typing import NamedTuple
 
-from leader.protocol.calls import RawNodeRegistryEntry
-from leader.protocol.cron_readiness import CronReadiness, CronReadinessReport
-from leader.protocol.events import NS_PER_MS, CandidateNode, Instant
+from leader.cron_failover.readiness import CronReadiness, CronReadinessReport
+from leader.election.rules.calls import RawNodeRegistryEntry
+from leader.election.rules.events import NS_PER_MS, CandidateNode, Instant
 
 
 class Entry(NamedTuple):

@@ -4,8 +4,8 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import replace
 
-from leader.protocol.calls import MAX_TERM
-from leader.protocol.events import NS_PER_MS
+from leader.election.rules.calls import MAX_TERM
+from leader.election.rules.events import NS_PER_MS
 from tests.simulation.instance import EMPTY_SNAPSHOT, InstanceSnapshot, ModelInstance, ScriptResult
 from tests.simulation.network import InFlightRequest, Network
 from tests.simulation.timeline import WALL_MS

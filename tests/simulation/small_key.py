@@ -8,7 +8,7 @@ names or history. Fields that are only displayed or advisory are omitted.
 from collections.abc import Hashable
 from typing import assert_never
 
-from leader.protocol.calls import (
+from leader.election.rules.calls import (
     LeaseHolder,
     LeaseOperation,
     LeaseRecord,
@@ -19,9 +19,9 @@ from leader.protocol.calls import (
     ResumeLease,
     TakeLease,
 )
-from leader.protocol.events import NS_PER_MS
-from leader.protocol.instance_tracker import ServerLeaseTracker
-from leader.protocol.tenure import LeaseTenure, TenureStage
+from leader.election.rules.events import NS_PER_MS
+from leader.election.rules.instance_tracker import ServerLeaseTracker
+from leader.election.rules.tenure import LeaseTenure, TenureStage
 from tests.simulation.small_state import HEARTBEAT_NS, NAMES, WALL_MS, Agent, Message, World
 
 HEARTBEATS_PER_LEASE = 3

@@ -10,12 +10,12 @@ from operator import attrgetter
 from random import Random
 from typing import Any, NamedTuple
 
-from leader.protocol.calls import HeartbeatReply, LeaseHolder, LeaseRequest, QuorumCompatibilityKey
-from leader.protocol.elector import Elector
-from leader.protocol.electorate import ElectionStateTracker
-from leader.protocol.events import NS_PER_MS, Instant
-from leader.protocol.instance_tracker import ServerLeaseTracker
-from leader.protocol.tenure import LeaseTenure
+from leader.election.rules.calls import HeartbeatReply, LeaseHolder, LeaseRequest, QuorumCompatibilityKey
+from leader.election.rules.election_state import ElectionStateTracker
+from leader.election.rules.elector import Elector
+from leader.election.rules.events import NS_PER_MS, Instant
+from leader.election.rules.instance_tracker import ServerLeaseTracker
+from leader.election.rules.tenure import LeaseTenure
 from tests.simulation.instance import InstanceSnapshot, ModelInstance
 
 LEASE_MS = 60

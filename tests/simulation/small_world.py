@@ -7,8 +7,8 @@ other outcome is a fault and is charged to the budget.
 from collections.abc import Iterator
 from dataclasses import replace
 
-from leader.protocol.elector import Elector, ElectorSettings
-from leader.protocol.events import (
+from leader.election.rules.elector import Elector, ElectorSettings
+from leader.election.rules.events import (
     NS_PER_MS,
     ElectorEffect,
     ElectorEvent,
@@ -26,7 +26,7 @@ from leader.protocol.events import (
     TermSaved,
     TimerFired,
 )
-from leader.protocol.quorum import JointQuorum
+from leader.election.rules.quorum import JointQuorum
 from tests.simulation.instance import EMPTY_SNAPSHOT, ModelInstance, Request
 from tests.simulation.small_state import (
     CONFIGURATION,

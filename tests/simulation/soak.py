@@ -15,7 +15,7 @@ from concurrent.futures.process import BrokenProcessPool
 from dataclasses import dataclass
 from itertools import count
 
-from leader import clock
+from leader.base import clock
 from tests.simulation import changes_seeds, cron_seeds, everything_seeds, jobs_seeds, operators_seeds, seeds
 from tests.simulation.cron_mutants import CRON_MUTANTS
 from tests.simulation.everything_summary import EVERYTHING_MUST_HAPPEN, MIN_COMBINED_SEEDS

@@ -7,9 +7,10 @@ from random import Random
 
 import pytest
 
-from leader.protocol import alert_engine, missed_runs, notification_policy
-from leader.protocol.problems import FAILURE_KINDS
-from leader.protocol.schedule import DAY_MS, HOUR_MS, TimeZone
+from leader.alerts import engine as alert_engine
+from leader.alerts import missed_runs, notification_policy
+from leader.alerts.problems import FAILURE_KINDS
+from leader.inventory.schedule import DAY_MS, HOUR_MS, TimeZone
 from tests.simulation import alert_cluster
 from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry
 

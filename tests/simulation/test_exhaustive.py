@@ -4,10 +4,10 @@ from collections.abc import Callable
 
 import pytest
 
-from leader.protocol import quorum
-from leader.protocol.calls import LeaseState
-from leader.protocol.events import NS_PER_MS, Instant
-from leader.protocol.instance_tracker import ServerLeaseTracker
+from leader.election.rules import quorum
+from leader.election.rules.calls import LeaseState
+from leader.election.rules.events import NS_PER_MS, Instant
+from leader.election.rules.instance_tracker import ServerLeaseTracker
 from tests.simulation.exhaustive import Search
 from tests.simulation.small_state import Budget
 from tests.simulation.small_world import begin_led

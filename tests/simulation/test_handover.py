@@ -7,8 +7,8 @@ import pytest
 from tests.simulation import handover_checks
 from tests.simulation.loader import load
 
-HANDOVER, UNCERTAIN = "leader/protocol/handover.py", "leader/protocol/uncertain_runs.py"
-ELECTOR = "leader/protocol/elector.py"
+HANDOVER, UNCERTAIN = "leader/cron_failover/handover.py", "leader/cron_failover/uncertain_runs.py"
+ELECTOR = "leader/election/rules/elector.py"
 
 
 class HandoverMutant(NamedTuple):

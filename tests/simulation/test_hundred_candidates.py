@@ -1,6 +1,6 @@
 """A hundred candidates, five instances: elections settle within a bounded number of round trips."""
 
-from leader.protocol.events import NS_PER_MS
+from leader.election.rules.events import NS_PER_MS
 from tests.simulation.clock import BootClock
 from tests.simulation.network import NetworkConditions
 from tests.simulation.timeline import LEASE_NS

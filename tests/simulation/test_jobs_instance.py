@@ -2,8 +2,7 @@
 
 from dataclasses import replace
 
-from leader.protocol.calls import LeaseHolder, LeaseRecord, LeaseRecordVersion, LeaseState
-from leader.protocol.runs import (
+from leader.claims.runs import (
     MAX_STORED_RUNS,
     ClaimScheduledRun,
     JobRunsRedisRequest,
@@ -13,6 +12,7 @@ from leader.protocol.runs import (
     RunRecord,
     RunState,
 )
+from leader.election.rules.calls import LeaseHolder, LeaseRecord, LeaseRecordVersion, LeaseState
 from tests.simulation.jobs_instance import ModelRunStore
 
 PROCESS, NOW_MS, GAP_MS = "one:1", 1_790_000_000_000, 45_000

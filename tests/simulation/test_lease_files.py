@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from leader.agent.lease_files import LeaseDeadline
-from leader.protocol.calls import LeaseHolder
-from leader.protocol.events import ElectorEffect, ElectorEvent, LeaseHolderSaved
+from leader.election.lease_files import LeaseDeadline
+from leader.election.rules.calls import LeaseHolder
+from leader.election.rules.events import ElectorEffect, ElectorEvent, LeaseHolderSaved
 from tests.simulation.lease_files import SCRIPT, LeaseFileAgent, lease_file_simulation
 from tests.simulation.promises import InvariantViolation
 from tests.simulation.seeds import settle

@@ -21,16 +21,16 @@ def test_a_bent_line_breaks_a_promise_in_its_story(mutant: Mutant) -> None:
 
 def test_a_mutation_that_no_longer_fits_the_source_is_an_error() -> None:
     """So that no mutant turns into the true code when that changes."""
-    stale = Mutant("stale", "R1", "watch", "leader/protocol/quorum.py", "no such text", "")
+    stale = Mutant("stale", "R1", "watch", "leader/election/rules/quorum.py", "no such text", "")
     with pytest.raises(LookupError, match="0 times"):
         load(stale, "tests.scenarios.story")
 
 
 def test_a_mutation_leaves_the_true_modules_alone() -> None:
     """The mutated copies are others than those that every other test runs on."""
-    from leader.protocol import quorum  # noqa: PLC0415  # after whatever the loader did
+    from leader.election.rules import quorum  # noqa: PLC0415  # after whatever the loader did
 
     mutant = next(mutant for mutant in MUTANTS if mutant.name == "half is a majority")
     load(mutant, "tests.simulation.seeds")
     assert quorum.majority(3) == 2
-    assert Path(quorum.__file__) == ROOT / "leader" / "protocol" / "quorum.py"
+    assert Path(quorum.__file__) == ROOT / "leader/election/rules/quorum.py"

@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from leader.protocol.events import NS_PER_MS
+from leader.election.rules.events import NS_PER_MS
 from tests.simulation.clock import BootClock
 from tests.simulation.network import NetworkConditions
 from tests.simulation.timeline import LEASE_NS

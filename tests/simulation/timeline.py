@@ -8,7 +8,7 @@ from collections.abc import Callable
 from heapq import heappop, heappush
 from random import Random
 
-from leader.protocol.events import NS_PER_MS
+from leader.election.rules.events import NS_PER_MS
 
 LEASE_MS = 10_000
 LEASE_NS = LEASE_MS * NS_PER_MS

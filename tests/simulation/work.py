@@ -8,11 +8,11 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any, Protocol
 
-from leader.agent.shutdown import ShutdownPlan, drain
-from leader.protocol.elector import Elector
-from leader.protocol.events import Instant
-from leader.protocol.handover import DrainingJobRuns
-from leader.protocol.member import NodeElectionCoordinator
+from leader.cron_failover.handover import DrainingJobRuns
+from leader.election.rules.coordinator import NodeElectionCoordinator
+from leader.election.rules.elector import Elector
+from leader.election.rules.events import Instant
+from leader.election.shutdown import ShutdownPlan, drain
 from tests.simulation.drains import DrainChecker
 from tests.simulation.timeline import Timeline
 

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterable
 
-from leader.protocol.calls import QuorumCompatibilityKey
-from leader.protocol.quorum import JointQuorum
+from leader.election.rules.calls import QuorumCompatibilityKey
+from leader.election.rules.quorum import JointQuorum
 from tests.simulation import promises
 from tests.simulation.agent import Agent
 from tests.simulation.clock import BootClock

@@ -13,8 +13,8 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any, Self
 
-from leader.durations import parse_duration_ms
-from leader.instances.embedded import KillOnExitProcessGroup, LocalRedisServers
+from leader.base.durations import parse_duration_ms
+from leader.demo.local_servers import KillOnExitProcessGroup, LocalRedisServers
 from tests.support.node import (
     CLUSTER,
     HEARTBEAT_S,

@@ -17,8 +17,8 @@ from typing import Any, Self
 import psutil
 import pytest
 
-from leader.clock import wall_ms
-from leader.instances.embedded import KillOnExitProcessGroup, LocalRedisServers
+from leader.base.clock import wall_ms
+from leader.demo.local_servers import KillOnExitProcessGroup, LocalRedisServers
 from tests.chaos.clocks import WallClock, compiled_shim
 from tests.e2e.crontabs import Machine
 from tests.support.agents import Cluster, quorum_of, short_directory

@@ -6,7 +6,7 @@ from typing import Any
 from leader.api.claims import Headers, JobClaimRetryState, JobInvocation, claim_tick
 from leader.api.run_reporting import JobRunReportBuilder, report_end
 from leader.api.transport import send_request
-from leader.clock import SECOND_NS, now_ns
+from leader.base.clock import SECOND_NS, now_ns
 from tests.support.node import Node
 
 

@@ -15,10 +15,10 @@ from typing import Any
 
 from leader.api.client import Client
 from leader.api.transport import send_request
-from leader.clock import now_ns
+from leader.base.clock import now_ns
+from leader.base.snapshot import LeadershipStatus
+from leader.demo.local_servers import KillOnExitProcessGroup
 from leader.errors import AgentUnreachable, UnknownElection
-from leader.instances.embedded import KillOnExitProcessGroup
-from leader.protocol.snapshot import LeadershipStatus
 from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, until
 from tests.support.processes import PROJECT, Process, ProcessResult, run, spawn
 

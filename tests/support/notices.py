@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Self
 from urllib.parse import urlsplit
 
-from leader.clock import now_ns
+from leader.base.clock import now_ns
 from tests.support.agents import CLUSTER
 
 

@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable
 from typing import Generic, TypeVar
 
-from leader.clock import now_ns
+from leader.base.clock import now_ns
 from leader.errors import AgentUnreachable
 
 T = TypeVar("T")

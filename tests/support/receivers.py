@@ -10,8 +10,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from tests.support.agents import Cluster, Node
 
 SHORT_DELAYS_SCRIPT = """
-from leader.agent import notifications
-from leader.protocol import alert_engine, notification_policy
+from leader.alerts import notifications
+from leader.alerts import engine as alert_engine, notification_policy
 alert_engine.BOOT_MINUTES = {boot_minutes}
 notification_policy.MINUTE_MS, notifications.NOTIFICATION_TIMEOUT_S = {minute_ms}, 2
 from leader.__main__ import main

@@ -11,10 +11,10 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from leader.clock import now_ns, utc_iso, wall_ms
+from leader.base.clock import now_ns, utc_iso, wall_ms
+from leader.demo.local_servers import LocalRedisServers
+from leader.election.rules.events import Instant
 from leader.errors import AgentUnreachable
-from leader.instances.embedded import LocalRedisServers
-from leader.protocol.events import Instant
 from tests.support.agents import Cluster
 from tests.support.cluster_faults import ClusterFaults
 from tests.support.polling import until

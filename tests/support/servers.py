@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 import pytest
 
-from leader.instances.executable import find_bundled_server
+from leader.redis_client.executable import find_bundled_server
 from tests.support.requirements import IN_CI, SYSTEM_PROGRAMS, skip_for
 
 VARIABLE = "LEADER_TEST_SERVERS"

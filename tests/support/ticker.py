@@ -15,8 +15,8 @@ from dataclasses import dataclass
 from itertools import count
 from pathlib import Path
 
-from leader.clock import now_ns
-from leader.protocol.events import Instant
+from leader.base.clock import now_ns
+from leader.election.rules.events import Instant
 
 NS_PER_S = 1_000_000_000
 POLL_INTERVAL_S = 0.05

@@ -3,7 +3,7 @@
 import socket
 from http.client import HTTPConnection
 
-from leader.clock import now_ns
+from leader.base.clock import now_ns
 from leader.fastpath import connect, remaining_timeout_s
 
 

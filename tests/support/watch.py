@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import Self
 
-from leader.clock import now_ns
+from leader.base.clock import now_ns
 from tests.support.agents import Node, term_of
 
 NS_PER_MS = 1_000_000

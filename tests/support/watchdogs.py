@@ -11,12 +11,12 @@ import threading
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from leader.clock import now_ns
+from leader.base.clock import now_ns
 from tests.support.polling import NS_PER_S
 
 FAKE_WATCHDOG_SCRIPT = """
 import errno, os, struct, sys
-from leader.agent import watchdog_device
+from leader.node import watchdog_device
 path = sys.argv.pop(1)
 kept = 60
 def ioctl(descriptor, request, buffer):

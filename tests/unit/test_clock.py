@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from leader import clock
+from leader.base import clock
 
 PROJECT = Path(__file__).resolve().parents[2]
 

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
+from leader.base.files import FileLock
 from leader.cli.host_facts import collect_host_facts
 from leader.config.load import load
 from leader.errors import ConfigurationError, LeaderError, Refused
-from leader.files import FileLock
 from tests.support.agents import short_directory
 
 pytestmark = pytest.mark.needs("root")

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from leader.durations import format_duration, parse_duration_ms
+from leader.base.durations import format_duration, parse_duration_ms
 
 
 @pytest.mark.parametrize(

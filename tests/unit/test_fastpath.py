@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.clock import SECOND_NS, now_ns
+from leader.base.clock import SECOND_NS, now_ns
 from leader.fastpath import connect, describe_socket_error, remaining_timeout_s
 
 

@@ -11,14 +11,14 @@ from pathlib import Path
 
 import pytest
 
+from leader.base.files import FileLock
 from leader.errors import AgentAlreadyRunningError, Refused
-from leader.files import FileLock
 from tests.support.processes import running
 
 HOLDS = """
 import signal, sys
 from pathlib import Path
-from leader.files import FileLock
+from leader.base.files import FileLock
 lock = FileLock(Path(sys.argv[1]))
 print("held", flush=True)
 signal.pause()
@@ -69,13 +69,13 @@ def test_it_lasts_over_an_exec_that_hands_it_on(tmp_path: Path) -> None:
     """SIGHUP re-executes the agent; in between nobody else can take the directory."""
     adopts = (
         "import sys; from pathlib import Path\n"
-        "from leader.errors import AgentAlreadyRunningError; from leader.files import FileLock\n"
+        "from leader.errors import AgentAlreadyRunningError; from leader.base.files import FileLock\n"
         "lock = FileLock.inherited(Path(sys.argv[1]), int(sys.argv[2]))\n"
         "try: FileLock(Path(sys.argv[1]))\n"
         "except AgentAlreadyRunningError: print('still held')\n"
     )
     hands_on = (
-        "import os, sys; from pathlib import Path; from leader.files import FileLock\n"
+        "import os, sys; from pathlib import Path; from leader.base.files import FileLock\n"
         "lock = FileLock(Path(sys.argv[1])); os.set_inheritable(lock.descriptor, True)\n"
         "os.execv(sys.executable, [sys.executable, '-c', sys.argv[2], sys.argv[1], str(lock.descriptor)])\n"
     )

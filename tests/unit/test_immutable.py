@@ -9,9 +9,9 @@ from itertools import product
 
 import pytest
 
-from leader.immutable import immutable
-from leader.protocol.calls import LeaseHolder
-from leader.protocol.snapshot import LeadershipStatus
+from leader.base.immutable import immutable
+from leader.base.snapshot import LeadershipStatus
+from leader.election.rules.calls import LeaseHolder
 from tests.support.processes import PROJECT
 
 
@@ -49,10 +49,10 @@ def test_it_agrees_with_a_frozen_dataclass():
 
 def test_mypy_rejects_an_assignment(tmp_path):
     """Nothing else keeps the fields read-only."""
-    code = "from leader.immutable import immutable\n@immutable\nclass A:\n    x: int\nA(1).x = 2"
-    (tmp_path / "leader").mkdir()
+    code = "from leader.base.immutable import immutable\n@immutable\nclass A:\n    x: int\nA(1).x = 2"
+    (tmp_path / "leader/base").mkdir(parents=True)
     (tmp_path / "leader/__init__.py").touch()
-    (tmp_path / "leader/immutable.py").symlink_to(PROJECT / "leader/immutable.py")
+    (tmp_path / "leader/base/immutable.py").symlink_to(PROJECT / "leader/base/immutable.py")
     result = subprocess.run(
         [sys.executable, "-m", "mypy", "-c", code], cwd=tmp_path, capture_output=True, text=True, check=False
     )

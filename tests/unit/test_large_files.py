@@ -7,14 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from leader.agent.history_file import FILE as HISTORY
-from leader.agent.history_file import LeadershipHistoryFile
-from leader.agent.pause import FILE as PAUSE
-from leader.agent.pause import PauseStore
-from leader.agent.store import TERMS_FILE, TermStore
+from leader.base.files import read_limited
 from leader.doctor.crontab import check_file
+from leader.election.store import TERMS_FILE, TermStore
 from leader.errors import ConfigurationError, UsageError
-from leader.files import read_limited
+from leader.node.history_file import FILE as HISTORY
+from leader.node.history_file import LeadershipHistoryFile
+from leader.node.pause import FILE as PAUSE
+from leader.node.pause import PauseStore
 from tests.unit.doctor.crontab_cases import HOST
 
 HUGE = 200_000_000

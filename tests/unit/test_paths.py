@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from leader import paths
+from leader.base import paths
 from leader.errors import ConfigurationError
 
 EVERYTHING = {

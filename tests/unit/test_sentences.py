@@ -18,21 +18,25 @@ from typing import NoReturn, cast
 import pytest
 
 from leader.agent.agent import Agent
-from leader.agent.history_file import LeadershipHistoryFile
-from leader.agent.hooks import LeadershipHookRunner
 from leader.agent.runtime_files import AgentPaths, SocketsAndLocks
 from leader.agent.service import AgentProcessRunner, _user_facing_error
-from leader.agent.store import TermStore, make_directory
 from leader.api.claims import is_claim_granted
 from leader.api.client import Client
 from leader.api.guard import HandoverGuardConnection
 from leader.api.once import to_milliseconds
 from leader.api.token import resolve_token
-from leader.clock import now_ns
+from leader.base.clock import now_ns
+from leader.base.files import FileLock
 from leader.config.model import Config, ElectionConfig
 from leader.demo import chapters
+from leader.demo import dev_quorum as dev
+from leader.demo import local_servers as embedded
 from leader.demo.crontab import DemoJobRunLog
+from leader.demo.dev_quorum import join_dev_quorum
+from leader.demo.local_servers import LocalRedisServers
 from leader.demo.stage import DemoCheckError, DemoCluster, ObservedLeader
+from leader.election.rules.coordinator import RunLeadershipHooks
+from leader.election.store import TermStore, make_directory
 from leader.errors import (
     AgentUnreachable,
     ConfigurationError,
@@ -42,13 +46,10 @@ from leader.errors import (
     Undecided,
     UsageError,
 )
-from leader.files import FileLock
-from leader.instances import dev, embedded
-from leader.instances.dev import join_dev_quorum
-from leader.instances.embedded import LocalRedisServers
-from leader.instances.executable import PROGRAM_VARIABLE
 from leader.jobs.fence import HighestFencingTokenFile
-from leader.protocol.member import RunLeadershipHooks
+from leader.node.history_file import LeadershipHistoryFile
+from leader.node.hooks import LeadershipHookRunner
+from leader.redis_client.executable import PROGRAM_VARIABLE
 from leader.server.binding import TcpListener
 from tests.support.fake_server import fake_unix_server
 from tests.unit.api import fakes

@@ -4,17 +4,7 @@ from dataclasses import fields
 
 import pytest
 
-from leader.agent.history import LeadershipHistoryEntry, StallHistoryEntry
-from leader.agent.pause import NodePause
-from leader.config.model import JobsConfig, TlsConfig, WatchdogMode
-from leader.doctor import DoctorFinding, FindingSeverity
-from leader.instances.error_replies import RedisProblemKind
-from leader.instances.node_entry import NodeRegistryEntry, PublishedLeadershipEndCause
-from leader.protocol.calls import LeaseState, LeaseVerdict
-from leader.protocol.events import LeadershipEndCause, LeaseClaimBlockReason
-from leader.protocol.resume import LeaseResumeScope
-from leader.protocol.runs import RunOperationVerdict, RunState
-from leader.protocol.snapshot import (
+from leader.base.snapshot import (
     ClusterStatusView,
     ElectionRole,
     ElectionView,
@@ -30,7 +20,17 @@ from leader.protocol.snapshot import (
     ServerLeaseView,
     StallOrClockJumpView,
 )
-from leader.protocol.tick_claim import JobClaimDecision
+from leader.claims.runs import RunOperationVerdict, RunState
+from leader.claims.tick_claim import JobClaimDecision
+from leader.config.model import JobsConfig, TlsConfig, WatchdogMode
+from leader.doctor import DoctorFinding, FindingSeverity
+from leader.election.rules.calls import LeaseState, LeaseVerdict
+from leader.election.rules.events import LeadershipEndCause, LeaseClaimBlockReason
+from leader.election.rules.resume import LeaseResumeScope
+from leader.node.history import LeadershipHistoryEntry, StallHistoryEntry
+from leader.node.pause import NodePause
+from leader.node.registry_entry import NodeRegistryEntry, PublishedLeadershipEndCause
+from leader.redis_client.error_replies import RedisProblemKind
 from leader.server.source import AgentIdentity, HandoverResult, NodePauseResult, RunningJobsSummary
 
 FIELDS = {

@@ -16,9 +16,9 @@ from textual.filter import LineFilter
 from textual.geometry import Size
 from textual.widgets import Input, Static
 
-from leader.clock import SECOND_NS, wall_ms
-from leader.protocol.snapshot import ClusterStatusView, ElectionView
-from leader.sanitize import printable
+from leader.base.clock import SECOND_NS, wall_ms
+from leader.base.sanitize import printable
+from leader.base.snapshot import ClusterStatusView, ElectionView
 from leader.tui.election import election_report
 from leader.tui.job_list import JobStatusPresenter
 from leader.tui.status import headline

@@ -11,9 +11,9 @@ from textual.containers import VerticalScroll
 from textual.screen import ModalScreen
 from textual.widgets import Static
 
-from leader.protocol.job_status import JobStatus
-from leader.protocol.snapshot import ClusterStatusView, ElectionRole, ElectionView
-from leader.sanitize import printable
+from leader.base.sanitize import printable
+from leader.base.snapshot import ClusterStatusView, ElectionRole, ElectionView
+from leader.job_history.status import JobStatus
 from leader.tui.job_list import RUN_MARKS_LEGEND
 
 

@@ -8,8 +8,8 @@ import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from typing import Any, Protocol
 
-from leader.clock import SECOND_NS
-from leader.protocol.job_status import JobStatusReport
+from leader.base.clock import SECOND_NS
+from leader.job_history.status import JobStatusReport
 from leader.tui.jobs import CrontabCommands
 from leader.tui.top.model import DashboardStateCache
 

@@ -6,8 +6,8 @@ from typing import ClassVar
 
 from textual.binding import BindingType
 
-from leader.clock import utc_iso
-from leader.protocol.job_status import JobOutputView, JobStatus, JobStatusReport, decode_job_document
+from leader.base.clock import utc_iso
+from leader.job_history.status import JobOutputView, JobStatus, JobStatusReport, decode_job_document
 from leader.tui.formatting import cell
 from leader.tui.job_list import JobStatusPresenter
 from leader.tui.jobs import BLANK, CrontabCommands, job_details, run_table

@@ -8,11 +8,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from leader.clock import MILLISECOND_NS
-from leader.protocol.job_status import JobStatusReport, decode_job_document
-from leader.protocol.problem_rules import report_from_status
-from leader.protocol.problems import ProblemReport
-from leader.protocol.snapshot import (
+from leader.alerts.problem_rules import report_from_status
+from leader.alerts.problems import ProblemReport
+from leader.base.clock import MILLISECOND_NS
+from leader.base.snapshot import (
     ClusterStatusView,
     ElectionView,
     JobView,
@@ -21,6 +20,7 @@ from leader.protocol.snapshot import (
     RedisServerView,
     RunView,
 )
+from leader.job_history.status import JobStatusReport, decode_job_document
 from leader.tui.decode import read_agent, read_history, read_job, read_problems
 from leader.tui.job_list import JobStatusPresenter, report_from_views, summarize_jobs
 from leader.tui.top.past import StreamEvent, past_events

@@ -11,11 +11,11 @@ from typing import TypeVar
 from rich.cells import cell_len, set_cell_size
 from rich.text import Text
 
-from leader.clock import utc_iso
-from leader.immutable import immutable
-from leader.protocol.problems import ProblemReport
-from leader.protocol.snapshot import ClusterStatusView, LeadershipHistoryView
-from leader.sanitize import printable
+from leader.alerts.problems import ProblemReport
+from leader.base.clock import utc_iso
+from leader.base.immutable import immutable
+from leader.base.sanitize import printable
+from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView
 from leader.tui.job_list import JobStatusPresenter
 from leader.tui.table import StyledText, TableColumn, TableData, TableRow
 from leader.tui.terminal import truncate

@@ -2,8 +2,8 @@
 
 from collections.abc import Callable, Iterable, Sequence
 
-from leader.immutable import immutable
-from leader.protocol.snapshot import ClusterStatusView, ElectionRole, ElectionView, NodeView, RedisServerView
+from leader.base.immutable import immutable
+from leader.base.snapshot import ClusterStatusView, ElectionRole, ElectionView, NodeView, RedisServerView
 from leader.tui.formatting import cell, leader_cell, role_cell, short_duration
 from leader.tui.job_list import JobStatusPresenter
 from leader.tui.table import EMPTY_VALUE, StyledText

@@ -6,8 +6,8 @@ These are pure functions of the read model. Times are UTC.
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-from leader.immutable import immutable
-from leader.protocol.snapshot import JobView, LeadershipHistoryView, LeadershipPeriodView
+from leader.base.immutable import immutable
+from leader.base.snapshot import JobView, LeadershipHistoryView, LeadershipPeriodView
 from leader.tui.formatting import short_duration
 from leader.tui.history import CAUSE_STYLES
 

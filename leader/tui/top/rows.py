@@ -4,9 +4,10 @@ import math
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import datetime
 
-from leader.clock import SECOND_MS
-from leader.immutable import immutable
-from leader.protocol.snapshot import (
+from leader.base.clock import SECOND_MS
+from leader.base.immutable import immutable
+from leader.base.sanitize import printable
+from leader.base.snapshot import (
     ClusterStatusView,
     ElectionRole,
     ElectionView,
@@ -14,7 +15,6 @@ from leader.protocol.snapshot import (
     NodeView,
     RedisServerView,
 )
-from leader.sanitize import printable
 from leader.tui.formatting import cell, leader_cell, short_duration
 from leader.tui.job_list import JobStatusPresenter
 from leader.tui.status import NodeEligibilityState, node_state

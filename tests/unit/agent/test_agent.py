@@ -5,9 +5,9 @@ from pathlib import Path
 from leader.agent.agent import Agent
 from leader.agent.runtime_files import AgentDirectories
 from leader.config.load import from_document
-from leader.instances.factory import make_instances
-from leader.protocol.events import LeadershipEndCause
-from leader.protocol.member import ElectionWithdrawn
+from leader.election.rules.coordinator import ElectionWithdrawn
+from leader.election.rules.events import LeadershipEndCause
+from leader.redis_client.factory import make_instances
 
 
 async def test_node_that_becomes_fit_does_not_contend_in_election_removed_by_reload(tmp_path: Path) -> None:

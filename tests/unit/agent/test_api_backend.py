@@ -1,7 +1,7 @@
 """The agent's counters of leadership transitions and incidents."""
 
 from leader.agent.api_backend import AgentEventCounters
-from leader.agent.event_bus import AgentEventBus
+from leader.base.event_bus import AgentEventBus
 
 
 def test_transitions_are_counted_by_election_and_cause() -> None:

@@ -19,8 +19,8 @@ from leader.cli import main as command_line
 
 def create_connection():
     from leader.cli import agent
-    from leader.instances.connection import RedisConnection
-    from leader.instances.endpoint import RedisCredentials, RedisEndpoint
+    from leader.redis_client.connection import RedisConnection
+    from leader.redis_client.endpoint import RedisCredentials, RedisEndpoint
     RedisConnection(RedisEndpoint.from_url("redis://127.0.0.1:1", RedisCredentials()), None, 1)
     modules = sorted(sys.modules)
     from importlib.metadata import version

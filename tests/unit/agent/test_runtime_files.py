@@ -3,9 +3,9 @@
 import pytest
 
 from leader.agent.runtime_files import AgentDirectories, AgentPaths, RuntimeFileRestorer, SocketsAndLocks
+from leader.base.files import FileLock
 from leader.config.model import ApiConfig
 from leader.errors import AgentAlreadyRunningError
-from leader.files import FileLock
 from leader.server.binding import TcpListener, bind_socket
 from tests.support.agents import short_directory
 

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from leader.agent.view import with_current_roles
-from leader.protocol.snapshot import ElectionRole
+from leader.base.snapshot import ElectionRole
 from tests.unit.tui.examples import CLUSTER
 
 ELECTION = CLUSTER.elections[0]

@@ -14,16 +14,10 @@ from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from leader.alerts.problem_rules import report_from_status
+from leader.alerts.problems import ProblemReport
 from leader.api.transport import LeadershipResponse
-from leader.errors import Refused
-from leader.protocol.inventory import NodeCronSnapshot
-from leader.protocol.job_status import JobStatusReport
-from leader.protocol.problem_rules import report_from_status
-from leader.protocol.problems import ProblemReport
-from leader.protocol.quorum import JointQuorum
-from leader.protocol.run_cache import RunCache
-from leader.protocol.runs import RunRecord
-from leader.protocol.snapshot import (
+from leader.base.snapshot import (
     ClusterStatusView,
     ElectionRole,
     ElectionView,
@@ -32,8 +26,14 @@ from leader.protocol.snapshot import (
     LeadershipStatus,
     NodePauseView,
 )
-from leader.protocol.tick_claim import JobClaimDecision, JobClaimRequest, ScheduledRunClaimer
-from leader.protocol.uncertain_runs import PossiblyMissedRunsReport
+from leader.claims.run_cache import RunCache
+from leader.claims.runs import RunRecord
+from leader.claims.tick_claim import JobClaimDecision, JobClaimRequest, ScheduledRunClaimer
+from leader.cron_failover.uncertain_runs import PossiblyMissedRunsReport
+from leader.election.rules.quorum import JointQuorum
+from leader.errors import Refused
+from leader.inventory.model import NodeCronSnapshot
+from leader.job_history.status import JobStatusReport
 from leader.server.binding import bind_socket
 from leader.server.limits import HttpServerLimits
 from leader.server.peers import PeerCredentials

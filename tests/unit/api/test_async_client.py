@@ -13,9 +13,9 @@ from leader import fastpath
 from leader.api import async_watch
 from leader.api.async_client import AsyncClient
 from leader.api.transport import LeadershipResponse
-from leader.clock import now_ns
+from leader.base.clock import now_ns
+from leader.base.snapshot import LeadershipStatus
 from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection, UsageError
-from leader.protocol.snapshot import LeadershipStatus
 from tests.support.polling import NS_PER_S, eventually, throughout
 from tests.unit.api.fakes import FakeSource, InitiallyExpiredSource, not_leader_response, process, serving
 from tests.unit.api.talking import REQUEST_TIMEOUT_S

@@ -7,8 +7,8 @@ import pytest
 
 from leader.api.async_client import AsyncClient
 from leader.api.client import Client
+from leader.base.snapshot import LeadershipHistoryView, LeadershipPeriodView
 from leader.errors import AgentUnreachable, Refused, UnknownElection, UsageError
-from leader.protocol.snapshot import LeadershipHistoryView, LeadershipPeriodView
 from leader.server.source import StepDownRequest
 from tests.unit.api.fakes import FakeControl, FakeSource, serving, thread
 

@@ -13,8 +13,8 @@ import pytest
 
 import leader
 from leader.api.client import Client
+from leader.base.snapshot import LeadershipStatus
 from leader.errors import AgentUnreachable, ConfigurationError, UnknownElection
-from leader.protocol.snapshot import LeadershipStatus
 from tests.support.processes import running
 from tests.unit.api.fakes import InitiallyExpiredSource, process, thread
 from tests.unit.api.talking import REQUEST_TIMEOUT_S

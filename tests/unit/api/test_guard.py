@@ -11,7 +11,7 @@ import pytest
 
 from leader.api.async_transport import AsyncHandoverGuard
 from leader.api.guard import HandoverGuardConnection, parse_greeting
-from leader.clock import now_ns
+from leader.base.clock import now_ns
 from leader.errors import AgentUnreachable
 from tests.support.polling import until
 

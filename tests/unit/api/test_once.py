@@ -13,10 +13,10 @@ from leader.api import async_client, claims
 from leader.api.async_client import AsyncClient
 from leader.api.client import Client
 from leader.api.once import ClaimedTick, JobClaimOptions, classify_exit
-from leader.clock import now_ns, utc_iso
+from leader.base.clock import now_ns, utc_iso
+from leader.claims.runs import RunState
+from leader.claims.tick_claim import JobClaimDecision
 from leader.errors import AgentUnreachable, LeadershipLost, Refused, Undecided, UnknownElection, UsageError
-from leader.protocol.runs import RunState
-from leader.protocol.tick_claim import JobClaimDecision
 from tests.support.blocks import BLOCKS, Block
 from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, always, eventually, until
 from tests.unit.api.fakes import FakeSource, serving, thread

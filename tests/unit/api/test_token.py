@@ -8,8 +8,8 @@ import pytest
 import leader
 from leader.api.client import Client
 from leader.api.token import FencingToken, resolve_token
+from leader.base.snapshot import LeadershipStatus
 from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection, UsageError
-from leader.protocol.snapshot import LeadershipStatus
 from tests.unit.api.fakes import FakeSource, process, thread
 
 Started = Callable[..., None]

@@ -11,7 +11,7 @@ from leader import fastpath
 from leader.api import watch
 from leader.api.client import Client
 from leader.api.transport import LeadershipResponse
-from leader.clock import now_ns
+from leader.base.clock import now_ns
 from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection, UsageError
 from tests.support.polling import NS_PER_S, always, until
 from tests.unit.api.fakes import FakeSource, not_leader_response, thread

@@ -6,8 +6,8 @@ from typing import NoReturn
 import pytest
 
 from leader.api import client
+from leader.base.clock import now_ns
 from leader.cli.main import main
-from leader.clock import now_ns
 
 NS_PER_MS = 1_000_000
 

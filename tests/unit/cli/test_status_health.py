@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from leader.api.queries import ReadOnlyAgentClient
+from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView, StallOrClockJumpView
 from leader.cli.main import main
-from leader.protocol.snapshot import ClusterStatusView, LeadershipHistoryView, StallOrClockJumpView
 from tests.unit.api.fakes import FakeSource, thread
 
 OK, WARNING, CRITICAL, UNKNOWN = range(4)

@@ -12,9 +12,9 @@ import pytest
 from leader.config.load import from_document, load
 from leader.config.model import Config, JobsConfig
 from leader.config.show import render
+from leader.election.rules.calls import QuorumCompatibilityKey
+from leader.election.rules.quorum import JointQuorum
 from leader.errors import ConfigurationError
-from leader.protocol.calls import QuorumCompatibilityKey
-from leader.protocol.quorum import JointQuorum
 from tests.support.certificates import Authority
 
 THREE = ["redis://10.0.0.11:6379", "redis://10.0.1.11:6379", "rediss://10.0.2.11:6379"]

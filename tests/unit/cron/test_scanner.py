@@ -15,10 +15,10 @@ from leader.cron.dialects import BUSYBOX, CRONIE, DEBIAN, CronDialect
 from leader.cron.host import local_host
 from leader.cron.time_zones import machine_zone, named_zone
 from leader.doctor.crontab import critical_problems
-from leader.instances.inventory_wire import decode_inventory, encode_inventory
+from leader.inventory.model import MAX_LINES, CrontabInventory, CrontabIssue
+from leader.inventory.schedule import HOUR_MS, UTC
+from leader.inventory.wire import decode_inventory, encode_inventory
 from leader.jobs.line_name import job_name_for_line
-from leader.protocol.inventory import MAX_LINES, CrontabInventory, CrontabIssue
-from leader.protocol.schedule import HOUR_MS, UTC
 from tests.support.inventories import CrontabTree
 
 JOBS, SPOOL = "/etc/cron.d/jobs", "/var/spool/cron/crontabs"

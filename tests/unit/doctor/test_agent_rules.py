@@ -4,9 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from leader.config.load import from_document
-from leader.doctor.this_node import AgentDiagnosticData, check_agent
-from leader.protocol.snapshot import (
+from leader.base.snapshot import (
     ClusterStatusView,
     JobView,
     LeadershipHistoryView,
@@ -14,6 +12,8 @@ from leader.protocol.snapshot import (
     NodeView,
     StallOrClockJumpView,
 )
+from leader.config.load import from_document
+from leader.doctor.this_node import AgentDiagnosticData, check_agent
 from tests.unit.tui.examples import VACANT
 
 VERSION = "1.2.3"

@@ -10,12 +10,12 @@ from leader.doctor.instances import (
     describe_latency,
     min_lease_ms,
 )
-from leader.instances.error_replies import RedisProblemKind
-from leader.instances.probe import RedisClockOffset, RedisProbeResult
-from leader.instances.problems import RedisProblem
-from leader.protocol.calls import QuorumCompatibilityKey
-from leader.protocol.events import NS_PER_MS
-from leader.protocol.quorum import JointQuorum
+from leader.doctor.probe import RedisClockOffset, RedisProbeResult
+from leader.election.rules.calls import QuorumCompatibilityKey
+from leader.election.rules.events import NS_PER_MS
+from leader.election.rules.quorum import JointQuorum
+from leader.redis_client.error_replies import RedisProblemKind
+from leader.redis_client.problems import RedisProblem
 
 LEASE_MS = 10_000
 NOW_MS = 1_790_000_000_000

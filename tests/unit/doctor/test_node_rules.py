@@ -11,8 +11,8 @@ from leader.doctor.nodes import (
     check_nodes,
     find_misspelt_hosts,
 )
-from leader.instances.node_entry import NodeRegistryEntry
-from leader.protocol.calls import QuorumCompatibilityKey
+from leader.election.rules.calls import QuorumCompatibilityKey
+from leader.node.registry_entry import NodeRegistryEntry
 from tests.unit.doctor.test_instance_rules import NOW_MS, quorum_of, sound
 
 ENTRY = NodeRegistryEntry(

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from leader import clock
+from leader.base import clock
 from leader.jobs import crontab_shell
 
 NOBODY = 75

@@ -432,7 +432,8 @@ def test_it_starts_without_what_takes_long_to_load(file: Path) -> None:
     assert {name for name in loaded if name.partition(".")[0] == "leader"} == {
         "leader",
         "leader.__main__",
-        "leader.durations",
+        "leader.base",
+        "leader.base.durations",
         "leader.errors",
         "leader.jobs",
         "leader.jobs.fence",

@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from leader.base.sanitize import is_valid_name
 from leader.jobs.line_name import is_once_call, job_name_for_line, leading_assignments
-from leader.sanitize import is_valid_name
 
 SAMPLES = {
     "/usr/local/bin/daily": "daily-ki34wm5tm5",

@@ -7,9 +7,9 @@ import pytest
 
 from leader.api.claims import JobInvocation
 from leader.api.run_reporting import JobRunReportBuilder, report_end, report_end_with_retries
+from leader.base.snapshot import LeadershipStatus
 from leader.jobs import once
 from leader.jobs.options import ParsedArguments
-from leader.protocol.snapshot import LeadershipStatus
 from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, eventually
 from tests.unit.api.fakes import FakeSource, serving
 

@@ -12,9 +12,9 @@ from tests.support.polling import WAIT_TIMEOUT_S, until
 
 STUBBORN = """
 import signal
-from leader.clock import now_ns
+from leader.base.clock import now_ns
 from leader.jobs.supervisor import ForegroundJobRunner
-from leader.clock import MILLISECOND_NS
+from leader.base.clock import MILLISECOND_NS
 from leader.api.lease_policy import NEVER_NS, JobStopPolicy
 
 margin_ns = 30_000 * MILLISECOND_NS
@@ -26,7 +26,7 @@ print(ended.status, ended.stop_reason)
 
 DEAF = """
 import signal
-from leader.clock import now_ns
+from leader.base.clock import now_ns
 from leader.jobs.supervisor import ForegroundJobRunner
 from leader.api.lease_policy import NEVER_NS, JobStopPolicy
 
@@ -54,7 +54,7 @@ def test_the_end_of_a_command_is_heard_of_also_where_all_signals_are_blocked() -
 
 INTERACTIVE = """
 import os
-from leader.clock import now_ns
+from leader.base.clock import now_ns
 from leader.jobs.supervisor import ForegroundJobRunner
 from leader.api.lease_policy import NEVER_NS, JobStopPolicy
 

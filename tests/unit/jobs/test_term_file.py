@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from leader.election.rules import calls
 from leader.errors import Refused
 from leader.jobs.fence import MAX_TERM, HighestFencingTokenFile, parse_term
-from leader.protocol import calls
 
 TERMS = st.integers(0, MAX_TERM)
 

@@ -5,10 +5,10 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
+from leader.alerts.routes import TEST_PATH
 from leader.manual.pages import CHAPTERS
-from leader.server.alert_routes import TEST_PATH
 
-API = Path(__file__).parents[3] / "leader" / "server"
+PACKAGE = Path(__file__).parents[3] / "leader"
 NAMES = {"action": "ACTION", "election": "NAME", "node": "NODE", "job": "JOB"}
 
 
@@ -33,5 +33,5 @@ def test_every_path_is_documented_and_no_other() -> None:
     """Internal routes are listed too."""
     text = " ".join((CHAPTERS / "agent.md").read_text().split())
     documented = set(re.findall(r"(?<=[ ,])/[\w./-]*", text))
-    served = {path for file in API.glob("*routes.py") for path in routes(file)}
+    served = {path for file in PACKAGE.glob("*/*routes.py") for path in routes(file)}
     assert {path.rstrip(".") for path in documented} == served | {TEST_PATH}

@@ -34,7 +34,7 @@ def test_the_reference_has_every_command_option_and_key() -> None:
 
 def test_every_metric_is_explained_and_no_other() -> None:
     """On the guide's page on operating."""
-    source = "".join(file.read_text() for file in (PROJECT / "leader" / "server").glob("*metrics.py"))
+    source = "".join(file.read_text() for file in (PROJECT / "leader" / "agent").glob("*metrics.py"))
     exported = set(re.findall(r'"(leader_[a-z_]+)"', source))
     _, _, table = (GUIDE / "operating.md").read_text().partition("## Metrics")
     assert set(re.findall(r"leader_[a-z_]+", table)) == exported

@@ -5,8 +5,8 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from leader.instances.error_replies import RedisProblemKind
 from leader.manual.pages import CHAPTERS
+from leader.redis_client.error_replies import RedisProblemKind
 
 PROJECT = Path(__file__).parents[3]
 SOURCES = (*sorted((PROJECT / "leader" / "doctor").glob("*.py")), PROJECT / "leader" / "cli" / "doctor.py")

@@ -9,15 +9,15 @@ from typing import Any
 import jsonschema
 import pytest
 
-from leader.cli.main import main
-from leader.manual.tree import read_tree
-from leader.protocol.snapshot import (
+from leader.base.snapshot import (
     ClusterStatusView,
     JobView,
     LeadershipHistoryView,
     RunView,
     StallOrClockJumpView,
 )
+from leader.cli.main import main
+from leader.manual.tree import read_tree
 from tests.support.schemas import SCHEMAS, check
 from tests.unit.api.fakes import FakeSource, thread
 from tests.unit.tui.examples import CLUSTER, PAST, PAUSED

@@ -2,10 +2,10 @@
 
 from dataclasses import replace
 
-from leader.protocol.calls import QuorumCompatibilityKey
-from leader.protocol.quorum import JointQuorum
+from leader.election.rules.calls import QuorumCompatibilityKey
+from leader.election.rules.quorum import JointQuorum
 from leader.reconfigure.cluster_state import change_blockers
-from tests.unit.agent.test_membership_registry import ENTRY
+from tests.unit.node.test_membership_registry import ENTRY
 
 WALL_MS = 1_790_000_100_000
 BEFORE, LIST = ("x", "y", "z"), ("x", "v", "w")

@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
+from leader.agent.routes import respond
 from leader.server.http import HttpRequest, HttpResponse
 from leader.server.peers import PeerCredentials
-from leader.server.routes import respond
 from leader.server.source import RunningJobsSummary, StepDownRequest
 from tests.unit.api.fakes import FakeSource
 

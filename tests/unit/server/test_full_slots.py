@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from leader.api.async_transport import fetch
-from leader.clock import MINUTE_NS, now_ns
+from leader.base.clock import MINUTE_NS, now_ns
 from leader.server.binding import bind_socket
 from leader.server.limits import HttpServerLimits
 from leader.server.server import ApiServer

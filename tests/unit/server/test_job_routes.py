@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from leader.clock import now_ns
-from leader.protocol.runs import RunState
-from leader.protocol.snapshot import JobView, RunView
-from leader.protocol.tick_claim import JobClaimDecision
+from leader.base.clock import now_ns
+from leader.base.snapshot import JobView, RunView
+from leader.claims.runs import RunState
+from leader.claims.tick_claim import JobClaimDecision
 from leader.server.limits import HttpServerLimits
 from tests.support.polling import eventually
 from tests.unit.api.fakes import FakeSource, serving

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 import pytest
 
-from leader import clock
+from leader.base import clock
 from leader.server.limits import ConnectionSlotsByClient, FairRequestScheduler, identify_client
 
 NS_PER_MS = 1_000_000

@@ -2,8 +2,8 @@
 
 from prometheus_client.parser import text_string_to_metric_families
 
+from leader.agent.routes import respond
 from leader.server.http import HttpRequest
-from leader.server.routes import respond
 from leader.server.source import AgentMetricCounters, LatencyHistogram
 from tests.unit.api.fakes import FakeSource
 

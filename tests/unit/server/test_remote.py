@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from leader.base.snapshot import ClusterStatusView
 from leader.errors import ConfigurationError
-from leader.protocol.snapshot import ClusterStatusView
 from leader.server import binding
 from leader.server.binding import TcpListener, bind_socket
 from leader.server.limits import TCP_LIMITS, HttpServerLimits

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
+from leader.agent.routes import respond
 from leader.server.http import HttpRequest, headers_of
-from leader.server.routes import respond
 from tests.unit.api.fakes import FakeSource, serving
 from tests.unit.api.talking import get
 

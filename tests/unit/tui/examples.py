@@ -3,7 +3,7 @@
 from dataclasses import asdict, replace
 from typing import Any
 
-from leader.protocol.snapshot import (
+from leader.base.snapshot import (
     NO_MAJORITY_SEEN,
     ClusterStatusView,
     ElectionRole,

@@ -8,8 +8,8 @@ from typing import Any
 
 from textual.pilot import Pilot
 
-from leader.protocol.job_status import JobStatusReport
-from leader.protocol.snapshot import ClusterStatusView, LeadershipHistoryView
+from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView
+from leader.job_history.status import JobStatusReport
 from leader.server.http import json_line
 from leader.tui.top.app import TopApp
 from leader.tui.top.following import AgentOfflineError, AgentRejectedRequestError

@@ -2,7 +2,7 @@
 
 import pytest
 
-from leader.sanitize import printable
+from leader.base.sanitize import printable
 from leader.tui.formatting import cell, short_duration
 
 

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from leader.protocol.problem_rules import report_from_status
-from leader.protocol.problems import ProblemReport
-from leader.protocol.snapshot import (
+from leader.alerts.problem_rules import report_from_status
+from leader.alerts.problems import ProblemReport
+from leader.base.snapshot import (
     ClusterStatusView,
     ElectionView,
     JobView,

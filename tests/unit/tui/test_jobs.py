@@ -5,9 +5,9 @@ from dataclasses import replace
 
 import pytest
 
+from leader.alerts.problems import Problem
 from leader.cli.crontab_commands import read_commands
-from leader.protocol.job_status import JobStatus
-from leader.protocol.problems import Problem
+from leader.job_history.status import JobStatus
 from leader.tui.job_list import JobStatusPresenter, summarize_jobs
 from leader.tui.jobs import cluster_warnings, job_details, job_notes, job_table, piped_job_table, run_table
 from leader.tui.terminal import MAX_LAYOUT_ROWS

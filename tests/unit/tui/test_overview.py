@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 from rich.cells import cell_len
 
-from leader.protocol.problem_rules import report_from_status
-from leader.protocol.snapshot import JobView, LeadershipHistoryView, RunView, StallOrClockJumpView
+from leader.alerts.problem_rules import report_from_status
+from leader.base.snapshot import JobView, LeadershipHistoryView, RunView, StallOrClockJumpView
 from leader.tui.job_list import summarize_jobs
 from leader.tui.top.overview import DashboardOverviewData, fair_shares, render_overview
 from leader.tui.top.past import build_timeline

@@ -7,9 +7,9 @@ from html.parser import HTMLParser
 
 import pytest
 
-from leader.protocol.job_status import JobDisableRecord, JobStatus
-from leader.protocol.problems import Problem
-from leader.protocol.snapshot import LeadershipHistoryView, NodePauseView, StallOrClockJumpView
+from leader.alerts.problems import Problem
+from leader.base.snapshot import LeadershipHistoryView, NodePauseView, StallOrClockJumpView
+from leader.job_history.status import JobDisableRecord, JobStatus
 from leader.tui.health import evaluate_health
 from leader.tui.page import POLICY, write_page
 from tests.unit.tui.examples import DEFAULT, HEALTHY, PAST, instance, node

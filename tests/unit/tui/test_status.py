@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from leader.protocol.snapshot import ClusterStatusView, ElectionView
+from leader.base.snapshot import ClusterStatusView, ElectionView
 from leader.tui.election import election_report
 from leader.tui.status import status_report
 from leader.tui.table import format_plain

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.protocol.snapshot import LeadershipHistoryView
+from leader.base.snapshot import LeadershipHistoryView
 from leader.tui.top.app import OFFLINE_MESSAGE
 from tests.support.polling import eventually
 from tests.unit.tui.examples import CLUSTER, DEFAULT, HEALTHY, NO_MAJORITY, PAST

@@ -1,0 +1,98 @@
+"""The cluster as one node sees it: the input of the problem rules. Times are Unix milliseconds."""
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import field
+from datetime import datetime
+from functools import cached_property
+
+from leader.base.immutable import immutable
+from leader.base.snapshot import ClusterStatusView, LeadershipPeriodView, StallOrClockJumpView
+from leader.claims.runs import JobKey
+from leader.cron_failover.readiness import NodeCronReadinessFault
+from leader.inventory.model import GuardedCrontabLine, NodeCronSnapshot
+from leader.job_history.history import JobHistory
+from leader.job_history.status import JobDisableRecord
+
+
+@immutable
+class ClusterState:
+    """A snapshot of the cluster's nodes, jobs and crontabs as one node sees them.
+
+    Jobs are read from `jobs`, not from `view.jobs`.
+    """
+
+    view: ClusterStatusView
+    now_ms: int
+    alive: Collection[str]
+    jobs: Mapping[JobKey, JobHistory] = field(default_factory=dict)
+    incidents: Sequence[StallOrClockJumpView] = ()
+    leaderships: Callable[[], Sequence[LeadershipPeriodView]] = tuple
+    """The past leaderships, newest first. They are costly to list and rarely needed."""
+    inventories: Mapping[str, NodeCronSnapshot] = field(default_factory=dict)
+    """The inventories of all registered nodes, alive or not."""
+    disables: Mapping[JobKey, JobDisableRecord] = field(default_factory=dict)
+    cron_faults: Sequence[NodeCronReadinessFault] = ()
+    storage_problem: str = ""
+    limit_warning: str = ""
+    outdated_nodes: Collection[str] = ()
+    """The nodes of a release without the problem list."""
+    notifiers: Collection[str] = ()
+    """The nodes that have `on_trouble` commands."""
+    is_synced: bool = True
+    """Whether the shared records have been read from a majority since the agent started."""
+    possibly_active: Collection[JobKey] | None = None
+    """If given, all other jobs are known to be idle, so their histories need not be read."""
+
+    @cached_property
+    def active_jobs(self) -> list[JobHistory]:
+        """The histories that have a running or failed run, sorted by job name."""
+        keys = self.jobs if self.possibly_active is None else self.possibly_active
+        return [self.jobs[key] for key in sorted(keys) if not self.jobs[key].is_idle]
+
+    @cached_property
+    def live_inventories(self) -> list[NodeCronSnapshot]:
+        """The crontab scan results of the live nodes, sorted by node name."""
+        return [self.inventories[name] for name in sorted(self.inventories) if name in self.alive]
+
+    @cached_property
+    def are_inventories_known(self) -> bool:
+        """Whether every node's crontab scan is complete and up to date."""
+        return all(node.is_known for node in self.inventories.values())
+
+    @cached_property
+    def lines(self) -> Mapping[JobKey, GuardedCrontabLine]:
+        """One crontab line of each job, preferably from a live node."""
+        nodes = sorted(self.inventories.values(), key=lambda node: node.node in self.alive)
+        distinct = {id(node.inventory): node for node in nodes}.values()
+        return {(line.job, line.election): line for node in distinct for line in reversed(node.lines())}
+
+    def is_removed(self, job: JobHistory) -> bool:
+        """Return whether a job no longer exists.
+
+        A cron job is removed once it is known to be in no node's crontab. A job that was started outside cron
+        is removed when its history expires.
+        """
+        if job.key in self.lines:
+            return False
+        return self.are_inventories_known if job.was_in_crontab else job.is_expired(self.now_ms)
+
+    def candidates(self, election: str) -> list[NodeCronSnapshot]:
+        """Return the cron jobs and cron status of each live node that is a candidate in `election`."""
+        names = {node.name for node in self.view.nodes if node.priority.get(election)}
+        return [node for node in self.live_inventories if node.node in names]
+
+    def leader_of(self, election: str) -> str:
+        """Return an election's leader, or an empty string."""
+        return next((entry.leader for entry in self.view.elections if entry.election == election), "")
+
+    def leadership_at(self, election: str, at_ms: int) -> LeadershipPeriodView | None:
+        """Return the record of the node that led `election` at Unix time `at_ms`, or None if unknown."""
+        for entry in self.leaderships():
+            if entry.election == election and parse_utc(entry.began) <= at_ms:
+                return entry if not entry.ended or at_ms <= parse_utc(entry.ended) else None
+        return None
+
+
+def parse_utc(text: str) -> int:
+    """Convert an ISO 8601 time to Unix milliseconds."""
+    return int(datetime.fromisoformat(text).timestamp()) * 1000

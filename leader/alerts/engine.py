@@ -1,0 +1,323 @@
+"""One node's part in alerting: it times the problems, and raises and resolves the alerts that it sends.
+
+All nodes time all problems, so a change of sender restarts no delay. The caller invokes `update` a few times
+a minute, stores the missed runs that it returns, sends `due` and reports each success to `record_delivery`.
+"""
+
+import hashlib
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import replace
+from typing import NamedTuple, Protocol
+
+from leader.alerts import notification_policy
+from leader.alerts.cluster_state import ClusterState
+from leader.alerts.job_problems import failure_problem
+from leader.alerts.missed_runs import DRIFT_MINUTES, MissedRunCheckpoint, check_schedule
+from leader.alerts.notification_policy import (
+    Alert,
+    AlertDeliveryRecord,
+    AlertResolution,
+    Notification,
+    due_notifications,
+)
+from leader.alerts.problem_rules import find_problems
+from leader.alerts.problems import EVENT_KINDS, FAILURE_KINDS, Problem, ProblemKind, ProblemReport
+from leader.base.immutable import immutable
+from leader.claims.runs import JobKey
+from leader.inventory.schedule import HOUR_MS, MINUTE_MS
+from leader.records.model import Value
+
+ALERT_DELAY_MINUTES: dict[str, int] = {
+    ProblemKind.FAILED: 0,
+    ProblemKind.STOPPED: 0,
+    ProblemKind.MISSED: 0,
+    ProblemKind.STUCK: 0,
+    ProblemKind.INTERRUPTED: 1,  # the run's agent may only be restarting
+    ProblemKind.NO_MAJORITY: 1,
+    ProblemKind.NO_LEADER: 1,
+    ProblemKind.LEADER_NOT_READY: 1,
+    ProblemKind.STORAGE: 1,
+    ProblemKind.JOB_LIMIT: 1,
+    ProblemKind.NO_JOBS: 5,
+    ProblemKind.SERVER_DOWN: 5,
+    ProblemKind.CRON_DOWN: 5,
+    ProblemKind.CRONTAB: 5,
+    ProblemKind.DRIFT: DRIFT_MINUTES,
+}
+"""How long a problem must last to raise an alert. Other kinds raise none."""
+LISTED_AFTER_DELAY = (ProblemKind.LEADER_NOT_READY, ProblemKind.CRON_DOWN, ProblemKind.DRIFT)
+"""These are normal during a deploy or reboot. All other kinds are listed at once."""
+OUTAGE_KINDS = (ProblemKind.NO_MAJORITY, ProblemKind.NO_LEADER)
+LOCAL_KINDS = (ProblemKind.NO_MAJORITY, ProblemKind.STORAGE)
+"""Only the affected node sees these, and it sends them without Redis."""
+BOOT_MINUTES = 5
+SETTLE_MINUTES = 1
+"""After a start or an outage, the other nodes' runs and inventories take time to arrive."""
+SENDER_EXPIRY_MS = 5 * MINUTE_MS
+BASELINE_KEY = "cluster"
+NO_JOBS = Problem(ProblemKind.NO_JOBS, "no node has a guarded crontab line any more", command="leader doctor")
+
+
+class SharedAlertEngineState(NamedTuple):
+    """The alerting state that all nodes share. It is persisted, so field changes must be compatible."""
+
+    since_ms: int
+    """Failures that ended before this time, and are resolved, predate notifications."""
+    has_lines: bool = False
+    outage_senders: tuple[str, ...] = ()
+    """The nodes that report a lost majority. They are stored because the registry is then unreadable."""
+
+
+class ReplicatedTable(Protocol[Value]):
+    """A key-value table that is replicated to every agent and Redis server."""
+
+    def get(self, key: str, /) -> Value | None:
+        """Return the value stored under `key`, or None."""
+
+    def values(self) -> Iterable[Value]:
+        """Return all values stored in this replicated key-value table."""
+
+    def put(self, key: str, value: Value) -> None:
+        """Store `value` under `key`."""
+
+
+@immutable
+class AlertTables:
+    """The persistent state of alerting."""
+
+    alerts: ReplicatedTable[Alert]
+    checkpoints: ReplicatedTable[MissedRunCheckpoint]
+    baseline: ReplicatedTable[SharedAlertEngineState]
+
+
+class AlertEngine:
+    """Raises and resolves alerts on one node, and decides which notifications that node sends.
+
+    In all methods, `uptime_ms` is the time since the machine booted.
+    """
+
+    def __init__(self, tables: AlertTables, receivers: Collection[str]) -> None:
+        self._tables = tables
+        self._receivers = receivers
+        self._first_seen: dict[tuple[str, ...], int] = {}
+        self._connected_at: int | None = None
+        self._may_send = self._is_settled = False
+        self._checked_minute = 0
+
+    def report(self, state: ClusterState, uptime_ms: int) -> ProblemReport:
+        """Return the cluster's current problems for display.
+
+        Problems that are normal during a deploy or reboot are listed only if they persist.
+        """
+        problems = (
+            problem
+            for problem in find_problems(state)
+            if problem.kind not in LISTED_AFTER_DELAY or self._is_raised(problem, uptime_ms)
+        )
+        return ProblemReport(state.view.node, state.now_ms, tuple(problems))
+
+    def update(self, state: ClusterState, uptime_ms: int) -> list[tuple[JobKey, int]]:
+        """Raise and resolve alerts, and return the job and due time of each newly missed run.
+
+        `uptime_ms` is the time since this machine booted.
+        """
+        if not _is_connected(state):
+            self._connected_at = None
+        elif self._connected_at is None:
+            self._connected_at = uptime_ms
+        # At the first check after an outage, the registry may not show the correct sender yet.
+        self._may_send = self._connected_at not in (None, uptime_ms)
+        self._is_settled = _has_lasted(SETTLE_MINUTES, self._connected_at, uptime_ms)
+        problems = {problem.key: problem for problem in self._alertable_problems(state)}
+        self._first_seen = {key: self._first_seen.get(key, uptime_ms) for key in problems}
+        if self._receivers:
+            for problem in problems.values():
+                if self._is_sender(state, problem) and self._is_raised(problem, uptime_ms):
+                    self.raise_alert(problem, state.now_ms, uptime_ms - self._first_seen[problem.key])
+            self._update_baseline(state, uptime_ms)
+            self._raise_overtaken_failures(state)
+            self._resolve_alerts(state)
+        return list(self._find_missed_runs(state)) if self._is_settled else []
+
+    def raise_alert(self, problem: Problem, now_ms: int, age_ms: int = 0) -> None:
+        """Create or reopen the alert for a problem that began `age_ms` ago."""
+        alert = self._tables.alerts.get(alert_key(problem))
+        if alert is not None and problem.run == alert.problem.run and problem.kind == ProblemKind.MISSED:
+            problem = alert.problem  # keep the cause, which may have been repaired since
+        self._put(alert.reopened(problem, now_ms) if alert else Alert(problem, now_ms - age_ms))
+
+    def due(self, state: ClusterState, receiver: str) -> list[Notification]:
+        """Return the notifications that this node must send to `receiver` now.
+
+        The caller must run `update` first.
+        """
+        alerts = (
+            alert
+            for alert in self._tables.alerts.values()
+            if not (alert.is_closed and all(last.is_final for last in alert.deliveries.values()))
+            and not (alert.resolution and alert.problem.key in self._first_seen)
+            and self._is_sender(state, alert.problem)
+        )
+        return due_notifications(alerts, receiver, state.now_ms)
+
+    def record_delivery(self, receiver: str, notifications: Iterable[Notification], now_ms: int) -> None:
+        """Mark notifications as delivered to `receiver`, so that they are not sent again.
+
+        Each alert is read again first, because it may have changed during the delivery.
+        """
+        for sent, _, is_final in notifications:
+            alert = self._tables.alerts.get(alert_key(sent.problem)) or sent
+            delivery = AlertDeliveryRecord(sent.episode, sent.problem.run, is_final, now_ms)
+            self._put(alert.delivered(receiver, delivery, self._receivers))
+
+    def _put(self, alert: Alert) -> None:
+        self._tables.alerts.put(alert_key(alert.problem), alert)
+
+    def _alertable_problems(self, state: ClusterState) -> Iterator[Problem]:
+        """Yield the current problems that can raise alerts.
+
+        If most Redis servers are unreachable, "no leader" and "server down" are omitted as redundant.
+        """
+        consequences = (ProblemKind.NO_LEADER, ProblemKind.SERVER_DOWN) if state.view.tolerates < 0 else ()
+        for problem in find_problems(state):
+            if problem.kind in ALERT_DELAY_MINUTES and problem.kind not in consequences:
+                yield problem
+        baseline = self._tables.baseline.get(BASELINE_KEY)
+        had_lines = baseline is not None and baseline.has_lines
+        if had_lines and _is_connected(state) and state.are_inventories_known and not _has_lines(state):
+            yield NO_JOBS
+
+    def _is_raised(self, problem: Problem, uptime_ms: int) -> bool:
+        alert = self._tables.alerts.get(alert_key(problem))
+        if alert is not None and not alert.is_closed and problem.kind not in EVENT_KINDS:
+            return True
+        if problem.kind in OUTAGE_KINDS and not _has_lasted(BOOT_MINUTES, 0, uptime_ms):
+            return False
+        return _has_lasted(ALERT_DELAY_MINUTES[problem.kind], self._first_seen.get(problem.key), uptime_ms)
+
+    def _is_sender(self, state: ClusterState, problem: Problem) -> bool:
+        node = state.view.node
+        if problem.kind == ProblemKind.NO_MAJORITY and problem.node == node:
+            baseline = self._tables.baseline.get(BASELINE_KEY)
+            alert = self._tables.alerts.get(alert_key(problem))
+            senders = baseline.outage_senders if baseline else _choose_outage_senders(state.notifiers)
+            return node in senders or (alert is not None and not alert.is_closed)
+        if problem.kind in LOCAL_KINDS and (problem.node in state.alive or not self._is_settled):
+            return problem.node == node
+        is_called_run = problem.kind in FAILURE_KINDS and not problem.run.startswith("due-")
+        if is_called_run and state.leader_of(problem.election) in state.outdated_nodes:
+            return False  # an older leader sends these itself
+        return self._may_send and _choose_node(state, state.notifiers, problem.election) == node
+
+    def _update_baseline(self, state: ClusterState, uptime_ms: int) -> None:
+        if not self._is_sender(state, NO_JOBS):
+            return
+        old = self._tables.baseline.get(BASELINE_KEY) or SharedAlertEngineState(state.now_ms - HOUR_MS)
+        has_lines = _has_lines(state) or (old.has_lines and not self._is_raised(NO_JOBS, uptime_ms))
+        # Not `alive`: as an outage begins, each node can briefly see only itself alive.
+        recent = {node.name for node in state.view.nodes if node.seen_ms_ago < SENDER_EXPIRY_MS}
+        senders = old.outage_senders
+        if self._is_settled or not senders:
+            senders = _choose_outage_senders(recent.intersection(state.notifiers))
+        baseline = SharedAlertEngineState(min(old.since_ms, state.now_ms), has_lines, senders)
+        self._tables.baseline.put(BASELINE_KEY, baseline)
+
+    def _raise_overtaken_failures(self, state: ClusterState) -> None:
+        """Raise an alert for each job that failed and then succeeded before the failure was noticed.
+
+        Such a failure can still be found because a job's history always keeps the last failed run.
+        """
+        baseline = self._tables.baseline.get(BASELINE_KEY)
+        if baseline is None:
+            return
+        for job in state.active_jobs:
+            if not job.failures or job.failure is not None:
+                continue
+            name, election = job.key
+            run = max(job.failures, key=lambda run: run.ended_ms)
+            identity = Problem(run.state, "", election=election, job=name, run=run.nonce)
+            alert = self._tables.alerts.get(alert_key(identity))
+            known_ms = alert.problem.at_ms if alert else baseline.since_ms
+            is_new = run.ended_ms > known_ms and not (alert and alert.problem.run == run.nonce)
+            if is_new and self._is_sender(state, identity) and not state.is_removed(job):
+                self.raise_alert(failure_problem(state, job, run), state.now_ms)
+
+    def _resolve_alerts(self, state: ClusterState) -> None:
+        for alert in tuple(self._tables.alerts.values()):
+            if alert.resolution or alert.problem.kind in EVENT_KINDS or alert.problem.key in self._first_seen:
+                continue
+            may_resolve = self._is_settled and self._is_sender(state, alert.problem)
+            if may_resolve and (resolution := _find_resolution(state, alert.problem)):
+                self._put(replace(alert, resolution=resolution, resolved_ms=state.now_ms))
+
+    def _find_missed_runs(self, state: ClusterState) -> Iterator[tuple[JobKey, int]]:
+        if self._checked_minute == state.now_ms // MINUTE_MS or not _has_lines(state):
+            return
+        self._checked_minute = state.now_ms // MINUTE_MS
+        nodes = [node for node in state.alive if node not in state.outdated_nodes]
+        for election in (entry.election for entry in state.view.elections):
+            if _choose_node(state, nodes, election) == state.view.node:
+                checkpoint = self._tables.checkpoints.get(election) or MissedRunCheckpoint(state.now_ms)
+                missed, checkpoint = check_schedule(state, election, checkpoint)
+                self._tables.checkpoints.put(election, checkpoint)
+                yield from (((run.job, election), run.due_ms) for run in missed)
+
+
+def alert_key(problem: Problem) -> str:
+    """Return the hash under which a problem's alert is stored; it is the same if the problem recurs."""
+    return hashlib.blake2b(ascii("\0".join(problem.key)).encode(), digest_size=12).hexdigest()
+
+
+def _has_lasted(minutes: int, since_ms: int | None, uptime_ms: int) -> bool:
+    return since_ms is not None and uptime_ms - since_ms >= minutes * notification_policy.MINUTE_MS
+
+
+def _is_connected(state: ClusterState) -> bool:
+    return state.is_synced and state.view.tolerates >= 0
+
+
+def _has_lines(state: ClusterState) -> bool:
+    return any(node.inventory and node.inventory.elections for node in state.inventories.values())
+
+
+def _choose_node(state: ClusterState, names: Collection[str], election: str) -> str:
+    """Choose the node in `names` that handles an election's alerts, or return "" if none can.
+
+    The node must be alive and reach a majority of Redis servers. The leader is preferred, then any other
+    participant in the election. For cluster-wide problems, `election` is empty and the first by name is used.
+    """
+    nodes = [n for n in state.view.nodes if n.name in names and n.name in state.alive and n.sees_majority]
+    election = election or min((name for node in nodes for name in node.roles), default="")
+    ranks = ((node.roles.get(election) != "holder", election not in node.roles, node.name) for node in nodes)
+    return min(ranks, default=(True, True, ""))[-1]
+
+
+def _choose_outage_senders(nodes: Collection[str]) -> tuple[str, ...]:
+    """Choose the nodes that report a lost Redis majority: the first, middle and last by name.
+
+    Machines with adjacent names tend to fail together.
+    """
+    names = sorted(nodes)
+    return tuple(sorted({names[0], names[len(names) // 2], names[-1]})) if names else ()
+
+
+def _find_resolution(state: ClusterState, problem: Problem) -> AlertResolution | None:
+    """Return how a problem that is no longer detected was resolved: recovered, cleared or removed.
+
+    Return None if the problem may still exist, for example because the affected node is offline.
+    """
+    if problem.job:
+        job = state.jobs.get((problem.job, problem.election))
+        if job is None or state.is_removed(job):
+            return AlertResolution.REMOVED
+        return AlertResolution.CLEARED if job.cleared_ms >= problem.at_ms else AlertResolution.RECOVERED
+    if problem.node and problem.node not in state.alive:
+        return None if problem.node in state.inventories else AlertResolution.REMOVED
+    if problem.kind not in (ProblemKind.NO_LEADER, ProblemKind.LEADER_NOT_READY):
+        return AlertResolution.RECOVERED
+    if not any(problem.election in node.roles for node in state.view.nodes):
+        return AlertResolution.REMOVED
+    able = set(state.alive)
+    if problem.kind == ProblemKind.LEADER_NOT_READY:  # a new term hides the problem for a grace period
+        able -= {fault.node for fault in state.cron_faults if fault.election == problem.election}
+    return AlertResolution.RECOVERED if state.leader_of(problem.election) in able else None

@@ -1,0 +1,96 @@
+"""The problem rules for jobs: failures, stuck runs and recently lost runs."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from leader.alerts.cluster_state import ClusterState, parse_utc
+from leader.alerts.problems import Problem, ProblemKind
+from leader.claims.runs import RunState
+from leader.inventory.schedule import HOUR_MS, MINUTE_MS
+from leader.job_history.history import END_STATES, FAILURE_STATES, JobHistory, JobHistoryEntry
+
+WARNING_WINDOW_MS = HOUR_MS
+"""How long a missed or interrupted run, a freeze or a clock jump stays a warning."""
+STUCK_SKIPS = 3
+
+
+def job_problems(state: ClusterState) -> Iterator[Problem]:
+    """Yield the problems of all jobs, sorted by job name. A run on a dead node counts as interrupted."""
+    for stored in state.active_jobs:
+        if state.is_removed(stored):
+            continue
+        job = stored.with_lost_runs_interrupted(state.alive)
+        if job.failure is not None:
+            yield failure_problem(state, job, job.failure)
+        else:
+            yield from _lost_runs(state, job)
+        yield from _stuck_run(state, job)
+
+
+def failure_problem(state: ClusterState, job: JobHistory, run: JobHistoryEntry) -> Problem:
+    """Build the `Problem` that reports a failed, stopped, interrupted or missed run of a job."""
+    if run.state == RunState.MISSED:
+        outcome = f"was missed{_describe_miss(state, job, run)}"
+    else:
+        verb = "failed" if run.state == RunState.FAILED else f"was {run.state}"
+        outcome = f"{verb} on {run.node}" + (f" with exit code {run.code}" if run.code else "")
+    results = [other.state for other in job.runs if other.state in (RunState.DONE, *FAILURE_STATES)]
+    failures = len(results) - results.count(RunState.DONE)
+    detail = f"{failures} of its last {len(results)} runs did not succeed" if len(results) > 1 else ""
+    return replace(_job_problem(state, job, run, ProblemKind(run.state), outcome), detail=detail)
+
+
+def _describe_miss(state: ClusterState, job: JobHistory, run: JobHistoryEntry) -> str:
+    """Explain a missed run: which node was the leader and why the job did not start, as far as known."""
+    election = job.key[1]
+    leadership = state.leadership_at(election, run.tick_ms)
+    if leadership is None:
+        return " while no leader was known" if state.leaderships() else ""
+    leader, causes = leadership.node, []
+    if leadership.ended and parse_utc(leadership.ended) - run.tick_ms < MINUTE_MS:
+        causes.append(leadership.reason)
+    faults = (fault for fault in state.cron_faults if (fault.node, fault.election) == (leader, election))
+    causes += [fault.state.describe(leader, election) for fault in faults]
+    node = state.inventories.get(leader)
+    is_comparable = node is not None and node.is_known and job.key in state.lines
+    if node and is_comparable and all(line.job != job.key[0] for line in node.lines(election)):
+        causes.append(f"no crontab on {leader} has this job")
+    return f" while {leader} led" + next((f" ({cause})" for cause in causes if cause), "")
+
+
+def _stuck_run(state: ClusterState, job: JobHistory) -> Iterator[Problem]:
+    if not job.running or job.skips_in_a_row < STUCK_SKIPS:
+        return
+    run = job.running[-1]
+    limit_ms = 2 * job.longest_success_ms if job.last_success else HOUR_MS
+    if state.now_ms - run.tick_ms >= limit_ms and run.order_ms > job.cleared_ms:
+        outcome = f"is stuck on {run.node}: {job.skips_in_a_row} runs were skipped since it started"
+        yield replace(_job_problem(state, job, run, ProblemKind.STUCK, outcome), at_ms=run.tick_ms)
+
+
+def _lost_runs(state: ClusterState, job: JobHistory) -> Iterator[Problem]:
+    recent = [run for run in job.failures if state.now_ms - run.tick_ms < WARNING_WINDOW_MS]
+    for run_state in (RunState.MISSED, RunState.INTERRUPTED):
+        if runs := [run for run in recent if run.state == run_state]:
+            outcome = f"had {len(runs)} {run_state} run{'s' if len(runs) > 1 else ''} in the last hour"
+            yield replace(
+                _job_problem(state, job, runs[0], ProblemKind.LOST_RUNS, outcome), subject=run_state
+            )
+
+
+def _job_problem(
+    state: ClusterState, job: JobHistory, run: JobHistoryEntry, kind: str, outcome: str
+) -> Problem:
+    name, election = job.key
+    line = state.lines.get(job.key)
+    command = "leader job logs" if run.state in END_STATES else "leader jobs"
+    return Problem(
+        kind,
+        f"{name} {outcome}",
+        election=election,
+        job=name,
+        location=line.location if line else "",
+        command=f"{command} {'-- ' if name.startswith('-') else ''}{name}",
+        run=run.nonce,
+        at_ms=run.ended_ms,
+    )

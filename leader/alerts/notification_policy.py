@@ -1,0 +1,134 @@
+"""The life cycle of one alert, and when each receiver gets a notification about it.
+
+An alert is a shared record, so a new sender continues where the last one stopped. Delivery is at least once.
+Noise is limited by delaying recoveries: after a recovery, the next failure is always sent at once.
+
+Times are Unix milliseconds. A time in the future counts as long ago, so a wrong clock withholds nothing.
+"""
+
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import field, replace
+from enum import StrEnum
+from typing import NamedTuple
+
+from leader.alerts.problems import EVENT_KINDS, Problem
+from leader.base.immutable import immutable
+
+MINUTE_MS = 60_000
+"""The unit of all alert delays."""
+BATCH_MINUTES, RECOVERY_MINUTES = 1, 1
+REPEAT_MINUTES = MAX_BACKOFF_MINUTES = FLAPPING_MINUTES = 60
+MAX_DELIVERIES = 100
+
+
+def has_elapsed(minutes: int, since_ms: int, now_ms: int) -> bool:
+    """Return whether at least `minutes` have passed since `since_ms`.
+
+    A `since_ms` that lies a minute or more in the future also counts as elapsed, so that a wrong clock cannot
+    hold back notifications.
+    """
+    return not -MINUTE_MS < now_ms - since_ms < minutes * MINUTE_MS
+
+
+class AlertResolution(StrEnum):
+    """The way in which a problem ended."""
+
+    RECOVERED = "recovered"
+    CLEARED = "cleared"
+    REMOVED = "removed"
+
+
+class AlertDeliveryRecord(NamedTuple):
+    """The last notification that a receiver got about an alert.
+
+    The record is persisted, so field changes must be compatible.
+    """
+
+    episode: int
+    run: str
+    is_final: bool
+    at_ms: int
+
+
+@immutable
+class Alert:
+    """An alert about one problem, with the last notification that each receiver got about it."""
+
+    problem: Problem
+    raised_ms: int
+    episode: int = 1
+    """Increases when the problem returns after its recovery may have been sent."""
+    is_flapping: bool = False
+    resolution: AlertResolution | None = None
+    resolved_ms: int = 0
+    is_closed: bool = False
+    """Whether all receivers of some sender have had the final notification."""
+    deliveries: Mapping[str, AlertDeliveryRecord] = field(default_factory=dict)
+
+    def is_over(self, now_ms: int) -> bool:
+        """Return whether the problem has been gone for long enough to send the final notification."""
+        if self.is_closed or self.problem.kind in EVENT_KINDS:
+            return True
+        is_held = self.is_flapping and self.resolution is AlertResolution.RECOVERED
+        minutes = FLAPPING_MINUTES if is_held else RECOVERY_MINUTES
+        return self.resolution is not None and has_elapsed(minutes, self.resolved_ms, now_ms)
+
+    def reopened(self, problem: Problem, now_ms: int) -> "Alert":
+        """Return a copy of the alert that is marked as unresolved, because its problem was detected again."""
+        if not self.is_over(now_ms):
+            return replace(self, problem=problem, resolution=None, resolved_ms=0)
+        is_flapping = not has_elapsed(FLAPPING_MINUTES, self.resolved_ms, now_ms)
+        return Alert(problem, now_ms, self.episode + 1, is_flapping, deliveries=self.deliveries)
+
+    def delivered(self, receiver: str, delivery: AlertDeliveryRecord, receivers: Collection[str]) -> "Alert":
+        """Return a copy of the alert that records a notification sent to `receiver`.
+
+        The alert is closed once all `receivers` have had their final notification.
+        """
+        others = [item for item in self.deliveries.items() if item[0] != receiver]
+        deliveries = dict([*others[1 - MAX_DELIVERIES :], (receiver, delivery)])
+        done = {name for name, last in deliveries.items() if last.is_final and last.episode == self.episode}
+        return replace(self, deliveries=deliveries, is_closed=self.is_closed or done.issuperset(receivers))
+
+
+class Notification(NamedTuple):
+    """A notification about a problem's start (`reports_problem`), its end (`is_final`), or both at once.
+
+    Several notifications can be sent in one message.
+    """
+
+    alert: Alert
+    reports_problem: bool
+    is_final: bool
+
+
+def due_notifications(alerts: Iterable[Alert], receiver: str, now_ms: int) -> list[Notification]:
+    """Return the notifications to send to `receiver` now, as one message.
+
+    A new alert is held back for a minute, so that related alerts can be batched with it.
+    """
+    pending = [entry for alert in alerts if (entry := _pending_notification(alert, receiver, now_ms))]
+    if any(e.alert.episode > 1 or has_elapsed(BATCH_MINUTES, e.alert.raised_ms, now_ms) for e in pending):
+        return sorted(pending, key=lambda entry: (entry.is_final, entry.alert.problem.key[2:]))
+    return []
+
+
+def _pending_notification(alert: Alert, receiver: str, now_ms: int) -> Notification | None:
+    last, is_over = alert.deliveries.get(receiver), alert.is_over(now_ms)
+    if alert.is_closed and (last is None or last.is_final):
+        return None
+    if last is None or last.episode != alert.episode or (last.is_final and not is_over):
+        return Notification(alert, reports_problem=True, is_final=is_over)
+    if is_over:
+        return None if last.is_final else Notification(alert, reports_problem=False, is_final=True)
+    if last.run != alert.problem.run and has_elapsed(REPEAT_MINUTES, last.at_ms, now_ms):
+        return Notification(alert, reports_problem=True, is_final=False)
+    return None
+
+
+def may_retry(failures: int, failed_ms: int, now_ms: int) -> bool:
+    """Return whether a notification that last failed to send at `failed_ms` may be retried now.
+
+    The delay starts at one minute and doubles with each consecutive failure, up to an hour.
+    """
+    return not failures or has_elapsed(min(2 ** (failures - 1), MAX_BACKOFF_MINUTES), failed_ms, now_ms)

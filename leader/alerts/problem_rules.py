@@ -1,0 +1,163 @@
+"""The rules that turn the cluster's state into its list of problems.
+
+They are stateless: `alert_engine.py` measures how long a problem has lasted.
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+
+from leader.alerts.cluster_state import ClusterState
+from leader.alerts.job_problems import WARNING_WINDOW_MS, job_problems
+from leader.alerts.problems import CRITICAL, FAILURE_KINDS, Problem, ProblemKind, ProblemReport, list_names
+from leader.base.snapshot import ClusterStatusView, JobView, StallOrClockJumpView
+from leader.inventory.model import CrontabIssue, NodeCronSnapshot
+from leader.job_history.history import JobHistory, JobHistoryEntry
+
+MAX_SUBJECT_CHARS = 200
+STATUS, DOCTOR = "leader status", "leader doctor"
+
+
+def find_problems(state: ClusterState) -> list[Problem]:
+    """Return all current problems, critical ones first."""
+    rules = _leadership, _servers, _this_node, job_problems, _crontabs, _drift, _storage, _incidents
+    return [problem for rule in rules for problem in rule(state)]
+
+
+def report_from_status(
+    view: ClusterStatusView, jobs: Iterable[JobView], incidents: Sequence[StallOrClockJumpView], now_ms: int
+) -> ProblemReport:
+    """Derive a problem report from the status of an agent whose version cannot list problems itself."""
+    histories, unexplained = {}, []
+    for job in jobs:
+        times = ((run, now_ms - run.ms_ago) for run in job.runs)
+        runs = (JobHistoryEntry(r.tick, r.state, r.node, r.term, at, at, code=r.code or 0) for r, at in times)
+        history = JobHistory((job.job, job.election), tuple(runs))
+        if job.in_trouble == (history.failure is not None):  # such an agent has its own rule for expiry
+            histories[history.key] = history
+        elif job.in_trouble:
+            message = f"{job.job} is failing"
+            unexplained.append(Problem(ProblemKind.FAILED, message, election=job.election, job=job.job))
+    alive = {run.node for history in histories.values() for run in history.running}
+    state = ClusterState(view, now_ms, alive, histories, incidents)
+    return ProblemReport(view.node, now_ms, (*find_problems(state), *unexplained))
+
+
+def _leadership(state: ClusterState) -> Iterator[Problem]:
+    view = state.view
+    if view.tolerates < 0:
+        # The jobs' own alerts have no sender until the majority is back.
+        jobs = [problem.job for problem in job_problems(state) if problem.kind in FAILURE_KINDS]
+        detail = f"missed or failing: {list_names(jobs)}" if jobs else ""
+        yield Problem(
+            ProblemKind.NO_MAJORITY, view.verdict, CRITICAL, node=view.node, detail=detail, command=STATUS
+        )
+    for entry in view.elections:
+        if not entry.leader:
+            name, unknown = entry.election, entry.unknown
+            message = f"who leads {name} is unknown: {unknown}" if unknown else f"nobody leads {name}"
+            yield Problem(ProblemKind.NO_LEADER, message, CRITICAL, name, command=STATUS)
+    for fault in state.cron_faults:
+        if fault.blocker is not None:
+            yield Problem(
+                ProblemKind.LEADER_NOT_READY, fault.message, CRITICAL, fault.election, command=DOCTOR
+            )
+
+
+def _servers(state: ClusterState) -> Iterator[Problem]:
+    for server in state.view.instances:
+        if not server.votes:
+            message = server.problem or f"Redis server {server.name} has not responded within the last lease"
+            yield Problem(ProblemKind.SERVER_DOWN, message, subject=server.name, command=STATUS)
+
+
+def _this_node(state: ClusterState) -> Iterator[Problem]:
+    view = state.view
+    if view.pause is not None:
+        reason = view.pause.reason or "no reason was given"
+        yield Problem(ProblemKind.PAUSED, f"this node is paused: {reason}", node=view.node)
+    if view.unfit:
+        yield Problem(ProblemKind.UNFIT, f"this node fails its health check: {view.unfit}", node=view.node)
+    for entry in view.elections:
+        if entry.barred:
+            message = f"this node cannot become leader: {entry.barred}"
+            yield Problem(ProblemKind.BARRED, message, election=entry.election, node=view.node)
+    if view.untold:
+        yield Problem(
+            ProblemKind.UNDELIVERED, view.untold, node=view.node, command="leader config test-alert"
+        )
+
+
+def _crontabs(state: ClusterState) -> Iterator[Problem]:
+    findings: dict[CrontabIssue, list[str]] = {}
+    for node in state.live_inventories:
+        if node.inventory is None or node.inventory.has_failed:
+            continue
+        if node.status.cron_running is False and node.inventory.elections:
+            message = f"cron is not running on {node.node}"
+            yield Problem(ProblemKind.CRON_DOWN, message, node=node.node, command=DOCTOR)
+        for finding in node.inventory.findings:
+            findings.setdefault(finding, []).append(node.node)
+    for finding, nodes in findings.items():
+        yield Problem(
+            ProblemKind.USER_REFUSED if finding.code == "crontab-user-refused" else ProblemKind.CRONTAB,
+            f"leader doctor reports {finding.code} on {list_names(nodes)}",
+            subject=f"{finding.code} {finding.file[-MAX_SUBJECT_CHARS:]}",
+            location=finding.location,
+            command=DOCTOR,
+        )
+
+
+def _drift(state: ClusterState) -> Iterator[Problem]:
+    """Yield a problem wherever the candidate nodes differ in their crontab lines or `[jobs]` settings.
+
+    A node with no crontab line at all for an election is not reported: it is just the last choice for leader.
+    """
+    settings: dict[str, set[str]] = {}
+    for election in (entry.election for entry in state.view.elections):
+        candidates = state.candidates(election)
+        for node in candidates:
+            if node.status.settings_digest:
+                settings.setdefault(node.status.settings_digest, set()).add(node.node)
+        nodes = [node for node in candidates if node.is_known and node.has_lines(election)]
+        if message := _describe_drift(nodes, election, state.now_ms):
+            yield Problem(ProblemKind.DRIFT, message, election=election, command="leader jobs")
+    if len(settings) > 1:
+        message = f"the [jobs] settings differ between {_describe_groups(settings.values())}"
+        yield Problem(ProblemKind.DRIFT, message, subject="settings", command="leader config show")
+
+
+def _describe_drift(nodes: Sequence[NodeCronSnapshot], election: str, now_ms: int) -> str:
+    by_inventory: dict[int, list[NodeCronSnapshot]] = {}
+    for node in nodes:
+        by_inventory.setdefault(id(node.inventory), []).append(node)
+    if len(by_inventory) <= 1:
+        return ""
+    zones = list({line.zone for first, *_ in by_inventory.values() for line in first.lines(election)})
+    zone_numbers = {zone: [zone.agrees_with(other, now_ms) for other in zones].index(True) for zone in zones}
+    versions: dict[frozenset[tuple[str, str, int]], list[str]] = {}
+    for same in by_inventory.values():
+        lines = ((line.job, line.schedule.text, zone_numbers[line.zone]) for line in same[0].lines(election))
+        versions.setdefault(frozenset(lines), []).extend(node.node for node in same)
+    if len(versions) == 1:
+        return ""
+    jobs = sorted({line[0] for line in frozenset.union(*versions) - frozenset.intersection(*versions)})
+    without_zones = {frozenset(line[:2] for line in version) for version in versions}
+    subject = "time zones" if len(without_zones) == 1 else "crontabs"
+    return f"the {subject} differ between {_describe_groups(versions.values())} for {list_names(jobs)}"
+
+
+def _describe_groups(groups: Iterable[Iterable[str]]) -> str:
+    return " and ".join(sorted(f"({list_names(sorted(group))})" for group in groups))
+
+
+def _storage(state: ClusterState) -> Iterator[Problem]:
+    if state.storage_problem:
+        yield Problem(ProblemKind.STORAGE, state.storage_problem, node=state.view.node)
+    if state.limit_warning:
+        yield Problem(ProblemKind.JOB_LIMIT, state.limit_warning, command="leader jobs")
+
+
+def _incidents(state: ClusterState) -> Iterator[Problem]:
+    for incident in state.incidents:
+        if incident.ms_ago < WARNING_WINDOW_MS:
+            at_ms = state.now_ms - incident.ms_ago
+            yield Problem(ProblemKind.INCIDENT, incident.sentence, node=state.view.node, at_ms=at_ms)

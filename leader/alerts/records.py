@@ -1,0 +1,87 @@
+"""The stored formats of alerts, as tables of shared records. Decoders get untrusted data."""
+
+import json
+from dataclasses import asdict, replace
+from typing import Any
+
+from leader.alerts.engine import AlertTables, SharedAlertEngineState
+from leader.alerts.missed_runs import DueRun, MissedRunCheckpoint
+from leader.alerts.notification_policy import MAX_DELIVERIES, Alert, AlertDeliveryRecord, AlertResolution
+from leader.alerts.problems import Problem
+from leader.base import clock
+from leader.election.wire import require_name
+from leader.job_history.history import MAX_JOB_HISTORIES
+from leader.records.model import ReplicatedTableSchema
+from leader.records.store import SharedRecordStore
+
+MAX_FIELD_CHARS = 1200
+MAX_ALERT_CHARS, MAX_CHECKPOINT_CHARS = 72_000, 400_000
+
+
+def open_alert_tables(records: SharedRecordStore) -> AlertTables:
+    """Create the replicated tables that hold the alerting state, and load their saved records."""
+    return AlertTables(
+        records.table(ALERT_SCHEMA), records.table(CHECKPOINT_SCHEMA), records.table(BASELINE_SCHEMA)
+    )
+
+
+def _number(value: object) -> int:
+    if type(value) is not int:
+        raise TypeError("not an integer")
+    return max(0, min(value, clock.MAX_WALL_MS // 2))
+
+
+def _encode_alert(alert: Alert) -> object:
+    texts = alert.problem.message[:MAX_FIELD_CHARS], alert.problem.location[:MAX_FIELD_CHARS]
+    return asdict(replace(alert, problem=replace(alert.problem, message=texts[0], location=texts[1])))
+
+
+def _decode_alert(document: dict[str, Any]) -> Alert:
+    deliveries = {
+        require_name(receiver): AlertDeliveryRecord(
+            _number(episode), run and require_name(run), bool(final), _number(at)
+        )
+        for receiver, (episode, run, final, at) in list(document["deliveries"].items())[:MAX_DELIVERIES]
+    }
+    problem = Problem.from_json(document["problem"])
+    if problem.run:
+        require_name(problem.run)
+    if problem.at_ms < 0 or len(json.dumps(asdict(problem))) > MAX_ALERT_CHARS // 2:  # room for deliveries
+        raise ValueError("invalid problem")
+    return Alert(
+        problem,
+        _number(document["raised_ms"]),
+        _number(document["episode"]),
+        bool(document["is_flapping"]),
+        AlertResolution(document["resolution"]) if document["resolution"] else None,
+        _number(document["resolved_ms"]),
+        bool(document["is_closed"]),
+        deliveries,
+    )
+
+
+def _decode_checkpoint(values: list[Any]) -> MissedRunCheckpoint:
+    checked_ms, deferred = values
+    runs = tuple(DueRun(require_name(job), _number(due_ms)) for job, due_ms in deferred)
+    return MissedRunCheckpoint(_number(checked_ms), runs)
+
+
+def _decode_baseline(values: list[Any]) -> SharedAlertEngineState:
+    since_ms, has_lines, senders = values
+    return SharedAlertEngineState(_number(since_ms), bool(has_lines), tuple(map(require_name, senders)))
+
+
+ALERT_SCHEMA = ReplicatedTableSchema(
+    "alerts",
+    3 * MAX_JOB_HISTORIES,
+    MAX_ALERT_CHARS,
+    _encode_alert,
+    _decode_alert,
+    is_pinned=lambda alert: not alert.is_closed,
+)
+CHECKPOINT_SCHEMA: ReplicatedTableSchema[MissedRunCheckpoint] = ReplicatedTableSchema(
+    "schedule-checks", 1000, MAX_CHECKPOINT_CHARS, list, _decode_checkpoint
+)
+BASELINE_SCHEMA: ReplicatedTableSchema[SharedAlertEngineState] = ReplicatedTableSchema(
+    "alert-baseline", 1, 1000, list, _decode_baseline
+)

@@ -1,0 +1,1 @@
+"""Utilities that know no feature: the clock, files, durations, logging, scheduling and events."""

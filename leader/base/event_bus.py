@@ -1,0 +1,39 @@
+"""The agent's events, which go to the log, other components and clients of `/v1/events`."""
+
+import logging
+from collections import deque
+from collections.abc import Callable
+
+from leader.base import clock
+from leader.base.logs import log
+
+AgentEvent = dict[str, object]
+EventListener = Callable[[AgentEvent], None]
+MAX_RECENT_EVENTS = 200
+
+
+class AgentEventBus:
+    """Log agent events, keep the recent ones and pass them to subscribers."""
+
+    def __init__(self, node: str) -> None:
+        self._node = node
+        self._listeners: list[EventListener] = []
+        self.recent: deque[AgentEvent] = deque(maxlen=MAX_RECENT_EVENTS)
+
+    def subscribe(self, listener: EventListener) -> Callable[[], None]:
+        """Pass each event to the listener until the returned function is called."""
+        self._listeners.append(listener)
+        return lambda: self._listeners.remove(listener)
+
+    def publish(self, event: str, message: str, *, level: int = logging.INFO, **fields: object) -> None:
+        """Log an event with its message and fields, and notify all subscribers."""
+        log.log(level, message, extra={"event": event, "fields": fields})
+        change: AgentEvent = {
+            "event": event,
+            "node": self._node,
+            **fields,
+            "at": clock.utc_iso(clock.wall_ms()),
+        }
+        self.recent.append(change)
+        for listener in tuple(self._listeners):
+            listener(change)

@@ -1,0 +1,4 @@
+"""Claims: each scheduled run of `leader once` starts once.
+
+Read `tick_claim.py` first, then `jobs.lua`. `coordinator.py` does their I/O.
+"""

@@ -1,0 +1,55 @@
+"""Reasons against a claim that the Redis servers' runs do not show.
+
+The job may be disabled or running manually, or the servers may have evicted or lost a run. These checks only
+ever prevent a start, so the safety argument of the claim does not depend on them.
+"""
+
+from dataclasses import replace
+
+from leader.claims.run_cache import RunCache
+from leader.claims.runs import RunRecord, RunState
+from leader.claims.tick_claim import JobClaimClusterState, JobClaimDecision, ScheduledRunClaimer
+from leader.election.rules.events import Instant
+from leader.job_history.store import JobHistoryStore
+
+
+def check_claim(
+    tick: ScheduledRunClaimer,
+    context: JobClaimClusterState,
+    store: JobHistoryStore,
+    cache: RunCache,
+    now: Instant,
+) -> JobClaimClusterState:
+    """Reject an attempt to start a job (`tick`) if the job's history forbids the start.
+
+    The attempt is rejected if the job is disabled, this scheduled run has already started, or it would cause
+    a forbidden overlap with an earlier run. An attempt that may have succeeded in Redis is never rejected.
+
+    Return `context`, the cluster state for the attempt's next step. There is one exception: just after a
+    reboot, it may be unclear whether the earlier run is still active. In that case, return a copy of
+    `context` without this node's lease, which makes the attempt wait.
+    """
+    request = tick.request
+    if tick.decision is not None or tick.is_in_flight or store.get(request.job_key).find(request.nonce):
+        return context
+    if store.disable_of(request.job_key, request.tick_ms):
+        tick.reject(JobClaimDecision.DISABLED)
+        return context
+    if start := store.start_within_gap(request, tick.called_at):
+        run = start.to_record(request.job_key)
+        if not (request.reruns_interrupted and _is_interrupted(run, context)):
+            if cache.find(run) is None:  # the claim itself evaluates cached runs
+                tick.reject(JobClaimDecision.TAKEN, run)
+            return context
+    if not request.overlaps and tick.has_read_majority():
+        running = store.overlapping_run(request, context.recently_seen)
+        if running is not None and running != start:
+            if store.may_be_stale(running, now) and now < tick.deadline:
+                return replace(context, holder=None)
+            tick.reject(JobClaimDecision.OVERLAPS, running.to_record(request.job_key))
+    return context
+
+
+def _is_interrupted(run: RunRecord, context: JobClaimClusterState) -> bool:
+    is_dead = run.state is RunState.RUNNING and run.node not in context.alive
+    return is_dead or run.state is RunState.INTERRUPTED

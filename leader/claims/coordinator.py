@@ -1,0 +1,272 @@
+"""The agent's side of `leader once`: claiming scheduled runs.
+
+`leader/claims/tick_claim.py` decides when a claim is won. This module sends the requests, one claim per job
+at a time, and passes the granted runs on to `run_tracker.py`.
+"""
+
+import asyncio
+from collections.abc import Callable, Mapping
+
+from leader.agent.cluster_callbacks import ClusterStateCallbacks
+from leader.base import clock
+from leader.base.event_bus import AgentEventBus
+from leader.base.scheduling import RedisHeartbeatSchedule, wait_for_event
+from leader.claims.claim_checks import check_claim
+from leader.claims.run_tracker import JobCoordinatorContext, JobRunTracker, Unregister
+from leader.claims.runs import (
+    ClaimScheduledRun,
+    JobKey,
+    JobRunsRedisRequest,
+    RunRecord,
+    RunState,
+)
+from leader.claims.tick_claim import (
+    JobClaimClusterState,
+    JobClaimDecision,
+    JobClaimRequest,
+    PerServerRunOperation,
+    ScheduledRunClaimer,
+)
+from leader.election.rules.events import NS_PER_MS, Instant
+from leader.election.shutdown import HandoverBlockingJobs
+from leader.errors import Refused
+from leader.job_history.history import DISABLED, SKIPPED
+
+SKIP_STATES = {JobClaimDecision.OVERLAPS: SKIPPED, JobClaimDecision.DISABLED: DISABLED}
+
+
+class JobCoordinator:
+    """Claim scheduled job runs in Redis for `leader once` processes, and track the runs until they end."""
+
+    def __init__(
+        self,
+        quorum: JobCoordinatorContext,
+        cluster: ClusterStateCallbacks,
+        guards: HandoverBlockingJobs,
+        event_bus: AgentEventBus,
+        heartbeats: RedisHeartbeatSchedule,
+    ) -> None:
+        self.runs = JobRunTracker(quorum, cluster, self, event_bus, heartbeats)
+        self.history, self.ledger = self.runs.history, self.runs.ledger
+        self.call_listeners: list[Callable[[JobClaimRequest], None]] = []
+        """Callbacks for each call of `once` that arrives, before it is decided."""
+        self.is_false_miss: Callable[[JobClaimRequest], bool] = lambda _request: False
+        self._quorum = quorum
+        self._cluster = cluster
+        self._guards = guards
+        self._event_bus = event_bus
+        self._claims: dict[ScheduledRunClaimer, asyncio.Event] = {}
+        self._active_claims: dict[JobKey, ScheduledRunClaimer] = {}
+        """The claim that may currently proceed, by job."""
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._stopping = False
+
+    # Lifecycle.
+
+    async def run(self) -> None:
+        """Track job runs and react to changes of leadership until cancelled."""
+        unregister = self._event_bus.subscribe(self._on_change)
+        try:
+            await self.runs.run()
+        finally:
+            unregister()
+
+    def stop(self) -> None:
+        """Stop claiming job runs, because the agent is shutting down.
+
+        Claims already sent to Redis finish first. The others are abandoned, and their clients retry them.
+        """
+        self._stopping = True
+        self.wake_claims()
+
+    def _on_change(self, change: Mapping[str, object]) -> None:
+        if change["event"] in ("gained", "lost"):
+            self.wake_claims()
+        if change["event"] == "gained":
+            self.history.request_sync()
+
+    def pending_nonces(self) -> set[str]:
+        """Return the IDs of the job runs that this node is still claiming."""
+        return {tick.request.nonce for tick in self._claims}
+
+    def on_runs(self, runs: tuple[RunRecord, ...], now: Instant) -> None:
+        """Record job runs received from a Redis server, and wake the pending claims for the same jobs."""
+        self.ledger.count(runs, now)
+        self.history.observe(run for run in runs if not self._is_recorded_locally(run))
+        jobs = {(run.job, run.election) for run in runs}
+        for tick, event in self._claims.items():
+            if tick.request.job_key in jobs:
+                for run in runs:
+                    if (run.job, run.election) == tick.request.job_key:
+                        tick.on_published(run, now)
+                event.set()
+        self.runs.cache.compress_idle({tick.request.job_key for tick in self._claims})
+
+    def _is_recorded_locally(self, run: RunRecord) -> bool:
+        """Return whether a job run reported by Redis is this agent's own, and so need not be recorded again.
+
+        A run that the agent is still trying to reserve also counts. It is recorded when that attempt ends.
+        """
+        known, claim = self.runs.cache.find(run), self._active_claims.get((run.job, run.election))
+        if claim is not None and claim.request.nonce == run.nonce:
+            return claim.is_in_flight
+        return known is not None and known.is_own
+
+    def wake_claims(self) -> None:
+        """Wake all pending requests to start a job, so that they check whether they can proceed."""
+        for event in self._claims.values():
+            event.set()
+
+    # Ticks.
+
+    async def claim(self, request: JobClaimRequest) -> ScheduledRunClaimer | None:
+        """Request the exclusive right to execute a scheduled job run on this node.
+
+        Return the attempt with its decision, or None if the agent stops first.
+        """
+        for listener in self.call_listeners:
+            listener(request)
+        if self._cluster.leads(request.election):
+            await self.history.wait_synced()
+        now = clock.now_ns()
+        self.runs.cache.load(request.job_key)
+        tick = ScheduledRunClaimer(request, self._quorum.voters, self._quorum.lease_ms, now, self.runs.cache)
+        event = self._claims[tick] = asyncio.Event()
+        unregister: Unregister | None = None
+        try:
+            while not self._is_over(tick):
+                event.clear()
+                unregister = self._advance(tick, unregister)
+                if not self._is_over(tick):
+                    await wait_for_event(event, max(0.001, (tick.wake_at - clock.now_ns()) / 1e9))
+        finally:
+            self._finish_claim(tick, unregister)
+        return tick if tick.decision is not None else None
+
+    def _is_over(self, tick: ScheduledRunClaimer) -> bool:
+        return tick.decision is not None or (self._stopping and not tick.is_in_flight)
+
+    def _advance(self, tick: ScheduledRunClaimer, unregister: Unregister | None) -> Unregister | None:
+        """Send the next Redis requests needed to reserve a scheduled job run; `tick` tracks that attempt.
+
+        Leadership hand-overs are blocked while the reservation is in progress. Return a callback that removes
+        the block, or None if there is no block. `unregister` must be the previous call's return value.
+        """
+        context, now = self._claim_context(tick), clock.now_ns()
+        for request in tick.step(check_claim(tick, context, self.history, self.runs.cache, now), now):
+            task = asyncio.create_task(self._send(tick, request))
+            self._tasks.add(task)
+            task.add_done_callback(self._tasks.discard)
+        if tick.is_in_flight and unregister is None:
+            return self._guards.register(tick.request.election, lambda _change: None)
+        if unregister is not None and not tick.is_in_flight:
+            unregister()
+            return None
+        return unregister
+
+    def _claim_context(self, tick: ScheduledRunClaimer) -> JobClaimClusterState:
+        holder = self._cluster.holder(tick.request.election)
+        if holder is not None and self._active_claims.setdefault(tick.request.job_key, tick) is not tick:
+            holder = None
+        return JobClaimClusterState(
+            holder, self._cluster.responding(), self._cluster.alive(), self._cluster.recently_seen()
+        )
+
+    async def _send(self, tick: ScheduledRunClaimer, request: PerServerRunOperation) -> None:
+        response = await self._quorum.workers[request.instance].request(
+            JobRunsRedisRequest(tick.request.job, request.operation)
+        )
+        now = clock.now_ns()
+        if response is None:
+            tick.on_timeout(request.instance, now)
+        else:
+            self.runs.record_runs(request.instance, response.result.runs)
+            tick.on_reply(request.instance, response.process, response.result, now)
+        if tick in self._claims:
+            self._claims[tick].set()
+        elif isinstance(request.operation, ClaimScheduledRun):
+            self._report_not_started(tick)
+
+    def _finish_claim(self, tick: ScheduledRunClaimer, unregister: Unregister | None) -> None:
+        del self._claims[tick]
+        if self._active_claims.get(tick.request.job_key) is tick:
+            del self._active_claims[tick.request.job_key]
+            self.wake_claims()
+        if unregister is not None:
+            unregister()
+        if tick.decision is JobClaimDecision.YOURS:
+            self._start_run(tick)
+        else:
+            self._report_not_started(tick)
+        if tick.decision in SKIP_STATES:
+            self._record_skip(tick.request, SKIP_STATES[tick.decision])
+
+    def _record_skip(self, request: JobClaimRequest, state: str) -> None:
+        if leads := self._cluster.leads(request.election):
+            self._event_bus.publish(
+                "job-skipped", "a run was skipped", election=request.election, job=request.job, state=state
+            )
+        if leads or not request.by_hand:
+            self.history.record_skip(request, state, leads=leads)
+
+    def _start_run(self, tick: ScheduledRunClaimer) -> None:
+        now, term = clock.now_ns(), tick.term
+        run = tick.request.run(RunState.RUNNING, term, (now - tick.called_at) // NS_PER_MS)
+        self.runs.add_local(run, tick.called_at)
+        self.runs.cache.add_own(run, tick.called_at)
+        self.history.record(run, tick.request.gap_ms)
+        self._event_bus.publish(
+            "tick-claimed",
+            "a scheduled run was claimed",
+            election=run.election,
+            job=run.job,
+            term=term,
+            nonce=run.nonce,
+        )
+
+    def _report_not_started(self, tick: ScheduledRunClaimer) -> None:
+        """Record in Redis and in the job history that a run was missed or its reservation failed.
+
+        Do nothing if this node just left the run to another node, or if the missed run is a false alarm.
+        """
+        report = tick.report(clock.now_ns())
+        if report is None:
+            return
+        is_followers_miss = report.run.state is RunState.MISSED and not tick.term
+        if not (is_followers_miss and self.is_false_miss(tick.request)):
+            self.history.record(report.run, report.gap_ms)
+            self.runs.report(report, tick.called_at)
+
+    def start_manual_run(self, request: JobClaimRequest) -> RunRecord:
+        """Record that an operator is starting a job manually, and return the new run.
+
+        If the job is already running and may not overlap, return the existing run instead.
+
+        Raises:
+            Refused: this node does not lead, or the agent is stopping.
+        """
+        holder = self._cluster.holder(request.election)
+        if holder is None or self._stopping:
+            raise Refused(f"{request.node} does not lead {request.election}: run the job on the leader")
+        if not request.overlaps:
+            if running := self.history.overlapping_run(request, self._cluster.recently_seen()):
+                return running.to_record(request.job_key)
+            if (claim := self._active_claims.get(request.job_key)) and claim.is_in_flight:
+                return claim.request.run(RunState.RUNNING, claim.term)
+        run = request.run(RunState.RUNNING, holder.term)
+        self.runs.add_local(run, request.called_at)
+        self.history.record(run, gap_ms=0)
+        self._event_bus.publish(
+            "manual-run", "a job was started manually", election=run.election, job=run.job, nonce=run.nonce
+        )
+        return run
+
+    def starting(self, election: str) -> set[str]:
+        """Return the names of the election's jobs that are about to start on this node.
+
+        This covers runs that are still being reserved in Redis. It also covers reserved runs whose
+        `leader once` process has not yet connected to the agent to report that the job is running.
+        """
+        requests = [tick.request for tick in self._claims if tick.is_in_flight]
+        claiming = {request.job for request in requests if request.election == election}
+        return claiming | self.runs.unconnected(election)

@@ -1,0 +1,430 @@
+"""The state machine that decides whether one call of `leader once` runs its job.
+
+A call is identified by its nonce. Only the leader claims a tick, at every instance, and wins with a majority
+of grants. An instance refuses a claim that does not list all starts it stores. The claimant checks these: a
+start called within the gap before or after this call belongs to the same tick. The agent does the I/O. See
+`leader/election/rules/__init__.py` for the safety argument and `runs.py` for the data.
+
+Two calls are compared by the wall clocks of their nodes. Cron uses the same clocks, so calls of one tick show
+the same time even if the clocks differ. An instance's report of a start's age is ignored: its clock may be
+set between the start and the first read, unnoticed by an agent that was restarted, frozen or partitioned.
+Only the nodes' clocks are required to be nearly right. One bound overrides both: no run was called after this
+agent first saw it.
+"""
+
+from dataclasses import dataclass, field
+from enum import StrEnum
+
+from leader.base.immutable import immutable
+from leader.claims.run_cache import CachedRun, RunCache
+from leader.claims.runs import (
+    FOREVER,
+    ClaimScheduledRun,
+    JobKey,
+    ReadRuns,
+    ReportRunOutcome,
+    RunOperationResult,
+    RunOperationVerdict,
+    RunRecord,
+    RunState,
+    TickOperation,
+)
+from leader.election.rules.calls import LeaseHolder, run_id_of
+from leader.election.rules.events import NS_PER_MS, Instant
+from leader.election.rules.quorum import JointQuorum
+
+
+@dataclass(slots=True)
+class JobClaimVoteTally:
+    """Count the Redis servers' votes on this node's request to start one scheduled run of a job."""
+
+    nonce: str
+    quorum: JointQuorum
+    _granted: dict[str, str] = field(default_factory=dict)
+    _already_stored: dict[str, str] = field(default_factory=dict)
+
+    def on_reply(self, instance: str, process: str, result: RunOperationResult) -> None:
+        """Record a Redis server's reply, replacing its previous vote."""
+        server = run_id_of(process)
+        self._granted.pop(instance, None)
+        self._already_stored.pop(instance, None)
+        if result.verdict is RunOperationVerdict.GRANTED:
+            self._granted[instance] = server
+        elif self._is_stored(result):
+            self._already_stored[instance] = server
+
+    def _is_stored(self, result: RunOperationResult) -> bool:
+        """Return whether a Redis reply shows that the server already stores this request's run as running."""
+        return result.verdict in (RunOperationVerdict.YOURS, RunOperationVerdict.SEEN) and any(
+            run.nonce == self.nonce and run.state is RunState.RUNNING for run in result.runs
+        )
+
+    def needs_grant(self, instance: str) -> bool:
+        """Return whether the Redis server `instance` has yet to reserve the job run for this request."""
+        return instance not in self._granted and instance not in self._already_stored
+
+    @property
+    def is_written(self) -> bool:
+        """Whether at least one Redis server is known to have reserved the scheduled run for this request."""
+        return bool(self._granted or self._already_stored)
+
+    def is_won(self, *, leads: bool) -> bool:
+        """Return whether a majority of Redis servers has reserved the scheduled run for this request.
+
+        This node must also still be the leader (`leads`), unless a majority already had the reservation.
+        In that case an earlier attempt succeeded, and only its response was lost.
+        """
+        stored = self._already_stored
+        return self.quorum.has_majority(stored | self._granted) and (
+            leads or self.quorum.has_majority(stored)
+        )
+
+
+class JobClaimDecision(StrEnum):
+    """The answer to a `leader once` process: start the job, or the reason not to."""
+
+    YOURS = "yours"
+    """Start the job."""
+    TAKEN = "taken"
+    """Another call has claimed this tick."""
+    OVERLAPS = "overlaps"
+    """The previous run is still running and overlap is not allowed."""
+    MISSED = "missed"
+    """The wait timed out and no claim was seen."""
+    DISABLED = "disabled"
+    """An operator has disabled the job."""
+
+
+@immutable
+class JobClaimRequest:
+    """A `leader once` process's request to start a scheduled run; `tick_ms` is when it was invoked."""
+
+    job: str
+    nonce: str
+    node: str
+    election: str
+    tick_ms: int
+    gap_ms: int
+    wait_ms: int
+    overlaps: bool = True
+    reruns_interrupted: bool = False
+    called_at: Instant = 0
+    """When `once` was called, on the clock it shares with the agent; 0 means now."""
+    by_hand: bool = False
+    """Whether a user sees the outcome at a terminal, so an unclaimed tick needs no alert."""
+
+    @property
+    def job_key(self) -> JobKey:
+        """The job's name and election."""
+        return self.job, self.election
+
+    def run(self, state: RunState, term: int = 0, age_ms: int = 0) -> RunRecord:
+        """Build the run record that Redis servers store for this request."""
+        return RunRecord(self.job, self.nonce, state, self.node, self.election, term, self.tick_ms, age_ms)
+
+
+@immutable
+class PerServerRunOperation:
+    """A request to one Redis server to read a job's runs, reserve a run or store a run's outcome."""
+
+    instance: str
+    operation: TickOperation
+
+
+@immutable
+class JobClaimClusterState:
+    """The cluster information needed to decide whether this node may start a scheduled run.
+
+    `holder` identifies this node's lease, or is None on a follower. `responsive` lists the Redis servers not
+    known to be down. `alive` lists the nodes seen within one lease period. `recently_seen` also covers nodes
+    whose agent may be restarting after a crash, since their jobs may still be running.
+    """
+
+    holder: LeaseHolder | None
+    responsive: frozenset[str]
+    alive: frozenset[str]
+    recently_seen: frozenset[str]
+
+
+class ScheduledRunClaimer:
+    """The state machine that decides whether one `leader once` process may start its job.
+
+    On the leader, it reserves the scheduled run on a majority of Redis servers. The agent calls `step` after
+    each event and at `wake_at`, and sends the returned requests. It adds each reply to the shared `RunCache`
+    and then calls `on_reply`, or calls `on_timeout` if there is none.
+    """
+
+    def __init__(
+        self, request: JobClaimRequest, quorum: JointQuorum, lease_ms: int, now: Instant, cache: RunCache
+    ) -> None:
+        self.request = request
+        self.decision: JobClaimDecision | None = None
+        self.term = 0
+        """The term of the latest claim, possibly by an earlier process, or 0."""
+        self.conflicting_run: RunRecord | None = None
+        """The other call's run that determined the decision."""
+        self.deadline = now + request.wait_ms * NS_PER_MS
+        self.called_at = min(request.called_at or now, now)
+        self._quorum = quorum
+        self._instances = quorum.instances
+        self._heartbeat_ns = lease_ms * NS_PER_MS // 3
+        self._cache = cache
+        self._tally = JobClaimVoteTally(request.nonce, quorum)
+        self._holder: LeaseHolder | None = None
+        self._due = dict.fromkeys(self._instances, now)
+        self._pending: dict[str, tuple[TickOperation, Instant]] = {}
+        self._tried: set[str] = set()
+        """Instances tried since leadership last changed; the timeout never cuts off a first attempt."""
+        self._replied: dict[str, Instant] = {}
+        """The send time of each instance's last answered request."""
+        self._rerunnable: set[str] = set()
+        """Interrupted runs that this call may run again, by nonce."""
+        self._evicted: set[str] = set()
+        """Starts that an instance reported but that newer runs have evicted from the cache."""
+        self._claimed_at: dict[str, set[str]] = {}
+        """By nonce, the instances that showed a run as running; reports are written everywhere."""
+
+    @property
+    def wake_at(self) -> Instant:
+        """The time by which the agent must call `step` again."""
+        moments = [self._due[instance] for instance in self._instances if self._may_request(instance)]
+        if not self._pending:
+            moments.append(self.deadline)
+        return min(moments, default=FOREVER)
+
+    @property
+    def is_in_flight(self) -> bool:
+        """Whether this node has asked Redis to reserve the run and the outcome is still open.
+
+        A leadership hand-over waits until the outcome is known.
+        """
+        is_claiming = any(isinstance(operation, ClaimScheduledRun) for operation, _ in self._pending.values())
+        return self.decision is None and (is_claiming or self._tally.is_written)
+
+    # Inputs.
+
+    def on_reply(self, instance: str, process: str, result: RunOperationResult, now: Instant) -> None:
+        """Count a Redis server's reply and schedule the next request to that server.
+
+        The caller must first add the job runs in `result` to the `RunCache`.
+        """
+        operation, self._replied[instance] = self._pending.pop(instance, (None, now))
+        for run in result.runs:
+            if run.nonce == self.request.nonce:
+                self.term = max(self.term, run.term)
+            elif run.state.is_start and self._cache.find(run) is None:
+                self._evicted.add(run.nonce)
+            if run.state is RunState.RUNNING:
+                self._claimed_at.setdefault(run.nonce, set()).add(instance)
+        self._tally.on_reply(instance, process, result)
+        is_refused = self._holder is not None and self._tally.needs_grant(instance)
+        self._due[instance] = now + (self._heartbeat_ns // 10 if is_refused else self._heartbeat_ns)
+        if isinstance(operation, ClaimScheduledRun) and result.verdict is RunOperationVerdict.STARTED:
+            shown = {run.nonce for run in result.runs if run.state.is_start}
+            if shown <= self._cleared_nonces() and not shown <= {*operation.cleared}:
+                self._due[instance] = now  # its starts are cleared now, so retry
+                self._tried.discard(instance)
+        if isinstance(operation, ReadRuns) and self._holder is not None and self.has_read_majority():
+            self._due = dict.fromkeys(self._instances, now)  # enough was seen to claim
+
+    def on_timeout(self, instance: str, now: Instant) -> None:
+        """Record a timeout; the Redis server may still have executed the request (rule R8 in DESIGN.md)."""
+        self._pending.pop(instance, None)
+        self._due[instance] = max(now, self._due[instance])
+
+    def on_published(self, run: RunRecord, now: Instant) -> None:
+        """Handle a job run that was announced over Pub/Sub.
+
+        If another process may have started the same scheduled run, schedule an immediate check in Redis.
+        """
+        if run.nonce == self.request.nonce:
+            self.term = max(self.term, run.term)
+            return
+        known = self._cache.find(run)
+        if known is not None and self._is_same_tick(known) and self._conflicting_start() is None:
+            self._due = {instance: min(due, now) for instance, due in self._due.items()}
+
+    def _age_ms(self, now: Instant) -> int:
+        """Return the time since `leader once` was called."""
+        return (now - self.called_at) // NS_PER_MS
+
+    # Other starts.
+
+    def _starts(self) -> tuple[CachedRun, ...]:
+        """Return the cached runs of this job that other `leader once` processes may have started."""
+        runs = self._cache.runs_of(*self.request.job_key)
+        return tuple(k for k in runs if k.run.state.is_start and k.run.nonce != self.request.nonce)
+
+    def _is_same_tick(self, known: CachedRun) -> bool:
+        """Return whether `known` and this request are for the same scheduled run of the job.
+
+        They are if they were invoked less than `request.gap_ms` apart. An interrupted run that this request
+        may retry does not count.
+        """
+        by_callers = self.called_at - (self.request.tick_ms - known.run.tick_ms) * NS_PER_MS
+        since = min(by_callers, known.first_seen_at)
+        is_near = abs(since - self.called_at) < self.request.gap_ms * NS_PER_MS
+        return is_near and known.run.nonce not in self._rerunnable
+
+    def _conflicting_start(self) -> RunRecord | None:
+        """Return the record showing that another process has started this scheduled run, if any.
+
+        Return None until a majority of the Redis servers has been queried. If the record came only from a
+        Pub/Sub message, they must be queried after that message, because they may know how the run ended.
+        """
+        for known in self._starts():
+            if self._is_same_tick(known) and self.has_read_majority(
+                -1 if known.is_confirmed else known.first_seen_at
+            ):
+                return known.run
+        return None
+
+    def _cleared_nonces(self) -> set[str]:
+        """Return the IDs of this job's runs that Redis should ignore when checking for a duplicate start.
+
+        These runs belong to other scheduled times, or they were interrupted and may be retried.
+        """
+        cleared = {known.run.nonce for known in self._starts() if not self._is_same_tick(known)}
+        return cleared | self._evicted
+
+    # Decisions.
+
+    def step(self, context: JobClaimClusterState, now: Instant) -> list[PerServerRunOperation]:
+        """Advance the state machine, and return the Redis requests to send now.
+
+        Once it is known whether the job may start, `decision` is set and no more requests are returned.
+        """
+        if self.decision is None and context.holder != self._holder:
+            self._restart_claim(context.holder, now)
+        self.decision = self.decision or self._decide(context, now)
+        if self.decision is not None:
+            return []
+        return [
+            self._build_request(instance, context, now)
+            for instance in self._instances
+            if self._is_due(instance, now)
+        ]
+
+    def reject(self, decision: JobClaimDecision, conflicting_run: RunRecord | None = None) -> None:
+        """Refuse to start the job for a reason that the caller found, such as the job being disabled."""
+        self.decision, self.conflicting_run = decision, conflicting_run
+
+    def report(self, now: Instant) -> ReportRunOutcome | None:
+        """Return the Redis operation that records why the job was not started, or None if none is needed.
+
+        The recorded state is MISSED if no node reserved the run. It is INTERRUPTED if this node reserved the
+        run on too few servers. If another process then ran the job instead, the state is TAKEN.
+        """
+        seen = self._cache.find(self.request.run(RunState.RUNNING))
+        is_written = self._tally.is_written or (seen is not None and seen.run.state.is_start)
+        is_lost = self.decision is JobClaimDecision.MISSED or is_written
+        if self.decision in (None, JobClaimDecision.YOURS) or not is_lost:
+            return None
+        state = RunState.MISSED
+        if is_written:
+            state = RunState.TAKEN if self._is_run_by_another() else RunState.INTERRUPTED
+        elif self.request.by_hand:
+            return None
+        return ReportRunOutcome(self.request.run(state, self.term, self._age_ms(now)), self.request.gap_ms)
+
+    def _is_run_by_another(self) -> bool:
+        """Return whether another `leader once` process has definitely won the right to start this run.
+
+        If two processes split the votes, neither has won, and both are recorded as interrupted.
+        """
+        start = self._conflicting_start()
+        if self.decision is not JobClaimDecision.TAKEN or start is None:
+            return False
+        is_won = self._quorum.spare_votes(self._claimed_at.get(start.nonce, ())) >= 0
+        return start.state.is_end or (is_won and start.state is not RunState.TAKEN)
+
+    def _restart_claim(self, holder: LeaseHolder | None, now: Instant) -> None:
+        """Begin reserving the scheduled run again after a leadership change, discarding earlier votes."""
+        self._holder = holder
+        self._tally = JobClaimVoteTally(self.request.nonce, self._quorum)
+        self._tried.clear()
+        for instance in self._instances:
+            self._due[instance] = now
+
+    def _decide(self, context: JobClaimClusterState, now: Instant) -> JobClaimDecision | None:
+        """Decide whether the job may start, or return None if it is too early to tell.
+
+        Any other run that prevents the start is stored in `conflicting_run`.
+        """
+        if self.request.reruns_interrupted:
+            self._mark_rerunnable(context)
+        start = self._conflicting_start()
+        untried = any(self._tally.needs_grant(instance) for instance in context.responsive - self._tried)
+        is_pending = untried or bool(self._pending.keys() & context.responsive)
+        self.conflicting_run = start or self._overlapping_run(context)
+        if start is not None and not self._may_be_rerun(start):
+            return JobClaimDecision.TAKEN
+        if start is None and self._tally.is_won(leads=context.holder is not None):
+            return None if is_pending else JobClaimDecision.YOURS
+        if start is None and self.conflicting_run:
+            return JobClaimDecision.OVERLAPS
+        if now < self.deadline or is_pending:
+            return None
+        self.conflicting_run = start or next((k.run for k in self._starts() if self._is_same_tick(k)), None)
+        return JobClaimDecision.TAKEN if self.conflicting_run else JobClaimDecision.MISSED
+
+    def _may_be_rerun(self, start: RunRecord) -> bool:
+        """Return whether the job may need to run again although another process has already started it.
+
+        That is the case if retries of interrupted runs are enabled, and the other process's run (`start`)
+        was interrupted or has not finished yet.
+        """
+        return self.request.reruns_interrupted and start.state in (RunState.RUNNING, RunState.INTERRUPTED)
+
+    def _mark_rerunnable(self, context: JobClaimClusterState) -> None:
+        start = self._conflicting_start()
+        if start is None:
+            return
+        is_dead = start.state is RunState.RUNNING and start.node not in context.alive
+        if start.state is RunState.INTERRUPTED or is_dead:
+            self._rerunnable.add(start.nonce)
+
+    def _overlapping_run(self, context: JobClaimClusterState) -> RunRecord | None:
+        """Return another run of the job that is still active, if the job forbids overlapping runs.
+
+        A Redis server must confirm that the run is active. The local cache is not enough, because it still
+        shows a finished run as active if Redis lost the result. Data loss does not hide a run that is really
+        active, because its node writes it to Redis again.
+        """
+        if self.request.overlaps or not self.has_read_majority():
+            return None
+        running = (known.run for known in self._starts() if known.run.state is RunState.RUNNING)
+        shown = (run for run in running if run.nonce in self._claimed_at)
+        return next((run for run in shown if run.node in context.recently_seen), None)
+
+    def has_read_majority(self, since: Instant = -1) -> bool:
+        """Return whether a majority of the Redis servers has answered requests sent after `since`."""
+        return self._quorum.spare_votes(name for name, at in self._replied.items() if at > since) >= 0
+
+    def _is_due(self, instance: str, now: Instant) -> bool:
+        return self._may_request(instance) and self._due[instance] <= now
+
+    def _may_request(self, instance: str) -> bool:
+        return instance not in self._pending and (self._holder is None or self._tally.needs_grant(instance))
+
+    def _build_request(
+        self, instance: str, context: JobClaimClusterState, now: Instant
+    ) -> PerServerRunOperation:
+        """Build the next request to the Redis server `instance` for claiming a scheduled job run.
+
+        The leader asks to reserve the run, while followers only read the job's stored runs. If overlapping
+        runs are forbidden, the leader must first read from a majority. Requests to the same server are
+        spaced out, so that an immediate failure does not cause a busy loop.
+        """
+        operation: TickOperation = ReadRuns()
+        if context.holder is not None and (self.request.overlaps or self.has_read_majority()):
+            self.term = context.holder.term
+            run = self.request.run(RunState.RUNNING, self.term, self._age_ms(now))
+            operation = ClaimScheduledRun(
+                context.holder, run, self.request.gap_ms, tuple(sorted(self._cleared_nonces()))
+            )
+        if context.holder is None or isinstance(operation, ClaimScheduledRun):
+            self._tried.add(instance)
+        self._pending[instance] = operation, now
+        self._due[instance] = now + self._heartbeat_ns // 10
+        return PerServerRunOperation(instance, operation)

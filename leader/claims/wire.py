@@ -1,0 +1,150 @@
+"""Encoding of arguments and decoding of replies for `jobs.lua`, without I/O.
+
+As in `wire.py`, replies are untrusted.
+"""
+
+from collections.abc import Sequence
+from functools import lru_cache
+
+from leader.claims.runs import (
+    MAX_JOBS,
+    MAX_STORED_RUNS,
+    ClaimScheduledRun,
+    JobRunsRedisRequest,
+    JobsLuaScriptReply,
+    ReadRuns,
+    ReportRunOutcome,
+    RunOperationResult,
+    RunOperationVerdict,
+    RunRecord,
+    RunState,
+)
+from leader.election.rules.calls import RECORD_FORMAT
+from leader.election.wire import (
+    ClusterRedisKeyspace,
+    parse_signed,
+    parse_timestamp_ms,
+    parse_unsigned,
+    require_list,
+    require_name,
+    require_process_id,
+    require_string,
+    require_strings,
+)
+
+_MAX_EXIT_CODE = 255
+_FIRST_RECORD = 2
+_REPLY_PARTS = 3
+_NO_RUN = ("", "", "", "", "0", "0", "0", "0", "0")
+
+
+def encode(
+    caller: ClusterRedisKeyspace, calls: Sequence[JobRunsRedisRequest], sent_ms: int
+) -> tuple[list[str], list[str]]:
+    """Build KEYS and ARGV for the Redis Lua script that claims job runs and records their results.
+
+    `sent_ms` is the estimated current time on the Redis server, or 0 if unknown.
+    """
+    claims = [call.operation for call in calls if isinstance(call.operation, ClaimScheduledRun)]
+    elections = list(dict.fromkeys(claim.run.election for claim in claims))
+    keys = [caller.jobs_key, *(caller.record_key(election) for election in elections)]
+    arguments = [str(RECORD_FORMAT), caller.jobs_channel, str(MAX_STORED_RUNS), str(MAX_JOBS), str(sent_ms)]
+    for call in calls:
+        arguments += _encode_call(call, elections)
+    return keys, arguments
+
+
+def _encode_call(call: JobRunsRedisRequest, elections: list[str]) -> list[str]:
+    match call.operation:
+        case ReadRuns():
+            return ["look", call.job, *_NO_RUN, "0", "0", "", ""]
+        case ReportRunOutcome(run, gap_ms):
+            return ["report", call.job, *_encode_run(run), str(gap_ms), "0", "", ""]
+        case ClaimScheduledRun(holder, run, gap_ms, judged):
+            index = elections.index(run.election) + _FIRST_RECORD
+            return [
+                "claim",
+                call.job,
+                *_encode_run(run),
+                str(gap_ms),
+                str(index),
+                str(holder),
+                ",".join(("", *judged, "")),
+            ]
+
+
+def _encode_run(run: RunRecord) -> tuple[str, ...]:
+    numbers = (run.term, run.tick_ms, run.age_ms, run.duration_ms, run.code)
+    return (run.nonce, run.state, run.node, run.election, *map(str, numbers))
+
+
+def decode(reply: object, calls: Sequence[JobRunsRedisRequest]) -> JobsLuaScriptReply:
+    """Decode the Redis reply to the job requests in `calls`, such as requests to claim a scheduled run.
+
+    Raises:
+        ValueError: the reply is malformed or does not match `calls`.
+    """
+    parts = require_list(reply)
+    if len(parts) != _REPLY_PARTS:
+        raise ValueError(f"a reply of {len(parts)} parts")
+    answers = require_list(parts[2])
+    if len(answers) != len(calls):
+        raise ValueError(f"{len(answers)} answers to {len(calls)} calls")
+    return JobsLuaScriptReply(
+        require_process_id(require_string(parts[1])),
+        tuple(_decode_answer(require_list(answer)) for answer in answers),
+    )
+
+
+def _decode_answer(parts: list[object]) -> RunOperationResult:
+    verdict, *runs = parts
+    if len(runs) > MAX_JOBS * MAX_STORED_RUNS:
+        raise ValueError(f"{len(runs)} runs")
+    return RunOperationResult(
+        RunOperationVerdict(require_string(verdict)), tuple(decode_run(run) for run in runs)
+    )
+
+
+def decode_digests(reply: object) -> dict[str, str]:
+    """Decode the reply of `run_digests.lua`, or raise ValueError."""
+    fields = require_strings(reply)
+    if len(fields) > 2 * MAX_JOBS:
+        raise ValueError(f"{len(fields) // 2} jobs")
+    return dict(zip(map(_shared_name, fields[::2]), fields[1::2], strict=True))
+
+
+def decode_run(values: object) -> RunRecord:
+    """Decode a run from a reply or a Pub/Sub message, or raise ValueError."""
+    fields = require_strings(values)
+    if len(fields) != len(_NO_RUN) + 1:
+        raise ValueError(f"a run of {len(fields)} fields")
+    *start, age_ms, duration_ms, code = fields
+    return RunRecord(
+        *_decode_start(tuple(start)),
+        age_ms=parse_signed(age_ms),
+        duration_ms=parse_unsigned(duration_ms),
+        code=parse_unsigned(code, _MAX_EXIT_CODE),
+    )
+
+
+_shared_name = lru_cache(maxsize=2 * MAX_JOBS)(require_name)
+"""Thousands of cached runs share one copy of each name."""
+
+
+@lru_cache(maxsize=128)
+def _decode_start(fields: tuple[str, ...]) -> tuple[str, str, RunState, str, str, int, int]:
+    """Parse the leading fields of a job run's record in Redis.
+
+    They are the job name, run ID, state, node, election, term and invocation time. The result is cached,
+    because successive replies repeat the same runs.
+    """
+    job, nonce, state, node, election, term, tick_ms = fields
+    return (
+        _shared_name(job),
+        require_name(nonce),
+        RunState(state),
+        _shared_name(node),
+        _shared_name(election),
+        parse_unsigned(term),
+        parse_timestamp_ms(tick_ms),
+    )

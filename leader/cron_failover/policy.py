@@ -1,0 +1,208 @@
+"""The rules by which leadership goes to a node whose cron can start the jobs.
+
+1. A candidate that is known not to be cron-ready ranks last, and no leader is preempted for it. Each node
+   decides this for itself and publishes it, so all nodes use the same order.
+2. A leader that stays not cron-ready for a grace period hands over to a node that has been ready for 30 s.
+3. If that could do harm, it keeps leading and publishes a `CronHandoverBlockReason`, which raises an alert.
+
+No rule makes a node ineligible, so none leaves an election without a leader, and safety depends on none.
+Leadership cannot cycle: rule 2 moves it only to a ready node, and rule 1 keeps preemption from moving it
+back. An older agent does not know rule 1, which is why it blocks rule 2.
+"""
+
+from dataclasses import dataclass
+
+from leader.cron_failover.readiness import CronHandoverBlockReason, CronReadiness, CronReadinessReport
+from leader.election.rules.events import NS_PER_MS, CandidateNode, CronReadinessObserved, Instant
+from leader.election.rules.successors import PreemptionPolicy, is_live
+
+GRACE_NS = 9000 * NS_PER_MS
+"""Outlasts an outage of 5 s whose end is noticed up to 4 s late."""
+MIN_READY_MS = 30_000
+SILENT_HANDOVER_INTERVAL_NS = 600_000 * NS_PER_MS
+"""Silence is indirect evidence, and its cause may be the same on every node."""
+RANK_HOLD_NS = 30_000 * NS_PER_MS
+"""How long a node still ranks last without evidence, as during a rescan or a restart of either node."""
+
+
+@dataclass(slots=True)
+class SavedCronHandoverState:
+    """The state used to decide whether a leader with a broken cron steps down; it survives agent restarts."""
+
+    pinned_term: int = 0
+    """The term for which an operator chose this node although it was not ready."""
+    silent_term: int = 0
+    """The last term that any node gave up because its cron was silent."""
+    silent_limit_until: Instant = 0
+    ranks_last_until: Instant = 0
+
+
+class CronHandoverPolicy:
+    """The policy that moves leadership away from a node whose cron cannot start jobs."""
+
+    def __init__(self, election: str, lease_ns: int) -> None:
+        self.memory = SavedCronHandoverState()
+        self.successors = PreemptionPolicy(election, 0, MIN_READY_MS, lease_ns)
+        """Tracks how long other nodes have been ready, and backs off if they fail to take over."""
+        self._lease_ns = lease_ns
+        self._observed = CronReadinessObserved(CronReadiness.UNKNOWN)
+        self._fault_since: Instant | None = None
+        """The first fault since the node was last ready. The unknown state of a rescan does not reset it."""
+        self._candidates: tuple[CandidateNode, ...] = ()
+        self._ready: list[CandidateNode] = []
+        self._others_have_lines = False
+        self._chosen_at: Instant | None = None
+        self._own_silent_term = 0
+
+    # Inputs.
+
+    def observe(self, observed: CronReadinessObserved, term: int, now: Instant) -> None:
+        """Record whether this node's cron can start jobs.
+
+        `term` is the current election term number if this node is the leader, and 0 otherwise.
+        """
+        if observed.state.is_fault and self._fault_since is None:
+            self._fault_since = now
+        self._observed = observed
+        if term and self._chosen_at is not None and now - self._chosen_at < self._lease_ns + GRACE_NS:
+            self.memory.pinned_term, self._chosen_at = term, None
+        if observed.state is CronReadiness.READY:
+            self.memory.pinned_term = self.memory.ranks_last_until = 0
+            self._fault_since = None
+        self._update_rank(now)
+
+    def update_candidates(self, candidates: tuple[CandidateNode, ...], now: Instant) -> None:
+        """Record which other candidates for leader have a working cron.
+
+        If this node's cron is broken and a live candidate's cron is more likely to work, this node becomes
+        the last choice for leader.
+        """
+        self._candidates = candidates
+        self._ready = [c for c in candidates if c.cron and c.cron.state is CronReadiness.READY]
+        self._others_have_lines = any(c.cron and c.cron.state.has_lines for c in candidates)
+        self.successors.update_candidates(self._ready, now)
+        for other in candidates:
+            if other.cron and other.cron.silent_term > self.memory.silent_term:
+                self._limit_silent_handovers(other.cron.silent_term, other.seen_at)
+        self._update_rank(now)
+
+    def on_chosen(self, now: Instant) -> None:
+        """Record that an operator chose this node as the next leader.
+
+        The node then keeps that leadership even though its cron is broken.
+        """
+        self._chosen_at = now
+
+    # Rule 1.
+
+    def ranks_last(self, now: Instant) -> bool:
+        """Return whether this node is a last choice for leader because its cron cannot start jobs.
+
+        That applies only while another candidate's cron works or may work.
+        """
+        return now < self.memory.ranks_last_until
+
+    def _update_rank(self, now: Instant) -> None:
+        hold_ns = max(RANK_HOLD_NS, self._lease_ns)
+        if self.ranks_last(now + hold_ns) or not self.has_fault():
+            return
+        if any(is_live(c, now, self._lease_ns) and self._is_better(c.cron) for c in self._candidates):
+            self.memory.ranks_last_until = now + 2 * hold_ns  # renewed halfway, as each change is saved
+
+    def _is_better(self, other: CronReadinessReport | None) -> bool:
+        """Return whether another node's cron is more likely than this node's cron to start the jobs.
+
+        That is so if the other node reports no cron fault. It is also so if the other cron only missed a run
+        and may have recovered, while this node has a definite fault such as a stopped cron.
+        """
+        if other is None or not other.state.is_fault:
+            return True
+        return other.state is CronReadiness.SILENT and self._observed.state is not CronReadiness.SILENT
+
+    def has_fault(self) -> bool:
+        """Return whether the election has cron jobs and this node's cron cannot start them."""
+        return self._observed.state.is_fault and self._has_cron_jobs()
+
+    def fault_of(self, node: str) -> CronReadiness | None:
+        """Return the reason why another node's cron cannot start the election's jobs.
+
+        Return None if no fault is known, or if the election has no cron jobs.
+        """
+        report = next((other.cron for other in self._candidates if other.node == node), None)
+        return report.state if report and report.state.is_fault and self._has_cron_jobs() else None
+
+    def _has_cron_jobs(self) -> bool:
+        return self._others_have_lines or self._observed.state.has_lines
+
+    # Rules 2 and 3.
+
+    def handover_at(self, led_since: Instant) -> Instant | None:
+        """Return when this leader should step down because its cron is broken, or None if cron works.
+
+        A new leader first waits for a grace period after `led_since`, the time at which it became leader.
+        News that cancels the step-down may still arrive: an operator may have chosen this node on purpose,
+        or the previous leader's cron may also have missed a run.
+        """
+        if self._fault_since is None or not self.has_fault():
+            return None
+        if self._observed.state is CronReadiness.SILENT:
+            return led_since + max(GRACE_NS, self._lease_ns)
+        return max(led_since, self._fault_since) + GRACE_NS
+
+    def begin_handover(self, term: int, led_since: Instant, now: Instant) -> str | None:
+        """Start moving leadership away from this node because its cron is broken; return the successor.
+
+        Return None if the hand-over is not due or is blocked. This node has led `term` since `led_since`.
+        """
+        if not self._is_due(led_since, now) or self._blocker(term, led_since, now):
+            return None
+        successor = self._successor(led_since, now)
+        assert successor is not None
+        self.successors.begin_attempt(successor, term, now)
+        if self._observed.state is CronReadiness.SILENT:
+            self._own_silent_term = term
+            self._limit_silent_handovers(term, now)
+        return successor
+
+    def report(self, term: int, led_since: Instant, now: Instant) -> CronReadinessReport:
+        """Build the report that tells the other nodes whether this node's cron can start jobs.
+
+        `term` is the election term that this node has led since `led_since`, or 0 if it is not the leader.
+        """
+        return CronReadinessReport(
+            self._observed.state,
+            self.ranks_last(now),
+            self._blocker(term, led_since, now) if term and self._is_due(led_since, now) else None,
+            self._own_silent_term if now < self.memory.silent_limit_until else 0,
+        )
+
+    def _is_due(self, led_since: Instant, now: Instant) -> bool:
+        due_at = self.handover_at(led_since)
+        return due_at is not None and now >= due_at
+
+    def _blocker(self, term: int, led_since: Instant, now: Instant) -> CronHandoverBlockReason | None:
+        observed, is_silent = self._observed, self._observed.state is CronReadiness.SILENT
+        alive = (c for c in self._candidates if c.priority > 0 and now - c.seen_at < self._lease_ns)
+        conditions = {
+            CronHandoverBlockReason.OPERATOR: term == self.memory.pinned_term,
+            CronHandoverBlockReason.HOOKS: observed.has_hooks,
+            CronHandoverBlockReason.GUARD: observed.has_guard,
+            CronHandoverBlockReason.EXTERNAL_JOBS: observed.has_external_jobs,
+            CronHandoverBlockReason.OLDER_NODE: any(other.cron is None for other in alive),
+            CronHandoverBlockReason.NO_SUCCESSOR: self._successor(led_since, now) is None,
+            CronHandoverBlockReason.RATE_LIMIT: is_silent and now < self.memory.silent_limit_until,
+        }
+        return next((blocker for blocker, applies in conditions.items() if applies), None)
+
+    def _successor(self, led_since: Instant, now: Instant) -> str | None:
+        """Choose a node with a working cron as the next leader, or return None.
+
+        After a failed hand-over, none is chosen until a backoff delay has passed since `led_since`.
+        """
+        if self.successors.is_backing_off:
+            return self.successors.choose(self._ready, led_since, now)
+        return self.successors.best_stable(self._ready, now)
+
+    def _limit_silent_handovers(self, term: int, since: Instant) -> None:
+        self.memory.silent_term = term
+        self.memory.silent_limit_until = since + SILENT_HANDOVER_INTERVAL_NS

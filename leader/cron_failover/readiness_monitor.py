@@ -1,0 +1,197 @@
+"""The I/O that makes leadership follow cron: it passes this node's cron state to the elections.
+
+The decisions are in `leader/cron_failover/detector.py` and `cron_policy.py`.
+"""
+
+import asyncio
+import contextlib
+import logging
+
+from leader.base import clock
+from leader.base.event_bus import AgentEventBus
+from leader.base.immutable import immutable
+from leader.base.scheduling import CoalescingTimer, RedisHeartbeatSchedule
+from leader.claims.coordinator import JobCoordinator
+from leader.claims.tick_claim import JobClaimRequest
+from leader.config.model import Config
+from leader.cron_failover.detector import CronReadinessDetector, next_call_timeout
+from leader.cron_failover.readiness import CronReadiness, NodeCronReadinessFault, cron_faults
+from leader.cron_failover.state_file import CronFailoverStateFile, SavedCronFailoverState
+from leader.election.driver import ElectionDriver
+from leader.election.rules.calls import HandoverAnnouncement
+from leader.election.rules.events import NS_PER_MS, CronReadinessObserved, Instant, OperatorChoseThisNode
+from leader.election.worker import RedisElectionWorker, responding_workers
+from leader.inventory.local_inventory import LocalCrontabInventory
+from leader.node.membership import NodeRegistry
+from leader.redis_client.problems import RedisNoReplyError, RedisRefusalError
+
+FAULT_INTERVAL_NS = 4 * clock.SECOND_NS
+IDLE_INTERVAL_NS = 7 * clock.SECOND_NS
+"""Faults arrive as events, so until then polling only shows the detector that the agent has not stalled."""
+
+
+@immutable
+class CronReadinessDependencies:
+    """The agent components needed to monitor whether cron can start this node's jobs."""
+
+    config: Config
+    driver: ElectionDriver
+    inventory: LocalCrontabInventory
+    jobs: JobCoordinator
+    registry: NodeRegistry
+    event_bus: AgentEventBus
+    heartbeats: RedisHeartbeatSchedule
+
+
+class CronReadinessMonitor:
+    """Monitor whether cron can start this node's jobs, so that leadership moves away if it cannot.
+
+    This covers the elections in which the node is a candidate and `follow_cron` is on.
+    """
+
+    def __init__(self, context: CronReadinessDependencies, memory_file: CronFailoverStateFile) -> None:
+        self._context = context
+        self._node = context.config.node.name
+        self._lease_ns = context.config.quorum.held_lease_ms * NS_PER_MS
+        self._electors = context.driver.electors
+        self._memory_file = memory_file
+        saved = memory_file.load()
+        self._memories = {
+            name: saved.get(name) or SavedCronFailoverState()
+            for name, election in context.config.elections.items()
+            if election.follow_cron and election.priority > 0
+        }
+        self._detectors: dict[str, CronReadinessDetector] = {}
+        for name, memory in self._memories.items():
+            self._detectors[name] = CronReadinessDetector(name, memory.evidence, clock.now_ns())
+            self._electors[name].cron_policy.memory = memory.handovers
+        self._observed = dict.fromkeys(self._detectors, CronReadinessObserved(CronReadiness.UNKNOWN))
+        self._logged_faults: dict[str, NodeCronReadinessFault] = {}
+        self._cron_pid: int | None = None
+        self._timer = CoalescingTimer(self._update)
+        context.jobs.call_listeners.append(self._on_call)
+
+    async def run(self) -> None:
+        """Check whether cron can start jobs, periodically and after crontab changes, until cancelled."""
+        self._context.inventory.subscribe(self._timer.flush)
+        try:
+            self._timer.flush()
+            while True:
+                await self._context.heartbeats.poll(IDLE_INTERVAL_NS, self._check_for_fault)
+                await self._context.heartbeats.poll(FAULT_INTERVAL_NS, lambda: not self._check_for_fault())
+        finally:
+            self._timer.cancel()
+            self._memory_file.save(self._memories)
+
+    def _check_for_fault(self) -> bool:
+        self._timer.flush()
+        return any(self._electors[election].cron_policy.has_fault() for election in self._detectors)
+
+    def faults(self) -> list[NodeCronReadinessFault]:
+        """Return the problems that keep cron from starting jobs on live nodes, this node's first."""
+        now = clock.now_ns()
+        faults = self._own_faults(now)
+        for node, (seen_at, entry) in sorted(self._context.registry.nodes().items()):
+            if node != self._node and now - seen_at < self._lease_ns:
+                faults += cron_faults(node, entry.readiness or {})
+        return faults
+
+    def _own_faults(self, now: Instant) -> list[NodeCronReadinessFault]:
+        return cron_faults(
+            self._node, {name: self._electors[name].cron_report(now) for name in self._detectors}
+        )
+
+    # Observations.
+
+    def _on_call(self, request: JobClaimRequest) -> None:
+        detector, now = self._detectors.get(request.election), clock.now_ns()
+        if detector is not None and not request.by_hand:
+            detector.on_call(request.job, now, leads=self._electors[request.election].leads(now))
+
+    def _update(self) -> None:
+        """Check whether cron can start this node's jobs, and schedule the next check.
+
+        Send the result to each election's state machine if it changed or a leadership handover is pending.
+        """
+        now, wall_ms = clock.now_ns(), clock.wall_ms()
+        daemon = self._context.inventory.cron_daemon
+        if daemon is not None and daemon.pid != self._cron_pid:
+            self._cron_pid = daemon.pid
+            for detector in self._detectors.values():
+                detector.on_cron_restarted(now)
+        deadlines = []
+        for election in self._detectors:
+            elector, observed = self._electors[election], self._observe(election, now, wall_ms)
+            if observed != self._observed[election] or elector.cron_handover_at(now) is not None:
+                self._observed[election] = observed
+                self._context.driver.feed(election, observed)
+            deadlines.append(elector.cron_handover_at(now) or now)
+            if observed.state is CronReadiness.READY:
+                deadlines.append(next_call_timeout(now, wall_ms))
+        if pending := [deadline for deadline in deadlines if deadline > now]:
+            self._timer.schedule((min(pending) - now) / clock.SECOND_NS)
+        self._log_changes(now)
+        self._memory_file.save(self._memories)
+
+    def _observe(self, election: str, now: Instant, wall_ms: int) -> CronReadinessObserved:
+        context, detector = self._context, self._detectors[election]
+        node = context.inventory.current
+        if node.inventory and node.inventory.skips_running_lines and context.jobs.runs.running(election):
+            detector.on_job_running(now)
+        return CronReadinessObserved(
+            detector.observe(node, now, wall_ms),
+            has_hooks=election in context.driver.hooks.elections,
+            has_guard=not context.driver.guards.are_gone(election),
+            has_external_jobs=detector.has_external_jobs(now),
+        )
+
+    def _log_changes(self, now: Instant) -> None:
+        publish, logged = self._context.event_bus.publish, self._logged_faults
+        for fault in self._own_faults(now):
+            if logged.get(fault.election) != fault:
+                logged[fault.election] = fault
+                publish(
+                    "cron-not-ready",
+                    fault.message,
+                    level=logging.WARNING if fault.blocker or fault.state.has_lines else logging.INFO,
+                    election=fault.election,
+                    why=str(fault.state),
+                )
+        for election in [name for name in logged if self._observed[name].state is CronReadiness.READY]:
+            del logged[election]
+            publish("cron-ready", "cron on this node can start the jobs again", election=election)
+
+    # Successor confirmation.
+
+    async def confirm_successor(self, election: str, successor: str, *, is_chosen: bool) -> str:
+        """Return a warning if cron cannot start jobs on the new leader, `successor`; otherwise "".
+
+        Such a node normally gives up the leadership again. If the operator chose the node explicitly
+        (`is_chosen`), this method also tells it to keep leading.
+
+        That message is encoded as a handover from the node to itself, for compatibility with older agents.
+        """
+        state = self._electors[election].cron_policy.fault_of(successor)
+        if state is None:
+            return ""
+        cause = state.describe(successor, election)
+        if not is_chosen:
+            return f"{cause}: no cron job runs until a node that is ready takes over"
+        announcement = HandoverAnnouncement(successor, {election: successor})
+        workers = responding_workers(self._context.driver.workers, clock.now_ns())
+        await asyncio.gather(*(self._announce(worker, announcement) for worker in workers))
+        return f"{cause}: no cron job runs until you fix that or run `leader step-down` there"
+
+    async def _announce(self, worker: RedisElectionWorker, announcement: HandoverAnnouncement) -> None:
+        with contextlib.suppress(RedisNoReplyError, RedisRefusalError):
+            await worker.instance.announce(announcement, self._lease_ns // 10)
+
+    def on_announcement(self, announcement: HandoverAnnouncement) -> None:
+        """Handle a message that an operator chose this node to lead even though its cron is not working.
+
+        All other handover announcements are ignored.
+        """
+        for election, successor in announcement.successors.items():
+            if announcement.node == successor == self._node and election in self._detectors:
+                self._context.driver.feed(election, OperatorChoseThisNode())
+                self._timer.flush()

@@ -1,0 +1,79 @@
+"""The file that carries the evidence for and against a cron hand-over across a restart of the agent.
+
+Its times are on the boot clock, so it is valid for one boot.
+"""
+
+import json
+from dataclasses import asdict, field
+from pathlib import Path
+from typing import Any
+
+from leader.base import files
+from leader.base.immutable import immutable
+from leader.base.logs import log
+from leader.cron_failover.detector import SavedCronObservations
+from leader.cron_failover.policy import SavedCronHandoverState
+
+FILE_NAME = "cron-memory.json"
+MAX_BYTES = 4 * 1024 * 1024
+
+
+@immutable
+class SavedCronFailoverState:
+    """The state for moving one election's leadership away from a broken cron, kept across agent restarts.
+
+    `evidence` holds the observations of this node's cron, and `handovers` tracks the resulting leader
+    changes. Both are updated in place.
+    """
+
+    evidence: SavedCronObservations = field(default_factory=SavedCronObservations)
+    handovers: SavedCronHandoverState = field(default_factory=SavedCronHandoverState)
+
+
+_EMPTY = SavedCronFailoverState()
+
+
+class CronFailoverStateFile:
+    """The file that keeps each election's cron failures and resulting handovers across agent restarts."""
+
+    def __init__(self, runtime: Path, boot: str) -> None:
+        self._path = runtime / FILE_NAME
+        self._boot = boot
+        self._saved: dict[str, Any] = {}
+
+    def load(self) -> dict[str, SavedCronFailoverState]:
+        """Return the saved cron failures and resulting leadership handovers, by election.
+
+        The result is empty if the file is missing, damaged or from before the last reboot.
+        """
+        try:
+            document = json.loads(files.read_limited(self._path, MAX_BYTES))
+            self._saved = document["elections"] if document["boot"] == self._boot else {}
+            return {election: _decode(values) for election, values in self._saved.items()}
+        except (OSError, ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError):
+            return {}
+
+    def save(self, memories: dict[str, SavedCronFailoverState]) -> None:
+        """Save each election's cron failures and resulting leadership handovers, if they have changed."""
+        elections = {election: asdict(memory) for election, memory in memories.items() if memory != _EMPTY}
+        if elections == self._saved:
+            return
+        self._saved = elections
+        try:
+            files.replace(self._path, json.dumps({"boot": self._boot, "elections": elections}), durably=False)
+        except OSError as error:
+            log.warning(
+                "%s cannot be written (%s): free up space in the runtime directory",
+                self._path,
+                error.strerror,
+            )
+
+
+def _decode(values: dict[str, Any]) -> SavedCronFailoverState:
+    silent_at, jobs = values["evidence"]["silent_at"], values["evidence"]["external_jobs"]
+    return SavedCronFailoverState(
+        SavedCronObservations(
+            None if silent_at is None else int(silent_at), {job: int(at) for job, at in jobs.items()}
+        ),
+        SavedCronHandoverState(**{name: int(value) for name, value in values["handovers"].items()}),
+    )

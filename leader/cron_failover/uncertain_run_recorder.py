@@ -1,0 +1,323 @@
+"""Record the `is-leader` lines that were due while no node led. `cron_failover/uncertain_runs.py` finds them.
+
+Every node that observed the period keeps a report for `leader history`. Only the new leader publishes the
+event, so that the cluster sends one notification. A leader also reports interruptions of its own cron.
+"""
+
+import asyncio
+import json
+import logging
+from collections import deque
+from dataclasses import asdict
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from leader.base import clock
+from leader.base.event_bus import AgentEvent, AgentEventBus
+from leader.base.files import MAX_STATE_FILE_BYTES, read_limited, replace
+from leader.base.logs import log
+from leader.base.scheduling import RedisHeartbeatSchedule, run_in_thread
+from leader.config.model import Config
+from leader.cron_failover.handover import is_leader_lines
+from leader.cron_failover.readiness import CronReadiness
+from leader.cron_failover.uncertain_run_reports import build_report, describe_change, describe_interruption
+from leader.cron_failover.uncertain_runs import (
+    MAX_CALL_DELAY_MS,
+    LastKnownLeader,
+    LeaderCronOutageTracker,
+    LeaderlessPeriod,
+    LeaderlessPeriodTracker,
+    PossiblyMissedRunsReport,
+    find_uncertain_runs,
+)
+from leader.election.driver import ElectionDriver
+from leader.election.rules.calls import LeaseHolder, LeaseRecord, LeaseState
+from leader.election.rules.elector import Elector
+from leader.election.rules.events import NS_PER_MS, LeadershipEndCause
+from leader.inventory.cron_interruptions import CronInterruptionDetector
+from leader.inventory.local_inventory import POLL_INTERVAL_NS, LocalCrontabInventory
+from leader.inventory.model import NodeCronSnapshot
+from leader.inventory.schedule import MINUTE_MS
+from leader.node.history_recorder import last_renewal, sees_majority
+from leader.node.membership import NodeRegistry
+
+FILE = "uncertain-runs.json"
+MAX_REPORTS = 100
+
+
+class PossiblyMissedRunRecorder:
+    """Recorder of cron jobs that may have been skipped because no node led at their scheduled time.
+
+    It covers crontab lines of the form `leader is-leader && job`. A leader with a broken cron counts as none.
+    """
+
+    def __init__(
+        self,
+        config: Config,
+        directory: Path,
+        driver: ElectionDriver,
+        inventory: LocalCrontabInventory,
+        event_bus: AgentEventBus,
+        registry: NodeRegistry,
+    ) -> None:
+        self._node, self._cluster = config.node.name, config.cluster
+        self._path = directory / FILE
+        self._driver = driver
+        self._inventory = inventory
+        self._event_bus = event_bus
+        self._registry = registry
+        leaders, reports = _load(self._path, self._cluster)
+        self._reports = deque(reports, maxlen=MAX_REPORTS)
+        self._trackers = {
+            name: LeaderlessPeriodTracker(self._node, config.quorum.held_lease_ms, leaders.get(name))
+            for name in driver.electors
+        }
+        self._cron_outages = {
+            name: LeaderCronOutageTracker(name, config.quorum.held_lease_ms) for name in driver.electors
+        }
+        self._interruptions = {name: CronInterruptionDetector(name) for name in driver.electors}
+        self._pending: deque[tuple[str, LeaderlessPeriod]] = deque(maxlen=MAX_REPORTS)
+        self._reported_until_ms: dict[str, int] = {}
+        self._checked: dict[str, LastKnownLeader] = {}
+        self._checked_inventory: NodeCronSnapshot | None = None
+        self._is_reloaded = False
+        self._save_fails = False
+        event_bus.subscribe(self._on_event)
+
+    def reports(self) -> tuple[PossiblyMissedRunsReport, ...]:
+        """Return the reports of cron jobs that may have been skipped for lack of a leader, newest first."""
+        return tuple(reversed(self._reports))
+
+    async def run(self, heartbeats: RedisHeartbeatSchedule, *, is_reloaded: bool) -> None:
+        """Check at each heartbeat for jobs that were scheduled while no node led, until cancelled.
+
+        `is_reloaded` means that this process was started by a reload, which does not count as downtime.
+        """
+        self._is_reloaded = is_reloaded
+        await self._observe_earlier_releases()
+        saving, is_dirty, inventory_changed = None, False, asyncio.Event()
+        self._inventory.subscribe(inventory_changed.set)
+        while True:
+            node = self._inventory.current
+            is_needed = node.inventory is None or node.inventory.uses_is_leader or not node.is_known
+            if is_needed:
+                for election in self._trackers:
+                    self._observe(election)
+                    self._observe_cron(election)
+            if node.is_known:
+                is_dirty |= self._report_pending() | self._report_interruptions() | self._is_file_outdated()
+            if is_dirty and (saving is None or saving.done()):  # a slow disk must not pause the observation
+                saving, is_dirty = run_in_thread(partial(self._save, self._encode())), False
+            if is_needed or is_dirty:
+                await heartbeats.sleep(min(heartbeats.interval_ns, POLL_INTERVAL_NS))
+            else:
+                inventory_changed.clear()
+                await inventory_changed.wait()
+
+    def close(self) -> None:
+        """Save the reports and last known leaders to disk, if a local cron job uses `leader is-leader`."""
+        self._report_pending()
+        if is_leader_lines(self._inventory.current):
+            self._save(self._encode())
+
+    # Observations.
+
+    def on_record(self, election: str, record: LeaseRecord) -> None:
+        """Note the time at which another node renewed or released its lease, as announced by Redis."""
+        if record.holder is None or record.holder.node == self._node:
+            return
+        tracker = self._trackers[election]
+        observe = tracker.on_end if record.state is LeaseState.RELEASED else tracker.on_renewal
+        observe(record.holder.term, clock.wall_ms())
+
+    def _on_event(self, event: AgentEvent) -> None:
+        match event:
+            case {"event": "gained", "election": str(election), "term": int(term), "resumed": bool(resumed)}:
+                tracker, was_down = self._trackers[election], resumed and not self._is_reloaded
+                self._add(election, tracker.on_leading(term, clock.wall_ms(), was_down=was_down))
+            case {"event": "lost", "election": str(election), "term": int(term)}:
+                self._trackers[election].on_end(term, clock.wall_ms())
+            case {"event": "leader-changed", "election": str(election)}:
+                self._observe(election)
+            case {"event": "frozen" | "suspended"}:
+                for tracker in self._trackers.values():
+                    tracker.on_disconnected()
+
+    async def _observe_earlier_releases(self) -> None:
+        electors = self._driver.electors
+        await self._driver.wait_until(
+            lambda: all(sees_majority(elector, clock.now_ns()) for elector in electors.values())
+        )
+        for election, elector in electors.items():
+            for holder in _released_holders(elector):
+                self._trackers[election].on_released_at_start(holder.term, holder.node, clock.wall_ms())
+
+    def _observe(self, election: str) -> None:
+        elector, tracker = self._driver.electors[election], self._trackers[election]
+        now, now_ms = clock.now_ns(), clock.wall_ms()
+        if elector.tenure is not None and elector.leads(now):
+            self._add(election, tracker.on_leading(elector.tenure.holder.term, now_ms))
+        elif not sees_majority(elector, now):
+            tracker.on_disconnected()
+        elif (holder := elector.quorum_tracker.current_holder(now)) is None:
+            for released in _released_holders(elector):
+                tracker.on_end(released.term, now_ms)
+        elif holder.node != self._node:
+            renewed_ms = now_ms - (now - last_renewal(elector, holder)) // NS_PER_MS
+            self._add(election, tracker.on_other_leader(holder.term, holder.node, renewed_ms))
+
+    def _observe_cron(self, election: str) -> None:
+        last = self._trackers[election].last
+        if last is None:
+            return
+
+        def state_of(node: str) -> CronReadiness:
+            _, entry = self._registry.nodes().get(node, (0, None))
+            if entry is None or (report := (entry.readiness or {}).get(election)) is None:
+                return CronReadiness.UNKNOWN
+            # After any other hand-over, an operator may have stopped the former leader's cron on purpose.
+            ends = sorted((end.term, end.cause) for end in entry.ended if end.election == election)
+            was_unfit = bool(ends) and ends[-1][1] == LeadershipEndCause.UNFIT
+            return report.state if node == last.node or was_unfit else CronReadiness.UNKNOWN
+
+        tracker = self._cron_outages[election]
+        if period := tracker.observe(self._inventory.current, last.node, state_of, clock.wall_ms()):
+            shorter = [item for item in self._pending if (item[0], item[1].term) == (election, period.term)]
+            for item in shorter:
+                self._pending.remove(item)
+            self._pending.append((election, period))
+
+    def _add(self, election: str, period: LeaderlessPeriod | None) -> None:
+        """Queue a period without a leader, to be checked later for skipped jobs.
+
+        Checking now would slow the change of leader, and the crontabs may not have been read yet.
+        """
+        if period is not None:
+            self._cron_outages[election].on_leader_change(period)
+            self._pending.append((election, period))
+
+    # Reports.
+
+    def _report_pending(self) -> bool:
+        """Report the jobs scheduled during the queued leaderless periods; return whether there were any."""
+        node, has_reported = self._inventory.current, False
+        while self._pending:
+            election, period = self._pending.popleft()
+            has_reported |= self._report(node, election, period, describe_change(election, period))
+        return has_reported
+
+    def _report_interruptions(self) -> bool:
+        """Report the jobs due while this leader's cron was interrupted; return whether there were any."""
+        has_reported = False
+        for election, detector in self._interruptions.items():
+            found = detector.observe(self._inventory.current, self._inventory.cron_daemon)
+            elector, now = self._driver.electors[election], clock.now_ns()
+            if found is None or elector.tenure is None or not elector.leads(now):
+                continue
+            since_ms = max(found.since_ms, clock.wall_ms() - (now - elector.role_since) // NS_PER_MS)
+            term = elector.tenure.holder.term
+            period = LeaderlessPeriod(since_ms, found.until_ms, self._node, self._node, term, found.cause)
+            if since_ms < found.until_ms:
+                has_reported |= self._report(found.node, election, period, describe_interruption(period))
+        return has_reported
+
+    def _report(self, node: NodeCronSnapshot, election: str, period: LeaderlessPeriod, cause: str) -> bool:
+        """Report the period's runs that have not been reported yet; return whether there were any."""
+        since_ms = max(period.since_ms, self._reported_until_ms.get(election, 0) + MAX_CALL_DELAY_MS)
+        runs = find_uncertain_runs(node, election, since_ms, period.until_ms)
+        if not runs:
+            return False
+        self._reported_until_ms[election] = period.until_ms
+        report = build_report(election, period, runs, cause)
+        self._reports.append(report)
+        if report.successor == self._node:
+            self._event_bus.publish(
+                "runs-uncertain",
+                "scheduled jobs may not have run",
+                level=logging.WARNING,
+                election=report.election,
+                term=period.term,
+                since=report.since,
+                until=report.until,
+                previous=report.previous,
+                jobs=",".join(report.jobs),
+                reason=report.message,
+            )
+        return True
+
+    # The state file.
+
+    def _is_file_outdated(self) -> bool:
+        """Return whether the file that records when each leader was last seen must be rewritten.
+
+        After a restart, the agent uses those times to find `leader is-leader` cron jobs that were due while
+        there was no leader. A rewrite affects that result only if the leader or the crontabs have changed,
+        or if such a job was due since the last check.
+        """
+        inventory, is_outdated = self._inventory.current, False
+        if inventory is not self._checked_inventory:
+            self._checked_inventory, self._checked = inventory, {}
+        for election, tracker in self._trackers.items():
+            last, checked = tracker.last, self._checked.get(election)
+            if last is None or (checked is not None and _progress(last) == _progress(checked)):
+                continue
+            self._checked[election] = last
+            if checked is None or checked.term != last.term:
+                is_outdated |= bool(is_leader_lines(inventory, election))
+            else:
+                is_outdated |= bool(find_uncertain_runs(inventory, election, checked.until_ms, last.until_ms))
+        return is_outdated
+
+    def _encode(self) -> str:
+        leaders = {name: asdict(tracker.last) for name, tracker in self._trackers.items() if tracker.last}
+        reports = [asdict(report) for report in self._reports]
+        return json.dumps({"cluster": self._cluster, "leaders": leaders, "reports": reports})
+
+    def _save(self, text: str) -> None:
+        try:
+            replace(self._path, text, durably=False)
+        except OSError as error:
+            if not self._save_fails:
+                log.warning(
+                    "%s cannot be saved (%s): free up space, or make it writable", self._path, error.strerror
+                )
+            self._save_fails = True
+        else:
+            self._save_fails = False
+
+
+def _progress(leader: LastKnownLeader) -> tuple[int, int]:
+    """Return a key for detecting that the leader has changed or has led for another minute.
+
+    The key holds the election term and the minute in which the leader was last seen. `MAX_CALL_DELAY_MS` is
+    first subtracted from that time, because cron may start a minute's jobs late.
+    """
+    return leader.term, (leader.until_ms - MAX_CALL_DELAY_MS) // MINUTE_MS
+
+
+def _released_holders(elector: Elector) -> list[LeaseHolder]:
+    records = (tracker.record for tracker in elector.quorum_tracker.trackers.values())
+    return [r.holder for r in records if r is not None and r.holder and r.state is LeaseState.RELEASED]
+
+
+def _load(path: Path, cluster: str) -> tuple[dict[str, LastKnownLeader], list[PossiblyMissedRunsReport]]:
+    """Read the last known leaders and the reports of possibly skipped jobs from a file.
+
+    Both are empty if the file is missing, is damaged or belongs to another cluster.
+    """
+    try:
+        saved = json.loads(read_limited(path, MAX_STATE_FILE_BYTES))
+        if saved["cluster"] == cluster:
+            leaders = {name: _decode_leader(values) for name, values in saved["leaders"].items()}
+            return leaders, [PossiblyMissedRunsReport.from_json(values) for values in saved["reports"]]
+    except FileNotFoundError:
+        pass
+    except (OSError, ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError) as error:
+        log.warning("%s cannot be read and is ignored (%s)", path, error)
+    return {}, []
+
+
+def _decode_leader(values: dict[str, Any]) -> LastKnownLeader:
+    until_ms = min(max(0, int(values["until_ms"])), clock.wall_ms())
+    return LastKnownLeader(int(values["term"]), str(values["node"]), until_ms, bool(values["has_ended"]))

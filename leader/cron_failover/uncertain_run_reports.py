@@ -1,0 +1,39 @@
+"""The wording of reports about `is-leader` runs that may have been lost."""
+
+from collections.abc import Sequence
+
+from leader.base import clock
+from leader.cron_failover.readiness import CronReadiness
+from leader.cron_failover.uncertain_runs import LeaderlessPeriod, PossiblyMissedRun, PossiblyMissedRunsReport
+
+MAX_LISTED_JOBS = 20
+MAX_DESCRIBED_JOBS = 3
+
+
+def describe_change(election: str, period: LeaderlessPeriod) -> str:
+    """Describe a period that ended with a new leadership."""
+    since = clock.utc_iso(period.since_ms)
+    cause = f"{period.previous} was last seen leading {election} at {since}"
+    if period.cron_fault is not None:
+        cause = f"{period.cron_fault.describe(period.previous, election)}, possibly since {since}"
+    return f"{cause}, and {period.successor} led from {clock.utc_iso(period.until_ms)}"
+
+
+def describe_interruption(period: LeaderlessPeriod) -> str:
+    """Describe a period that ended when the leader's cron recovered."""
+    fault = "had no crontab" if period.cron_fault is CronReadiness.NO_LINES else "was not running"
+    since, until = clock.utc_iso(period.since_ms), clock.utc_iso(period.until_ms)
+    return f"cron on the leader {period.previous} {fault} at some time between {since} and {until}"
+
+
+def build_report(
+    election: str, period: LeaderlessPeriod, runs: Sequence[PossiblyMissedRun], cause: str
+) -> PossiblyMissedRunsReport:
+    """Build the report on the runs that were due in a period."""
+    since, until = clock.utc_iso(period.since_ms), clock.utc_iso(period.until_ms)
+    lines = ", ".join(f"{run.job} ({run.location})" for run in runs[:MAX_DESCRIBED_JOBS])
+    if len(runs) > MAX_DESCRIBED_JOBS:
+        lines += f" and {len(runs) - MAX_DESCRIBED_JOBS} more"
+    message = f"{lines} may not have run: {cause}"
+    jobs = tuple(run.job for run in runs[:MAX_LISTED_JOBS])
+    return PossiblyMissedRunsReport(election, since, until, period.previous, period.successor, jobs, message)

@@ -1,0 +1,359 @@
+"""Read-only diagnostics of one Redis server, for `leader doctor`.
+
+The probe collects facts and leaves their evaluation to the caller. It uses the same user and script as the
+agent.
+
+Permissions are tested by sending each command in a form that changes nothing, since servers check
+permissions before arguments. Unlike `ACL DRYRUN`, this works on every version and for every user.
+"""
+
+import asyncio
+import ssl
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from redis.exceptions import RedisError, ResponseError
+
+from leader.base import clock
+from leader.base.immutable import immutable
+from leader.base.sanitize import printable
+from leader.election.rules.calls import QuorumCompatibilityKey, RawNodeRegistryEntry
+from leader.election.wire import ClusterRedisKeyspace, require_strings
+from leader.node.registry_reader import other_clusters, read_index, wall_ms
+from leader.redis_client.client import RedisServerClient
+from leader.redis_client.connection import RedisConnection
+from leader.redis_client.endpoint import RedisCredentials, RedisEndpoint
+from leader.redis_client.error_replies import RedisProblemKind
+from leader.redis_client.problems import (
+    RedisErrorContext,
+    RedisNoReplyError,
+    RedisProblem,
+    RedisRequestError,
+    explain_error_reply,
+)
+from leader.redis_client.resolver import CachingDnsResolver
+
+_NO_COMMAND = "permissions to run"
+_NO_CHANNEL = "channel"
+_NO_KEY = "key"
+
+
+@immutable
+class MissingAclPermissions:
+    """The commands, key pattern and channel pattern that an ACL user lacks."""
+
+    commands: tuple[str, ...] = ()
+    keys: str = ""
+    channels: str = ""
+
+    def __bool__(self) -> bool:
+        return bool(self.commands or self.keys or self.channels)
+
+    @property
+    def rules(self) -> str:
+        """The ACL SETUSER rules that grant the missing permissions."""
+        keys = [f"~{self.keys}"] if self.keys else []
+        channels = [f"&{self.channels}"] if self.channels else []
+        return " ".join([*keys, *channels, *(f"+{command}" for command in self.commands)])
+
+
+async def find_missing_permissions(
+    connection: RedisConnection, caller: ClusterRedisKeyspace, elections: list[str]
+) -> MissingAclPermissions:
+    """Return the ACL permissions that an agent needs but the connected Redis user lacks.
+
+    The check leaves `connection` in Pub/Sub mode, so the caller must not reuse it.
+
+    Raises:
+        RedisError: the connection failed.
+    """
+    commands: list[str] = []
+    keys = channels = ""
+    for name, *command in _no_op_commands(caller, elections):
+        error = await _permission_error(connection, command)
+        if _NO_COMMAND in error:
+            commands.append(name)
+        elif _NO_CHANNEL in error:
+            channels = caller.acl_pattern if name == "subscribe" else channels
+        elif _NO_KEY in error:
+            keys = caller.acl_pattern
+    return MissingAclPermissions(tuple(dict.fromkeys(commands)), keys, channels)
+
+
+def _no_op_commands(caller: ClusterRedisKeyspace, elections: list[str]) -> list[tuple[str, ...]]:
+    """List each required Redis ACL permission with a command that tests it without changing data.
+
+    The commands are harmless because they use an unused key, channel or node name, or omit an argument,
+    which Redis notices only after checking permissions. SUBSCRIBE comes last and tests the real channels.
+    """
+    keys = caller.all_keys(elections)
+    return [
+        ("ping", "PING"),
+        ("select", "SELECT", str(caller.database)),
+        ("info", "INFO", "server"),
+        ("time", "TIME"),
+        ("client|setname", "CLIENT", "SETNAME", f"leader-{caller.node}"),
+        ("script|load", "SCRIPT", "LOAD", "return 1"),
+        ("evalsha", "EVALSHA", "e0e1f9fabfc9d4800c877a703b823ac0578ff8db", "0"),
+        *(("hmget", "HMGET", key, "format") for key in keys),
+        ("hgetall", "HGETALL", keys[1]),
+        *(("hset", "HSET", key, "field", "value", "odd") for key in keys),
+        ("hdel", "HDEL", keys[1], ""),
+        ("del", "DEL", f"{keys[1]}:nothing"),
+        ("hget", "HGET", caller.jobs_key, ""),
+        ("hlen", "HLEN", caller.jobs_key),
+        ("hexists", "HEXISTS", caller.jobs_key, ""),
+        ("publish", "PUBLISH", f"{caller.channel}:doctor", ""),
+        (
+            "subscribe",
+            "SUBSCRIBE",
+            caller.channel,
+            caller.jobs_channel,
+            caller.successors_channel,
+            caller.shared_record_channel,
+        ),
+    ]
+
+
+async def _permission_error(connection: RedisConnection, command: list[str]) -> str:
+    """Send a command and return its permission error, or an empty string."""
+    try:
+        await connection.execute(*command)
+    except ResponseError as error:
+        text = str(error)
+        return text if "NOPERM" in text or "permission" in text else ""
+    return ""
+
+
+NOTHING_MISSING = MissingAclPermissions()
+
+WATCHED_LEASES = 1.25 / 3
+"""Sampling time in leases: just over one heartbeat, so that every agent registers, duplicates included."""
+_MAX_LINE_CHARS = 200
+_HEARTBEAT_SAMPLES = 10
+_REGISTRY_SAMPLES = 40
+"""Enough to detect two agents with one name, unless they register within 1/30 of a heartbeat interval."""
+_STEP_TIMEOUT_DIVISOR = 4
+_WRITE_AFTER_TIME_SCRIPT = "redis.call('TIME') return redis.call('DEL', KEYS[1])"
+"""A script that writes after TIME, as the agent's scripts do. The deleted key is unused."""
+_WRITE_ERRORS = {
+    RedisProblemKind.OUT_OF_MEMORY,
+    RedisProblemKind.CANNOT_SAVE,
+    RedisProblemKind.TOO_FEW_REPLICAS,
+    RedisProblemKind.REPLICA,
+}
+
+
+@immutable
+class RedisClockOffset:
+    """How far a server's wall clock is ahead of ours, accurate to `uncertainty_ms`."""
+
+    ahead_ms: int
+    uncertainty_ms: int
+
+
+@dataclass(slots=True)
+class RedisProbeResult:
+    """The diagnostics collected from one Redis server.
+
+    If `problem` is set, the server cannot vote in elections and most other fields are empty.
+    `connect_ns` is the time from connecting to the first reply; `heartbeats_ns` are later round-trip times.
+    `registry_samples` are successive snapshots of the node registry. `certificate_expiry_ms` is Unix time.
+    """
+
+    name: str
+    url: str
+    user: str
+    problem: RedisProblem | None = None
+    server: str = ""
+    process: str = ""
+    configuration: QuorumCompatibilityKey | None = None
+    configured_by: str = ""
+    info: Mapping[str, str] = field(default_factory=dict)
+    missing: MissingAclPermissions = NOTHING_MISSING
+    connect_ns: int = 0
+    heartbeats_ns: tuple[int, ...] = ()
+    clocks: tuple[RedisClockOffset, ...] = ()
+    registry_samples: tuple[tuple[RawNodeRegistryEntry, ...], ...] = ()
+    certificate_expiry_ms: int | None = None
+    other_clusters: tuple[str, ...] = ()
+    """Other clusters with live nodes, if the ACL allows listing them."""
+
+
+class RedisProbe:
+    """Collects diagnostics from one Redis server."""
+
+    def __init__(
+        self,
+        name: str,
+        url: str,
+        *,
+        caller: ClusterRedisKeyspace,
+        credentials: RedisCredentials,
+        elections: Sequence[str],
+    ) -> None:
+        """Create the probe without connecting.
+
+        Raises:
+            ConfigurationError: `url` is invalid.
+        """
+        self._instance = RedisServerClient(
+            name,
+            url,
+            cluster=caller.cluster,
+            node=caller.node,
+            configuration=caller.configuration,
+            credentials=credentials,
+        )
+        self._endpoint = RedisEndpoint.from_url(url, credentials)
+        self._resolver = CachingDnsResolver(self._endpoint.address.host, self._endpoint.address.port)
+        self._caller = caller
+        self._elections = list(elections)
+        self._timeout_ns = clock.SECOND_NS
+        self._watch_s = caller.configuration.lease_ms / 1000 * WATCHED_LEASES
+        user = self._endpoint.credentials.username or "default"
+        self._error_context = RedisErrorContext(
+            name, self._endpoint.location, caller.cluster, user, tls=self._endpoint.tls
+        )
+        self._result = RedisProbeResult(name, self._instance.url, user)
+
+    async def examine(self, timeout_ns: int) -> RedisProbeResult:
+        """Run all checks, allowing `timeout_ns` for each."""
+        self._timeout_ns = timeout_ns
+        try:
+            await self._first_heartbeat()
+        except RedisRequestError as error:
+            self._result.problem = error.problem
+            if isinstance(error, RedisNoReplyError):
+                return self._result
+        self._result.server = self._instance.server
+        await self._run_check(self._collect_info)
+        await self._run_check(self._check_permissions)
+        await self._watch()
+        await self._instance.close()
+        return self._result
+
+    async def _first_heartbeat(self) -> None:
+        before = clock.now_ns()
+        await self._heartbeat()
+        self._result.connect_ns, self._result.heartbeats_ns = clock.now_ns() - before, ()
+
+    async def _heartbeat(self) -> None:
+        """Send an empty heartbeat, which writes nothing, and record latency and clock offset."""
+        found = self._result
+        timeout_ns, before_ms = self._timeout_ns, clock.wall_ms()
+        reply = await self._instance.call([], registration="", timeout_ns=timeout_ns)
+        after_ms = clock.wall_ms()
+        elapsed_ms = abs(after_ms - before_ms)
+        sample = RedisClockOffset(reply.wall_ms - (before_ms + after_ms) // 2, elapsed_ms // 2 + 1)
+        found.process = reply.process
+        found.configuration, found.configured_by = reply.configuration, reply.configured_by
+        found.heartbeats_ns += (self._instance.round_trip_ns or 0,)
+        found.clocks += (sample,)
+
+    async def _collect_info(self, connection: RedisConnection) -> None:
+        """Record the server's INFO output, its TLS certificate expiry and the other clusters that use it."""
+        if connection.certificate_expiry:
+            self._result.certificate_expiry_ms = int(
+                ssl.cert_time_to_seconds(connection.certificate_expiry) * 1000
+            )
+        lines = [
+            printable(line, _MAX_LINE_CHARS) for line in str(await connection.execute("INFO")).splitlines()
+        ]
+        info = dict(line.split(":", 1) for line in lines if ":" in line)
+        others = await other_clusters(connection, self._caller.cluster) or ()
+        self._result.info, self._result.other_clusters = info, others
+
+    async def _check_permissions(self, connection: RedisConnection) -> None:
+        """Check for refused writes, key conflicts and missing permissions."""
+        await self._try_to_write(connection)
+        await self._check_key_types(connection)
+        self._result.missing = await find_missing_permissions(connection, self._caller, self._elections)
+
+    async def _try_to_write(self, connection: RedisConnection) -> None:
+        """Check that the Redis server accepts writes, directly and from scripts, without changing data.
+
+        The direct write is deliberately malformed: Redis reports memory and disk errors before it checks
+        the arguments.
+        """
+        try:
+            await connection.execute("HSET", self._caller.jobs_key, "field", "value", "odd")
+        except ResponseError as error:
+            self._record_problem(str(error), _WRITE_ERRORS)
+        try:
+            sha = str(await connection.execute("SCRIPT", "LOAD", _WRITE_AFTER_TIME_SCRIPT))
+            await connection.execute("EVALSHA", sha, "1", f"{self._caller.nodes_key}:nothing")
+        except ResponseError as error:
+            self._record_problem(str(error), {RedisProblemKind.SCRIPT_WRITES})
+
+    async def _check_key_types(self, connection: RedisConnection) -> None:
+        """Record a problem if one of the cluster's Redis keys is not a hash.
+
+        This project stores only hashes, so another program must have written such a key.
+        """
+        for key in self._caller.all_keys(self._elections):
+            try:
+                await connection.execute("HMGET", key, "format")
+            except ResponseError as error:
+                if "WRONGTYPE" in str(error):
+                    self._record_problem(f"LEADERKEY wrongtype {key}", {RedisProblemKind.KEY})
+
+    def _record_problem(self, text: str, kinds: set[RedisProblemKind]) -> None:
+        """Store the Redis error reply `text` in the probe's result if its category is in `kinds`.
+
+        An earlier problem is never overwritten.
+        """
+        problem = explain_error_reply(self._error_context, text)
+        if problem.kind in kinds and self._result.problem is None:
+            self._result.problem = problem
+
+    async def _run_check(
+        self, check: Callable[[RedisConnection], Awaitable[None]], extra_timeout_s: float = 0
+    ) -> None:
+        """Call `check` with a new Redis connection, ignoring Redis errors and timeouts.
+
+        `extra_timeout_s` is added to the probe's usual timeout.
+        """
+        connection = RedisConnection(
+            self._endpoint, self._resolver, self._timeout_ns / clock.SECOND_NS / _STEP_TIMEOUT_DIVISOR
+        )
+        try:
+            async with asyncio.timeout(self._timeout_ns / clock.SECOND_NS + extra_timeout_s):
+                await connection.open()
+                await check(connection)
+        except (RedisError, OSError, ValueError):  # includes TimeoutError; the heartbeat reports it
+            pass
+        finally:
+            connection.abort()
+
+    async def _watch(self) -> None:
+        """Sample the Redis server's latency and its list of nodes for just over one heartbeat interval."""
+        if self._result.problem:
+            return
+        watching = asyncio.create_task(self._run_check(self._sample_registry, self._watch_s))
+        try:
+            for _ in range(_HEARTBEAT_SAMPLES):
+                await self._heartbeat()
+                await asyncio.sleep(self._watch_s / _HEARTBEAT_SAMPLES)
+        except RedisRequestError as error:
+            self._result.problem = error.problem
+        await watching
+
+    async def _sample_registry(self, connection: RedisConnection) -> None:
+        """Read the list of registered nodes repeatedly, and add each reading to the probe's result.
+
+        Expired entries are not deleted from Redis, because the probe is read-only.
+        """
+        for _ in range(_REGISTRY_SAMPLES):
+            now_ms = wall_ms(await connection.execute("TIME"))
+            fields = require_strings(await connection.execute("HGETALL", self._caller.nodes_key))
+            about = require_strings(await connection.execute("HGETALL", self._caller.about_key))
+            index = read_index(fields, now_ms)
+            payloads = dict(zip(about[::2], about[1::2], strict=True))
+            sample = tuple(
+                RawNodeRegistryEntry(node, age_ms, payloads[node])
+                for node, age_ms, stamp in sorted(index.entries)
+                if stamp and node in payloads
+            )
+            self._result.registry_samples += (sample,)
+            await asyncio.sleep(self._watch_s / _REGISTRY_SAMPLES)

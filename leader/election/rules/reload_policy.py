@@ -1,0 +1,55 @@
+"""Decide whether a running agent may switch to another quorum configuration.
+
+This protects availability. Safety rests on rule R10: the Redis servers refuse a configuration that is not
+adjacent to the stored one, so a cluster that reloaded such a configuration everywhere would have no leader.
+"""
+
+from collections.abc import Mapping
+
+from leader.base.immutable import immutable
+from leader.election.rules.calls import QuorumCompatibilityKey
+
+
+@immutable
+class ActiveQuorumConfig:
+    """The quorum configuration that an agent currently uses, and the file that it came from.
+
+    `usable` is false if the Redis servers reject the configuration or too few of them respond. `generations`
+    maps every other live node to the version number of its configuration.
+    """
+
+    cluster: str
+    source: str
+    configuration: QuorumCompatibilityKey
+    usable: bool
+    generations: Mapping[str, int]
+
+
+def is_legal_step(current: QuorumCompatibilityKey, new: QuorumCompatibilityKey) -> bool:
+    """Return whether an agent can switch directly from the `current` quorum configuration to `new`.
+
+    The two must be equal, or be consecutive steps of a rolling reconfiguration, in either order.
+    """
+    return new == current or new.is_adjacent_to(current)
+
+
+def reload_refusal(running: ActiveQuorumConfig, cluster: str, new: QuorumCompatibilityKey) -> str:
+    """Return why the agent must keep its configuration, or an empty string if it may switch to `new`."""
+    current = running.configuration
+    if new == current or cluster != running.cluster or not running.usable:
+        return ""
+    if not is_legal_step(current, new):
+        option = "--lease DURATION" if new.fingerprint == current.fingerprint else "--set ADDRESS…"
+        return (
+            f"[quorum] is neither the running configuration (generation {current.generation}) nor a step "
+            "next to it, and the Redis servers would refuse it: undo the edit, then run "
+            f"`leader quorum {option} --ssh USER@HOST`"
+        )
+    for node, generation in sorted(running.generations.items()):
+        if abs(generation - new.generation) > 1:
+            return (
+                f"node {node} runs generation {generation}, which could elect a second leader beside "
+                f"generation {new.generation}: bring all nodes to generation {current.generation} first, "
+                "see `leader quorum`"
+            )
+    return ""

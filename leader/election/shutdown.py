@@ -1,0 +1,185 @@
+"""The steps of an orderly shutdown or reload, described by one `ShutdownPlan`.
+
+    trigger                          kept_elections                is_reload
+    SIGTERM, SIGINT                  none                          no
+    SIGHUP                           those in both configurations  yes
+    SIGHUP with a different quorum,  none                          yes
+    cluster or node name
+
+Kept elections are renewed until exit and resumed by the next process (rule R5); the others are handed over.
+The agent and the simulation share `shut_down`, and `drain`, which ends one leadership after its jobs.
+
+A planned handover waits for the election's guards (rule R4). A guard is a connection from `leader run` that
+is notified when its job must stop, and closes once the job is gone.
+"""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Iterable
+from typing import Protocol, TypeVar
+
+from leader.base import clock
+from leader.base.event_bus import EventListener
+from leader.base.immutable import immutable
+from leader.election.rules.coordinator import ElectionWithdrawn, MemberEvent, NodeElectionCoordinator
+from leader.election.rules.events import Instant
+
+ResultT = TypeVar("ResultT")
+
+
+@immutable
+class ShutdownPlan:
+    """A description of why and how the agent shuts down.
+
+    At a reload, `kept_elections` names the elections whose leadership the new agent process resumes.
+    Leadership of all other elections is handed over to other nodes.
+    """
+
+    reason: str
+    kept_elections: frozenset[str] = frozenset()
+    is_reload: bool = False
+
+
+class ShutdownSignal:
+    """An awaitable signal that the agent is shutting down. `plan` is None until then."""
+
+    def __init__(self) -> None:
+        self.plan: ShutdownPlan | None = None
+        self._triggered = asyncio.Event()
+
+    def trigger(self, plan: ShutdownPlan) -> None:
+        """Start the shutdown and wake all waiters."""
+        self.plan = plan
+        self._triggered.set()
+
+    async def wait(self) -> ShutdownPlan:
+        """Wait until shutdown starts and return its plan."""
+        await self._triggered.wait()
+        assert self.plan is not None
+        return self.plan
+
+
+class ElectionDriverProtocol(Protocol):
+    """The part of the election driver that a shutdown needs."""
+
+    @property
+    def member(self) -> NodeElectionCoordinator:
+        """The state machine for all of this node's elections."""
+
+    def feed_each(self, events: Iterable[tuple[str, MemberEvent]]) -> None:
+        """Pass (election, event) pairs to the electors in order."""
+
+    async def wait_until(self, condition: Callable[[], bool]) -> None:
+        """Wait until the condition is true."""
+
+
+async def shut_down(
+    plan: ShutdownPlan,
+    elections: ElectionDriverProtocol,
+    wait_for_replies: Callable[[], Awaitable[None]],
+    drain_clients: Callable[[], Awaitable[None]],
+) -> None:
+    """Leave the elections, wait until leadership is handed over, and finish the open API requests.
+
+    Elections that `plan` keeps for the restarted agent are not left. `wait_for_replies` returns once no
+    Redis request is pending, and `drain_clients` once all API requests are answered.
+    """
+    member = elections.member
+
+    def withdraw(names: Iterable[str], reason: str) -> None:
+        elections.feed_each([(name, ElectionWithdrawn(reason)) for name in names])
+
+    dropped = [name for name in member.electors if name not in plan.kept_elections]
+    withdraw(dropped, "it was removed from this node's configuration" if plan.kept_elections else plan.reason)
+    await wait_for_replies()
+    while not member.is_quiescent:
+        await elections.wait_until(lambda: member.is_quiescent)
+        await wait_for_replies()
+    withdraw(member.unpersisted_elections, plan.reason)
+    await drain_clients()
+    await elections.wait_until(lambda: member.is_quiescent)  # a final request may have begun a hand-over
+
+
+async def drain(
+    election: str,
+    member: NodeElectionCoordinator,
+    has_jobs: Callable[[], bool],
+    is_shutting_down: Callable[[], bool],
+    wait_until: Callable[[Callable[[], bool]], Awaitable[None]],
+    hand_over: Callable[[], ResultT],
+) -> ResultT | None:
+    """Wait for an election's running jobs to finish, then call `hand_over` and return its result.
+
+    New `leader run` jobs are blocked until this function returns, fails or is cancelled. Return None if the
+    agent starts to shut down while jobs remain. A restarted agent does not continue the wait.
+    """
+    member.begin_drain(election)
+    try:
+        await wait_until(lambda: is_shutting_down() or not has_jobs())
+        return None if has_jobs() else hand_over()
+    finally:
+        member.end_drain(election)
+
+
+class HandoverBlockingJobs:
+    """Track the running jobs that a handover must wait for.
+
+    `on_finished` is called with the election and term once all jobs that had to stop are gone.
+    """
+
+    def __init__(self, *, reconnect_deadline: Instant = 0) -> None:
+        """Start empty. Jobs started before an agent restart may reconnect until `reconnect_deadline`."""
+        self.on_finished: Callable[[str, int], None] = lambda _election, _term: None
+        self._reconnect_deadline = reconnect_deadline
+        self._guards: defaultdict[str, list[EventListener]] = defaultdict(list)
+        self._terms: dict[str, int] = {}
+        """The term whose jobs must stop, by election."""
+
+    def register(self, election: str, listener: EventListener) -> Callable[[], None]:
+        """Make leadership handovers wait for a job until the returned function is called.
+
+        `listener` is notified when the job must stop.
+        """
+        self._guards[election].append(listener)
+        if election in self._terms:
+            listener(_stop_event(election, self._terms[election]))
+
+        def unregister() -> None:
+            self._guards[election].remove(listener)
+            self._check_finished(election)
+
+        return unregister
+
+    def begin_term(self, election: str) -> None:
+        """Cancel the request for an election's jobs to stop, because this node has become leader again."""
+        self._terms.pop(election, None)
+
+    def stop_jobs(self, election: str, term: int) -> None:
+        """Ask all registered jobs of an election to stop, because the leadership of `term` is ending."""
+        self._terms[election] = term
+        for listener in tuple(self._guards[election]):
+            listener(_stop_event(election, term))
+        left_ns = self._reconnect_deadline - clock.now_ns()
+        if left_ns > 0:
+            asyncio.get_running_loop().call_later(left_ns / 1e9, self._check_finished, election)
+        self._check_finished(election)
+
+    def _check_finished(self, election: str) -> None:
+        """Let a leadership handover proceed, through `on_finished`, once its jobs have all stopped."""
+        if election in self._terms and self.are_gone(election):
+            self.on_finished(election, self._terms[election])
+
+    def count(self, election: str) -> int:
+        """Return the number of jobs that a handover of this election must wait for."""
+        return len(self._guards[election])
+
+    def are_gone(self, election: str) -> bool:
+        """Return whether it is certain that no job blocks a leadership handover in this election.
+
+        The result is False just after an agent restart, while running jobs may still reconnect.
+        """
+        return not self._guards[election] and clock.now_ns() >= self._reconnect_deadline
+
+
+def _stop_event(election: str, term: int) -> dict[str, object]:
+    return {"event": "ends", "election": election, "term": term}

@@ -1,0 +1,398 @@
+"""Encoding of arguments and decoding of replies for the heartbeat script, without I/O.
+
+The top of `beat.lua` documents the layout. Replies are untrusted: a wrong shape or size raises ValueError,
+so the server does not vote and its data goes no further.
+"""
+
+import hashlib
+from collections.abc import Iterable, Sequence
+from functools import cache, cached_property, lru_cache
+from typing import assert_never
+
+from leader.base.clock import MAX_WALL_MS
+from leader.base.immutable import immutable
+from leader.base.sanitize import is_valid_name
+from leader.election.rules.calls import (
+    MAX_TERM,
+    RECORD_FORMAT,
+    HandoverAnnouncement,
+    HeartbeatReply,
+    LeaseHolder,
+    LeaseOperationResult,
+    LeaseRecord,
+    LeaseRecordVersion,
+    LeaseRequest,
+    LeaseState,
+    LeaseVerdict,
+    ObserveLease,
+    PublishedLeaseRecord,
+    QuorumCompatibilityKey,
+    ReleaseLease,
+    RenewLease,
+    ResumeLease,
+    TakeLease,
+)
+
+REMOVE_REGISTRATION = "-"
+"""The registration value that removes this node's entry. An empty value keeps the entry."""
+
+_MAX_GENERATION = 2**31 - 1
+_FIRST_RECORD_KEY = 4
+_RECORD_FIELDS = 8
+_REPLY_PARTS = 6
+_DIGEST_BYTES = 6
+
+_MAX_STRING_CHARS = 256
+"""Length limit for strings such as process identities and fingerprints."""
+_MAX_DIGITS = len(str(MAX_TERM))
+
+_parse_state, _parse_verdict = cache(LeaseState), cache(LeaseVerdict)
+
+
+def inventory_keys(cluster: str) -> tuple[str, str]:
+    """Return two Redis keys: one stores the nodes' lists of cron jobs, the other those lists' digests."""
+    return f"leader:{cluster}:inventories", f"leader:{cluster}:inventory-index"
+
+
+@immutable
+class ClusterRedisKeyspace:
+    """The Redis key and channel names of one cluster.
+
+    It also holds the node name and quorum configuration that are sent with requests.
+    """
+
+    cluster: str
+    node: str
+    database: int
+    configuration: QuorumCompatibilityKey
+
+    @property
+    def acl_pattern(self) -> str:
+        """The ACL pattern that matches all keys and channels of the cluster."""
+        return f"leader:{self.cluster}:*"
+
+    @property
+    def channel(self) -> str:
+        """The Pub/Sub channel that announces lease changes.
+
+        Its name includes the database number, because all databases of a Redis server share their channels.
+        """
+        return f"leader:{self.cluster}:{self.database}"
+
+    @cached_property
+    def heartbeat_header(self) -> tuple[str, ...]:
+        """The leading arguments of every heartbeat."""
+        own = self.configuration
+        settings = str(own.generation), own.fingerprint, _encode_previous(own), str(own.lease_ms)
+        return str(RECORD_FORMAT), self.channel, *settings, self.node
+
+    def keys(self, elections: Iterable[str]) -> list[str]:
+        """Return the Redis keys that a heartbeat uses.
+
+        In order, they store the configuration, the node list, the nodes' statuses and each election's lease.
+        """
+        return [
+            f"leader:{self.cluster}:configuration",
+            self.nodes_key,
+            self.about_key,
+            *map(self.record_key, elections),
+        ]
+
+    def all_keys(self, elections: Iterable[str]) -> list[str]:
+        """Return every Redis key that the cluster uses, starting with those of a heartbeat."""
+        return [*self.keys(elections), self.jobs_key, *self.shared_record_keys, *inventory_keys(self.cluster)]
+
+    @cached_property
+    def nodes_key(self) -> str:
+        """The Redis key that lists each node with its latest registration time and a digest of its status."""
+        return f"leader:{self.cluster}:nodes"
+
+    @cached_property
+    def about_key(self) -> str:
+        """The key of the Redis hash in which each node publishes its status as JSON."""
+        return f"leader:{self.cluster}:about"
+
+    def record_key(self, election: str) -> str:
+        """Return the key of an election's lease record."""
+        return f"leader:{self.cluster}:election:{election}"
+
+    @property
+    def jobs_key(self) -> str:
+        """The key of the Redis hash that stores the recent runs of all jobs."""
+        return f"leader:{self.cluster}:jobs"
+
+    @property
+    def shared_record_keys(self) -> tuple[str, str]:
+        """The two Redis keys for replicated data such as job histories: one for versions, one for values."""
+        return f"leader:{self.cluster}:record-stamps", f"leader:{self.cluster}:records"
+
+    @property
+    def shared_record_channel(self) -> str:
+        """The Pub/Sub channel that announces changes to replicated data, such as job histories."""
+        return f"{self.channel}:records"
+
+    @property
+    def successors_channel(self) -> str:
+        """The Pub/Sub channel on which a leader announces the node that should lead next."""
+        return f"{self.channel}:heirs"
+
+    @property
+    def jobs_channel(self) -> str:
+        """The channel for job run updates."""
+        return f"{self.channel}:jobs"
+
+
+@immutable
+class RefusedRedisHeartbeatReply:
+    """A Redis server's reply that it rejected a heartbeat because it cannot vote in elections.
+
+    `eligibility` is the reason code, such as "replica".
+    """
+
+    eligibility: str
+
+
+@immutable
+class AcceptedRedisHeartbeatReply:
+    """A Redis server's reply to a heartbeat that it accepted and executed.
+
+    `publish_error` is set if the server could not announce the lease changes over Pub/Sub.
+    """
+
+    reply: HeartbeatReply
+    publish_error: str = ""
+
+
+def encode(
+    caller: ClusterRedisKeyspace, calls: Sequence[LeaseRequest], registration: str
+) -> tuple[list[str], list[str]]:
+    """Build KEYS and ARGV for the Redis Lua script that executes a heartbeat's lease requests (`calls`).
+
+    `registration` is the node status to publish. Pass "" to keep the stored status, or "-" to remove it.
+    """
+    positions: dict[str, int] = {}
+    arguments = [*caller.heartbeat_header, registration, registration_digest(registration)]
+    for call in calls:
+        arguments += _encode_call(
+            call, positions.setdefault(call.election, _FIRST_RECORD_KEY + len(positions))
+        )
+    return caller.keys(positions), arguments
+
+
+@lru_cache(maxsize=2)
+def registration_digest(registration: str) -> str:
+    """Hash a node's registry entry, so that other nodes can tell whether their cached copy is current.
+
+    Return "" for the special values "" (keep the stored entry) and "-" (remove it).
+    """
+    if registration in ("", REMOVE_REGISTRATION):
+        return ""
+    return hashlib.blake2b(registration.encode(), digest_size=_DIGEST_BYTES).hexdigest()
+
+
+def _encode_previous(own: QuorumCompatibilityKey) -> str:
+    """Encode the configuration that the cluster is migrating away from, or return "" if there is none.
+
+    The format is `<hash of the Redis server list>:<lease duration in milliseconds>`.
+    """
+    return f"{own.previous}:{own.previous_lease_ms}" if own.previous else ""
+
+
+def _encode_call(call: LeaseRequest, index: int) -> list[str]:
+    kind, expected, holder, lease_ms, extra = _encode_operation(call)
+    return [kind, str(index), call.nonce, str(call.known_term), expected, holder, str(lease_ms), extra]
+
+
+def _encode_operation(call: LeaseRequest) -> tuple[str, str, str, int, str]:
+    match call.operation:
+        case ObserveLease():
+            return "observe", "", "", 0, ""
+        case TakeLease(expected, holder, lease_ms, released, sitting, updates):
+            flags = {"released": released, "sitting": sitting, "updates": updates}
+            return (
+                "take",
+                str(expected),
+                str(holder),
+                lease_ms,
+                ",".join(flag for flag, on in flags.items() if on),
+            )
+        case RenewLease(holder, lease_ms):
+            return "renew", "", str(holder), lease_ms, ""
+        case ResumeLease(holder, incarnation, lease_ms):
+            return "resume", "", str(holder), lease_ms, incarnation
+        case ReleaseLease(holder, successor):
+            return "release", "", str(holder), 0, successor or ""
+    assert_never(call.operation)
+
+
+def decode(
+    reply: object, calls: Sequence[LeaseRequest]
+) -> AcceptedRedisHeartbeatReply | RefusedRedisHeartbeatReply:
+    """Decode the heartbeat script's reply.
+
+    Raises:
+        ValueError: the reply is malformed or does not match `calls`.
+    """
+    parts = require_list(reply)
+    if len(parts) < _REPLY_PARTS:
+        raise ValueError(f"a reply of {len(parts)} parts")
+    eligibility = require_printable(require_string(parts[1]))
+    if eligibility != "ok":
+        return RefusedRedisHeartbeatReply(eligibility)
+    configuration, configured_by = _decode_configuration(tuple(require_strings(parts[4])))
+    answers = _decode_answers(require_list(parts[5]), calls)
+    return AcceptedRedisHeartbeatReply(
+        HeartbeatReply(
+            process=require_process_id(require_string(parts[2])),
+            wall_ms=parse_timestamp_ms(require_string(parts[3])),
+            configuration=configuration,
+            configured_by=configured_by,
+            results=answers,
+        ),
+        require_string(parts[_REPLY_PARTS]) if len(parts) > _REPLY_PARTS else "",
+    )
+
+
+def decode_notice(values: object) -> PublishedLeaseRecord:
+    """Decode a published lease record change, or raise ValueError."""
+    election, _format, *fields = require_strings(values)
+    return PublishedLeaseRecord(require_name(election), _decode_record(*fields))
+
+
+def encode_announcement(announcement: HandoverAnnouncement) -> list[str]:
+    """Encode a planned leader change as `[sending node, election, successor, election, successor, ...]`."""
+    return [announcement.node, *(word for pair in announcement.successors.items() for word in pair)]
+
+
+def decode_announcement(values: object) -> HandoverAnnouncement:
+    """Decode a Pub/Sub message that names a leader's planned successors; raise ValueError if malformed."""
+    node, *names = map(require_name, require_strings(values))
+    return HandoverAnnouncement(node, dict(zip(names[::2], names[1::2], strict=True)))
+
+
+def _decode_answers(values: list[object], calls: Sequence[LeaseRequest]) -> tuple[LeaseOperationResult, ...]:
+    """Decode a Redis server's result for each lease request in `calls`.
+
+    A granted lease must carry its request's nonce, so that a stale reply cannot count as a vote (rule R8 in
+    DESIGN.md).
+    """
+    if len(values) != len(calls):
+        raise ValueError(f"{len(values)} answers to {len(calls)} calls")
+    answers = tuple(map(_decode_answer, values))
+    for answer, call in zip(answers, calls, strict=True):
+        if answer.verdict is LeaseVerdict.GRANTED and answer.record.version.nonce != call.nonce:
+            raise ValueError("an answer to another call")
+    return answers
+
+
+def _decode_answer(fields: object) -> LeaseOperationResult:
+    verdict, _format, *record = require_strings(fields)
+    return LeaseOperationResult(_parse_verdict(verdict), _decode_record(*record))
+
+
+@lru_cache(maxsize=32)  # each version arrives twice: by Pub/Sub, and in a heartbeat reply
+def _decode_record(*fields: str) -> LeaseRecord:
+    if len(fields) != _RECORD_FIELDS:
+        raise ValueError(f"a record of {len(fields)} fields")
+    process, sequence, nonce, state, term, holder, lease_ms, successor = fields
+    return LeaseRecord(
+        process=require_printable(process),
+        version=LeaseRecordVersion(parse_unsigned(sequence), require_name(nonce)),
+        state=_parse_state(state),
+        term=_parse_repeated(term),
+        holder=_decode_holder(holder) if holder else None,
+        lease_ms=_parse_repeated(lease_ms),
+        successor=require_name(successor) if successor else None,
+    )
+
+
+@lru_cache(maxsize=256)
+def _decode_holder(value: str) -> LeaseHolder:
+    node, incarnation, term = value.split(":")
+    return LeaseHolder(require_name(node), require_name(incarnation), parse_unsigned(term))
+
+
+@lru_cache(maxsize=64)
+def _decode_configuration(fields: tuple[str, ...]) -> tuple[QuorumCompatibilityKey | None, str]:
+    if not fields:
+        return None, ""
+    generation, fingerprint, previous, lease_ms, node = fields
+    before, _, before_ms = previous.partition(":")
+    found = QuorumCompatibilityKey(
+        parse_unsigned(generation, _MAX_GENERATION),
+        require_printable(fingerprint),
+        parse_unsigned(lease_ms),
+        require_printable(before),
+        parse_unsigned(before_ms or "0"),
+    )
+    return found, require_name(node)
+
+
+# Validators for single values.
+
+
+def require_list(value: object) -> list[object]:
+    """Return the value if it is a list, or raise ValueError."""
+    if not isinstance(value, list):
+        raise ValueError(f"{type(value).__name__} where an array belongs")  # noqa: TRY004  malformed reply
+    return value
+
+
+def require_string(value: object) -> str:
+    """Return the value if it is a string, or raise ValueError."""
+    if not isinstance(value, str):
+        raise ValueError(f"{type(value).__name__} where a text belongs")  # noqa: TRY004  malformed reply
+    return value
+
+
+def require_strings(value: object) -> list[str]:
+    """Return the value if it is a list of strings, or raise ValueError."""
+    if isinstance(value, list) and set(map(type, value)) <= {str}:
+        return value
+    return [require_string(item) for item in require_list(value)]
+
+
+def parse_unsigned(value: str, maximum: int = MAX_TERM) -> int:
+    """Parse ASCII digits as an integer up to `maximum`, or raise ValueError."""
+    if not (value.isascii() and value.isdecimal()) or len(value) > _MAX_DIGITS or int(value) > maximum:
+        raise ValueError("invalid or out-of-range integer")
+    return int(value)
+
+
+_parse_repeated = lru_cache(maxsize=256)(parse_unsigned)
+
+
+def parse_signed(value: str) -> int:
+    """Parse a bounded, possibly negative integer, or raise ValueError."""
+    return -parse_unsigned(value[1:]) if value.startswith("-") else parse_unsigned(value)
+
+
+def parse_timestamp_ms(value: str) -> int:
+    """Parse Unix milliseconds within the range of calendar dates, or raise ValueError."""
+    return parse_unsigned(value, MAX_WALL_MS)
+
+
+def require_name(value: str) -> str:
+    """Return the string if it is a valid name, or raise ValueError."""
+    if not is_valid_name(value):
+        raise ValueError("invalid name")
+    return value
+
+
+@lru_cache(maxsize=64)
+def require_printable(value: str) -> str:
+    """Return the string if it is short and has no control characters, or raise ValueError."""
+    if len(value) > _MAX_STRING_CHARS or not value.isprintable():
+        raise ValueError("string too long or not printable")
+    return value
+
+
+@lru_cache(maxsize=32)
+def require_process_id(value: str) -> str:
+    """Return the string if it is a well-formed ID of a Redis server process, or raise ValueError.
+
+    Elections use this ID to count each server's vote only once.
+    """
+    if not value:
+        raise ValueError("no process")
+    return require_printable(value)

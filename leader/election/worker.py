@@ -1,0 +1,310 @@
+"""The request queue of one Redis server.
+
+Each server has its own worker task, so a hung one never delays another. Requests of all elections that are
+due together share one script call. Every request produces exactly one event, a reply or a failure, which
+the elector interprets.
+"""
+
+import asyncio
+import logging
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping
+from random import SystemRandom
+from typing import Protocol
+
+from leader.base import clock
+from leader.base.event_bus import AgentEventBus
+from leader.base.immutable import immutable
+from leader.base.logs import log
+from leader.election.latency import RoundTripStats
+from leader.election.rules.calls import (
+    HeartbeatReply,
+    LeaseRequest,
+    RawNodeRegistryEntry,
+    ReleaseLease,
+    TakeLease,
+)
+from leader.election.rules.events import (
+    NS_PER_MS,
+    ElectorEvent,
+    Instant,
+    LeaseReplyReceived,
+    LeaseRequestUnanswered,
+)
+from leader.redis_client.client import RedisServerClient
+from leader.redis_client.problems import RedisNoReplyError, RedisProblem, RedisRefusalError
+
+
+class NodeRegistryReader(Protocol):
+    """The interface of a background task that reads the list of nodes from one Redis server.
+
+    `problem` is that server's current error, if any.
+    """
+
+    problem: RedisProblem | None
+
+    def wake(self) -> None:
+        """Wake the worker, so that it reads the list of nodes if its Redis server is next in the rotation."""
+
+
+class NodeRegistryReadRotation:
+    """Choose, round robin, the Redis server from which to read the list of nodes at each heartbeat.
+
+    Healthy servers are preferred. One server is enough, because nodes register on every server that they
+    reach. With a thousand nodes, reading all of them every time would take over one CPU core per server.
+    """
+
+    def __init__(self, readers: Mapping[str, NodeRegistryReader], heartbeat_ns: int) -> None:
+        self._readers = readers
+        self._min_interval_ns = heartbeat_ns * 3 // 4
+        self._turn = ""
+        self._turn_started_at: Instant | None = None
+        self._turn_pending = False
+        """Whether the current turn has not been taken yet."""
+
+    def take_turn(self, name: str) -> bool:
+        """Return whether it is the turn of the Redis server `name` to supply the list of nodes.
+
+        The result is True only once per turn.
+        """
+        now = clock.now_ns()
+        if self._turn_started_at is None or now - self._turn_started_at > self._min_interval_ns:
+            self._advance(now)
+        if name != self._turn or not self._turn_pending:
+            return False
+        self._turn_pending = False
+        return True
+
+    def record_failure(self, name: str) -> None:
+        """Switch to a healthy Redis server, if any, after reading the list of nodes from `name` failed."""
+        if name == self._turn and any(reader.problem is None for reader in self._readers.values()):
+            self._advance(clock.now_ns())
+
+    def _advance(self, now: Instant) -> None:
+        names = list(self._readers)
+        after = names.index(self._turn) + 1 if self._turn else SystemRandom().randrange(len(names))
+        order = names[after:] + names[:after]
+        self._turn = next((name for name in order if self._readers[name].problem is None), order[0])
+        self._turn_started_at, self._turn_pending = now, True
+        self._readers[self._turn].wake()
+
+
+FeedEvents = Callable[[Iterable[tuple[str, ElectorEvent]]], None]
+DEREGISTRATION = "-"
+"""The registration that removes this node's entry."""
+
+
+@immutable
+class RedisElectionWorkerContext:
+    """The callbacks and settings shared by the workers that send election requests to Redis.
+
+    `feed` delivers (election, event) pairs. `registration` returns this node's registry entry. `on_reply`
+    is called after each reply, and `on_registry` after each read of a server's node registry.
+    """
+
+    feed: FeedEvents
+    registration: Callable[[], str]
+    on_reply: Callable[["RedisElectionWorker"], None]
+    on_registry: Callable[[str, tuple[RawNodeRegistryEntry, ...]], None]
+    rotation: NodeRegistryReadRotation
+    event_bus: AgentEventBus
+    lease_ns: int
+
+    @property
+    def timeout_ns(self) -> int:
+        """The timeout of a Redis request (rule R3 in DESIGN.md)."""
+        return self.lease_ns // 10
+
+    @property
+    def heartbeat_ns(self) -> int:
+        """The interval between heartbeats to each Redis server (rule R3 in DESIGN.md)."""
+        return self.lease_ns // 3
+
+
+class RedisElectionWorker:
+    """Batch and send election requests to one Redis server, and track its health."""
+
+    def __init__(self, instance: RedisServerClient, context: RedisElectionWorkerContext) -> None:
+        self.instance = instance
+        self.name = instance.name
+        self.process = ""
+        self.problem: RedisProblem | None = None
+        self.replied_at: Instant | None = None
+        self.round_trips = RoundTripStats()
+        self.errors: Counter[str] = Counter()
+        """Failed requests since startup, by kind of error."""
+        self._context = context
+        self._queue: list[LeaseRequest] = []
+        self._wakeup = asyncio.Event()
+        self._idle = asyncio.Event()
+        self._idle.set()
+        self._registered_at: Instant | None = None
+        self._deregistration_pending = False
+        self._deregistered = False
+        self._failing_since: Instant | None = None
+        self._registry_error = ""
+        """The error of the last registry read, or empty if it succeeded."""
+
+    def is_responding(self, now: Instant) -> bool:
+        """Return whether the server answered an election request within a lease period and has no error."""
+        if self.problem is not None or self.replied_at is None:
+            return False
+        return now - self.replied_at < self._context.lease_ns
+
+    def put(self, call: LeaseRequest) -> None:
+        """Queue a request for the next batch."""
+        self._queue.append(call)
+        self._idle.clear()
+        self._wakeup.set()
+
+    def deregister(self) -> None:
+        """Queue the removal of this node from the server's registry."""
+        self._deregistration_pending = self._deregistered = True
+        self._idle.clear()
+        self._wakeup.set()
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether no request is queued or in flight."""
+        return self._idle.is_set()
+
+    def wake(self) -> None:
+        """Wake the worker to check whether it should read the list of nodes from its Redis server.
+
+        The workers take turns reading that list.
+        """
+        self._wakeup.set()
+
+    async def wait_idle(self) -> None:
+        """Wait until no request is queued or in flight."""
+        await self._idle.wait()
+
+    async def run(self) -> None:
+        """Send queued requests until cancelled."""
+        while True:
+            await self._wakeup.wait()
+            self._wakeup.clear()
+            while True:
+                if self._queue or self._deregistration_pending:
+                    calls, self._queue = self._queue, []
+                    deregister, self._deregistration_pending = self._deregistration_pending, False
+                    await self._send_batch(calls, deregister=deregister)
+                elif not self._deregistered and self._context.rotation.take_turn(self.name):
+                    await self._read_registry()
+                else:
+                    break
+            self._idle.set()
+
+    async def _send_batch(self, calls: list[LeaseRequest], *, deregister: bool) -> None:
+        registers = self._should_register(calls)
+        reads = registers and self._context.rotation.take_turn(self.name)
+        try:
+            reply = await self.instance.call(
+                calls,
+                registration=DEREGISTRATION
+                if deregister
+                else self._context.registration()
+                if registers
+                else "",
+                timeout_ns=self._context.timeout_ns,
+                prefetch_registry=reads,
+            )
+        except (RedisNoReplyError, RedisRefusalError) as error:
+            self._on_failure(calls, error.problem)
+            if reads:
+                self._context.rotation.record_failure(self.name)
+        else:
+            if registers:
+                self._registered_at = clock.now_ns()
+            self._on_reply(calls, reply)
+            if reads:
+                await self._read_registry()
+
+    async def _read_registry(self) -> None:
+        """Read the list of nodes from this Redis server.
+
+        A failure is logged once, and the server still counts toward the election majority.
+        """
+        try:
+            registrations = await self.instance.read_registry(timeout_ns=self._context.timeout_ns)
+        except (RedisNoReplyError, RedisRefusalError) as error:
+            if self.problem is None and error.problem.message != self._registry_error:
+                log.warning("the registry cannot be read: %s", error.problem.message)
+            self._registry_error = error.problem.message
+            self._context.rotation.record_failure(self.name)
+        else:
+            self._registry_error = ""
+            self._context.on_registry(self.name, registrations)
+
+    def _should_register(self, calls: Iterable[LeaseRequest]) -> bool:
+        """Return whether to refresh this node's registry entry along with this batch of requests.
+
+        The entry is refreshed once per heartbeat. Batches that acquire or release a lease are excluded,
+        because a refresh can trigger a registry read, which would delay the change of leader.
+        """
+        if self._deregistered or any(map(_is_urgent, calls)):
+            return False
+        since = self._registered_at
+        return since is None or clock.now_ns() - since > self._context.heartbeat_ns * 3 // 4
+
+    def _on_reply(self, calls: list[LeaseRequest], reply: HeartbeatReply) -> None:
+        self.process = reply.process
+        self.replied_at = clock.now_ns()
+        self.round_trips.add(self.instance.round_trip_ns or 0)
+        self._report_recovery()
+        self._context.on_reply(self)
+        own_wall_ms = clock.wall_ms()
+        self._context.feed(
+            (
+                call.election,
+                LeaseReplyReceived(
+                    instance=self.name,
+                    nonce=call.nonce,
+                    process=reply.process,
+                    wall_ms=reply.wall_ms,
+                    own_wall_ms=own_wall_ms,
+                    configuration=reply.configuration,
+                    configured_by=reply.configured_by,
+                    result=result,
+                ),
+            )
+            for call, result in zip(calls, reply.results, strict=True)
+        )
+
+    def _on_failure(self, calls: list[LeaseRequest], problem: RedisProblem) -> None:
+        if self._failing_since is None:
+            self._failing_since = clock.now_ns()
+        self.errors[str(problem.kind)] += 1
+        if self.problem is None or self.problem.kind != problem.kind:
+            self._context.event_bus.publish(
+                "instance-lost",
+                problem.message,
+                level=logging.WARNING,
+                instance=self.name,
+                kind=str(problem.kind),
+            )
+        self.problem = problem
+        self._context.feed((call.election, LeaseRequestUnanswered(self.name, call.nonce)) for call in calls)
+
+    def _report_recovery(self) -> None:
+        if self.problem is None:
+            return
+        self.problem = None
+        outage_ms = (clock.now_ns() - (self._failing_since or clock.now_ns())) // NS_PER_MS
+        self._failing_since = None
+        self._context.event_bus.publish(
+            "instance-back", f"Redis server {self.name} votes again", instance=self.name, after_ms=outage_ms
+        )
+
+
+def _is_urgent(call: LeaseRequest) -> bool:
+    """Return whether the request acquires or releases a lease: delaying it prolongs a leaderless period."""
+    operation = call.operation
+    return isinstance(operation, ReleaseLease) or (
+        isinstance(operation, TakeLease) and not operation.incumbent
+    )
+
+
+def responding_workers(workers: Mapping[str, RedisElectionWorker], now: Instant) -> list[RedisElectionWorker]:
+    """Return the workers whose Redis servers are currently responding."""
+    return [worker for worker in workers.values() if worker.is_responding(now)]

@@ -1,0 +1,193 @@
+"""Keep this node's inventory and cron status up to date."""
+
+import asyncio
+import json
+import os
+from collections.abc import Callable
+from dataclasses import asdict, replace
+from functools import partial
+from pathlib import Path
+
+from leader.base import clock
+from leader.base.clock import MILLISECOND_NS, MINUTE_NS, SECOND_NS
+from leader.base.logs import log
+from leader.base.paths import CRON_ROOT_VARIABLE, NO_CRON_ROOT
+from leader.base.scheduling import RedisHeartbeatSchedule, run_in_thread
+from leader.config.model import Config, JobsConfig
+from leader.errors import ConfigurationError
+from leader.inventory.cron_daemon import CronDaemonMonitor
+from leader.inventory.cron_interruptions import CRONTAB_POLL_MS, CronDaemonObservation
+from leader.inventory.crontab_watcher import CrontabChangeDetector
+from leader.inventory.model import (
+    CrontabInventory,
+    CrontabIssue,
+    CrontabScanSettings,
+    IncompleteScanReason,
+    NodeCronSnapshot,
+    NodeCronStatus,
+)
+from leader.inventory.scan_client import CrontabScanResult, scan
+from leader.inventory.wire import digest_of, encode_inventory
+
+POLL_INTERVAL_NS = CRONTAB_POLL_MS * MILLISECOND_NS
+RESCAN_INTERVAL_NS = 60 * MINUTE_NS
+"""Covers changes that `stat` cannot see, such as groups in a directory service."""
+RETRY_INTERVAL_NS = 2 * MINUTE_NS
+"""After a failed scan or a critical finding, whose fix (installing a program) may change no crontab."""
+MIN_CLOCK_STEP_NS = 5 * SECOND_NS
+SCAN_FAILED, UNKNOWN_SCHEDULER = (
+    CrontabIssue(IncompleteScanReason.FAILED),
+    CrontabIssue(IncompleteScanReason.UNKNOWN_SCHEDULER),
+)
+
+
+class LocalCrontabInventory:
+    """The local node's cron status and its crontab lines that use `leader`, kept up to date by polling.
+
+    `current` is the latest state, and `text` the inventory encoded for other nodes.
+    """
+
+    def __init__(self, config: Config, socket: Path, heartbeats: RedisHeartbeatSchedule) -> None:
+        """Start without an inventory; `run` performs the first crontab scan.
+
+        Raises:
+            ConfigurationError: `LEADER_CRON_ROOT` is not a directory.
+        """
+        self.current = NodeCronSnapshot(
+            config.node.name, NodeCronStatus(settings_digest=settings_digest(config.jobs))
+        )
+        self.text = ""
+        self._root = _configured_root()
+        self._request = CrontabScanSettings(
+            str(socket.absolute()), tuple(config.elections), config.jobs.users, config.api.group, os.geteuid()
+        )
+        self._heartbeats = heartbeats
+        self._interval_ns = min(POLL_INTERVAL_NS, max(SECOND_NS, heartbeats.interval_ns))
+        self._cron = CronDaemonMonitor()
+        self._subscribers: list[Callable[[], None]] = []
+        self._snapshot: CrontabChangeDetector | None = None
+        self._rescan_at = 0
+        self._clock_offset_ns = clock.wall_ns() - clock.monotonic_ns()
+
+    @property
+    def cron_daemon(self) -> CronDaemonObservation | None:
+        """The cron daemon at the last check, or None. A new process ID means that cron restarted."""
+        return self._cron.daemon
+
+    def subscribe(self, callback: Callable[[], None]) -> None:
+        """Call `callback` whenever this node's crontab lines or cron status change."""
+        self._subscribers.append(callback)
+
+    def check_cron(self) -> bool | None:
+        """Check whether the cron daemon is running, update this node's status, and return the result.
+
+        Return None if that cannot be determined, or if no crontab line uses `leader`.
+        """
+        running = self._is_cron_running(self.current.inventory)
+        if running != self.current.status.cron_running:
+            if running:
+                self._rescan_at = 0  # the new daemon may have another time zone
+            self._set_status(replace(self.current.status, cron_running=running))
+        return running
+
+    async def run(self) -> None:
+        """Poll the crontabs, the cron daemon and the clock until cancelled. Scans run in the background."""
+        if self._root is None:
+            return
+        async with asyncio.TaskGroup() as group:
+            while True:
+                refresh = group.create_task(self._refresh(self._root))
+                await self._heartbeats.poll(self._interval_ns, partial(self._check, refresh))
+
+    def _check(self, refresh: asyncio.Task[None]) -> bool:
+        """Check the clock and cron, and return whether another refresh should follow the given one."""
+        self._check_clock()
+        self.check_cron()
+        if not refresh.done():
+            self._mark_stale()
+            return False
+        snapshot, is_due = self._snapshot, clock.now_ns() >= self._rescan_at
+        return is_due or (snapshot is not None and (snapshot.may_block or not snapshot.is_current()))
+
+    async def _refresh(self, root: Path) -> None:
+        """Scan the crontabs below `root` if a watched file has changed or a rescan is due."""
+        try:
+            if self._snapshot is not None and not await run_in_thread(self._snapshot.is_current):
+                self._mark_stale()
+            elif clock.now_ns() < self._rescan_at and not self.current.status.is_stale:
+                return
+            self._snapshot = await run_in_thread(partial(CrontabChangeDetector.take, root))
+            result = await scan(root, self._request)
+        except OSError as error:
+            failed = replace(self.current.inventory or CrontabInventory(), scan_errors=(SCAN_FAILED,))
+            if failed != self.current.inventory:
+                log.warning("the crontabs could not be scanned: %s", str(error) or "the scanner timed out")
+            result = CrontabScanResult(failed, encode_inventory(failed))
+        should_retry = result.inventory.findings or result.inventory.has_failed
+        self._rescan_at = clock.now_ns() + (RETRY_INTERVAL_NS if should_retry else RESCAN_INTERVAL_NS)
+        self._apply(result)
+
+    def _apply(self, result: CrontabScanResult) -> None:
+        running = self._is_cron_running(result.inventory)
+        status = replace(self.current.status, is_stale=False, cron_running=running)
+        if result.text == self.text:
+            self._set_status(status)
+            return
+        # File times date only the first scan: later, a new user or time zone can change old lines.
+        changed_ms = clock.wall_ms() if self.text else min(result.changed_ms, clock.wall_ms())
+        self.text = result.text
+        status = replace(status, digest=digest_of(result.text), changed_ms=changed_ms)
+        self._set(self.current.updated(status, result.inventory))
+        fields = {"guarded_lines": len(result.inventory.lines), "complete": result.inventory.is_complete}
+        log.info("crontabs scanned", extra={"fields": fields})
+
+    def _is_cron_running(self, inventory: CrontabInventory | None) -> bool | None:
+        if inventory is None or not inventory.elections or UNKNOWN_SCHEDULER in inventory.scan_errors:
+            return None
+        return self._cron.is_running()
+
+    def _check_clock(self) -> None:
+        """Record in this node's cron status when the wall clock has jumped.
+
+        A system suspend counts as a jump, because it has the same effect on cron.
+        """
+        before_ns, wall_ns = clock.monotonic_ns(), clock.wall_ns()
+        if clock.monotonic_ns() - before_ns > SECOND_NS:
+            return  # the process was paused between the readings
+        previous_ns, self._clock_offset_ns = self._clock_offset_ns, wall_ns - before_ns
+        if abs(self._clock_offset_ns - previous_ns) >= MIN_CLOCK_STEP_NS:
+            self._set_status(replace(self.current.status, clock_stepped_ms=wall_ns // MILLISECOND_NS))
+
+    def _mark_stale(self) -> None:
+        self._set_status(replace(self.current.status, is_stale=True))
+
+    def _set_status(self, status: NodeCronStatus) -> None:
+        if status != self.current.status:
+            self._set(replace(self.current, status=status))
+
+    def _set(self, current: NodeCronSnapshot) -> None:
+        self.current = current
+        for callback in self._subscribers:
+            callback()
+
+
+def settings_digest(jobs: JobsConfig) -> str:
+    """Return a short hash of the `[jobs]` settings, for comparing them between nodes.
+
+    Default values are omitted, so that a release that adds a setting yields the same hash. The hash is too
+    short to help with brute-forcing a secret contained in an alert command.
+    """
+    defaults, settings = asdict(JobsConfig()), asdict(replace(jobs, users=tuple(sorted(set(jobs.users)))))
+    changed = {key: value for key, value in settings.items() if value != defaults[key]}
+    return digest_of(json.dumps(changed, sort_keys=True))[:4]
+
+
+def _configured_root() -> Path | None:
+    root = os.environ.get(CRON_ROOT_VARIABLE) or "/"
+    if root == NO_CRON_ROOT:
+        return None
+    if not os.path.isdir(root):  # noqa: PTH112 - returns False if permission is denied
+        raise ConfigurationError(
+            f"{CRON_ROOT_VARIABLE} is {root!r}, which is not a directory: unset it, or use {NO_CRON_ROOT}"
+        )
+    return Path(root).absolute()

@@ -1,0 +1,242 @@
+"""The inventory: the guarded lines in a node's crontabs, and the runs that they make due.
+
+Unknown is never evidence: an incomplete or stale inventory, an unrecognised scheduler or an older agent
+causes no hand-over and no alert. An inventory holds no command text, because commands can contain secrets.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import field
+from enum import StrEnum
+from functools import cached_property
+
+from leader.base.immutable import immutable
+from leader.inventory.schedule import EVERY_MINUTE, HOUR_MS, MAX_SEARCH_MS, MINUTE_MS, UTC, Schedule, TimeZone
+
+CLOCK_CHANGE_MARGIN_MS = 3 * HOUR_MS
+"""Cron makes up for or omits runs after a clock change of up to three hours. Source: cron(8)."""
+
+MAX_LINES, MAX_ISSUES = 2000, 50
+SCAN_TIMEOUT_S = 60
+
+LineKey = tuple[str, str, str, str]
+
+
+class CronGuardCommand(StrEnum):
+    """The command that restricts a crontab line to one node."""
+
+    IS_LEADER = "is-leader"
+    ONCE = "once"
+    LEADER_ONCE = "leader-once"
+
+
+class IncompleteScanReason(StrEnum):
+    """The reason why a scan of the crontabs may have missed some lines."""
+
+    UNREADABLE = "unreadable"
+    TOO_LARGE = "too-large"
+    MALFORMED = "malformed"
+    UNRESOLVED = "unresolved"
+    UNKNOWN_SCHEDULER = "unknown-scheduler"
+    FAILED = "scan-failed"
+
+
+@immutable
+class CrontabScanSettings:
+    """The parameters for scanning the crontabs for jobs that use this agent.
+
+    `users`, `group` and `agent_uid` determine which users are authorized to run cluster jobs.
+    """
+
+    socket: str
+    elections: Sequence[str]
+    users: Sequence[str]
+    group: str
+    agent_uid: int
+
+
+@immutable
+class GuardedCrontabLine:
+    """A crontab line that is restricted to one node by `leader once`, `leader-once` or `leader is-leader`.
+
+    An `is-leader` line has no job name of its own, so it gets the one that `leader-once` would derive.
+    """
+
+    job: str
+    election: str = "default"
+    guard: CronGuardCommand = CronGuardCommand.LEADER_ONCE
+    schedule: Schedule = EVERY_MINUTE
+    zone: TimeZone = UTC
+    user: str = "root"
+    file: str = ""
+    number: int = 0
+    may_claim: bool = True
+    """Whether the user may claim jobs. Other users' lines are only displayed."""
+    is_predictable: bool = True
+    """Whether the guard is the unconditional first command, on a fixed schedule longer than the gap."""
+
+    @property
+    def key(self) -> LineKey:
+        """The key for comparing crontab lines across files: election, job, guard command and schedule."""
+        return self.election, self.job, self.guard, self.schedule.text
+
+    @property
+    def location(self) -> str:
+        """The file and line number, as in `/etc/cron.d/app:3`."""
+        return f"{self.file}:{self.number}"
+
+    def due_times(self, after_ms: int, until_ms: int) -> Iterator[int]:
+        """Yield the scheduled times in (`after_ms`, `until_ms`], in order."""
+        return self.schedule.due_times(self.zone, after_ms, until_ms)
+
+    def next_run_ms(self, now_ms: int) -> int | None:
+        """Return the next scheduled time, or None if the schedule has no fixed times."""
+        return next(self.due_times(now_ms, now_ms + MAX_SEARCH_MS), None)
+
+
+@immutable
+class CrontabIssue:
+    """The code and location of a problem in a crontab. `number` is 0 for the whole file."""
+
+    code: str
+    file: str = ""
+    number: int = 0
+
+    @property
+    def location(self) -> str:
+        """The file, with the line number if there is one."""
+        return f"{self.file}:{self.number}" if self.number else self.file
+
+
+@immutable
+class CrontabInventory:
+    """The result of scanning one machine's crontabs. Nodes with equal results share one copy in Redis."""
+
+    lines: tuple[GuardedCrontabLine, ...] = ()
+    zone: TimeZone = UTC
+    scan_errors: tuple[CrontabIssue, ...] = ()
+    """The reasons why lines may be missing."""
+    findings: tuple[CrontabIssue, ...] = ()
+    """The doctor's critical findings."""
+    skips_running_lines: bool = False
+    """Whether this cron does not start a line whose previous run has not ended."""
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether the crontabs were scanned without errors, so that no job can have been overlooked."""
+        return not self.scan_errors
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether the last crontab scan failed. If so, the fields hold earlier results or default values."""
+        return CrontabIssue(IncompleteScanReason.FAILED) in self.scan_errors
+
+    @cached_property
+    def elections(self) -> frozenset[str]:
+        """The names of the elections in the crontabs, ignoring lines of users who may not run jobs."""
+        return frozenset(line.election for line in self.lines if line.may_claim)
+
+    @cached_property
+    def once_lines(self) -> Mapping[TimeZone, list[GuardedCrontabLine]]:
+        """The authorized lines that call the agent, by time zone. `is-leader` only reads a file."""
+        by_zone: dict[TimeZone, list[GuardedCrontabLine]] = {}
+        for line in self.lines:
+            if line.may_claim and line.guard != CronGuardCommand.IS_LEADER:
+                by_zone.setdefault(line.zone, []).append(line)
+        return by_zone
+
+    @cached_property
+    def uses_is_leader(self) -> bool:
+        """Whether any crontab line is guarded by `leader is-leader`."""
+        return any(line.guard == CronGuardCommand.IS_LEADER for line in self.lines)
+
+
+@immutable
+class NodeCronStatus:
+    """The status of a node's cron daemon and crontabs, as published to other nodes.
+
+    Timestamps come from the clock of the publishing node.
+    """
+
+    digest: str = ""
+    """The digest of its inventory; empty before the first scan."""
+    changed_ms: int = 0
+    """When its crontabs last changed."""
+    is_stale: bool = False
+    """Whether a crontab has changed since the last scan."""
+    cron_running: bool | None = None
+    """None if unknown, or not checked because the node has no guarded lines."""
+    clock_stepped_ms: int | None = None
+    settings_digest: str = ""
+    """The digest of its `[jobs]` settings."""
+
+
+@immutable
+class NodeCronSnapshot:
+    """A node's cron status and crontab inventory. The inventory is None if the node has published none."""
+
+    node: str
+    status: NodeCronStatus = field(default_factory=NodeCronStatus)
+    inventory: CrontabInventory | None = None
+    installed_ms: Mapping[LineKey, int] = field(default_factory=dict)
+    """When each line that predates `status.changed_ms` was installed."""
+
+    @property
+    def is_known(self) -> bool:
+        """Whether the scan of this node's crontabs is complete and up to date, and so can be relied on."""
+        return self.inventory is not None and self.inventory.is_complete and not self.status.is_stale
+
+    def lines(self, election: str | None = None) -> list[GuardedCrontabLine]:
+        """Return the crontab lines of users authorized to run cluster jobs, for one election or for all."""
+        lines = self.inventory.lines if self.inventory else ()
+        return [line for line in lines if line.may_claim and election in (None, line.election)]
+
+    def possibly_due_lines(self, election: str, after_ms: int, until_ms: int) -> Iterator[GuardedCrontabLine]:
+        """Yield the election's `once` lines whose minute and hour occur in (`after_ms`, `until_ms`]."""
+        for zone, lines in self.inventory.once_lines.items() if self.inventory else ():
+            minutes, hours = zone.field_masks(after_ms, until_ms)
+            for line in lines:
+                if (
+                    line.schedule.hours & hours
+                    and line.schedule.minutes & minutes
+                    and line.election == election
+                ):
+                    yield line
+
+    def has_lines(self, election: str) -> bool | None:
+        """Return whether the node has a crontab line for an election, or None if that is unknown."""
+        if self.inventory is not None and election in self.inventory.elections:
+            return True
+        return False if self.is_known else None
+
+    def surely_due_times(
+        self, line: GuardedCrontabLine, after_ms: int, until_ms: int, *, is_running: bool = False
+    ) -> Iterator[int]:
+        """Yield the times in (`after_ms`, `until_ms`] at which a working cron is certain to run `line`.
+
+        Times that cron might skip are omitted, such as those near a clock change. `is_running` means that
+        the job's previous run may still be active. Some cron daemons skip the line in that case.
+        """
+        if self.inventory is None or not (self.is_known and line.may_claim and line.is_predictable):
+            return
+        if is_running and self.inventory.skips_running_lines:
+            return
+        if self.status.clock_stepped_ms is not None:  # any earlier time may have been skipped
+            after_ms = max(after_ms, self.status.clock_stepped_ms + CLOCK_CHANGE_MARGIN_MS)
+        for due_ms in line.due_times(max(after_ms, self._installed_ms(line) + MINUTE_MS - 1), until_ms):
+            if all(abs(due_ms - at) > CLOCK_CHANGE_MARGIN_MS for at, _ in line.zone.changes):
+                yield due_ms
+
+    def updated(self, status: NodeCronStatus, inventory: CrontabInventory) -> "NodeCronSnapshot":
+        """Return a copy with a new cron status and crontab scan; unchanged lines keep their install times."""
+        if inventory is self.inventory and status.changed_ms == self.status.changed_ms:
+            return NodeCronSnapshot(self.node, status, inventory, self.installed_ms)
+        current = {(line.key, line.zone.name) for line in inventory.lines}
+        kept = [
+            line for line in self.lines() if line.is_predictable and (line.key, line.zone.name) in current
+        ]
+        return NodeCronSnapshot(
+            self.node, status, inventory, {line.key: self._installed_ms(line) for line in kept}
+        )
+
+    def _installed_ms(self, line: GuardedCrontabLine) -> int:
+        return self.installed_ms.get(line.key, self.status.changed_ms)

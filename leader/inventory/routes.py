@@ -1,0 +1,63 @@
+"""`GET /v1/inventory`: each node's cron status, and each distinct inventory with its next runs."""
+
+from collections.abc import Mapping
+
+from leader.inventory.model import CrontabInventory, NodeCronSnapshot
+from leader.inventory.schedule import TimeZone
+
+
+def inventory_document(
+    own_node: str, nodes: Mapping[str, NodeCronSnapshot], now_ms: int
+) -> dict[str, object]:
+    """Build the JSON document that lists each node's leader-managed crontab lines (its inventory).
+
+    Nodes refer to their inventories by digest, so identical ones appear only once.
+    """
+    inventories = {node.status.digest: node.inventory for node in nodes.values() if node.inventory}
+    zones = list(dict.fromkeys(inventory.zone for inventory in inventories.values()))
+    return {
+        "node": own_node,
+        "nodes": [
+            {
+                "name": name,
+                "inventory": node.status.digest if node.inventory else None,
+                "stale": node.status.is_stale,
+                "cron_running": node.status.cron_running,
+                "settings_digest": node.status.settings_digest or None,
+            }
+            for name, node in sorted(nodes.items())
+        ],
+        "inventories": {
+            digest: _describe(inventory, zones, now_ms) for digest, inventory in inventories.items()
+        },
+    }
+
+
+def _describe(inventory: CrontabInventory, zones: list[TimeZone], now_ms: int) -> dict[str, object]:
+    distinct = {(line.schedule, line.zone): line for line in inventory.lines}
+    next_runs = {timing: line.next_run_ms(now_ms) for timing, line in distinct.items()}
+    return {
+        "complete": inventory.is_complete,
+        "time_zone": inventory.zone.name,
+        "time_zone_group": next(
+            n for n, zone in enumerate(zones) if zone.agrees_with(inventory.zone, now_ms)
+        ),
+        "scan_errors": inventory.scan_errors,
+        "findings": inventory.findings,
+        "lines": [
+            {
+                "job": line.job,
+                "election": line.election,
+                "guard": line.guard,
+                "user": line.user,
+                "file": line.file,
+                "number": line.number,
+                "schedule": line.schedule.text,
+                "time_zone": line.zone.name,
+                "next_run_ms": next_runs[line.schedule, line.zone],
+                "may_claim": line.may_claim,
+                "predictable": line.is_predictable,
+            }
+            for line in inventory.lines
+        ],
+    }

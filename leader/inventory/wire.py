@@ -1,0 +1,165 @@
+"""The JSON encoding of inventories, between the scanner and the agent and on the Redis servers.
+
+Time zones, schedules and file names are listed once, and lines refer to them by position. Readers ignore
+unknown keys and extra items at the end of a row, so later versions can add both. The text is untrusted.
+"""
+
+import hashlib
+import json
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import astuple
+from typing import Any, TypeVar
+
+from leader.base.clock import MAX_WALL_MS
+from leader.base.sanitize import is_valid_name, printable
+from leader.inventory.model import (
+    MAX_ISSUES,
+    MAX_LINES,
+    CronGuardCommand,
+    CrontabInventory,
+    CrontabIssue,
+    GuardedCrontabLine,
+    NodeCronStatus,
+)
+from leader.inventory.schedule import DAY_MS, Schedule, TimeZone
+
+MAX_INVENTORY_BYTES = 1_000_000
+MAX_TEXT_CHARS = 300
+MAX_OFFSET_CHANGES = 32
+DIGEST_CHARS = 24
+SCHEDULE_BITS = (60, 24, 32, 13, 7)
+
+_Item = TypeVar("_Item")
+
+
+def digest_of(text: str) -> str:
+    """Return the digest that identifies a text."""
+    return hashlib.sha256(text.encode(errors="replace")).hexdigest()[:DIGEST_CHARS]
+
+
+def encode_inventory(inventory: CrontabInventory) -> str:
+    """Serialize a crontab inventory as ASCII. Equal inventories give equal text."""
+    zones = _positions([inventory.zone, *(line.zone for line in inventory.lines)])
+    schedules = _positions(line.schedule for line in inventory.lines)
+    files = _positions(line.file for line in inventory.lines)
+    document = {
+        "zones": [astuple(zone) for zone in zones],
+        "schedules": [astuple(schedule) for schedule in schedules],
+        "files": list(files),
+        "lines": [
+            (
+                *(line.job, line.election, line.guard, schedules[line.schedule], zones[line.zone]),
+                *(line.user, files[line.file], line.number, line.may_claim, line.is_predictable),
+            )
+            for line in inventory.lines
+        ],
+        "scan_errors": [astuple(issue) for issue in inventory.scan_errors],
+        "findings": [astuple(issue) for issue in inventory.findings],
+        "skips_running_lines": inventory.skips_running_lines,
+    }
+    return json.dumps(document, separators=(",", ":"))
+
+
+def decode_inventory(text: str) -> CrontabInventory | None:
+    """Parse a crontab inventory, or return None if it is malformed or too large."""
+    if len(text) > MAX_INVENTORY_BYTES:
+        return None
+    try:
+        document = json.loads(text)
+        zones = [_zone(row) for row in _list(document["zones"], MAX_LINES + 1)]
+        schedules = [_schedule(row) for row in _list(document["schedules"], MAX_LINES)]
+        files = [_text(name) for name in _list(document["files"], MAX_LINES)]
+        return CrontabInventory(
+            tuple(_line(row, schedules, zones, files) for row in _list(document["lines"], MAX_LINES)),
+            zones[0],
+            _issues(document["scan_errors"]),
+            _issues(document["findings"]),
+            bool(document["skips_running_lines"]),
+        )
+    except (ValueError, LookupError, TypeError, RecursionError):
+        return None
+
+
+def read_cron_status(values: Mapping[str, Any] | None) -> NodeCronStatus | None:
+    """Parse the cron status in a node's registry entry, or return None if it is absent or malformed."""
+    if values is None:
+        return None
+    try:
+        running, stepped_ms = values["cron_running"], values["clock_stepped_ms"]
+        return NodeCronStatus(
+            _text(values["digest"]),
+            _integer(values["changed_ms"]),
+            bool(values["is_stale"]),
+            None if running is None else bool(running),
+            None if stepped_ms is None else _integer(stepped_ms),
+            _text(values["settings_digest"]),
+        )
+    except (ValueError, LookupError, TypeError):
+        return None
+
+
+def _positions(items: Iterable[_Item]) -> dict[_Item, int]:
+    return {item: position for position, item in enumerate(dict.fromkeys(items))}
+
+
+def _line(
+    row: Sequence[Any], schedules: Sequence[Schedule], zones: Sequence[TimeZone], files: Sequence[str]
+) -> GuardedCrontabLine:
+    job, election, guard, schedule, zone, user, file, number, may_claim, is_predictable, *_ = row
+    return GuardedCrontabLine(
+        _name(job),
+        _name(election),
+        CronGuardCommand(guard),
+        schedules[_integer(schedule)],
+        zones[_integer(zone)],
+        _text(user),
+        files[_integer(file)],
+        _integer(number),
+        bool(may_claim),
+        bool(is_predictable),
+    )
+
+
+def _schedule(row: Sequence[Any]) -> Schedule:
+    minutes, hours, days, months, weekdays = (
+        _integer(mask, high=2**bits - 1) for mask, bits in zip(row[1:6], SCHEDULE_BITS, strict=True)
+    )
+    return Schedule(_text(row[0]), minutes, hours, days, months, weekdays, bool(row[6]), bool(row[7]))
+
+
+def _zone(row: Sequence[Any]) -> TimeZone:
+    changes = [
+        (_integer(at), _integer(offset, -DAY_MS, DAY_MS)) for at, offset in _list(row[2], MAX_OFFSET_CHANGES)
+    ]
+    return TimeZone(_text(row[0]), _integer(row[1], -DAY_MS, DAY_MS), tuple(sorted(changes)))
+
+
+def _issues(rows: object) -> tuple[CrontabIssue, ...]:
+    return tuple(
+        CrontabIssue(_name(code), _text(file), _integer(number))
+        for code, file, number, *_ in _list(rows, MAX_ISSUES)
+    )
+
+
+def _list(value: object, max_length: int) -> list[Any]:
+    if not isinstance(value, list) or len(value) > max_length:
+        raise ValueError("not a list, or too long")
+    return value
+
+
+def _integer(value: object, low: int = 0, high: int = MAX_WALL_MS) -> int:
+    if not isinstance(value, int) or not low <= value <= high:
+        raise ValueError("invalid or out-of-range integer")
+    return int(value)
+
+
+def _name(value: object) -> str:
+    if not is_valid_name(value):
+        raise ValueError("invalid name")
+    return str(value)
+
+
+def _text(value: object) -> str:
+    if not isinstance(value, str):
+        raise TypeError("not a string")
+    return printable(value, MAX_TEXT_CHARS)

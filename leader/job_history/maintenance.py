@@ -1,0 +1,95 @@
+"""Periodic upkeep of the job histories: abandoned runs, delayed writes and protection from eviction."""
+
+from collections.abc import Callable, Collection
+
+from leader.base import clock
+from leader.base.immutable import immutable
+from leader.claims.runs import JobKey, RunRecord, RunState
+from leader.election.rules.events import Instant
+from leader.job_history.history import JobHistoryEntry
+from leader.job_history.store import JobHistoryStore
+
+ABANDON_TIMEOUT_NS = 5 * clock.SECOND_NS
+"""How long a run must look abandoned: clients reconnect, and nodes register again after an outage."""
+PROTECTION_INTERVAL_NS = 10 * clock.MINUTE_NS
+
+
+@immutable
+class JobRunLivenessEvidence:
+    """The data for deciding whether job runs are still alive: local run IDs, live nodes and cached runs."""
+
+    local_nonces: Collection[str]
+    alive: Collection[str]
+    recently_seen: Collection[str]
+    is_cached: Callable[[RunRecord], bool]
+
+
+class JobHistoryMaintainer:
+    """Periodic cleanup of the job histories, which marks abandoned runs as interrupted.
+
+    Each node checks its own runs. The leader also checks the runs of all other nodes.
+    """
+
+    def __init__(self, history: JobHistoryStore, node: str, leads: Callable[[str], bool]) -> None:
+        self._history = history
+        self._node = node
+        self._leads = leads
+        self._last_seen: dict[str, tuple[Instant, int]] = {}
+        """By nonce, when a run last did not look abandoned, and the Unix time when its node was alive."""
+        self._protected_at = clock.now_ns()
+
+    def maintain(
+        self, connected: Collection[RunRecord], liveness: Callable[[], JobRunLivenessEvidence]
+    ) -> None:
+        """Perform one round of job history cleanup.
+
+        Mark runs as interrupted if `liveness()` shows that their process or node is gone. Then write buffered
+        changes, and update which histories are protected from eviction.
+
+        `connected` lists the local runs whose process is connected to the agent; these count as running.
+        """
+        now = clock.now_ns()
+        for local in connected:
+            history = self._history.get((local.job, local.election))
+            if (run := history.find(local.nonce)) and run.state == RunState.INTERRUPTED:
+                revived = run._replace(state=RunState.RUNNING, duration_ms=run.duration_ms + 1)
+                self._history.update(history.with_runs((revived,)))
+        if self._history.has_synced and (running := self._history.running()):
+            self._interrupt_abandoned(running, liveness(), now)
+        self._history.write_due()
+        if self._history.has_synced and now - self._protected_at > PROTECTION_INTERVAL_NS:
+            self._protected_at = now
+            for key in tuple(self._history.jobs()):
+                if self._leads(key[1]):
+                    self._history.update_protection(key)
+
+    def interrupt(self, key: JobKey, nonce: str, lasted_ms: int) -> None:
+        """Mark the unfinished job run with the ID `nonce` as interrupted.
+
+        `lasted_ms` is the run's estimated duration, which determines its end time. A successful run that
+        ended before that time does not clear this failure.
+        """
+        history = self._history.get(key)
+        if (run := history.find(nonce)) and run.state == RunState.RUNNING:
+            ended = run._replace(state=RunState.INTERRUPTED, duration_ms=max(run.duration_ms, lasted_ms))
+            self._history.update(history.with_runs((ended,)))
+
+    def _interrupt_abandoned(
+        self, running: list[tuple[JobKey, JobHistoryEntry]], liveness: JobRunLivenessEvidence, now: Instant
+    ) -> None:
+        previous, self._last_seen = self._last_seen, {}
+        for key, run in running:
+            seen_at, alive_ms = previous.get(run.nonce, (now, 0))
+            if not self._looks_abandoned(key, run, liveness):
+                seen_at, alive_ms = now, clock.wall_ms() if run.node in liveness.alive else alive_ms
+            elif now - seen_at > ABANDON_TIMEOUT_NS:
+                self.interrupt(key, run.nonce, alive_ms - run.tick_ms)
+                continue
+            self._last_seen[run.nonce] = seen_at, alive_ms
+
+    def _looks_abandoned(self, key: JobKey, run: JobHistoryEntry, liveness: JobRunLivenessEvidence) -> bool:
+        if run.node == self._node:
+            return run.nonce not in liveness.local_nonces
+        # An older agent knows its runs only from the Redis servers, so it never ends one that they lost.
+        is_forgotten = run.gap_ms < 0 and not liveness.is_cached(run.to_record(key))
+        return self._leads(key[1]) and (is_forgotten or run.node not in liveness.recently_seen)

@@ -1,0 +1,134 @@
+"""The stored formats of job histories, disabled jobs and job output, as tables of shared records.
+
+Each is a JSON array under the key `job:election`. Decoders get untrusted data.
+"""
+
+import sys
+from base64 import b64decode, b64encode
+from dataclasses import astuple
+from functools import lru_cache
+from typing import Any
+
+from leader.base import clock
+from leader.base.immutable import immutable
+from leader.base.sanitize import printable
+from leader.claims.gap import MAX_GAP_MS, MAX_OUTPUT_BYTES
+from leader.claims.runs import MAX_JOBS, MAX_STORED_RUNS, JobKey, RunState
+from leader.election.wire import require_name, require_string
+from leader.job_history.history import (
+    MAX_JOB_HISTORIES,
+    MAX_RUNNING_RUNS,
+    SKIP_STATES,
+    JobHistory,
+    JobHistoryEntry,
+)
+from leader.job_history.status import MAX_REASON_CHARS, JobDisableRecord
+from leader.records.model import ReplicatedTableSchema
+
+_STATES = {state: state for state in (*RunState, *SKIP_STATES)}
+_MAX_RUNS = MAX_RUNNING_RUNS + 3 * MAX_STORED_RUNS
+"""More than a trimmed history has, and few enough to fit into a record when written again."""
+_MAX_NUMBER, _MAX_EXIT_CODE = 2**63, 255
+
+
+@immutable
+class FailedRunOutput:
+    """The end of a failed run's output, and the user that the run belongs to."""
+
+    run: JobHistoryEntry
+    user: str
+    truncated: bool
+    data: bytes
+
+
+def record_key(key: JobKey) -> str:
+    """Return the key under which a job's data is stored: `job:election`."""
+    return ":".join(key)
+
+
+def _number(value: object, maximum: int = _MAX_NUMBER, minimum: int = 0) -> int:
+    if type(value) is not int or not minimum <= value <= maximum:
+        raise ValueError("invalid or out-of-range integer")
+    return value
+
+
+_shared_number = lru_cache(maxsize=64, typed=True)(_number)
+
+
+def _decode_run(values: list[Any]) -> JobHistoryEntry:
+    """Validate a history entry. Equal values share one object, because there are thousands of entries."""
+    run = JobHistoryEntry(*values)
+    return JobHistoryEntry(
+        require_name(run.nonce),
+        _STATES[run.state],
+        sys.intern(require_name(run.node)),
+        _shared_number(run.term),
+        _number(run.tick_ms, clock.MAX_WALL_MS),
+        run.tick_ms if _number(run.order_ms) == run.tick_ms else run.order_ms,
+        _number(run.duration_ms),
+        _number(run.code, _MAX_EXIT_CODE),
+        _shared_number(run.gap_ms, MAX_GAP_MS, -1),
+        bool(run.in_crontab),
+        _number(run.streak),
+    )
+
+
+def _encode_history(history: JobHistory) -> object:
+    totals = history.longest_success_ms, history.skipped_total, history.cleared_ms, history.trimmed_ms
+    return *history.key, history.runs, *totals
+
+
+def _decode_history(values: list[Any]) -> JobHistory:
+    job, election, runs, *totals = values
+    if len(runs) > _MAX_RUNS:
+        raise ValueError("too many runs")
+    key = require_name(job), require_name(election)
+    return JobHistory(key, tuple(map(_decode_run, runs)), *map(_number, totals))
+
+
+def _decode_disable(values: list[Any] | None) -> JobDisableRecord | None:
+    if values is None:
+        return None
+    since_ms, until_ms, reason, user, node = values
+    return JobDisableRecord(
+        _number(since_ms, clock.MAX_WALL_MS),
+        None if until_ms is None else _number(until_ms, clock.MAX_WALL_MS),
+        printable(require_string(reason), MAX_REASON_CHARS),
+        printable(require_string(user)),
+        require_name(node),
+    )
+
+
+def _decode_output(values: list[Any]) -> FailedRunOutput:
+    run, user, truncated, data = values
+    return FailedRunOutput(
+        _decode_run(run), printable(require_string(user)), bool(truncated), b64decode(data, validate=True)
+    )
+
+
+HISTORY_SCHEMA = ReplicatedTableSchema(
+    "history",
+    MAX_JOB_HISTORIES,
+    40_000,
+    _encode_history,
+    _decode_history,
+    merge=JobHistory.merge,
+    is_idle=lambda history: history.is_idle,
+)
+DISABLE_SCHEMA: ReplicatedTableSchema[JobDisableRecord | None] = ReplicatedTableSchema(
+    "disabled",
+    2 * MAX_JOB_HISTORIES,
+    4096,
+    lambda disable: astuple(disable) if disable else None,
+    _decode_disable,
+    is_pinned=lambda disable: disable is not None and disable.applies_at(clock.wall_ms()),
+)
+"""The value is None after the job was enabled."""
+OUTPUT_SCHEMA: ReplicatedTableSchema[FailedRunOutput] = ReplicatedTableSchema(
+    "output",
+    MAX_JOBS,
+    2 * MAX_OUTPUT_BYTES,
+    lambda output: (output.run, output.user, output.truncated, b64encode(output.data).decode()),
+    _decode_output,
+    is_idle=lambda _output: True,
+)

@@ -1,0 +1,148 @@
+"""The status of each job: its history joined with the crontab lines of all nodes.
+
+These classes are the JSON of `/v1/job-status`. Points in time are Unix milliseconds.
+"""
+
+from collections.abc import Mapping
+from typing import Any, TypeVar
+
+from leader.base.immutable import immutable
+
+MAX_REASON_CHARS = 200
+
+
+@immutable
+class JobDisableRecord:
+    """An operator's order to skip a job's scheduled runs, until `until_ms` or until it is enabled."""
+
+    since_ms: int
+    until_ms: int | None
+    reason: str
+    user: str
+    node: str
+
+    def applies_at(self, wall_ms: int) -> bool:
+        """Return whether the job is still disabled at the Unix time `wall_ms`."""
+        return self.until_ms is None or wall_ms < self.until_ms
+
+
+@immutable
+class JobRunSummary:
+    """One run of a job, for display. `duration_ms` and the exit `code` are None if it reported no result."""
+
+    id: str
+    state: str
+    node: str
+    term: int
+    started_ms: int
+    duration_ms: int | None
+    code: int | None
+    manual: bool
+
+
+@immutable
+class JobCrontabLineView:
+    """A crontab line that calls a job, and the nodes that have it."""
+
+    file: str
+    number: int
+    user: str
+    guard: str
+    schedule: str
+    time_zone: str
+    may_claim: bool
+    next_run_ms: int | None
+    nodes: tuple[str, ...]
+
+
+@immutable
+class JobStatus:
+    """One job's schedule, results and disabled state; `manual/schemas/job-status.json` describes them."""
+
+    job: str
+    election: str = "default"
+    lines: tuple[JobCrontabLineView, ...] = ()
+    next_run_ms: int | None = None
+    removed: bool = False
+    disabled: JobDisableRecord | None = None
+    failure: JobRunSummary | None = None
+    cleared_ms: int | None = None
+    running: tuple[JobRunSummary, ...] = ()
+    last_result: JobRunSummary | None = None
+    last_call_ms: int | None = None
+    last_success_ms: int | None = None
+    longest_success_ms: int | None = None
+    skips_in_a_row: int = 0
+    skipped_total: int = 0
+    has_output: bool = False
+    recent: tuple[str, ...] = ()
+    runs: tuple[JobRunSummary, ...] = ()
+
+
+@immutable
+class JobStatusReport:
+    """The status of all jobs as one node sees it, plus any errors in storing job data."""
+
+    node: str
+    now_ms: int
+    jobs: tuple[JobStatus, ...] = ()
+    synced: bool = True
+    outdated_nodes: tuple[str, ...] = ()
+    storage_problem: str = ""
+    limit_warning: str = ""
+
+
+@immutable
+class JobOutputView:
+    """The end of a failed run's output, with control characters and invalid UTF-8 escaped."""
+
+    job: str
+    election: str
+    run: JobRunSummary
+    is_last_failure: bool
+    truncated: bool
+    text: str
+
+
+Model = TypeVar("Model")
+FIELD_MODELS: dict[str, type] = {
+    "jobs": JobStatus,
+    "lines": JobCrontabLineView,
+    "disabled": JobDisableRecord,
+    **dict.fromkeys(("failure", "running", "last_result", "run", "runs"), JobRunSummary),
+}
+"""The dataclass of each field that holds objects."""
+
+
+def decode_job_document(model: type[Model], document: Mapping[str, Any]) -> Model:
+    """Convert the agent's JSON response about jobs to an instance of the dataclass `model`.
+
+    Unknown fields are ignored, since a newer agent may add some.
+
+    Raises:
+        ValueError: the response is invalid.
+    """
+    known, values = vars(model)["__dataclass_fields__"], {}
+    try:
+        for name, value in document.items():
+            if name not in known:
+                continue
+            if value and name in FIELD_MODELS:
+                values[name] = _decode_field(FIELD_MODELS[name], value)
+            else:
+                values[name] = tuple(value) if type(value) is list else value
+        return model(**values)
+    except (TypeError, AttributeError) as error:
+        raise ValueError(f"not the jobs of an agent: {error}") from error
+
+
+def _decode_field(model: type, value: Any) -> object:  # noqa: ANN401 - JSON
+    if isinstance(value, list):
+        return tuple([decode_job_document(model, item) for item in value])
+    return decode_job_document(model, value)
+
+
+def escape_output(data: bytes) -> str:
+    """Decode a job's output, escaping everything that is not printable except tabs and line breaks."""
+    text = data.decode(errors="backslashreplace").replace("\r\n", "\n")
+    return "".join(char if char.isprintable() or char in "\n\t" else ascii(char)[1:-1] for char in text)

@@ -1,0 +1,67 @@
+"""Construction of job status from histories and crontab lines.
+
+It is separate from `job_status.py`, so that commands which only display jobs start faster.
+"""
+
+from collections.abc import Collection, Iterable
+from dataclasses import replace
+
+from leader.claims.runs import MAX_STORED_RUNS, JobKey, RunState
+from leader.inventory.model import GuardedCrontabLine, NodeCronSnapshot
+from leader.job_history.history import END_STATES, JobHistory, JobHistoryEntry
+from leader.job_history.status import JobCrontabLineView, JobRunSummary, JobStatus
+
+
+def run_status(run: JobHistoryEntry) -> JobRunSummary:
+    """Convert a job history entry to the form used in status output."""
+    duration_ms, code = (run.duration_ms, run.code) if run.state in END_STATES else (None, None)
+    return JobRunSummary(
+        run.nonce, run.state, run.node, run.term, run.tick_ms, duration_ms, code, run.is_manual
+    )
+
+
+def job_status(history: JobHistory, alive: Collection[str], *, with_runs: bool) -> JobStatus:
+    """Summarize a job's history for status output.
+
+    An unfinished run is shown as interrupted if its node is not in `alive`. `with_runs` adds the full list of
+    runs.
+    """
+    history = history.with_lost_runs_interrupted(alive)
+    runs = [run for run in history.runs if run.state != RunState.TAKEN]
+    result = next((run for run in runs if run.state in END_STATES), None)
+    success = history.last_success
+    return JobStatus(
+        *history.key,
+        failure=run_status(history.failure) if history.failure else None,
+        cleared_ms=history.cleared_ms or None,
+        running=tuple(map(run_status, history.running)),
+        last_result=run_status(result) if result else None,
+        last_call_ms=next((run.tick_ms for run in runs if not run.is_manual), None),
+        last_success_ms=success.tick_ms + success.duration_ms if success else None,
+        longest_success_ms=history.longest_success_ms if success else None,
+        skips_in_a_row=history.skips_in_a_row,
+        skipped_total=history.skipped_total,
+        recent=tuple(run.state for run in runs[:MAX_STORED_RUNS]),
+        runs=tuple(map(run_status, runs)) if with_runs else (),
+    )
+
+
+def lines_by_job(
+    nodes: Iterable[NodeCronSnapshot], now_ms: int
+) -> dict[JobKey, tuple[JobCrontabLineView, ...]]:
+    """Group the crontab lines of all nodes by job, listing a line that several nodes share only once."""
+    by_inventory: dict[object, tuple[tuple[GuardedCrontabLine, ...], list[str]]] = {}
+    for node in nodes:
+        if node.inventory is not None:
+            identity = node.status.digest or id(node.inventory)
+            by_inventory.setdefault(identity, (node.inventory.lines, []))[1].append(node.node)
+    jobs: dict[JobKey, dict[JobCrontabLineView, list[str]]] = {}
+    for lines, names in by_inventory.values():
+        for line in lines:
+            source = line.file, line.number, line.user, line.guard, line.schedule.text, line.zone.name
+            status = JobCrontabLineView(*source, line.may_claim, line.next_run_ms(now_ms), ())
+            jobs.setdefault((line.job, line.election), {}).setdefault(status, []).extend(names)
+    return {
+        key: tuple(replace(line, nodes=tuple(sorted(set(names)))) for line, names in statuses.items())
+        for key, statuses in jobs.items()
+    }

@@ -1,0 +1,121 @@
+"""The history file: one JSON object per line, where the last line about an entry wins.
+
+Nothing depends on it, so appends are delayed and not synced: a crash may lose the last lines, and a torn
+line is skipped. The file is compacted once most of it is outdated. A full disk costs only the history and
+one log line.
+"""
+
+import asyncio
+import json
+import os
+from collections.abc import Callable, Iterable, Mapping
+from functools import partial
+from pathlib import Path
+
+from leader.base.files import MAX_STATE_FILE_BYTES, open_regular_file, read_limited, replace
+from leader.base.logs import log
+from leader.base.scheduling import run_in_thread
+
+FILE = "history.jsonl"
+WRITE_DELAY_S = 0.5
+"""Writes are delayed by this long, so that lines are batched."""
+
+HistoryLine = Mapping[str, object]
+
+
+class LeadershipHistoryFile:
+    """The JSON Lines file that stores the leadership history. Its directory must be locked before use."""
+
+    def __init__(self, directory: Path) -> None:
+        self._path = directory / FILE
+        self._pending: list[HistoryLine] = []
+        self._snapshot: Callable[[], list[HistoryLine]] | None = None
+        """If compaction is pending, returns the lines that replace the file's content."""
+        self.length = 0
+        """The number of lines in the file, including pending ones."""
+        self._wakeup = asyncio.Event()
+        self._failing = False
+
+    def read(self) -> list[HistoryLine]:
+        """Return all valid lines in order."""
+        try:
+            texts = read_limited(self._path, MAX_STATE_FILE_BYTES).decode(errors="replace").splitlines()
+        except FileNotFoundError:
+            return []
+        except OSError as error:
+            self._log_failure(error)
+            return []
+        self.length = len(texts)
+        return [line for text in texts if (line := _parse_line(text)) is not None]
+
+    def add(self, line: HistoryLine) -> None:
+        """Queue a line for appending."""
+        self._pending.append(line)
+        self.length += 1
+        self._wakeup.set()
+
+    def compact(self, snapshot: Callable[[], list[HistoryLine]]) -> None:
+        """Schedule a rewrite of the file with the lines that the callback returns at that time."""
+        self._snapshot = snapshot
+        self._wakeup.set()
+
+    async def run(self) -> None:
+        """Write pending lines in batches until cancelled."""
+        while True:
+            await self._wakeup.wait()
+            await asyncio.sleep(WRITE_DELAY_S)
+            self._wakeup.clear()
+            try:
+                await run_in_thread(self._prepare_write())
+            except OSError as error:
+                self._log_failure(error)
+            else:
+                self._failing = False
+
+    def close(self) -> None:
+        """Write the pending lines synchronously."""
+        try:
+            self._prepare_write()()
+        except OSError as error:
+            self._log_failure(error)
+
+    def _prepare_write(self) -> Callable[[], None]:
+        """Take all pending changes and return a blocking function that writes them."""
+        lines, snapshot = self._pending, self._snapshot
+        self._pending, self._snapshot = [], None
+        if snapshot is None:
+            return partial(self._append, lines)
+        lines = snapshot()
+        self.length = len(lines)
+        return lambda: replace(self._path, _encode_lines(lines), durably=True)
+
+    def _append(self, lines: Iterable[HistoryLine]) -> None:
+        text = _encode_lines(lines)
+        if not text:
+            return
+        descriptor = open_regular_file(self._path, os.O_RDWR | os.O_CREAT | os.O_APPEND)
+        with os.fdopen(descriptor, "a+b") as file:
+            size = file.tell()
+            is_torn = size > 0 and os.pread(file.fileno(), 1, size - 1) != b"\n"
+            file.write((b"\n" if is_torn else b"") + text.encode())
+
+    def _log_failure(self, error: OSError) -> None:
+        if not self._failing:
+            log.warning(
+                "the history in %s cannot be saved (%s): free up space, or make it writable",
+                self._path,
+                error.strerror,
+            )
+        self._failing = True
+
+
+def _encode_lines(lines: Iterable[HistoryLine]) -> str:
+    return "".join(f"{json.dumps(line, separators=(',', ':'))}\n" for line in lines)
+
+
+def _parse_line(text: str) -> HistoryLine | None:
+    try:
+        line = json.loads(text)
+    except (ValueError, RecursionError):
+        return None
+    return line if isinstance(line, dict) else None

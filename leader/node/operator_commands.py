@@ -1,0 +1,366 @@
+"""Operator commands: step down, pause, resume and forget a node.
+
+The protocol chooses the successor; the guard registry and the job coordinator know which jobs still run.
+Each command is logged with the client's uid and pid.
+"""
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from dataclasses import replace
+from typing import Any, TypeVar
+
+from leader.base import clock
+from leader.base.clock import SECOND_MS
+from leader.base.durations import format_duration
+from leader.base.event_bus import AgentEventBus
+from leader.base.immutable import immutable
+from leader.base.logs import log
+from leader.base.scheduling import run_in_thread, wait_for_event
+from leader.claims.coordinator import JobCoordinator
+from leader.cron_failover.blackout_monitor import HandoverBlackoutMonitor
+from leader.cron_failover.readiness_monitor import CronReadinessMonitor
+from leader.election.driver import ElectionDriver
+from leader.election.eligibility import EligibilityTracker
+from leader.election.rules import successors
+from leader.election.rules.calls import LeaseHolder
+from leader.election.rules.events import Instant, LeadershipEndCause, StepDownRequested
+from leader.election.rules.quorum import JointQuorum
+from leader.election.shutdown import ShutdownSignal
+from leader.errors import Refused
+from leader.node.membership import NodeRegistry
+from leader.node.pause import NodePause, PauseStore
+from leader.node.step_down import PendingStepDown, running_work
+from leader.server.peers import PeerCredentials
+from leader.server.source import HandoverResult, NodePauseResult, RunningJobsSummary, StepDownRequest
+
+MAX_SLEEP_S = 60.0
+"""The maximum interval between checks of a pause's expiry, since the wall clock may be set."""
+
+
+ResultT = TypeVar("ResultT")
+
+ForgetNode = Callable[[str, int], Awaitable[dict[str, str]]]
+"""Records a node's departure and its age in ms on every Redis server; returns errors by server name."""
+
+AnnounceHandover = Callable[[Mapping[str, str]], Awaitable[None]]
+"""Notifies the successors, given by election, so that they can prepare for a handover."""
+
+
+@immutable
+class OperatorCommandContext:
+    """The agent components needed to execute operator commands such as step-down and pause.
+
+    A node counts as alive if it was seen within the last `lease_ns`.
+    """
+
+    node: str
+    driver: ElectionDriver
+    eligibility: EligibilityTracker
+    jobs: JobCoordinator
+    registry: NodeRegistry
+    event_bus: AgentEventBus
+    forget: ForgetNode
+    lease_ns: int
+    announce: AnnounceHandover
+    cron_follower: CronReadinessMonitor
+    shutdown_signal: ShutdownSignal
+    due_windows: HandoverBlackoutMonitor
+    voters: JointQuorum
+
+
+class OperatorCommandHandler:
+    """Execute step-down, pause, resume and forget commands on the agent."""
+
+    def __init__(self, components: OperatorCommandContext, store: PauseStore) -> None:
+        """Load the saved pause, if any.
+
+        Raises:
+            ConfigurationError: the pause file cannot be read.
+        """
+        self._components = components
+        self._store = store
+        self._changed = asyncio.Event()
+        self._pause_lock = asyncio.Lock()
+        """Serializes changes to the pause, so that file and memory agree."""
+        self._tasks: set[asyncio.Task[Any]] = set()
+        self.current_pause = store.load()
+
+    # Lifecycle.
+
+    def start(self) -> None:
+        """Keep this node out of elections if an operator paused it before the agent started."""
+        if self.current_pause is not None and not self.current_pause.is_expired:
+            self._components.eligibility.forbid(LeadershipEndCause.PAUSED, self.current_pause.description)
+
+    async def run(self) -> None:
+        """Rejoin the elections whenever an operator's pause of this node expires, until cancelled."""
+        while True:
+            self._changed.clear()
+            pause = self.current_pause
+            if pause is not None and pause.is_expired:
+                await self._expire_pause(pause)
+                continue
+            left_ms = pause.remaining_ms if pause is not None else None
+            sleep_s = None if left_ms is None else min(left_ms / SECOND_MS, MAX_SLEEP_S)
+            await wait_for_event(self._changed, sleep_s)
+
+    async def _expire_pause(self, pause: NodePause) -> None:
+        """End this node's expired pause, unless a newer pause has replaced it.
+
+        A failure to delete the pause file is only logged, because an expired pause has no effect.
+        """
+        async with self._pause_lock:
+            if self.current_pause is not pause:
+                return
+            try:
+                await run_in_thread(self._store.remove)
+            except OSError as error:
+                log.warning(
+                    "%s; the pause has expired and has no effect", _pause_error_message("ended", error)
+                )
+            self._clear_pause("the pause expired")
+
+    # Stepping down.
+
+    async def step_down(self, request: StepDownRequest, peer: PeerCredentials) -> HandoverResult:
+        """Hand this node's leadership over to another node at an operator's request.
+
+        First wait while cron is starting a job that checks `leader is-leader`. With `request.drains`, also
+        wait for running jobs to finish. If either wait is cancelled, this node remains the leader.
+
+        Raises:
+            Refused: the step-down is not possible; nothing has changed.
+        """
+        parts = self._components
+        pending = PendingStepDown(request, parts.driver, parts.jobs, parts.due_windows, parts.shutdown_signal)
+        await self._wait_until_ready(request.election)
+        try:
+            chosen = self._choose_successor(request)
+            if request.drains:
+                holder, successor = await pending.drain(peer, lambda: self._hand_over(request, peer))
+            else:
+                await pending.wait_for_due_lines()
+                if chosen:
+                    await self._components.announce({request.election: chosen})
+                holder, successor = self._hand_over(request, peer)
+        except Refused as error:
+            self.log_denied(f"to step down from {request.election}", str(error), peer)
+            raise
+        await self._components.driver.wait_ended(request.election, holder)
+        warning = await parts.cron_follower.confirm_successor(
+            request.election, successor, is_chosen=request.to is not None
+        )
+        return HandoverResult(request.election, parts.node, holder.term, successor, warning)
+
+    def _hand_over(self, request: StepDownRequest, peer: PeerCredentials) -> tuple[LeaseHolder, str]:
+        """Start the leadership handover; return the outgoing lease holder and the successor's name.
+
+        Raises:
+            Refused: this node does not lead, or there is no successor.
+        """
+        successor = self._choose_successor(request)
+        tenure = self._components.driver.electors[request.election].tenure
+        assert tenure is not None
+        self._components.event_bus.publish(
+            "step-down",
+            "this node was asked to step down",
+            election=request.election,
+            to=successor,
+            uid=peer.uid,
+            pid=peer.pid,
+        )
+        self._components.driver.feed(
+            request.election,
+            StepDownRequested(f"{_describe_peer(peer)} asked this node to step down", successor or None),
+        )
+        return tenure.holder, successor
+
+    async def _wait_until_ready(self, election: str) -> None:
+        """Wait until a newly started agent knows whether it leads and which other nodes exist.
+
+        The wait for the list of nodes times out after one lease period.
+        """
+        await self._components.driver.wait_resumed(election)
+        with contextlib.suppress(TimeoutError):  # the registry may be unreadable everywhere
+            async with asyncio.timeout(self._components.lease_ns / 1e9):
+                await self._components.driver.wait_until(lambda: bool(self._components.registry.nodes()))
+
+    def _choose_successor(self, request: StepDownRequest) -> str:
+        """Return the successor's name, which may be empty for a forced step-down.
+
+        Raises:
+            Refused: this node does not lead, or there is no successor.
+        """
+        elector = self._components.driver.electors[request.election]
+        now = clock.now_ns()
+        choice = elector.choose_successor(request.to, now)
+        if choice.node:
+            return choice.node
+        if not elector.leads(now):
+            holder = elector.quorum_tracker.current_holder(now)
+            hint = f"; run this on {holder.node}" if holder and holder.node != self._components.node else ""
+            raise Refused(f"{choice.refusal}{hint}")
+        others = {candidate.node for candidate in elector.quorum_tracker.candidates}
+        if request.to is not None and request.to not in others:
+            raise Refused(choice.refusal)
+        if not request.is_forced:
+            raise Refused(f"{choice.refusal}; --force steps down anyway")
+        return request.to or ""
+
+    def work(self, election: str) -> RunningJobsSummary:
+        """Return this node's running and imminent jobs in an election, which can delay a step-down."""
+        work = running_work(election, self._components.driver, self._components.jobs)
+        window = self._components.due_windows.open_window(election)
+        return replace(work, due_line=window.line.location) if window else work
+
+    def is_draining(self, election: str) -> bool:
+        """Return whether a step-down is waiting for running jobs to finish.
+
+        No new `leader run` job may start during that wait.
+        """
+        return self._components.driver.member.is_draining(election)
+
+    # Pausing.
+
+    async def pause(self, reason: str, for_ms: int | None, peer: PeerCredentials) -> NodePauseResult:
+        """Withdraw this node from all elections, replacing any existing pause.
+
+        Raises:
+            Refused: the pause cannot be saved to disk.
+        """
+        return await self._run_shielded(self._pause(reason, for_ms, peer))
+
+    async def _pause(self, reason: str, for_ms: int | None, peer: PeerCredentials) -> NodePauseResult:
+        now_ms = clock.wall_ms()
+        pause = NodePause(reason, _describe_peer(peer), now_ms, None if for_ms is None else now_ms + for_ms)
+        async with self._pause_lock:
+            try:
+                await run_in_thread(lambda: self._store.save(pause))
+            except OSError as error:
+                raise Refused(_pause_error_message("saved", error)) from error
+            self.current_pause = pause
+            self._changed.set()
+            self._components.event_bus.publish(
+                "paused",
+                "this node is paused" + (f" for {format_duration(for_ms)}" if for_ms else ""),
+                level=logging.WARNING,
+                reason=reason,
+                uid=peer.uid,
+                pid=peer.pid,
+            )
+            warning = self._no_candidate_warning()
+            self._components.eligibility.forbid(LeadershipEndCause.PAUSED, pause.description)
+        return NodePauseResult(pause.view(), warning)
+
+    async def resume(self, peer: PeerCredentials) -> bool:
+        """End the pause; return False if there was none.
+
+        Raises:
+            Refused: the pause file cannot be removed, so the pause continues.
+        """
+        return await self._run_shielded(self._resume(peer))
+
+    async def _resume(self, peer: PeerCredentials) -> bool:
+        async with self._pause_lock:
+            if self.current_pause is None:
+                return False
+            try:
+                await run_in_thread(self._store.remove)
+            except OSError as error:
+                raise Refused(_pause_error_message("ended", error)) from error
+            self._clear_pause("resumed", uid=peer.uid, pid=peer.pid)
+            return True
+
+    async def _run_shielded(self, work: Coroutine[Any, Any, ResultT]) -> ResultT:
+        """Run a coroutine to completion even if the caller is cancelled, and return its result."""
+        task = asyncio.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return await asyncio.shield(task)
+
+    def _clear_pause(self, reason: str, **fields: int) -> None:
+        """Clear the pause and rejoin the elections."""
+        self.current_pause = None
+        self._changed.set()
+        self._components.eligibility.allow(LeadershipEndCause.PAUSED)
+        self._components.event_bus.publish(
+            "resumed", "this node is no longer paused", reason=reason, **fields
+        )
+
+    def _no_candidate_warning(self) -> str:
+        """Return a warning if pausing this node leaves an election with no node that can lead, else ""."""
+        if not self._components.registry.nodes():
+            return ""
+        now = clock.now_ns()
+        leaderless = [
+            election
+            for election, elector in self._components.driver.electors.items()
+            if elector.settings.priority > 0
+            and not successors.live_candidates(
+                elector.quorum_tracker.candidates, now, self._components.lease_ns
+            )
+        ]
+        return f"no other node is able to lead {', '.join(leaderless)}: nobody will" if leaderless else ""
+
+    # Node removal.
+
+    async def forget(self, node: str, peer: PeerCredentials) -> None:
+        """Remove a dead node from the registry.
+
+        Raises:
+            Refused: the node is alive or unknown, or no majority of the Redis servers removed it.
+        """
+        nodes = self._components.registry.nodes()
+        try:
+            self._check_gone(node, nodes, clock.now_ns())
+            # Later than its last entry on any server, but not so recent that its jobs seem to be running.
+            age_ms = (clock.now_ns() - nodes[node][0] - self._components.lease_ns) // clock.MILLISECOND_NS
+            self._check_dropped(node, await self._components.forget(node, age_ms))
+        except Refused as error:
+            self.log_denied(f"to forget {node}", str(error), peer)
+            raise
+        self._components.registry.drop(node)
+        self._components.event_bus.publish(
+            "forgotten", f"{node} was removed from the registry", dropped=node, uid=peer.uid, pid=peer.pid
+        )
+
+    def _check_gone(self, node: str, nodes: Mapping[str, tuple[Instant, object]], now: Instant) -> None:
+        if node not in nodes:
+            raise Refused(
+                f"no node is called {node}: the known nodes are {', '.join(sorted(nodes)) or 'none'}"
+            )
+        unseen_ns = now - nodes[node][0]
+        if unseen_ns < self._components.lease_ns or node == self._components.node:
+            raise Refused(f"{node} is alive, and would reappear at once: stop its agent first")
+
+    def _check_dropped(self, node: str, failures: Mapping[str, str]) -> None:
+        voters = self._components.voters
+        if voters.spare_votes(name for name in voters.instances if name not in failures) < 0:
+            reason = "; ".join(failures.values())
+            raise Refused(
+                f"{node} could not be removed from a majority of the Redis servers, "
+                f"so try again later: {reason}"
+            )
+
+    def log_denied(self, action: str, reason: str, peer: PeerCredentials | None) -> None:
+        """Log a refused command with the client's uid and pid."""
+        log.warning(
+            "refused %s: %s",
+            action,
+            reason,
+            extra={
+                "fields": {"uid": peer.uid if peer else "unknown", "pid": peer.pid if peer else "unknown"}
+            },
+        )
+
+
+def _pause_error_message(action: str, error: OSError) -> str:
+    return (
+        f"the pause cannot be {action} ({error.strerror}): make the state directory writable, and try again"
+    )
+
+
+def _describe_peer(peer: PeerCredentials) -> str:
+    return f"uid {peer.uid}, pid {peer.pid}"

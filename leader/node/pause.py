@@ -1,0 +1,92 @@
+"""An operator's pause of this node, saved so that it survives restarts."""
+
+import json
+from dataclasses import asdict
+from pathlib import Path
+
+from leader.base import clock
+from leader.base.files import MAX_STATE_FILE_BYTES, read_limited, remove_durably, replace
+from leader.base.immutable import immutable
+from leader.base.snapshot import NodePauseView
+from leader.errors import ConfigurationError
+
+FILE = "pause.json"
+
+
+@immutable
+class NodePause:
+    """An operator's request to keep this node out of elections.
+
+    Times are Unix timestamps in milliseconds. `until_ms` is None if the pause does not expire.
+    """
+
+    reason: str
+    by: str
+    since_ms: int
+    until_ms: int | None
+
+    @property
+    def remaining_ms(self) -> int | None:
+        """The remaining milliseconds, or None if the pause does not expire."""
+        return None if self.until_ms is None else max(0, self.until_ms - clock.wall_ms())
+
+    @property
+    def is_expired(self) -> bool:
+        """Whether the pause has expired."""
+        return self.remaining_ms == 0
+
+    @property
+    def description(self) -> str:
+        """The pause as text for messages: `by USER until TIME: REASON`."""
+        until = "" if self.until_ms is None else f" until {clock.utc_iso(self.until_ms)}"
+        return f"by {self.by}{until}" + (f": {self.reason}" if self.reason else "")
+
+    def view(self) -> NodePauseView:
+        """Return the reason, requester, start and remaining time of this node's pause, for status output."""
+        return NodePauseView(self.reason, self.by, clock.utc_iso(self.since_ms), self.remaining_ms)
+
+
+class PauseStore:
+    """On-disk storage of an operator's pause of this node. Its directory must be locked before use."""
+
+    def __init__(self, directory: Path) -> None:
+        self._path = directory / FILE
+
+    def load(self) -> NodePause | None:
+        """Return the saved pause, which may have expired, or None.
+
+        Raises:
+            ConfigurationError: the file exists but cannot be read.
+        """
+        try:
+            values = json.loads(read_limited(self._path, MAX_STATE_FILE_BYTES))
+            until_ms = values["until_ms"]
+            return NodePause(
+                str(values["reason"]),
+                str(values["by"]),
+                int(values["since_ms"]),
+                None if until_ms is None else int(until_ms),
+            )
+        except FileNotFoundError:
+            return None
+        except (OSError, ValueError, KeyError, TypeError, RecursionError) as error:
+            raise ConfigurationError(
+                f"{self._path} cannot be read ({error}): it keeps this node from leading; remove it, and "
+                "pause the node again with `leader pause` if it is not to lead"
+            ) from error
+
+    def save(self, pause: NodePause) -> None:
+        """Save the pause durably.
+
+        Raises:
+            OSError: the write failed; the previous pause remains saved.
+        """
+        replace(self._path, json.dumps(asdict(pause)), durably=True)
+
+    def remove(self) -> None:
+        """Delete the saved pause durably.
+
+        Raises:
+            OSError: the file cannot be removed.
+        """
+        remove_durably(self._path)

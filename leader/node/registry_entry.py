@@ -1,0 +1,203 @@
+"""A node's entry in the registry, and its JSON encoding."""
+
+import json
+import math
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import field, fields
+from itertools import accumulate
+from typing import Any
+
+from leader.base.immutable import immutable
+from leader.base.sanitize import is_valid_name, printable
+from leader.base.snapshot import HostResourceUsage
+from leader.cron_failover.readiness import CronReadinessReport
+from leader.cron_failover.wire import decode_readiness, encode_readiness
+from leader.inventory.model import NodeCronStatus
+from leader.inventory.wire import read_cron_status
+
+MAX_REASON_CHARS, MAX_CAUSE_CHARS = 500, 40
+"""Length limits, in characters, for text from other nodes."""
+MAX_ENDS_CHARS, END_OVERHEAD_CHARS = 16_384, 200
+"""Characters for all ended leaderships (half a registration), and for one without its reason."""
+MAX_NUMBER = 2**53
+
+
+@immutable
+class PublishedLeadershipEndCause:
+    """The reason why a node stopped being leader, which that node publishes to the other nodes."""
+
+    election: str
+    term: int
+    cause: str
+    reason: str
+
+
+def trim_ends(ends: Sequence[PublishedLeadershipEndCause]) -> tuple[PublishedLeadershipEndCause, ...]:
+    """Shorten a node's list of reasons for losing leadership, so that it fits in its published status.
+
+    `ends` is ordered oldest first, and the oldest items are dropped. Other nodes ignore an oversized status.
+    """
+    lengths = accumulate(len(json.dumps(end.reason)) + END_OVERHEAD_CHARS for end in reversed(ends))
+    return tuple(ends[len(ends) - sum(length < MAX_ENDS_CHARS for length in lengths) :])
+
+
+def read_ends(values: Iterable[Mapping[str, object]]) -> tuple[PublishedLeadershipEndCause, ...]:
+    """Parse a node's published list of the reasons why it recently stopped being leader.
+
+    Raise KeyError, ValueError or TypeError if an item is malformed.
+    """
+    return tuple(map(_read_end, values))
+
+
+def _read_end(value: Mapping[str, object]) -> PublishedLeadershipEndCause:
+    election, term = str(value["election"]), int(str(value["term"]))
+    if not is_valid_name(election) or not 0 <= term <= MAX_NUMBER:
+        raise ValueError("no leadership")
+    cause, reason = (
+        printable(str(value["cause"]), MAX_CAUSE_CHARS),
+        printable(str(value["reason"]), MAX_REASON_CHARS),
+    )
+    return PublishedLeadershipEndCause(election, term, cause, reason)
+
+
+MAX_PRIORITY = 10_000
+MAX_STRING_CHARS = 100
+MAX_PATH_CHARS = 4096
+
+NOTIFICATIONS = "notifications"
+"""The feature of a node that has `on_trouble` commands."""
+JOB_CONTROL = "job-control"
+FEATURES = (JOB_CONTROL,)
+"""The features of this version that other nodes must check for, because older agents lack them."""
+
+
+@immutable
+class NodeRegistryEntry:
+    """The status that a node publishes in Redis for the other nodes to read.
+
+    Attributes:
+        started_ms: The Unix time at which the agent adopted its configuration version (`generation`).
+        reason: The reason why the node is paused or unhealthy.
+        processes: The ID of the Redis process that the node reaches at each address.
+        ended: The reasons why the node recently stopped being leader.
+        ahead_s: The seconds by which the node's clock is ahead of most Redis servers, if known.
+        leaves: Whether the node is waiting for another node to take over before it restarts.
+    """
+
+    node: str
+    version: str
+    generation: int
+    started_ms: int
+    incarnation: str
+    contends: bool
+    sees_majority: bool
+    paused: bool = False
+    fit: bool = True
+    reason: str = ""
+    vitals: HostResourceUsage | None = None
+    priorities: Mapping[str, int] = field(default_factory=dict)
+    roles: Mapping[str, str] = field(default_factory=dict)
+    processes: Mapping[str, str] = field(default_factory=dict)
+    ended: tuple[PublishedLeadershipEndCause, ...] = ()
+    ahead_s: int | None = None
+    leaves: bool = False
+    readiness: Mapping[str, CronReadinessReport] | None = None
+    """Its cron readiness by election; None for an older agent."""
+    cron: NodeCronStatus | None = None
+    features: tuple[str, ...] = ()
+
+
+def encode(entry: NodeRegistryEntry) -> str:
+    """Serialize a node's status as JSON.
+
+    The node name is omitted, because Redis stores the JSON under that name.
+    """
+    values = _shallow_dict(entry)
+    del values["node"]
+    values["readiness"] = encode_readiness(entry.readiness)
+    return json.dumps(values, separators=(",", ":"), default=_shallow_dict)
+
+
+def _shallow_dict(value: Any) -> dict[str, object]:  # noqa: ANN401 - any dataclass
+    return {each.name: getattr(value, each.name) for each in fields(value)}
+
+
+def decode(node: str, text: str) -> NodeRegistryEntry | None:
+    """Parse a node's JSON entry, or return None if this version cannot read it."""
+    try:
+        values = json.loads(text)
+        return NodeRegistryEntry(
+            node=node,
+            version=_sanitize(values["version"]),
+            generation=_require_unsigned(values["generation"]),
+            started_ms=_require_unsigned(values["started_ms"]),
+            incarnation=_sanitize(values["incarnation"]),
+            contends=bool(values["contends"]),
+            sees_majority=bool(values["sees_majority"]),
+            paused=bool(values.get("paused", False)),
+            fit=bool(values.get("fit", True)),
+            reason=printable(str(values.get("reason", "")), MAX_REASON_CHARS),
+            vitals=_vitals(values.get("vitals")),
+            priorities={e: _priority(v) for e, v in _elections(values["priorities"]).items()},
+            roles={e: _sanitize(v) for e, v in _elections(values["roles"]).items()},
+            processes={printable(a, MAX_PATH_CHARS): _sanitize(p) for a, p in values["processes"].items()},
+            ended=read_ends(values.get("ended", ())),
+            ahead_s=_optional_signed(values.get("ahead_s")),
+            readiness=decode_readiness(values.get("readiness"), values["priorities"]),
+            leaves=bool(values.get("leaves", False)),
+            cron=read_cron_status(values.get("cron")),
+            features=tuple(map(_sanitize, values.get("features", ()))),
+        )
+    except (ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError):
+        return None
+
+
+def _vitals(values: dict[str, Any] | None) -> HostResourceUsage | None:
+    if values is None:
+        return None
+    free = {
+        printable(path, MAX_PATH_CHARS): _require_finite(share)
+        for path, share in values["free_disk_percent"].items()
+    }
+    return HostResourceUsage(
+        _require_finite(values["load_per_cpu"]), _require_finite(values["memory_percent"]), free
+    )
+
+
+def _sanitize(value: object) -> str:
+    return printable(str(value), MAX_STRING_CHARS)
+
+
+def _priority(value: object) -> int:
+    """Check that a node's published election priority is in the range that the configuration allows.
+
+    Otherwise an invalid entry could outrank every correctly configured node.
+    """
+    if not isinstance(value, int) or not 0 <= value <= MAX_PRIORITY:
+        raise ValueError("no priority")
+    return value
+
+
+def _require_unsigned(value: object) -> int:
+    if not isinstance(value, int) or not 0 <= value <= MAX_NUMBER:
+        raise ValueError("invalid or out-of-range integer")
+    return value
+
+
+def _optional_signed(value: object) -> int | None:
+    if value is None:
+        return None
+    return -_require_unsigned(-value) if isinstance(value, int) and value < 0 else _require_unsigned(value)
+
+
+def _require_finite(value: float) -> float:
+    """Return `value` as a float. Raise ValueError for NaN and infinity, which JSON cannot represent."""
+    if not math.isfinite(value):
+        raise ValueError("not a finite number")
+    return float(value)
+
+
+def _elections(values: Mapping[str, object]) -> Mapping[str, object]:
+    if not all(map(is_valid_name, values)):
+        raise ValueError("no names of elections")
+    return values

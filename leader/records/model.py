@@ -1,0 +1,101 @@
+"""Shared records: small JSON values that every agent and every Redis server keeps a copy of.
+
+The newest version of a record wins, so copies converge in any order of delivery. This is not consensus: two
+nodes can write at once, and no election depends on a record.
+
+Records never expire, so a wrong clock deletes nothing. A full table evicts its oldest record, pinned ones
+last. To delete a value, overwrite it; a node that was off would bring back a record that is merely missing.
+"""
+
+import hashlib
+from collections.abc import Callable
+from typing import Any, Generic, NamedTuple, TypeVar
+
+from leader.base.immutable import immutable
+
+Value = TypeVar("Value")
+
+MAX_KEY_CHARS = 256
+VERSION_DIGITS, CHECKSUM_DIGITS = 16, 10
+STAMP_DIGITS = VERSION_DIGITS + CHECKSUM_DIGITS + 1
+
+
+@immutable
+class ReplicatedTableSchema(Generic[Value]):
+    """The name, limits and JSON format of one table of shared records.
+
+    `decode` gets untrusted JSON and raises ValueError, TypeError or LookupError if it is invalid. Invalid
+    records are deleted, so an incompatible format needs a new table name. With `merge`, concurrent writes are
+    combined instead of lost; it must be commutative and idempotent. Values for which `is_idle` is true are
+    kept only as JSON, and decoded when they are read.
+    """
+
+    name: str
+    max_records: int
+    max_chars: int
+    encode: Callable[[Value], object]
+    decode: Callable[[Any], Value]
+    merge: Callable[[Value, Value], Value] | None = None
+    is_pinned: Callable[[Value], bool] | None = None
+    is_idle: Callable[[Value], bool] | None = None
+
+
+class SharedRecord(NamedTuple):
+    """One version of a key-value record shared by all nodes. `path` is `table/key` and `text` is JSON.
+
+    `stamp` is a fixed-length string of digits; the version with the greater stamp is newer. Its parts are:
+
+    - the version number;
+    - a checksum, which also breaks ties between equal version numbers;
+    - a final digit, which is 1 if the record is pinned (evicted last from a full table) and 0 otherwise.
+    """
+
+    path: str
+    stamp: str
+    text: str
+
+    @classmethod
+    def create(cls, path: str, version: int, text: str, *, pinned: bool) -> "SharedRecord":
+        """Build a record and compute its checksum. A `pinned` record is evicted last when space runs out."""
+        checksum = int.from_bytes(hashlib.blake2b(f"{path} {text}".encode(), digest_size=4).digest())
+        version = min(version, 10**VERSION_DIGITS - 1)
+        return cls(path, f"{version:0{VERSION_DIGITS}}{checksum:0{CHECKSUM_DIGITS}}{pinned:d}", text)
+
+    @classmethod
+    def from_line(cls, line: str) -> "SharedRecord":
+        """Parse a record from a `path stamp text` line in a file or Pub/Sub message, without validation."""
+        return cls(*[*line.split(" ", 2), "", ""][:3])
+
+    @property
+    def version(self) -> int:
+        """The record's version number, which increases with each write.
+
+        It is normally the writer's Unix time in milliseconds, but at least the previous version plus one.
+        """
+        return int(self.stamp[:VERSION_DIGITS])
+
+    @property
+    def is_pinned(self) -> bool:
+        """Whether this replicated record is pinned: when storage is full, unpinned ones are evicted first."""
+        return self.stamp.endswith("1")
+
+    def is_intact(self) -> bool:
+        """Return whether the record is well-formed and matches its checksum."""
+        line = "".join(self)
+        if not (line.isascii() and line.isprintable() and is_stamp(self.stamp)):
+            return False
+        if " " in self.path or len(self.path) > MAX_KEY_CHARS:
+            return False
+        return self == self.create(self.path, self.version, self.text, pinned=self.is_pinned)
+
+
+def is_stamp(text: str) -> bool:
+    """Return whether a string is a well-formed version stamp of a `SharedRecord`."""
+    return len(text) == STAMP_DIGITS and text.isascii() and text.isdecimal()
+
+
+class SharedRecordRequest(NamedTuple):
+    """A request to `read`, `write` or `delete` a shared record on a Redis server; see `records.lua`."""
+
+    operation: str
+    record: SharedRecord

@@ -1,0 +1,266 @@
+"""Replication of shared records between an agent, its state directory and the Redis servers.
+
+A write goes to every server, which publishes it to the other agents. A sync compares a server's stamps with
+the agent's, and copies the newer records in both directions. That repairs lost messages, empty servers and
+new machines alike. The store has no timer while idle: the caller of `request_sync` decides how often to sync.
+"""
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Collection, Iterator, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+from weakref import WeakKeyDictionary
+
+from leader.base import clock
+from leader.base.scheduling import wait_for_event
+from leader.election.rules.quorum import JointQuorum
+from leader.records.file import ReplicatedRecordDiskCopy
+from leader.records.model import ReplicatedTableSchema, SharedRecord, SharedRecordRequest, Value
+from leader.records.table import ReplicatedRecordTable
+from leader.redis_client.client import RedisServerClient
+from leader.redis_client.problems import RedisNoReplyError, RedisRefusalError
+
+MAX_BATCH_SIZE, MAX_BATCH_CHARS = 50, 262_144
+"""Limits for one script call, which shares its connection with heartbeats and claims."""
+BATCH_PAUSE_S = 0.005
+"""The pause between batches, so that a long sync leaves time for other work."""
+MAX_QUEUED_READS = 20_000
+"""Bounds memory use if a server publishes without end."""
+
+
+@dataclass(slots=True)
+class ServerReplicationState:
+    """The queued requests and sync status for replicating data, such as job histories, to a Redis server."""
+
+    instance: RedisServerClient
+    queue: dict[str, SharedRecordRequest] = field(default_factory=dict)
+    """The next request for each path. It stays queued until the server has replied."""
+    wakeup: asyncio.Event = field(default_factory=asyncio.Event)
+    needs_sync: bool = True
+    is_syncing: bool = False
+    has_synced: bool = False
+    has_failed: bool = False
+
+    def enqueue(self, operation: str, record: SharedRecord) -> None:
+        """Queue a read, write or delete of a record on this Redis server.
+
+        Do nothing while the server is down, because all records are synced when it recovers.
+        """
+        if not self.has_failed:
+            self.queue[record.path] = SharedRecordRequest(operation, record)
+            self.wakeup.set()
+
+    @property
+    def is_current(self) -> bool:
+        """Whether this Redis server is in sync: no record is queued, and no full sync is due or running."""
+        return not (self.queue or self.needs_sync or self.is_syncing)
+
+
+class SharedRecordStore:
+    """Keep tables of shared records in memory, on disk and on all Redis servers."""
+
+    def __init__(
+        self,
+        path: Path,
+        instances: Sequence[RedisServerClient],
+        voters: JointQuorum,
+        lease_ns: int,
+        responding: Callable[[], Collection[str]],
+    ) -> None:
+        """Load the file at `path`. `responding` names the servers that currently answer heartbeats."""
+        self._voters = voters
+        self._timeout_ns = lease_ns // 10
+        self._responding = responding
+        self._tables: dict[str, ReplicatedRecordTable[Any]] = {}
+        self._replicas = {instance.name: ServerReplicationState(instance) for instance in instances}
+        self._waiters: WeakKeyDictionary[asyncio.Event, set[str]] = WeakKeyDictionary()
+        """The servers that have caught up since each event was created, until its owner drops it."""
+        self._file = ReplicatedRecordDiskCopy(path, self._records)
+        self._loaded = self._file.load()
+        self._is_loading = False
+        self.has_synced = False
+        """Whether a majority of the servers has been read since the agent started."""
+
+    def table(self, schema: ReplicatedTableSchema[Value]) -> ReplicatedRecordTable[Value]:
+        """Create a replicated table and fill it with its records from disk. Call this before `run`."""
+        table = self._tables[schema.name] = ReplicatedRecordTable(schema, self._on_change)
+        self._is_loading = True
+        for record in self._loaded:
+            if self._table_of(record.path) is table:
+                with contextlib.suppress(ValueError):
+                    table.receive(record)
+        self._is_loading = False
+        return table
+
+    @property
+    def problem(self) -> str:
+        """The reason why this node cannot save or could not load its records, or an empty string."""
+        return self._file.problem
+
+    async def run(self) -> None:
+        """Save and replicate until cancelled, with one task per server so that none blocks another."""
+        self._loaded = []
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._file.run(), name="record file")
+            for name, replica in self._replicas.items():
+                group.create_task(self._replicate(replica), name=f"records {name}")
+
+    def request_sync(self) -> None:
+        """Start a full sync of the replicated records, such as job histories, with every Redis server."""
+        for replica in self._replicas.values():
+            replica.needs_sync = True
+            replica.wakeup.set()
+
+    async def wait_replicated(self, timeout_s: float) -> bool:
+        """Wait until a majority of the Redis servers is in sync with this store; return False on timeout."""
+        replicated = self.replicated()
+        await wait_for_event(replicated, timeout_s)
+        return replicated.is_set()
+
+    def replicated(self) -> asyncio.Event:
+        """Return an event that is set once a majority of the Redis servers is in sync with this store."""
+        event = asyncio.Event()
+        self._waiters[event] = set()
+        self._wake_waiters()
+        return event
+
+    def _wake_waiters(self) -> None:
+        current = {name for name, replica in self._replicas.items() if replica.is_current}
+        for event, completed in tuple(self._waiters.items()):
+            completed.update(current)
+            if self._voters.spare_votes(completed) >= 0:
+                del self._waiters[event]
+                event.set()
+
+    async def wait_saved(self, timeout_s: float) -> None:
+        """Save all changes to disk now, waiting at most `timeout_s` seconds.
+
+        A write error is not raised; the `problem` property reports it.
+        """
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                await self._file.flush()
+
+    def on_message(self, instance: str, message: str) -> None:
+        """Apply a record update that the Redis server `instance` sent through Pub/Sub.
+
+        An empty message signals that earlier updates may have been lost.
+
+        Raises:
+            ValueError: the record is invalid.
+        """
+        replica, record = self._replicas[instance], SharedRecord.from_line(message)
+        if not message:
+            replica.needs_sync = True
+            replica.wakeup.set()
+        elif (table := self._table_of(record.path)) is not None:
+            if record.text:
+                table.receive(record)
+            elif len(replica.queue) < MAX_QUEUED_READS:
+                self._reconcile(replica, record.path, record.stamp)
+
+    def _table_of(self, path: str) -> ReplicatedRecordTable[Any] | None:
+        return self._tables.get(path.partition("/")[0])
+
+    def _find(self, path: str) -> SharedRecord | None:
+        name, _, key = path.partition("/")
+        return self._tables[name].records.get(key)
+
+    def _records(self) -> Iterator[SharedRecord]:
+        return (record for table in self._tables.values() for record in table.records.values())
+
+    def _stamps(self) -> dict[str, str]:
+        return {path: stamp for table in self._tables.values() for path, stamp, _ in table.records.values()}
+
+    def _on_change(self, record: SharedRecord, is_local: bool) -> None:  # noqa: FBT001 - a callback
+        if not self._is_loading:
+            self._file.add(record)
+        if is_local:
+            for replica in self._replicas.values():
+                replica.enqueue("write", record)
+
+    async def _replicate(self, replica: ServerReplicationState) -> None:
+        while True:
+            try:
+                await self._catch_up(replica)
+            except (RedisNoReplyError, RedisRefusalError):
+                replica.needs_sync = replica.has_failed = True
+                replica.queue.clear()
+                await self._wait_until_responding(replica)
+                replica.has_failed = False
+                continue
+            replica.has_synced = True
+            synced = [name for name, other in self._replicas.items() if other.has_synced]
+            self.has_synced = self._voters.spare_votes(synced) >= 0
+            self._wake_waiters()
+            replica.wakeup.clear()
+            await replica.wakeup.wait()
+
+    async def _wait_until_responding(self, replica: ServerReplicationState) -> None:
+        """Sleep until a failed Redis server answers heartbeats again, sending it nothing meanwhile."""
+        while True:
+            await asyncio.sleep(2 * self._timeout_ns / clock.SECOND_NS)
+            if replica.instance.name in self._responding():
+                return
+
+    async def _catch_up(self, replica: ServerReplicationState) -> None:
+        while not replica.is_current:
+            if replica.queue:
+                await self._send_batch(replica)
+                continue
+            replica.needs_sync, replica.is_syncing = False, True
+            stamps = await replica.instance.read_record_stamps(self._timeout_ns)
+            replica.is_syncing = False
+            # Sorting puts the few disabled jobs, which claims need, before histories and output.
+            for path in sorted({path for path, _ in stamps.items() ^ self._stamps().items()}):
+                if self._table_of(path) is not None:  # other tables belong to a newer release
+                    self._reconcile(replica, path, stamps.get(path, ""))
+
+    def _reconcile(self, replica: ServerReplicationState, path: str, stamp: str) -> None:
+        """Queue the request that brings one record in sync with a Redis server.
+
+        `path` is the record's key, and `stamp` is its version on the server. If the server has a different
+        version, read it. If the server lacks the record (`stamp` is empty), write the local copy.
+        """
+        own = self._find(path)
+        if stamp and (own is None or stamp != own.stamp):
+            # Even an older version is read first, because it may have to be merged.
+            replica.enqueue("read", SharedRecord(path, "", ""))
+        elif own is not None and not stamp:
+            replica.enqueue("write", own)
+
+    async def _send_batch(self, replica: ServerReplicationState) -> None:
+        batch, chars = list[SharedRecordRequest](), 0
+        for path, request in replica.queue.items():
+            batch.append(request)
+            chars += len(request.record.text) or self._tables[path.partition("/")[0]].schema.max_chars
+            if len(batch) == MAX_BATCH_SIZE or chars >= MAX_BATCH_CHARS:
+                break
+        replies = await replica.instance.call_records(batch, self._timeout_ns)
+        for request, stored in zip(batch, replies, strict=True):
+            if replica.queue.get(stored.path) is request:
+                del replica.queue[stored.path]
+            if request.operation == "read":
+                self._on_read(replica, stored)
+            elif stored.stamp != request.record.stamp:
+                self._reconcile(replica, stored.path, stored.stamp)
+        if replica.queue:
+            await asyncio.sleep(BATCH_PAUSE_S)
+
+    def _on_read(self, replica: ServerReplicationState, stored: SharedRecord) -> None:
+        """Merge a record read from a Redis server into the local table, and repair the server's copy.
+
+        An outdated copy is overwritten. A copy that is invalid or was evicted locally is deleted.
+        """
+        try:
+            if stored.stamp:
+                self._tables[stored.path.partition("/")[0]].receive(stored)
+            own = self._find(stored.path)
+        except ValueError:
+            own = None
+        if own is None and stored.stamp:
+            replica.enqueue("delete", stored._replace(text=""))
+        elif own is not None and own.stamp > stored.stamp:
+            replica.enqueue("write", own)

@@ -1,0 +1,121 @@
+"""An agent's copy of one table of shared records; see `leader/records/model.py`."""
+
+import json
+from collections.abc import Callable, Iterator, Mapping
+from functools import lru_cache
+
+from leader.base import clock
+from leader.records.model import ReplicatedTableSchema, SharedRecord, Value
+
+DECODE_CACHE_SIZE = 16
+
+
+class ReplicatedRecordTable(Mapping[str, Value]):
+    """A mapping whose writes reach all agents. Reads use no I/O. Values must not be mutated."""
+
+    def __init__(
+        self,
+        schema: ReplicatedTableSchema[Value],
+        on_change: Callable[[SharedRecord, bool], None] = lambda *_: None,
+    ) -> None:
+        """Create an empty table. Each change calls `on_change(record, made_by_this_node)`."""
+        self.schema = schema
+        self.records: dict[str, SharedRecord] = {}
+        self.listeners: list[Callable[[str], None]] = []
+        """Callbacks that get the key after each change or eviction."""
+        self.active: dict[str, Value] = {}
+        """The values that are kept decoded: all but the idle ones."""
+        self._decode = lru_cache(DECODE_CACHE_SIZE)(self._decode_uncached)
+        self._on_change = on_change
+
+    def __getitem__(self, key: str) -> Value:
+        """Return a record's value."""
+        return self.active[key] if key in self.active else self._decode(self.records[key])
+
+    def __contains__(self, key: object) -> bool:
+        """Return whether a record exists, without decoding it."""
+        return key in self.records
+
+    def __iter__(self) -> Iterator[str]:
+        """Iterate over the keys."""
+        return iter(self.records)
+
+    def __len__(self) -> int:
+        """Return the number of records."""
+        return len(self.records)
+
+    def put(self, key: str, value: Value) -> None:
+        """Set a key's value, then save and replicate it in the background if the record has changed.
+
+        Raises:
+            ValueError: the value is too large, or the key is not printable ASCII without spaces.
+        """
+        old = self.records.get(key)
+        if old is None or self[key] != value or old.is_pinned != self._is_pinned(value):
+            record = self._encode(key, value, max(clock.wall_ms(), old.version + 1 if old else 0))
+            self._store(key, record, value, is_local=True)
+
+    def receive(self, record: SharedRecord) -> None:
+        """Merge a record from a Redis server or from the state directory.
+
+        Raises:
+            ValueError: the record is invalid.
+        """
+        key = record.path.partition("/")[2]
+        old = self.records.get(key)
+        if record == old:
+            return
+        value = self._decode(self._validate(record))
+        is_newer = old is None or record.stamp > old.stamp
+        if old is not None and self.schema.merge is not None:
+            merged = self.schema.merge(self[key], value)
+            if merged != (value if is_newer else self[key]):
+                # No clock is used, so all agents that merge these two versions produce the same record.
+                version = max(old.version, record.version) + 1
+                self._store(key, self._encode(key, merged, version), merged, is_local=True)
+                return
+        if is_newer:
+            self._store(key, record, value, is_local=False)
+
+    def _is_pinned(self, value: Value) -> bool:
+        return self.schema.is_pinned is not None and self.schema.is_pinned(value)
+
+    def _is_idle(self, record: SharedRecord, value: Value) -> bool:
+        """Return whether the value is idle, and reading its record is sure to restore it."""
+        try:
+            return bool(self.schema.is_idle and self.schema.is_idle(value)) and self._decode(record) == value
+        except ValueError:
+            return False
+
+    def _encode(self, key: str, value: Value, version: int) -> SharedRecord:
+        text = json.dumps(self.schema.encode(value), separators=(",", ":"))
+        path = f"{self.schema.name}/{key}"
+        return self._validate(SharedRecord.create(path, version, text, pinned=self._is_pinned(value)))
+
+    def _decode_uncached(self, record: SharedRecord) -> Value:
+        try:
+            return self.schema.decode(json.loads(record.text))
+        except (TypeError, LookupError, AttributeError, OverflowError, RecursionError) as error:
+            raise ValueError("invalid record") from error
+
+    def _validate(self, record: SharedRecord) -> SharedRecord:
+        if len(record.text) > self.schema.max_chars or "/" not in record.path or not record.is_intact():
+            raise ValueError("oversized or malformed record")
+        return record
+
+    def _store(self, key: str, record: SharedRecord, value: Value, *, is_local: bool) -> None:
+        self.records[key], self.active[key] = record, value
+        if self._is_idle(record, value):
+            del self.active[key]
+        changed = [key]
+        if len(self.records) > self.schema.max_records:
+            *_, evicted = min((other.is_pinned, other.stamp, name) for name, other in self.records.items())
+            del self.records[evicted]
+            self.active.pop(evicted, None)
+            if evicted == key:
+                return
+            changed.append(evicted)
+        self._on_change(record, is_local)
+        for listener in self.listeners:
+            for name in changed:
+                listener(name)

@@ -1,0 +1,365 @@
+"""A single-use redis-py connection that never retries and limits the size of replies.
+
+Callers wrap every use in `asyncio.timeout` and call `abort` afterwards, so a late reply is never mistaken for
+the reply to another command. A command that was sent may have been executed, so it is never sent again
+(rule R8). That rules out redis-py's `Redis`, pools and `PubSub`, which reconnect on their own.
+
+All subclasses of redis-py are in this module. They use these protected names, and
+tests/unit/redis_client/test_connection.py checks them: the connection's `_connect`, `_reader` and `_writer`,
+and the parsers' `_reader` and `_sock`.
+"""
+
+import asyncio
+import contextlib
+import os
+import re
+import socket
+from collections.abc import Sequence
+from typing import Any, NoReturn
+
+import hiredis
+import redis
+from redis.asyncio.connection import Connection, DefaultParser
+from redis.asyncio.retry import Retry
+from redis.backoff import NoBackoff
+from redis.exceptions import InvalidResponse, RedisError, ResponseError
+
+from leader.redis_client.endpoint import RedisCredentials, RedisEndpoint
+from leader.redis_client.resolver import CachingDnsResolver
+
+MAX_REPLY_BYTES = 4_194_304
+"""Twice the size of all job runs that a server can store."""
+
+MAX_MESSAGE_BYTES = 65_536
+"""Limit for one Pub/Sub message. A record or a run takes less than 1,000 bytes."""
+
+_READ_BYTES = 262_144
+_PREFIX_BYTES = 4096
+_MAX_HEADER_BYTES = 24
+_HUGE_ARRAY = re.compile(rb"\n[*~%>|]\d{6,}")
+"""Header of an array of 100,000 or more elements. No value that we store has such a line."""
+
+_PARSER_AND_CONNECTION_ERRORS = (TypeError, ValueError, OverflowError, AttributeError, redis.ConnectionError)
+
+_NO_HANDSHAKE: dict[str, Any] = {"protocol": 2, "driver_info": None, "health_check_interval": 0}
+"""Turn off HELLO, CLIENT SETINFO and the like, which the minimal ACL does not allow, and extra PINGs."""
+
+
+class _SizeLimitedReplyStream(asyncio.StreamReader):
+    """A stream that rejects oversized Redis replies before the parser sees them.
+
+    The hiredis parser allocates an array as soon as it reads the length, so a broken server could exhaust
+    memory. The owner of the stream must reset the counter `reply_bytes` after each reply. It must also
+    clear `prefix`, a copy of the first bytes received, after each batch of commands.
+    """
+
+    def __init__(self, max_bytes: int) -> None:
+        super().__init__()
+        self.max_bytes = max_bytes
+        self.reply_bytes = 0
+        self.prefix = b""
+        self._tail = b"\n"
+
+    def feed_data(self, data: Any) -> None:  # noqa: ANN401  any bytes-like object
+        """Buffer received data, and keep a copy of the first bytes in `prefix`.
+
+        The copy preserves a Redis error reply if a connection reset makes the buffer unreadable.
+        """
+        self.prefix += data[: _PREFIX_BYTES - len(self.prefix)]
+        super().feed_data(data)
+
+    async def read(self, n: int = -1) -> bytes:
+        """Read more of a reply, or raise `InvalidResponse` if it is too large."""
+        if self.reply_bytes > self.max_bytes:
+            raise InvalidResponse("reply too large")
+        data = await super().read(n)
+        window = self._tail + data
+        if _HUGE_ARRAY.search(window):
+            raise InvalidResponse("array too large")
+        self.reply_bytes += len(data)
+        self._tail = window[-_MAX_HEADER_BYTES:]
+        return data
+
+
+class _LastReplyKeepingProtocol(asyncio.StreamReaderProtocol):
+    """A protocol that keeps a Redis server's last error reply, which asyncio drops after a failed write."""
+
+    def __init__(self, stream: _SizeLimitedReplyStream) -> None:
+        super().__init__(stream)
+        self._replies = stream
+        self._plain_socket: socket.socket | None = None
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Remember the socket, unless its data is encrypted."""
+        if transport.get_extra_info("ssl_object") is None:
+            self._plain_socket = transport.get_extra_info("socket")
+        super().connection_made(transport)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """Copy unread data to the stream's `prefix`, before asyncio closes the socket."""
+        if exc is not None and self._plain_socket is not None:
+            room = _PREFIX_BYTES - len(self._replies.prefix)
+            with contextlib.suppress(OSError):
+                self._replies.prefix += os.read(self._plain_socket.fileno(), room)
+        super().connection_lost(exc)
+
+
+class _StrictReplyParser(DefaultParser):  # type: ignore[misc,valid-type]
+    """A parser that keeps error replies verbatim and rejects RESP3 pushes."""
+
+    @classmethod
+    def parse_error(cls, response: str) -> ResponseError:
+        """Convert a Redis error reply to an exception, keeping the error code that redis-py would strip."""
+        return ResponseError(response)
+
+    def on_disconnect(self) -> None:
+        """Free a partial reply now instead of at the next garbage collection."""
+        super().on_disconnect()
+        self._reader = None
+
+    async def handle_push_response(self, *_: object, **__: object) -> NoReturn:
+        """Reject a push message, which RESP2 does not have."""
+        raise InvalidResponse("unexpected push message")
+
+
+class _RotatingCredentialProvider(redis.CredentialProvider):
+    """Supplies the Redis login, re-reading the password file on every connect so that it can be rotated."""
+
+    def __init__(self, credentials: RedisCredentials) -> None:
+        self._credentials = credentials
+
+    async def get_credentials_async(self) -> Any:  # noqa: ANN401  redis-py's type lacks the empty tuple
+        """Return the arguments for the Redis AUTH command, or an empty tuple if no login is configured."""
+        user, password = self._credentials.username, self._credentials.current_password()
+        if user:
+            return user, password
+        return (password,) if password else ()
+
+
+class RedisConnection(Connection):
+    """A single-use connection to one Redis server; it cannot be reopened after it closes.
+
+    `phase` names the current step, such as "resolving" or "connecting", for use in timeout messages.
+    Every failure is raised as a `RedisError`.
+    """
+
+    def __init__(
+        self,
+        endpoint: RedisEndpoint,
+        resolver: CachingDnsResolver,
+        step_timeout_s: float,
+        max_bytes: int = MAX_REPLY_BYTES,
+    ) -> None:
+        """Store the connection settings without connecting.
+
+        `step_timeout_s` is the timeout for the DNS lookup, and for trying one IP address before moving on
+        to the next. `max_bytes` is the maximum size of a reply.
+        """
+        super().__init__(
+            host=endpoint.address.host,
+            port=endpoint.address.port,
+            db=endpoint.address.db,
+            credential_provider=_RotatingCredentialProvider(endpoint.credentials),
+            retry=Retry(NoBackoff(), 0),
+            socket_timeout=None,  # the caller sets one deadline for everything
+            socket_connect_timeout=None,
+            socket_read_size=_READ_BYTES,
+            parser_class=_StrictReplyParser,
+            decode_responses=True,
+            encoding_errors="replace",
+            **_NO_HANDSHAKE,
+        )
+        self.phase = "connecting"
+        self.transport: asyncio.Transport | None = None
+        self._endpoint = endpoint
+        self._resolver = resolver
+        self._step_timeout_s = step_timeout_s
+        self._stream = _SizeLimitedReplyStream(max_bytes)
+        self._is_aborted = False
+
+    async def open(self) -> None:
+        """Connect, authenticate and select the database."""
+        try:
+            await self.connect()  # type: ignore[no-untyped-call]
+        except _PARSER_AND_CONNECTION_ERRORS as error:
+            self._reraise(error)
+        self._stream.prefix = self._stream.prefix.replace(b"+OK\r\n", b"")  # from AUTH and SELECT
+
+    async def is_reusable(self) -> bool:
+        """Check, without waiting, that the connection is open and has no unsolicited data."""
+        try:
+            return self.is_connected and not await self.can_read()
+        except redis.ConnectionError:
+            return False
+
+    async def execute(self, *command: str) -> Any:  # noqa: ANN401  any Redis value
+        """Send one command and return its reply. Raise `ResponseError` for an error reply."""
+        return raise_on_error(await self.execute_pipeline(command))[0]
+
+    async def execute_pipeline(self, *commands: tuple[str, ...]) -> list[Any]:
+        """Pipeline commands and return their replies, including error replies."""
+        try:
+            await self.send_packed_command(b"".join(map(_encode_command, commands)), check_health=False)
+        except _PARSER_AND_CONNECTION_ERRORS as error:
+            self._reraise(error)
+        replies = [await self.read_reply() for _ in commands]
+        self._stream.prefix = b""
+        return replies
+
+    def pack_command(self, *args: Any) -> list[bytes]:  # noqa: ANN401  strings, bytes and numbers
+        """Encode a Redis command for sending, skipping redis-py's slow argument checks.
+
+        The first argument must be a single word: pass `"SCRIPT", "LOAD"`, not `"SCRIPT LOAD"`.
+        """
+        return [_encode_command(args)]
+
+    async def read_reply(self) -> Any:  # noqa: ANN401  any Redis value
+        """Return the next reply, which may be a `ResponseError`. Cancellation closes the connection."""
+        try:
+            return await self.read_response()
+        except ResponseError as error:
+            return error
+        except _PARSER_AND_CONNECTION_ERRORS as error:
+            self._reraise(error)
+        finally:
+            self._stream.reply_bytes = 0
+
+    @property
+    def certificate_expiry(self) -> str:
+        """The expiry date of the Redis server's TLS certificate.
+
+        It is empty if the connection does not use TLS or the certificate is pinned.
+        """
+        if self._endpoint.credentials.pinned_file:
+            return ""
+        tls = self.transport.get_extra_info("ssl_object") if self.transport else None
+        return str(tls.getpeercert().get("notAfter", "")) if tls else ""
+
+    def abort(self) -> None:
+        """Close the connection for good, and discard unsent data."""
+        if self.transport is not None:
+            self.transport.abort()
+        self._is_aborted = True
+        self.transport = self._reader = self._writer = None
+
+    async def disconnect(self, *args: Any, **kwargs: Any) -> None:  # noqa: ANN401  passed through
+        """Close the connection at once and discard unsent commands, which redis-py would still send."""
+        self.abort()
+        await super().disconnect(*args, **kwargs)
+
+    def _reraise(self, error: Exception) -> NoReturn:
+        """Raise a parsing or connection error as the `RedisError` that explains it best.
+
+        If the server sent an error reply and then disconnected, raise that reply as the error.
+        """
+        if not isinstance(error, redis.ConnectionError):
+            raise InvalidResponse(str(error)) from error
+        line, newline, _ = self._stream.prefix.partition(b"\r\n")
+        if line.startswith(b"-") and newline:
+            raise ResponseError(line[1:].decode(errors="replace")) from None
+        if self.phase != "answering":  # the stream may belong to an earlier address
+            raise error
+        raise error from self._stream.exception() or error.__cause__
+
+    async def _connect(self) -> None:
+        self._raise_if_aborted()  # redis-py reconnects when it is asked to send
+        loop = asyncio.get_running_loop()
+        if path := self._endpoint.address.path:
+            transport, _ = await loop.create_unix_connection(self._new_protocol, path)
+        else:
+            transport = await self._connect_by_name()
+        self.transport = transport
+        self._reader = self._stream
+        self._writer = asyncio.StreamWriter(transport, transport.get_protocol(), self._stream, loop)
+        self.phase = "answering"
+        self._raise_if_aborted()
+
+    def _raise_if_aborted(self) -> None:
+        if self._is_aborted:
+            self.abort()
+            raise RedisError("closed by this node")
+
+    def _new_protocol(self) -> asyncio.Protocol:
+        """Create the asyncio protocol object for one connection attempt.
+
+        Each attempt gets a new stream, because a failed TLS handshake may have closed the previous stream.
+        """
+        self._stream = _SizeLimitedReplyStream(self._stream.max_bytes)
+        return _LastReplyKeepingProtocol(self._stream)
+
+    async def _connect_by_name(self) -> asyncio.Transport:
+        self.phase = "resolving"
+        *others, last = await self._resolver.resolve(self._step_timeout_s)
+        for address in others:
+            with contextlib.suppress(OSError):  # includes TimeoutError
+                async with asyncio.timeout(self._step_timeout_s):
+                    return await self._connect_to(address)
+        return await self._connect_to(last)
+
+    async def _connect_to(self, address: str) -> asyncio.Transport:
+        loop = asyncio.get_running_loop()
+        sock = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET)
+        try:
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)  # detects a vanished peer
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            sock.setblocking(False)
+            self.phase = "connecting"
+            await loop.sock_connect(sock, (address, self._endpoint.address.port))
+            self._resolver.prefer(address)
+            tls = name = None
+            if self._endpoint.tls:
+                self.phase = "handshaking"
+                tls, name = self._endpoint.credentials.tls_context(), self._endpoint.address.host
+        except BaseException:
+            sock.close()
+            raise
+        # From here on only asyncio may close the socket, or the loop keeps watching a reused descriptor.
+        transport, _ = await loop.create_connection(
+            self._new_protocol, sock=sock, ssl=tls, server_hostname=name
+        )
+        return transport
+
+
+def _encode_command(args: tuple[Any, ...]) -> bytes:
+    try:
+        return bytes(hiredis.pack_command(args))
+    except UnicodeEncodeError:  # a lone surrogate, as from an undecodable file name
+        return _encode_command(
+            tuple(arg.encode(errors="replace") if isinstance(arg, str) else arg for arg in args)
+        )
+
+
+def raise_on_error(replies: list[Any]) -> list[Any]:
+    """Return the replies, or raise the first `ResponseError` among them."""
+    for reply in replies:
+        if isinstance(reply, ResponseError):
+            raise reply
+    return replies
+
+
+class _RawReplyParser(redis.connection.DefaultParser):  # type: ignore[misc,valid-type]
+    """A blocking parser that leaves replies in their wire format."""
+
+    def read_response(self, *_: object, **__: object) -> bytes:
+        return bytes(self._sock.recv(_PREFIX_BYTES))
+
+
+def execute_blocking(address: str | tuple[str, int], command: Sequence[str], timeout_s: float) -> bytes:
+    """Send one Redis command synchronously, and return up to 4,096 bytes of the unparsed reply.
+
+    `address` is either a Unix socket path or a (host, port) pair.
+
+    Raises:
+        OSError: the server did not reply.
+    """
+    options = {**_NO_HANDSHAKE, "socket_timeout": timeout_s, "parser_class": _RawReplyParser}
+    kind: Any = redis.UnixDomainSocketConnection if isinstance(address, str) else redis.Connection
+    connection = kind(address, **options) if isinstance(address, str) else kind(*address, **options)
+    try:
+        connection.send_command(*command)
+        return bytes(connection.read_response())
+    except RedisError as error:
+        cause = error.__cause__ or error.__context__
+        raise (cause if isinstance(cause, OSError) else OSError(str(error))) from None
+    finally:
+        connection.disconnect()

@@ -1,0 +1,105 @@
+"""The address of a Redis server and the credentials for it.
+
+This module reads certificate and password files but opens no connection. URLs shown to users never contain
+a user name or password.
+"""
+
+import contextlib
+import ssl
+from dataclasses import field, replace
+from pathlib import Path
+
+from leader.base.immutable import immutable
+from leader.config.address import RedisAddress, hide_password, parse_address
+from leader.config.certificates import TlsFileError, client_context
+from leader.config.secrets import read_password_file
+from leader.errors import ConfigurationError
+from leader.redis_client.problems import RedisTlsFileError
+
+
+@immutable
+class RedisCredentials:
+    """The user name, password and TLS files for connecting to the Redis servers.
+
+    A login in a server's URL overrides this user name and password.
+    """
+
+    username: str = ""
+    password: str = field(default="", repr=False)
+    password_file: str = ""
+    """Path to re-read the password from, so that it can be rotated while the agent runs."""
+    ca_file: Path | None = None
+    cert_file: Path | None = None
+    key_file: Path | None = None
+    pinned_file: Path | None = None
+
+    def current_password(self) -> str:
+        """Return the Redis password, re-reading it from the password file.
+
+        Return the stored `password` if that file is not configured, is empty or cannot be read.
+        """
+        if self.password_file:
+            with contextlib.suppress(OSError, UnicodeDecodeError):
+                return read_password_file(self.password_file) or self.password
+        return self.password
+
+    def tls_context(self) -> ssl.SSLContext:
+        """Build a TLS context, re-reading the files so that certificates can be rotated.
+
+        Raises:
+            RedisTlsFileError: a file is unreadable or invalid.
+        """
+        files = (self.ca_file, self.cert_file, self.key_file, self.pinned_file)
+        try:
+            return client_context(*(str(file or "") for file in files))
+        except TlsFileError as error:
+            message = (
+                f"the TLS file {error.path} cannot be used (it {error.rule}); correct tls under [quorum]"
+            )
+            raise RedisTlsFileError(message) from error
+
+
+@immutable
+class RedisEndpoint:
+    """A Redis server's address and database, with the credentials to log in."""
+
+    address: RedisAddress
+    credentials: RedisCredentials
+
+    @classmethod
+    def from_url(cls, url: str, credentials: RedisCredentials) -> "RedisEndpoint":
+        """Parse a server URL. A user or password in the URL overrides `credentials`.
+
+        Raises:
+            ConfigurationError: the URL is invalid.
+        """
+        try:
+            address = parse_address(url)
+        except ValueError as error:
+            raise ConfigurationError(f"the URL {hide_password(url)} {error}") from error
+        if address.username or address.password:
+            credentials = replace(
+                credentials, username=address.username, password=address.password, password_file=""
+            )
+        return cls(address, credentials)
+
+    @property
+    def tls(self) -> bool:
+        """Whether the connection is encrypted."""
+        return self.address.scheme == "rediss"
+
+    @property
+    def location(self) -> str:
+        """The `host:port` or socket path, for messages."""
+        address = self.address
+        if address.path:
+            return address.path
+        return f"[{address.host}]:{address.port}" if ":" in address.host else f"{address.host}:{address.port}"
+
+    @property
+    def url(self) -> str:
+        """The URL without user and password."""
+        address = self.address
+        if address.path:
+            return f"unix://{address.path}" + (f"?db={address.db}" if address.db else "")
+        return f"{address.scheme}://{self.location}/{address.db}"

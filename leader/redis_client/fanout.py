@@ -1,0 +1,32 @@
+"""Send one request to all Redis servers, for commands that run without an agent."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
+
+from leader.base.clock import SECOND_NS
+from leader.config.model import Config
+from leader.redis_client.client import RedisServerClient
+from leader.redis_client.factory import make_instances
+from leader.redis_client.problems import RedisProblem, RedisRequestError
+
+REQUEST_TIMEOUT_NS = 2 * SECOND_NS
+Result = TypeVar("Result")
+
+
+async def request_all(
+    config: Config, request: Callable[[RedisServerClient], Awaitable[Result]]
+) -> dict[str, Result | RedisProblem]:
+    """Run a request on all Redis servers concurrently; return each result or error by server name."""
+
+    async def answer(instance: RedisServerClient) -> Result | RedisProblem:
+        try:
+            return await request(instance)
+        except RedisRequestError as error:
+            return error.problem
+        finally:
+            await instance.close()
+
+    instances = make_instances(config)
+    results = await asyncio.gather(*map(answer, instances))
+    return dict(zip((instance.name for instance in instances), results, strict=True))

@@ -1,0 +1,211 @@
+"""Pub/Sub subscriptions that deliver record changes as soon as they are written.
+
+Notices only save time, so a failure here never affects voting: the subscriber reconnects with exponential
+backoff. After a release every agent gets a message from every server at once, so the cost per message
+determines the speed of a hand-over in a large cluster.
+"""
+
+import asyncio
+import contextlib
+import json
+from collections.abc import Callable, Mapping
+
+from redis.exceptions import InvalidResponse, RedisError, ResponseError
+
+from leader.base import clock
+from leader.claims import wire as jobs_wire
+from leader.claims.runs import RunRecord
+from leader.election.rules.calls import HandoverAnnouncement, PublishedLeaseRecord
+from leader.election.wire import ClusterRedisKeyspace, decode_announcement, decode_notice
+from leader.redis_client.connection import MAX_MESSAGE_BYTES, RedisConnection
+from leader.redis_client.endpoint import RedisEndpoint
+from leader.redis_client.problems import RedisErrorContext, RedisProblem, explain_error_reply
+from leader.redis_client.resolver import CachingDnsResolver
+
+MessageHandler = Callable[[str], None]
+"""A callback for a message payload. It raises ValueError if it cannot decode the payload."""
+
+_KEEPALIVE_S = 15.0
+"""Idle time before a keepalive PING. After twice this time the connection is closed."""
+
+_TIME_SLICE_NS = 5_000_000
+_YIELD_S = 0.005
+"""After dispatching for one time slice, pause this long. A flooding server then takes at most half of the
+agent's time, and delays other work by at most one slice.
+"""
+
+
+class PubSubDispatcher:
+    """A subscribed connection that dispatches messages to one handler per channel."""
+
+    def __init__(
+        self,
+        connection: RedisConnection,
+        handlers: Mapping[str, MessageHandler],
+        on_malformed: Callable[[], None],
+    ) -> None:
+        """Wrap a subscribed connection. `on_malformed` is called for each undecodable payload."""
+        self._connection = connection
+        self._handlers = handlers
+        self._on_malformed = on_malformed
+        self._received = True
+        self._resume_timer: asyncio.TimerHandle | None = None
+
+    async def run(self) -> None:
+        """Pass each Pub/Sub message to its channel's handler until the connection ends.
+
+        Pause regularly, since reading a backlog of buffered messages would otherwise block the event loop.
+
+        Raises:
+            RedisError: the connection ended.
+        """
+        probing, busy_ns = asyncio.create_task(self._keep_alive()), 0
+        try:
+            while True:
+                is_buffered, since = await self._connection.can_read(), clock.now_ns()
+                message = await self._connection.read_reply()
+                self._received = True
+                self._dispatch(message)
+                busy_ns = busy_ns + clock.now_ns() - since if is_buffered else 0
+                if busy_ns > _TIME_SLICE_NS:
+                    busy_ns = 0
+                    await asyncio.sleep(_YIELD_S)
+        finally:
+            probing.cancel()
+            if self._resume_timer is not None:
+                self._resume_timer.cancel()
+
+    def pause(self, duration_s: float) -> None:
+        """Stop reading from the socket for `duration_s`. Buffered messages are still dispatched."""
+        if (
+            self._resume_timer is None
+            and (transport := self._connection.transport)
+            and transport.is_reading()
+        ):
+            transport.pause_reading()
+            self._resume_timer = asyncio.get_running_loop().call_later(duration_s, self._resume, transport)
+
+    def _resume(self, transport: asyncio.Transport) -> None:
+        self._resume_timer = None
+        transport.resume_reading()
+
+    def _dispatch(self, message: object) -> None:
+        match message:
+            case ["message", str(channel), str(payload)] if channel in self._handlers:
+                try:
+                    self._handlers[channel](payload)
+                except (ValueError, RecursionError):
+                    self._on_malformed()
+
+    async def _keep_alive(self) -> None:
+        """Ping the connection whenever it is idle, and close it if the Redis server does not reply.
+
+        Any reply, even an error, shows that the connection still works.
+        """
+        is_probed = False
+        with contextlib.suppress(RedisError):
+            while self._received or not is_probed:
+                is_probed, self._received = not self._received, False
+                if is_probed:
+                    await self._connection.send_command("PING")
+                await asyncio.sleep(_KEEPALIVE_S)
+        self._connection.abort()
+
+
+_CONNECT_TIMEOUT_S = 5.0
+_MIN_BACKOFF_S = 0.1
+_MAX_BACKOFF_S = 5.0
+
+
+class PubSubListener:
+    """A reconnecting subscriber for one Redis server. `malformed` counts undecodable messages."""
+
+    def __init__(
+        self,
+        endpoint: RedisEndpoint,
+        resolver: CachingDnsResolver,
+        context: RedisErrorContext,
+        caller: ClusterRedisKeyspace,
+    ) -> None:
+        self.malformed = 0
+        self.problem: RedisProblem | None = None
+        self._endpoint = endpoint
+        self._resolver = resolver
+        self._error_context = context
+        self._caller = caller
+        self._backoff_s = _MIN_BACKOFF_S
+        self._subscription: PubSubDispatcher | None = None
+
+    def pause(self, duration_s: float) -> None:
+        """Pause message delivery for `duration_s`."""
+        if self._subscription is not None:
+            self._subscription.pause(duration_s)
+
+    async def listen(
+        self,
+        on_notice: Callable[[PublishedLeaseRecord], None],
+        on_run: Callable[[RunRecord], None],
+        on_announcement: Callable[[HandoverAnnouncement], None],
+        on_shared_record: MessageHandler,
+    ) -> None:
+        """Pass Pub/Sub messages to the callbacks until cancelled, reconnecting with backoff.
+
+        In order, the callbacks receive lease changes, job run updates, planned leader changes and changes to
+        replicated data. After each connect, `on_shared_record` is called with "" to signal that messages may
+        have been missed.
+        """
+        handlers: dict[str, MessageHandler] = {
+            self._caller.channel: lambda payload: on_notice(decode_notice(json.loads(payload))),
+            self._caller.jobs_channel: lambda payload: on_run(jobs_wire.decode_run(json.loads(payload))),
+            self._caller.successors_channel: lambda payload: on_announcement(
+                decode_announcement(json.loads(payload))
+            ),
+            self._caller.shared_record_channel: on_shared_record,
+        }
+        while True:
+            try:
+                await self._listen_once(handlers)
+            except (RedisError, TimeoutError) as error:
+                self._record_refusal(error)
+            finally:
+                self._subscription = None
+            await asyncio.sleep(self._backoff_s)
+            self._backoff_s = min(2 * self._backoff_s, _MAX_BACKOFF_S)
+
+    async def _listen_once(self, handlers: Mapping[str, MessageHandler]) -> None:
+        """Subscribe, and dispatch messages until the connection ends.
+
+        Raises:
+            RedisError: connecting or subscribing failed.
+            TimeoutError: connecting or subscribing took too long.
+        """
+        connection = RedisConnection(
+            self._endpoint, self._resolver, _CONNECT_TIMEOUT_S / 2, MAX_MESSAGE_BYTES
+        )
+        try:
+            async with asyncio.timeout(_CONNECT_TIMEOUT_S):
+                await connection.open()
+                match await connection.execute("SUBSCRIBE", *handlers):
+                    case ["subscribe", *_]:
+                        self._subscription = PubSubDispatcher(connection, handlers, self._count_malformed)
+                    case _:
+                        raise InvalidResponse("no subscription")
+            self.problem = None
+            self._backoff_s = _MIN_BACKOFF_S
+            handlers[self._caller.shared_record_channel]("")
+            with contextlib.suppress(RedisError):  # only a refusal to subscribe is reported
+                await self._subscription.run()
+        finally:
+            connection.abort()
+
+    def _count_malformed(self) -> None:
+        self.malformed += 1
+
+    def _record_refusal(self, error: Exception) -> None:
+        """Record the error as a problem if the Redis server refused the subscription.
+
+        Network errors are ignored here, because the heartbeat requests already report them.
+        """
+        if isinstance(error, ResponseError):
+            found = explain_error_reply(self._error_context, str(error))
+            self.problem = RedisProblem(found.kind, found.message, votes=True)

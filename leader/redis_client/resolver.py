@@ -1,0 +1,107 @@
+"""DNS lookups that cannot delay other Redis servers.
+
+Each host name is resolved on its own thread, one lookup at a time: the event loop's executor is a shared
+pool, where hung lookups block all others. The last successful result is cached.
+"""
+
+import asyncio
+import socket
+import threading
+
+from leader.base.threads import start_with_signals_blocked
+
+IpAddress = str
+
+_NUMERIC = socket.AI_NUMERICHOST | socket.AI_NUMERICSERV
+
+
+class CachingDnsResolver:
+    """A DNS resolver for one host that falls back to the last successful result."""
+
+    def __init__(self, host: str, port: int) -> None:
+        self._host = host
+        self._port = port
+        self._last_good: tuple[IpAddress, ...] = _parse_ip_literal(host, port)
+        self._preferred: IpAddress = ""
+        self._is_numeric = bool(self._last_good)
+        self._lookup: asyncio.Future[tuple[IpAddress, ...]] | None = None
+
+    async def resolve(self, timeout_s: float) -> tuple[IpAddress, ...]:
+        """Look up the host's IP addresses.
+
+        Return the cached addresses if the lookup fails or takes longer than `timeout_s`. That timeout does
+        not apply while the cache is empty, so the caller must set its own deadline.
+
+        Raises:
+            OSError: the lookup failed and nothing is cached.
+        """
+        if self._is_numeric:
+            return self._last_good
+        lookup = self._start_lookup()
+        try:
+            async with asyncio.timeout(timeout_s if self._last_good else None):
+                await asyncio.shield(lookup)
+        except OSError:  # includes TimeoutError
+            if not self._last_good:
+                raise
+        return tuple(sorted(self._last_good, key=lambda address: address != self._preferred))
+
+    def prefer(self, address: IpAddress) -> None:
+        """Make `resolve` list this address first, because a connection to it succeeded."""
+        self._preferred = address
+
+    def _cache_result(self, lookup: "asyncio.Future[tuple[IpAddress, ...]]") -> None:
+        """Cache the addresses of a successful lookup, even if its caller has stopped waiting."""
+        if not lookup.cancelled() and lookup.exception() is None:
+            self._last_good = lookup.result()
+
+    def _start_lookup(self) -> "asyncio.Future[tuple[IpAddress, ...]]":
+        if self._lookup is None or self._lookup.done():
+            loop = asyncio.get_running_loop()
+            self._lookup = loop.create_future()
+            self._lookup.add_done_callback(self._cache_result)
+            # A daemon thread, so that a hung lookup does not block exit.
+            thread = threading.Thread(
+                target=self._run_lookup, args=(loop, self._lookup), name=f"resolve {self._host}", daemon=True
+            )
+            try:
+                start_with_signals_blocked(thread)
+            except OSError as error:
+                _complete_lookup(self._lookup, error)
+        return self._lookup
+
+    def _run_lookup(
+        self, loop: asyncio.AbstractEventLoop, lookup: "asyncio.Future[tuple[IpAddress, ...]]"
+    ) -> None:
+        result: tuple[IpAddress, ...] | OSError
+        try:
+            result = _get_addresses(self._host, self._port)
+        except (OSError, UnicodeError) as error:
+            result = error if isinstance(error, OSError) else socket.gaierror(socket.EAI_NONAME, str(error))
+        try:
+            loop.call_soon_threadsafe(_complete_lookup, lookup, result)
+        except RuntimeError:
+            return  # the event loop is closed
+
+
+def _complete_lookup(
+    lookup: "asyncio.Future[tuple[IpAddress, ...]]", result: tuple[IpAddress, ...] | OSError
+) -> None:
+    if lookup.cancelled():
+        return
+    if isinstance(result, OSError):
+        lookup.set_exception(result)
+    else:
+        lookup.set_result(result)
+
+
+def _parse_ip_literal(host: str, port: int) -> tuple[IpAddress, ...]:
+    try:
+        return _get_addresses(host, port, flags=_NUMERIC)
+    except (OSError, UnicodeError):
+        return ()
+
+
+def _get_addresses(host: str, port: int, *, flags: int = 0) -> tuple[IpAddress, ...]:
+    found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=flags)
+    return tuple(dict.fromkeys(str(entry[4][0]) for entry in found))

@@ -1,0 +1,245 @@
+"""The alert rules, one scenario each, on a simulated cluster that node a leads."""
+
+from dataclasses import replace
+
+import pytest
+
+from leader.alerts.missed_runs import DueRun, MissedRunCheckpoint, check_schedule, is_false_miss
+from leader.alerts.notification_policy import may_retry
+from leader.alerts.problem_rules import find_problems
+from leader.cron_failover.readiness import CronHandoverBlockReason, CronReadiness, NodeCronReadinessFault
+from leader.inventory.model import CrontabIssue
+from leader.inventory.schedule import DAY_MS, HOUR_MS, MINUTE_MS, TimeZone
+from leader.job_history.status import JobDisableRecord
+from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry
+
+SYNC, NIGHT = CronEntry("sync", 1), CronEntry("night", daily_at=8)
+
+
+@pytest.fixture
+def cluster() -> AlertCluster:
+    """Start at 00:03, with a job for every minute and one for 00:08."""
+    return AlertCluster([SYNC, NIGHT])
+
+
+def sent(cluster: AlertCluster, minutes: int) -> list[str]:
+    """Run for a while; return the kind and resolution that each notification reports."""
+    cluster.messages.clear()
+    cluster.run(minutes)
+    parts = (
+        (e.reports_problem and e.alert.problem.kind, e.is_final and e.alert.resolution)
+        for _, e in cluster.messages
+    )
+    return [" ".join(filter(None, part)) for part in parts]
+
+
+def test_repeated_failure_is_notified_immediately_and_its_recovery_delayed(cluster: AlertCluster) -> None:
+    """A job that keeps failing is repeated hourly."""
+    for state, minutes, expected in (
+        ("failed", 70, ["failed", "failed"]),
+        ("done", 2, ["recovered"]),
+        ("failed", 1, ["failed"]),
+        ("done", 20, []),
+        ("failed", 1, []),
+        ("done", 65, ["failed", "recovered"]),
+    ):
+        cluster.results["sync"] = state
+        assert sent(cluster, minutes) == expected
+
+
+def test_repeated_failure_is_notified_even_if_recovery_delivery_failed(cluster: AlertCluster) -> None:
+    """A command that timed out may have delivered its message."""
+    for state, is_up in (("failed", True), ("done", False), ("failed", True)):
+        cluster.results["sync"], cluster.is_receiver_up = state, is_up
+        assert sent(cluster, 3) == ["failed"] * is_up
+
+
+def test_failure_that_no_notifier_saw_is_notified_once(cluster: AlertCluster) -> None:
+    """Many successes overtook it, and then the leader died."""
+    for number in range(30):
+        cluster.record("timer", "done" if number else "failed", cluster.now_ms + number)
+    cluster.power_off("a")
+    assert sent(cluster, 4) == ["failed recovered"]
+
+
+@pytest.mark.parametrize("days", [400, -400])
+def test_undelivered_alert_survives_history_eviction_and_clock_jump(days: int) -> None:
+    """The job is evicted, and all machines reboot."""
+    cluster = AlertCluster([])
+    cluster.is_receiver_up = False
+    cluster.record("timer", "failed", cluster.now_ms)
+    cluster.run(3)
+    cluster.jobs.clear()
+    cluster.now_ms += days * DAY_MS
+    cluster.boot("abc")
+    cluster.is_receiver_up = True
+    assert sent(cluster, 9) == ["failed", "removed"]
+
+
+def test_only_failures_of_jobs_missing_from_crontabs_expire(cluster: AlertCluster) -> None:
+    """They expire after 35 days."""
+    for job in ("night", "timer"):
+        cluster.record(job, "failed", cluster.now_ms)
+    for days, jobs in ((34, ["night", "timer"]), (2, ["night"])):
+        cluster.now_ms += days * DAY_MS
+        assert [problem.job for problem in find_problems(cluster.state("a"))] == jobs
+
+
+def test_removing_all_crontab_lines_resolves_alerts_and_notifies_once(cluster: AlertCluster) -> None:
+    """Not even a reboot repeats it."""
+    cluster.results["sync"] = "failed"
+    cluster.run(2)
+    cluster.install("abc", [])
+    assert sent(cluster, 20) == ["removed", "no-jobs"]
+    cluster.boot("abc")
+    assert sent(cluster, 20) == []
+
+
+def test_runs_that_were_due_while_all_machines_were_off_are_missed(cluster: AlertCluster) -> None:
+    """The daily job stays failing."""
+    cluster.now_ms += 90 * DAY_MS + HOUR_MS
+    cluster.boot("abc")
+    assert sent(cluster, 6) == ["missed", "missed recovered"]
+
+
+@pytest.mark.parametrize("excuse", ["", "disabled", "incomplete", "clock"])
+def test_uncalled_run_is_missed_only_if_it_was_surely_due(excuse: str) -> None:
+    """Cron hangs on the only node."""
+    cluster = AlertCluster([NIGHT], "a")
+    machine = cluster.machines["a"]
+    machine.is_cron_hung, node = True, machine.inventory
+    if excuse == "disabled":
+        cluster.overrides["disables"] = {("night", "default"): JobDisableRecord(0, None, "", "root", "a")}
+    elif excuse == "incomplete":
+        machine.inventory = replace(node, inventory=replace(node.inventory, scan_errors=(CrontabIssue("x"),)))
+    elif excuse == "clock":
+        machine.inventory = replace(node, status=replace(node.status, clock_stepped_ms=START_MS))
+    cluster.run(7)
+    messages = [problem.message for problem in find_problems(cluster.state("a"))]
+    assert messages == ([] if excuse else ["night was missed while a led"])
+
+
+@pytest.mark.parametrize(("final", "expected"), [([SYNC], []), ([SYNC, NIGHT], ["missed"])])
+def test_crontab_line_missing_on_leader_is_missed_unless_being_removed(
+    cluster: AlertCluster, final: list[CronEntry], expected: list[str]
+) -> None:
+    """The end of the rollout decides."""
+    cluster.install("a", [SYNC])
+    assert sent(cluster, 8) == []
+    cluster.install("abc", final)
+    assert sent(cluster, 15) == expected
+
+
+@pytest.mark.parametrize(
+    ("job", "minute", "is_false"), [("night", 30, True), ("night", 8, False), ("x", 30, False)]
+)
+def test_follower_call_is_not_a_miss_if_job_was_not_due(
+    cluster: AlertCluster, job: str, minute: int, *, is_false: bool
+) -> None:
+    """Without a schedule, nothing shows that."""
+    nodes = cluster.machines["b"].inventory, cluster.machines["a"].inventory
+    assert is_false_miss((job, "default"), START_MS + minute * MINUTE_MS + 1000, *nodes) == is_false
+
+
+@pytest.mark.parametrize(("longest_ms", "minutes"), [(None, 60), (10 * MINUTE_MS, 20), (1, 3)])
+def test_run_is_stuck_after_three_skips_and_twice_its_longest_success(
+    longest_ms: int | None, minutes: int
+) -> None:
+    """Without a success, the limit is an hour."""
+    cluster = AlertCluster([SYNC], "a")
+    job = cluster.jobs["sync", "default"]
+    runs = job.runs if longest_ms else tuple(run._replace(state="disabled") for run in job.runs)
+    cluster.jobs[job.key] = replace(job, runs=runs, longest_success_ms=longest_ms or 0)
+    cluster.results["sync"] = "running"
+    assert sent(cluster, minutes + 1) == []
+    assert sent(cluster, 1) == ["stuck"]
+
+
+def test_differing_time_zone_is_drift_but_empty_crontab_is_not() -> None:
+    """Drift is neither listed nor sent for ten minutes."""
+    crontab = [CronEntry("noon", daily_at=720)]
+    cluster = AlertCluster(crontab)
+    cluster.install("c", [])
+    cluster.install("b", crontab, TimeZone("Other", HOUR_MS))
+    assert sent(cluster, 10) == []
+    machine = cluster.machines["a"]
+    assert not machine.engine.report(cluster.state("a"), cluster.now_ms - machine.booted_ms).problems
+    assert sent(cluster, 1) == ["drift"]
+    assert (
+        cluster.messages[0][1].alert.problem.message == "the time zones differ between (a) and (b) for noon"
+    )
+
+
+def test_three_nodes_report_lost_majority_but_not_soon_after_boot() -> None:
+    """Each also reports its end."""
+    cluster = AlertCluster([], "abcdefg")
+    cluster.has_majority = False
+    cluster.boot("abcdefg")
+    assert sent(cluster, 4) == []
+    cluster.record("timer", "missed", cluster.now_ms, "a")
+    assert sent(cluster, 10) == ["no-majority"] * 3
+    assert "timer" in cluster.messages[0][1].alert.problem.detail
+    cluster.has_majority = True
+    assert sent(cluster, 10) == ["missed", *["recovered"] * 3]
+
+
+@pytest.mark.parametrize(
+    ("overrides", "kinds"),
+    [
+        ({"limit_warning": "full"}, ["job-limit"]),
+        ({"storage_problem": "full"}, ["storage"] * 2),
+        ({"cron_faults": [NodeCronReadinessFault("default", "c", CronReadiness.NO_LINES)]}, []),
+        (
+            {
+                "cron_faults": [
+                    NodeCronReadinessFault(
+                        "default", "a", CronReadiness.SILENT, CronHandoverBlockReason.HOOKS
+                    )
+                ]
+            },
+            ["leader-not-ready"],
+        ),
+    ],
+)
+def test_followers_send_notifications_if_leader_has_no_receiver(
+    cluster: AlertCluster, overrides: dict[str, object], kinds: list[str]
+) -> None:
+    """Each node reports its own storage."""
+    cluster.notifiers, cluster.overrides = "bc", overrides
+    cluster.boot("a")
+    assert sent(cluster, 5) == kinds
+    cluster.overrides = {}
+    assert sent(cluster, 5) == ["recovered"] * len(kinds)
+
+
+def test_new_term_does_not_resolve_leader_not_ready_alert(cluster: AlertCluster) -> None:
+    """During its grace period it reports no blocker."""
+    for blocker, expected in ((CronHandoverBlockReason.NO_SUCCESSOR, ["leader-not-ready"]), (None, [])):
+        cluster.overrides["cron_faults"] = [
+            NodeCronReadinessFault("default", "a", CronReadiness.SILENT, blocker)
+        ]
+        assert sent(cluster, 4) == expected
+
+
+def test_leader_of_older_version_sends_its_own_failure_notifications(cluster: AlertCluster) -> None:
+    """Its successor repeats those that remain."""
+    cluster.notifiers, cluster.overrides["outdated_nodes"], cluster.results["sync"] = "bc", {"a"}, "failed"
+    assert sent(cluster, 4) == []
+    cluster.power_off("a")
+    assert sent(cluster, 2) == ["failed"]
+
+
+@pytest.mark.parametrize(("failures", "minutes"), [(1, 1), (2, 2), (3, 4), (5000, 60)])
+def test_notification_retries_back_off_to_an_hour(failures: int, minutes: int) -> None:
+    """They never stop."""
+    assert not may_retry(failures, 0, minutes * MINUTE_MS - 1)
+    assert may_retry(failures, 0, minutes * MINUTE_MS)
+
+
+def test_deferred_run_is_checked_again_before_it_is_reported(cluster: AlertCluster) -> None:
+    """Its record may arrive while the run waits for the end of a crontab rollout."""
+    cluster.run(20)
+    state = cluster.state("a")
+    checkpoint = MissedRunCheckpoint(state.now_ms, (DueRun("night", START_MS + 8 * MINUTE_MS),))
+    assert check_schedule(state, "default", checkpoint)[0] == []
+    assert check_schedule(replace(state, jobs={}), "default", checkpoint)[0] == list(checkpoint.deferred)

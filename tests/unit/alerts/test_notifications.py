@@ -1,0 +1,61 @@
+"""The text of notifications, and the stored format of alerts."""
+
+import json
+import subprocess
+from dataclasses import replace
+
+import pytest
+
+from leader.alerts.notification_policy import Alert, AlertDeliveryRecord, AlertResolution, Notification
+from leader.alerts.notifications import format_line, format_summary, format_text
+from leader.alerts.problems import Problem
+from leader.alerts.records import ALERT_SCHEMA
+from leader.records.model import SharedRecord
+from leader.records.table import ReplicatedRecordTable
+
+FAILED = Problem("failed", "pay failed", job="pay", location="/etc/crontab:3", command="leader job logs pay")
+
+
+def test_failure_summary_names_crontab_line_and_logs_command() -> None:
+    """The summary alone is enough."""
+    summary = format_summary([Notification(Alert(FAILED, 0), True, False)])
+    assert summary == "pay failed (/etc/crontab:3): leader job logs pay"
+
+
+@pytest.mark.parametrize("resolution", AlertResolution)
+@pytest.mark.parametrize("count", [1, 5])
+def test_only_success_is_described_as_recovery(resolution: AlertResolution, count: int) -> None:
+    """A cleared or removed job may still be broken."""
+    summary = format_summary([Notification(Alert(FAILED, 0, resolution=resolution), False, True)] * count)
+    assert ("recovered" in summary) == (resolution is AlertResolution.RECOVERED)
+
+
+def test_notification_text_always_fits_into_environment_variables() -> None:
+    """Otherwise the command could not be started, at any retry."""
+    entries = [Notification(Alert(Problem("drift", "\0\n\udcff" + "語" * 300), 0), True, False)] * 500
+    subprocess.run(["true"], env={"A": format_text(entries), "B": format_summary(entries)}, check=True)
+    assert set(format_text(entries).splitlines()) == {format_line(entries[0]), "and more: leader jobs"}
+
+
+def test_alert_survives_storage() -> None:
+    """An overlong message is cut instead of refused."""
+    writer, reader = ReplicatedRecordTable(ALERT_SCHEMA), ReplicatedRecordTable(ALERT_SCHEMA)
+    writer.put(
+        "a",
+        Alert(
+            FAILED, 5, 2, True, AlertResolution.CLEARED, 9, False, {"r": AlertDeliveryRecord(1, "n", True, 7)}
+        ),
+    )
+    writer.put("b", Alert(replace(FAILED, message="😀" * 10**5, location="😀" * 4096), 5))
+    for record in writer.records.values():
+        reader.receive(record)
+    assert reader["a"] == writer["a"]
+
+
+@pytest.mark.parametrize("field", ["problem", "raised_ms", "episode", "resolution", "deliveries"])
+@pytest.mark.parametrize("value", ["x", [1], {"a": 1}, 1.5])
+def test_malformed_alert_is_rejected(field: str, value: object) -> None:
+    """The record store handles ValueError."""
+    text = json.dumps({**ALERT_SCHEMA.encode(Alert(FAILED, 0)), field: value})
+    with pytest.raises(ValueError, match="valid"):
+        ReplicatedRecordTable(ALERT_SCHEMA).receive(SharedRecord.create("alerts/a", 1, text, pinned=False))

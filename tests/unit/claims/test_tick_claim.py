@@ -1,0 +1,479 @@
+"""One call of `once`: the requests that it sends and the decision that it reaches."""
+
+from collections.abc import Iterable
+from dataclasses import replace
+
+import pytest
+
+from leader.claims.gap import default_wait_ms
+from leader.claims.run_cache import MAX_CACHED_RUNS, RunCache
+from leader.claims.runs import (
+    ClaimScheduledRun,
+    ReadRuns,
+    RunOperationResult,
+    RunOperationVerdict,
+    RunRecord,
+    RunState,
+)
+from leader.claims.tick_claim import (
+    JobClaimClusterState,
+    JobClaimDecision,
+    JobClaimRequest,
+    PerServerRunOperation,
+    ScheduledRunClaimer,
+)
+from leader.election.rules.calls import LeaseHolder
+from leader.election.rules.events import NS_PER_MS
+from leader.election.rules.quorum import JointQuorum
+
+NAMES = ("1", "2", "3")
+LEASE_MS = 10_000
+CALLED_MS = 1_790_000_000_000
+HOLDER = LeaseHolder("a", "i", 7)
+ALL_NODES = frozenset({"a", "b"})
+
+
+def claim_request(*, wait_ms: int = 20_000, overlaps: bool = True, reruns: bool = False) -> JobClaimRequest:
+    """Build a claim request with default values."""
+    return JobClaimRequest("report", "mine", "a", "default", CALLED_MS, 45_000, wait_ms, overlaps, reruns)
+
+
+def other_run(state: RunState = RunState.RUNNING, *, before_ms: int = 0) -> RunRecord:
+    """Build another node's run, called `before_ms` earlier by that node's clock. Its stored age is wrong."""
+    return RunRecord("report", "other", state, "b", "default", 6, CALLED_MS - before_ms, age_ms=3_600_000)
+
+
+class ClaimDriver:
+    """One claimer with a test-controlled cluster state and clock."""
+
+    def __init__(self, asked: JobClaimRequest, *, leads: bool, now_ms: int = 0) -> None:
+        self.now = now_ms * NS_PER_MS
+        self.holder = HOLDER if leads else None
+        self.answering = frozenset(NAMES)
+        self.alive = self.seen_lately = ALL_NODES
+        self.cache = RunCache()
+        self.claimer = ScheduledRunClaimer(asked, JointQuorum((NAMES,)), LEASE_MS, self.now, self.cache)
+
+    def step(self) -> list[PerServerRunOperation]:
+        """Return the requests that are due now."""
+        return self.claimer.step(
+            JobClaimClusterState(self.holder, self.answering, self.alive, self.seen_lately), self.now
+        )
+
+    def answer(
+        self, instances: Iterable[str], verdict: RunOperationVerdict, *runs: RunRecord
+    ) -> list[PerServerRunOperation]:
+        """Deliver replies from these instances, and return the next requests."""
+        for name in instances:
+            self.cache.on_reply(name, runs, self.now)
+            self.claimer.on_reply(name, f"p{name}", RunOperationResult(verdict, runs), self.now)
+        return self.step()
+
+    def notice(self, run: RunRecord) -> list[PerServerRunOperation]:
+        """Publish a run from an instance, and return the next requests."""
+        self.cache.on_published(run, self.now)
+        self.claimer.on_published(run, self.now)
+        return self.step()
+
+    def is_decided(self) -> bool:
+        """Return whether the claimer has decided."""
+        return self.claimer.decision is not None
+
+    def pass_ms(self, milliseconds: int) -> list[PerServerRunOperation]:
+        """Advance time, and return the requests that are then due."""
+        self.now += milliseconds * NS_PER_MS
+        return self.step()
+
+
+def test_leader_claims_tick_on_every_server_and_wins_with_majority() -> None:
+    """The claim names the exact holder. It waits for the third reply, which may show a more recent start."""
+    driver = ClaimDriver(claim_request(), leads=True)
+    requests = driver.step()
+    assert [request.instance for request in requests] == list(NAMES)
+    assert all(
+        isinstance(request.operation, ClaimScheduledRun) and request.operation.holder == HOLDER
+        for request in requests
+    )
+    assert driver.answer("12", RunOperationVerdict.GRANTED) == []
+    assert not driver.is_decided()
+    driver.answer("3", RunOperationVerdict.GRANTED)
+    assert driver.claimer.decision is JobClaimDecision.YOURS
+    assert driver.claimer.term == HOLDER.term
+
+
+def test_tick_claim_does_not_wait_for_unresponsive_server() -> None:
+    """A dead instance does not delay a job."""
+    driver = ClaimDriver(claim_request(), leads=True)
+    driver.answering = frozenset("12")
+    driver.step()
+    driver.answer("12", RunOperationVerdict.GRANTED)
+    assert driver.claimer.decision is JobClaimDecision.YOURS
+
+
+def test_tick_claim_is_refused_if_one_server_has_a_recent_start() -> None:
+    """This overrides a majority of grants, because those servers may have lost their data."""
+    driver = ClaimDriver(claim_request(), leads=True)
+    driver.step()
+    driver.answer("12", RunOperationVerdict.GRANTED)
+    driver.answer("3", RunOperationVerdict.STARTED, other_run())
+    assert driver.claimer.decision is JobClaimDecision.TAKEN
+    assert driver.claimer.conflicting_run == other_run()
+
+
+def test_tick_grants_after_leadership_loss_need_confirmation_by_read() -> None:
+    """The last reply arrives too late. The claim still wins if a majority then shows it as stored."""
+    driver = ClaimDriver(claim_request(), leads=True)
+    driver.step()
+    driver.answer("1", RunOperationVerdict.GRANTED)
+    driver.holder = None
+    requests = driver.answer("23", RunOperationVerdict.GRANTED)
+    assert not driver.is_decided()
+    assert all(isinstance(request.operation, ReadRuns) for request in requests)
+    driver.answer(NAMES, RunOperationVerdict.SEEN, claim_request().run(RunState.RUNNING, HOLDER.term))
+    assert driver.claimer.decision is JobClaimDecision.YOURS
+
+
+def test_tick_claim_already_stored_on_majority_wins_without_leadership() -> None:
+    """The first reply was lost, and the agent was restarted."""
+    driver = ClaimDriver(claim_request(), leads=False)
+    driver.step()
+    driver.answer("12", RunOperationVerdict.SEEN, claim_request().run(RunState.RUNNING, 7))
+    assert not driver.is_decided()
+    driver.answer("3", RunOperationVerdict.SEEN)
+    assert driver.claimer.decision is JobClaimDecision.YOURS
+
+
+def test_follower_reads_runs_immediately_and_then_every_heartbeat() -> None:
+    """Notifications may be lost."""
+    driver = ClaimDriver(claim_request(), leads=False)
+    assert [type(request.operation) for request in driver.step()] == [ReadRuns] * 3
+    assert driver.answer(NAMES, RunOperationVerdict.SEEN) == []
+    assert driver.claimer.wake_at == LEASE_MS * NS_PER_MS // 3
+    assert len(driver.pass_ms(3334)) == 3
+
+
+@pytest.mark.parametrize("before_ms", [0, 44_999, -44_999])
+def test_waiting_call_ends_when_server_shows_start_within_gap(before_ms: int) -> None:
+    """Any state except "missed" counts as a start."""
+    driver = ClaimDriver(claim_request(), leads=False)
+    driver.step()
+    driver.answer("12", RunOperationVerdict.SEEN, other_run(RunState.DONE, before_ms=before_ms))
+    assert driver.claimer.decision is JobClaimDecision.TAKEN
+
+
+def test_run_notification_triggers_immediate_read_but_no_decision() -> None:
+    """Only replies decide. A start of another tick triggers no read, however late its notification is."""
+    for before_ms, asked, decision in ((0, NAMES, JobClaimDecision.TAKEN), (50_000, (), None)):
+        driver = ClaimDriver(claim_request(), leads=False)
+        driver.step()
+        assert driver.answer(NAMES, RunOperationVerdict.SEEN) == []
+        assert [request.instance for request in driver.notice(other_run(before_ms=before_ms))] == list(asked)
+        assert not driver.is_decided()
+        driver.answer("12", RunOperationVerdict.SEEN, other_run(before_ms=before_ms))
+        assert driver.claimer.decision is decision
+
+
+def test_published_start_blocks_tick_claim_even_if_servers_lost_it() -> None:
+    """Enough servers reply after the notification and none shows the start, so they have lost their data."""
+    driver = ClaimDriver(claim_request(), leads=True)
+    driver.cache.on_published(other_run(), driver.now)
+    driver.pass_ms(1)
+    driver.answer("1", RunOperationVerdict.GRANTED)
+    assert not driver.is_decided()
+    driver.answer("2", RunOperationVerdict.GRANTED)
+    assert driver.claimer.decision is JobClaimDecision.TAKEN
+
+
+def test_tick_claim_lists_all_starts_already_checked() -> None:
+    """A start that the claimer did not know is returned, checked, and listed in an immediate retry."""
+    driver = ClaimDriver(claim_request(), leads=True)
+    driver.cache.on_reply("1", [replace(other_run(before_ms=60_000), nonce="known")], driver.now)
+    (request, *_) = driver.step()
+    assert isinstance(request.operation, ClaimScheduledRun)
+    assert request.operation.cleared == ("known",)
+    (retry,) = driver.answer("1", RunOperationVerdict.STARTED, other_run(before_ms=120_000))
+    assert isinstance(retry.operation, ClaimScheduledRun)
+    assert (retry.instance, retry.operation.cleared) == ("1", ("known", "other"))
+
+
+def test_start_too_old_for_run_cache_is_still_checked() -> None:
+    """A server that rolled back to older data returns starts that no other server has."""
+    driver = ClaimDriver(claim_request(), leads=True)
+    long_ago = replace(other_run(before_ms=60_000 * MAX_CACHED_RUNS * 2), age_ms=60_000 * MAX_CACHED_RUNS * 2)
+    later = [
+        replace(other_run(before_ms=60_000 * n), age_ms=60_000 * n, nonce=f"later-{n}")
+        for n in range(1, MAX_CACHED_RUNS + 1)
+    ]
+    driver.cache.on_reply("2", later, driver.now)
+    driver.step()
+    (retry,) = driver.answer("1", RunOperationVerdict.STARTED, long_ago)
+    assert isinstance(retry.operation, ClaimScheduledRun)
+    assert "other" in retry.operation.cleared
+
+
+@pytest.mark.parametrize("age_ms", [0, 60_000, -3_600_000])
+def test_tick_decision_ignores_server_clocks(age_ms: int) -> None:
+    """All of them may be changed before this agent sees the start, so the two callers' clocks decide."""
+    for before_ms, decision in ((2_000, JobClaimDecision.TAKEN), (60_000, JobClaimDecision.YOURS)):
+        driver = ClaimDriver(claim_request(), leads=True)
+        driver.step()
+        driver.answer(
+            NAMES, RunOperationVerdict.GRANTED, replace(other_run(before_ms=before_ms), age_ms=age_ms)
+        )
+        assert driver.claimer.decision is decision
+
+
+def test_start_seen_long_before_the_call_belongs_to_another_tick() -> None:
+    """A node whose clock is far ahead started it with the tick time that this node reaches only now."""
+    driver = ClaimDriver(claim_request(), leads=True, now_ms=3_600_000)
+    driver.cache.on_published(other_run(), 0)
+    driver.step()
+    driver.answer(NAMES, RunOperationVerdict.GRANTED, other_run())
+    assert driver.claimer.decision is JobClaimDecision.YOURS
+
+
+def test_future_dated_start_first_seen_now_belongs_to_this_tick() -> None:
+    """It was called before it was seen, whatever its node's clock shows."""
+    driver = ClaimDriver(claim_request(), leads=False)
+    driver.step()
+    driver.answer(NAMES, RunOperationVerdict.SEEN, other_run(before_ms=-3_600_000))
+    assert driver.claimer.decision is JobClaimDecision.TAKEN
+
+
+def test_same_job_name_in_another_election_does_not_block_tick_claim() -> None:
+    """It is a different job."""
+    driver = ClaimDriver(claim_request(), leads=True)
+    driver.step()
+    driver.answer(NAMES, RunOperationVerdict.GRANTED, replace(other_run(), election="reports"))
+    assert driver.claimer.decision is JobClaimDecision.YOURS
+
+
+@pytest.mark.parametrize(
+    ("before_ms", "decision"),
+    [(44_999, JobClaimDecision.TAKEN), (45_000, JobClaimDecision.YOURS), (-5_000, JobClaimDecision.TAKEN)],
+)
+def test_gap_is_measured_between_call_times(before_ms: int, decision: JobClaimDecision) -> None:
+    """A late claim does not affect the next tick, and still belongs to its own tick."""
+    driver = ClaimDriver(claim_request(), leads=False)
+    driver.step()
+    driver.answer(NAMES, RunOperationVerdict.SEEN)
+    driver.now += 18_000 * NS_PER_MS
+    driver.holder = HOLDER
+    requests = driver.step()
+    assert all(
+        isinstance(request.operation, ClaimScheduledRun) and request.operation.run.age_ms == 18_000
+        for request in requests
+    )
+    driver.answer(NAMES, RunOperationVerdict.GRANTED, other_run(before_ms=before_ms))
+    assert driver.claimer.decision is decision
+
+
+def test_retried_call_keeps_its_original_call_time() -> None:
+    """The agent was restarted in between. The claim's age counts from the first request."""
+    driver = ClaimDriver(replace(claim_request(), called_at=6_000 * NS_PER_MS), leads=True, now_ms=10_000)
+    (request, *_) = driver.step()
+    assert isinstance(request.operation, ClaimScheduledRun)
+    assert request.operation.run.age_ms == 4_000
+
+
+@pytest.mark.parametrize("run", [other_run(before_ms=45_000), other_run(RunState.MISSED)])
+def test_start_outside_gap_or_missed_run_does_not_block_tick_claim(run: RunRecord) -> None:
+    """The first belongs to another tick, and the second is not a start."""
+    driver = ClaimDriver(claim_request(), leads=True)
+    driver.step()
+    driver.answer(NAMES, RunOperationVerdict.GRANTED, run)
+    assert driver.claimer.decision is JobClaimDecision.YOURS
+
+
+def test_waiting_follower_claims_tick_immediately_on_becoming_leader() -> None:
+    """It does not wait for the next heartbeat."""
+    driver = ClaimDriver(claim_request(), leads=False)
+    driver.step()
+    driver.answer(NAMES, RunOperationVerdict.SEEN)
+    driver.holder = HOLDER
+    assert [type(request.operation) for request in driver.step()] == [ClaimScheduledRun] * 3
+
+
+def test_own_stored_tick_claim_counts_as_grant_after_leadership_resumes() -> None:
+    """The agent was killed during its claim, and resumed its leadership while it was reading the runs."""
+    driver = ClaimDriver(claim_request(), leads=False)
+    driver.step()
+    driver.holder = HOLDER
+    driver.step()
+    driver.answer("1", RunOperationVerdict.SEEN, claim_request().run(RunState.RUNNING, HOLDER.term))
+    driver.answer("23", RunOperationVerdict.SEEN)
+    driver.answer("23", RunOperationVerdict.GRANTED)
+    assert driver.claimer.decision is JobClaimDecision.YOURS
+
+
+def test_tick_claim_of_previous_process_keeps_its_term() -> None:
+    """The job and the ledger both get the fencing token of the original claim."""
+    for seen, decision in ((NAMES, JobClaimDecision.YOURS), ("1", JobClaimDecision.MISSED)):
+        driver = ClaimDriver(claim_request(wait_ms=0), leads=False)
+        driver.step()
+        driver.answer(set(NAMES) - set(seen), RunOperationVerdict.SEEN)
+        driver.answer(seen, RunOperationVerdict.SEEN, claim_request().run(RunState.RUNNING, 7))
+        assert (driver.claimer.decision, driver.claimer.term) == (decision, 7)
+        report = driver.claimer.report(driver.now)
+        assert report is None or (report.run.state, report.run.term) == (RunState.INTERRUPTED, 7)
+
+
+def test_wait_timeout_without_any_claim_reports_missed_tick() -> None:
+    """The report includes the gap."""
+    driver = ClaimDriver(claim_request(), leads=False)
+    driver.step()
+    driver.answer(NAMES, RunOperationVerdict.SEEN)
+    driver.pass_ms(3334)
+    driver.answer(NAMES, RunOperationVerdict.SEEN)
+    driver.pass_ms(20_000)
+    assert driver.claimer.decision is JobClaimDecision.MISSED
+    report = driver.claimer.report(driver.now)
+    assert report is not None
+    assert (report.run.state, report.gap_ms) == (RunState.MISSED, 45_000)
+
+
+def test_leader_with_zero_wait_tries_to_claim_tick_once() -> None:
+    """The first round of requests is completed."""
+    driver = ClaimDriver(claim_request(wait_ms=0), leads=True)
+    assert len(driver.step()) == 3
+    assert not driver.is_decided()
+    driver.answer(NAMES, RunOperationVerdict.GRANTED)
+    assert driver.claimer.decision is JobClaimDecision.YOURS
+
+
+def test_partially_written_tick_claim_is_reported_as_interrupted() -> None:
+    """It blocks other calls, so they must be able to see its state."""
+    driver = ClaimDriver(claim_request(wait_ms=0), leads=True)
+    driver.step()
+    driver.answer("1", RunOperationVerdict.GRANTED)
+    driver.claimer.on_timeout("2", driver.now)
+    driver.claimer.on_timeout("3", driver.now)
+    driver.answering = frozenset("1")
+    driver.step()
+    assert driver.claimer.decision is JobClaimDecision.MISSED
+    report = driver.claimer.report(driver.now)
+    assert report is not None
+    assert report.run.state is RunState.INTERRUPTED
+
+
+@pytest.mark.parametrize("state", [RunState.DONE, RunState.FAILED, RunState.STOPPED])
+def test_partial_claim_for_finished_tick_is_reported_as_taken(
+    state: RunState,
+) -> None:
+    """A server that lost its data grants it. The other run has ended, so the late call needs no alert."""
+    driver = ClaimDriver(claim_request(), leads=True)
+    driver.step()
+    driver.answer("1", RunOperationVerdict.GRANTED)
+    driver.answer("2", RunOperationVerdict.STARTED, other_run(state))
+    assert driver.claimer.decision is JobClaimDecision.TAKEN
+    assert reported_state(driver) is RunState.TAKEN
+
+
+def test_blocked_tick_claim_is_interrupted_until_rival_has_majority() -> None:
+    """Two claims may have blocked each other. The late reply that completes a majority settles it."""
+    driver = ClaimDriver(claim_request(), leads=True)
+    driver.step()
+    driver.answer("1", RunOperationVerdict.GRANTED)
+    driver.answer("2", RunOperationVerdict.STARTED, other_run())
+    assert (driver.claimer.decision, reported_state(driver)) == (JobClaimDecision.TAKEN, RunState.INTERRUPTED)
+    driver.answer("3", RunOperationVerdict.STARTED, other_run())
+    assert reported_state(driver) is RunState.TAKEN
+
+
+def test_tick_claim_blocked_by_taken_claim_is_reported_as_interrupted() -> None:
+    """Otherwise none of three claims would be reported if the first and last are more than the gap apart."""
+    driver = ClaimDriver(claim_request(), leads=True)
+    driver.step()
+    driver.answer("1", RunOperationVerdict.GRANTED)
+    driver.answer("23", RunOperationVerdict.STARTED, other_run(RunState.TAKEN))
+    assert (driver.claimer.decision, reported_state(driver)) == (JobClaimDecision.TAKEN, RunState.INTERRUPTED)
+
+
+def test_tick_claim_blocked_by_interrupted_claim_is_reported_as_interrupted() -> None:
+    """A majority shows only the rival's report.
+
+    Otherwise each of two claims could take the other for a run.
+    """
+    driver = ClaimDriver(claim_request(), leads=True)
+    driver.step()
+    driver.answer("1", RunOperationVerdict.GRANTED)
+    driver.answer("23", RunOperationVerdict.STARTED, other_run(RunState.INTERRUPTED))
+    assert (driver.claimer.decision, reported_state(driver)) == (JobClaimDecision.TAKEN, RunState.INTERRUPTED)
+
+
+def reported_state(driver: ClaimDriver) -> RunState | None:
+    """Return the state that would be reported for the tick now."""
+    report = driver.claimer.report(driver.now)
+    return report.run.state if report else None
+
+
+def test_timed_out_tick_claim_is_retried_immediately() -> None:
+    """The outcome is unknown. The retry has the same nonce, so it gets the same answer."""
+    driver = ClaimDriver(claim_request(), leads=True)
+    first = driver.step()[0].operation
+    driver.pass_ms(LEASE_MS // 10)
+    driver.claimer.on_timeout("1", driver.now)
+    (retry,) = driver.step()
+    assert isinstance(first, ClaimScheduledRun)
+    assert isinstance(retry.operation, ClaimScheduledRun)
+    assert (retry.instance, retry.operation.run.nonce) == ("1", first.run.nonce)
+    assert retry.operation.run.age_ms == first.run.age_ms + LEASE_MS // 10
+
+
+def test_server_that_fails_instantly_is_retried_after_a_delay() -> None:
+    """A refused connection fails immediately every time, and must not cause a busy loop."""
+    driver = ClaimDriver(claim_request(), leads=False)
+    driver.step()
+    driver.answer("12", RunOperationVerdict.SEEN)
+    driver.claimer.on_timeout("3", driver.now)
+    assert driver.step() == []
+    assert driver.claimer.wake_at == LEASE_MS * NS_PER_MS // 30
+    assert [request.instance for request in driver.pass_ms(334)] == ["3"]
+
+
+def test_no_overlap_claim_checks_for_running_runs_first() -> None:
+    """A run on a node that may be alive blocks the claim. One on a long-unseen node does not."""
+    for seen_lately, decision in ((ALL_NODES, JobClaimDecision.OVERLAPS), (frozenset({"a"}), None)):
+        driver = ClaimDriver(claim_request(overlaps=False), leads=True)
+        driver.alive, driver.seen_lately = frozenset("a"), seen_lately
+        assert [type(request.operation) for request in driver.step()] == [ReadRuns] * 3
+        requests = driver.answer(NAMES, RunOperationVerdict.SEEN, other_run(before_ms=100_000))
+        assert driver.claimer.decision is decision
+        assert [type(request.operation) for request in requests] == (
+            [] if decision else [ClaimScheduledRun] * 3
+        )
+
+
+def test_interrupted_run_is_claimed_again_only_if_reruns_are_allowed() -> None:
+    """A run is interrupted if it was reported so, or if it is running on a dead node."""
+    for run, alive in ((other_run(RunState.INTERRUPTED), ALL_NODES), (other_run(), frozenset({"a"}))):
+        driver = ClaimDriver(claim_request(reruns=True), leads=True)
+        driver.alive = alive
+        driver.step()
+        driver.answer(NAMES, RunOperationVerdict.STARTED, run)
+        (request, *_) = driver.pass_ms(LEASE_MS // 3)
+        assert isinstance(request.operation, ClaimScheduledRun)
+        assert "other" in request.operation.cleared
+        driver = ClaimDriver(claim_request(), leads=True)
+        driver.step()
+        driver.answer(NAMES, RunOperationVerdict.STARTED, run)
+        assert driver.claimer.decision is JobClaimDecision.TAKEN
+
+
+def test_call_with_reruns_waits_while_other_run_may_be_interrupted() -> None:
+    """The call returns when that run has ended."""
+    driver = ClaimDriver(claim_request(reruns=True), leads=False)
+    driver.step()
+    driver.answer(NAMES, RunOperationVerdict.SEEN, other_run())
+    assert not driver.is_decided()
+    driver.notice(other_run(RunState.FAILED))
+    assert driver.claimer.decision is JobClaimDecision.TAKEN
+
+
+@pytest.mark.parametrize(
+    ("gap_ms", "lease_ms", "wait_ms"),
+    [(45_000, 10_000, 20_000), (45_000, 30_000, 30_000), (12_000, 10_000, 0), (600_000, 2_000, 4_000)],
+)
+def test_default_wait_is_two_leases_within_the_gap(gap_ms: int, lease_ms: int, wait_ms: int) -> None:
+    """At most 15 s less than the gap, at least 0."""
+    assert default_wait_ms(gap_ms, lease_ms) == wait_ms

@@ -1,0 +1,28 @@
+"""Cron reports in the registry are compact, and an unreadable one is no evidence."""
+
+import json
+
+import pytest
+
+from leader.cron_failover.readiness import CronHandoverBlockReason, CronReadiness, CronReadinessReport
+from leader.cron_failover.wire import decode_readiness, encode_readiness
+
+
+def test_readiness_encoding_is_compact_for_many_elections() -> None:
+    """The exact text is a format that other versions read."""
+    reports = {f"e{number}": CronReadinessReport(CronReadiness.NO_LINES) for number in range(500)}
+    reports["e7"] = CronReadinessReport(
+        CronReadiness.SILENT, ranks_last=True, blocker=CronHandoverBlockReason.HOOKS, silent_term=3
+    )
+    text = json.dumps(encode_readiness(reports))
+    assert text == '{"*": ["no-lines", 0, "", 0], "e7": ["silent", 1, "hooks", 3]}'
+    assert decode_readiness(json.loads(text), reports) == reports
+
+
+@pytest.mark.parametrize(
+    "fields", [None, [], ["new", 1, "", 0], ["silent", 1, "new", 0], ["silent", 1, "", -1]]
+)
+def test_malformed_readiness_report_is_decoded_as_unknown(fields: object) -> None:
+    """That differs from an older agent, which publishes none."""
+    assert decode_readiness({"e": fields}, ["e"]) == {"e": CronReadinessReport()}
+    assert decode_readiness(None, ["e"]) is None

@@ -1,0 +1,148 @@
+"""One elector's view of one Redis server."""
+
+from dataclasses import replace
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from leader.election.rules.calls import (
+    LeaseHolder,
+    LeaseOperationResult,
+    LeaseRecord,
+    LeaseRecordVersion,
+    LeaseState,
+    LeaseVerdict,
+    ObserveLease,
+    ReleaseLease,
+)
+from leader.election.rules.events import NS_PER_MS, LeaseReplyReceived
+from leader.election.rules.instance_tracker import MAX_PENDING_CALLS, ServerLeaseTracker
+
+LEASE_MS = 1000
+LEASE_NS = LEASE_MS * NS_PER_MS
+HOLDER = LeaseHolder("n1", "i1", 7)
+HELD = LeaseRecord("p", LeaseRecordVersion(5, "a"), LeaseState.HELD, 7, HOLDER, LEASE_MS)
+
+
+def observe_reply(nonce: str, record: LeaseRecord) -> LeaseReplyReceived:
+    """Build the reply to an observe request."""
+    return LeaseReplyReceived(
+        "x", nonce, record.process, 1, 1, None, "", LeaseOperationResult(LeaseVerdict.OBSERVED, record)
+    )
+
+
+def observe(tracker: ServerLeaseTracker, record: LeaseRecord, sent_at: int, now: int) -> None:
+    """Send an observe request and deliver its reply."""
+    tracker.on_send(f"at {sent_at}", ObserveLease(), sent_at)
+    assert tracker.on_reply(observe_reply(f"at {sent_at}", record), now) is not None
+
+
+def test_record_is_not_takeable_before_first_reply() -> None:
+    """The watch starts only when a record has been seen."""
+    assert ServerLeaseTracker("x", 0).takeable_at(LEASE_MS) is None
+
+
+def test_implausible_record_is_never_takeable() -> None:
+    """A server with an implausible term does not vote, even with a released record."""
+    tracker = ServerLeaseTracker("x", 0)
+    observe(tracker, replace(HELD, state=LeaseState.RELEASED), 0, 1)
+    tracker.plausible = False
+    assert tracker.takeable_at(LEASE_MS) is None
+
+
+@given(st.lists(st.tuples(st.integers(0, 50), st.integers(0, 10), st.booleans()), max_size=30))
+def test_record_is_not_takeable_within_a_lease_of_first_seeing_its_version(
+    steps: list[tuple[int, int, bool]],
+) -> None:
+    """No sequence of replies shortens the watch, however slow they are and whichever versions they show."""
+    tracker, now, sequence = ServerLeaseTracker("x", 0), 0, 1
+    first_seen: dict[LeaseRecordVersion, int] = {}
+    for pause, delay, written in steps:
+        sent_at = now = now + pause * LEASE_NS // 20
+        sequence += written
+        now += delay * LEASE_NS // 20
+        record = replace(HELD, version=LeaseRecordVersion(sequence, "a"))
+        observe(tracker, record, sent_at, now)
+        first_seen.setdefault(record.version, now)
+        assert tracker.record is not None
+        moment = tracker.takeable_at(LEASE_MS)
+        assert moment is not None
+        assert moment >= first_seen[tracker.record.version] + LEASE_NS
+
+
+def test_server_is_unresponsive_only_if_its_newest_request_timed_out() -> None:
+    """The newest request decides, not the newest event."""
+    tracker = ServerLeaseTracker("x", 0)
+    tracker.on_send("1", ObserveLease(), 0)
+    tracker.on_send("2", ObserveLease(), 10)
+    assert tracker.on_reply(observe_reply("2", HELD), 20) is not None
+    tracker.on_timeout("1")
+    assert not tracker.unresponsive
+    tracker.on_send("3", ObserveLease(), 30)
+    tracker.on_timeout("3")
+    assert tracker.unresponsive
+
+
+def test_reply_after_timeout_is_still_matched_to_its_request() -> None:
+    """A timeout means unknown, so a late reply still counts."""
+    tracker = ServerLeaseTracker("x", 0)
+    tracker.on_send("1", ObserveLease(), 0)
+    tracker.on_timeout("1")
+    pending = tracker.on_reply(observe_reply("1", HELD), 10)
+    assert pending is not None
+    assert pending.sent_at == 0
+    assert not tracker.unresponsive
+
+
+def test_unsolicited_or_duplicate_reply_is_ignored() -> None:
+    """Neither an unknown nonce nor a repeated reply changes the record."""
+    tracker = ServerLeaseTracker("x", 0)
+    observe(tracker, HELD, 0, 1)
+    released = replace(HELD, state=LeaseState.RELEASED, version=LeaseRecordVersion(6, "b"))
+    assert tracker.on_reply(observe_reply("never asked", released), 2) is None
+    assert tracker.on_reply(observe_reply("at 0", released), 2) is None
+    assert tracker.record == HELD
+
+
+def test_pending_requests_are_bounded() -> None:
+    """A hung instance does not fill the memory."""
+    tracker = ServerLeaseTracker("x", 0)
+    for number in range(MAX_PENDING_CALLS + 10):
+        tracker.on_send(str(number), ObserveLease(), number)
+    assert len(tracker.pending) == MAX_PENDING_CALLS
+    assert tracker.on_reply(observe_reply("0", HELD), 100) is None
+    assert tracker.on_reply(observe_reply(str(MAX_PENDING_CALLS), HELD), 100) is not None
+
+
+def test_release_is_pending_until_reply_or_timeout() -> None:
+    """Only then may another release be sent."""
+    tracker = ServerLeaseTracker("x", 0)
+    tracker.on_send("1", ReleaseLease(HOLDER), 0)
+    assert tracker.awaits_release()
+    tracker.on_timeout("1")
+    assert not tracker.awaits_release()
+    tracker.on_send("2", ReleaseLease(HOLDER), 1)
+    tracker.on_reply(observe_reply("2", HELD), 2)
+    assert not tracker.awaits_release()
+
+
+def test_flushed_server_record_is_accepted_despite_lower_sequence_number() -> None:
+    """A reply to a later request shows the current state, even if its sequence number is lower."""
+    tracker = ServerLeaseTracker("x", 0)
+    observe(tracker, HELD, 0, 1)
+    fresh = LeaseRecord("p", LeaseRecordVersion(1, "z"), LeaseState.FRESH)
+    observe(tracker, fresh, 10, 11)
+    assert tracker.record == fresh
+    assert tracker.unchanged_since == 11
+
+
+def test_published_record_is_accepted_only_with_higher_sequence_number() -> None:
+    """It must come from the same server process. Another process is unknown until the next reply."""
+    tracker = ServerLeaseTracker("x", 0)
+    newer = replace(HELD, version=LeaseRecordVersion(6, "b"))
+    assert not tracker.on_published(newer, 0), "before any answer"
+    observe(tracker, HELD, 0, 1)
+    assert not tracker.on_published(HELD, 2)
+    assert not tracker.on_published(replace(newer, process="q"), 2)
+    assert tracker.on_published(newer, 2)
+    assert tracker.unchanged_since == 2

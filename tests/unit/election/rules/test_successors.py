@@ -1,0 +1,227 @@
+"""Choosing the next leader: candidate ranking, named successors and preemption."""
+
+from collections import Counter
+from dataclasses import replace
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from leader.election.rules.calls import LeaseHolder
+from leader.election.rules.events import NS_PER_MS, CandidateNode, NodeRegistryRead
+from leader.election.rules.successors import (
+    MAX_RANK_WAIT_NS,
+    PreemptionPolicy,
+    SuccessorChoice,
+    best_candidate,
+    live_candidates,
+    max_backoff_ns,
+    rank_wait_ns,
+    ranked_before,
+    step_ns,
+)
+from tests.rules.driver import LEASE_MS, Driver, held
+
+LEASE_NS = LEASE_MS * NS_PER_MS
+NODES = [f"n{number}" for number in range(8)]
+
+
+def candidate(
+    node: str, *, priority: int = 100, contends: bool = True, sees_majority: bool = True, seen_at: int = 0
+) -> CandidateNode:
+    """Build a candidate with default values."""
+    return CandidateNode(node, priority, contends, sees_majority, seen_at)
+
+
+@given(st.lists(st.sampled_from(NODES), unique=True, min_size=1), st.data())
+def test_every_candidate_has_a_unique_rank(nodes: list[str], data: st.DataObject) -> None:
+    """Each candidate counts those ahead of it, which gives the ranks 0, 1, 2 and so on."""
+    priorities = {node: data.draw(st.integers(1, 3)) for node in nodes}
+    ranks = [
+        len(
+            ranked_before(
+                "default",
+                node,
+                priorities[node],
+                [candidate(other, priority=priorities[other]) for other in nodes if other != node],
+            )
+        )
+        for node in nodes
+    ]
+    assert sorted(ranks) == list(range(len(nodes)))
+
+
+@given(st.sampled_from(NODES), st.sampled_from(NODES))
+def test_higher_priority_ranks_first(one: str, other: str) -> None:
+    """The hash only breaks ties."""
+    assert ranked_before("default", one, 100, [candidate(other, priority=50)]) == []
+    assert ranked_before("default", one, 50, [rival := candidate(other, priority=100)]) == [rival]
+
+
+def test_several_elections_spread_over_the_nodes() -> None:
+    """The hash gives five equal nodes about twenty of a hundred each; a higher priority wins them all."""
+    nodes = [candidate(node) for node in NODES[:5]]
+    firsts = Counter(best_candidate(f"election {number}", nodes) for number in range(100))
+    assert len(firsts) == 5
+    assert min(firsts.values()) >= 10
+    assert max(firsts.values()) <= 30
+    preferred = [*nodes, candidate("n7", priority=101)]
+    assert {best_candidate(f"election {number}", preferred) for number in range(100)} == {"n7"}
+
+
+def test_only_eligible_candidates_seen_within_a_lease_are_live() -> None:
+    """No node waits for paused, observing or vanished nodes."""
+    now = 2 * LEASE_NS
+    seen = [
+        candidate("here", seen_at=now - LEASE_NS + 1),
+        candidate("gone", seen_at=now - LEASE_NS),
+        candidate("paused", contends=False, seen_at=now),
+        candidate("observer", priority=0, seen_at=now),
+    ]
+    assert [found.node for found in live_candidates(seen, now, LEASE_NS)] == ["here"]
+
+
+def test_best_candidate_must_reach_a_majority() -> None:
+    """The result is the best-ranked node that could win immediately, or None."""
+    assert best_candidate("default", [candidate("a", sees_majority=False), candidate("b")]) == "b"
+    assert best_candidate("default", [candidate("a", sees_majority=False)]) is None
+    assert best_candidate("default", []) is None
+
+
+@given(st.integers(0, 1000), st.integers(0, 10**9))
+def test_claim_delay_grows_with_rank_and_is_bounded(place: int, round_trip_ns: int) -> None:
+    """It is at most a second and at most a tenth of the lease. The first candidate does not wait."""
+    wait = rank_wait_ns(place, round_trip_ns, LEASE_NS)
+    assert wait <= rank_wait_ns(place + 1, round_trip_ns, LEASE_NS) <= min(MAX_RANK_WAIT_NS, LEASE_NS // 10)
+    assert rank_wait_ns(0, round_trip_ns, LEASE_NS) == 0
+
+
+def test_claim_delay_step_is_four_round_trips_and_at_least_10_ms() -> None:
+    """This gives the preceding candidate time to win."""
+    assert step_ns(0) == 10 * NS_PER_MS
+    assert step_ns(20 * NS_PER_MS) == 80 * NS_PER_MS
+
+
+@given(st.integers(0, 10**6), st.integers(0, 10**9))
+def test_claim_backoff_doubles_up_to_half_a_lease(failures: int, round_trip_ns: int) -> None:
+    """It never shrinks with more failures, and never exceeds the limit."""
+    longest = max_backoff_ns(failures, round_trip_ns, LEASE_NS)
+    assert longest <= max_backoff_ns(failures + 1, round_trip_ns, LEASE_NS) <= LEASE_NS // 2
+    assert longest >= min(step_ns(round_trip_ns), LEASE_NS // 2)
+
+
+ELIGIBLE = CandidateNode("b", 100, contends=True, sees_majority=True, seen_at=0)
+
+
+def choose_successor(to: str | None, *candidates: CandidateNode, seen_ms_ago: int = 0) -> SuccessorChoice:
+    """Return the choice of a leader that sees these other nodes."""
+    node = Driver()
+    node.lead()
+    now = round(node.now_ms * NS_PER_MS)
+    node.handle(
+        NodeRegistryRead(tuple(replace(c, seen_at=now - seen_ms_ago * NS_PER_MS) for c in candidates))
+    )
+    return node.elector.choose_successor(to, now)
+
+
+def test_best_ranked_eligible_node_is_chosen_as_successor() -> None:
+    """Priority decides, but a better node that cannot lead is skipped."""
+    weak, strong = replace(ELIGIBLE, priority=50), replace(ELIGIBLE, node="c")
+    strongest = replace(ELIGIBLE, node="d", priority=200, sees_majority=False)
+    assert choose_successor(None, weak, strong, strongest) == SuccessorChoice("c")
+
+
+def test_requested_node_is_chosen_as_successor() -> None:
+    """This holds even if another node ranks higher."""
+    assert choose_successor(
+        "b", replace(ELIGIBLE, priority=50), replace(ELIGIBLE, node="c")
+    ) == SuccessorChoice("b")
+
+
+@pytest.mark.parametrize(
+    ("candidate", "sentence"),
+    [
+        (replace(ELIGIBLE, priority=0), "b only observes: its priority is 0"),
+        (replace(ELIGIBLE, contends=False, paused=True, reason="kernel"), "b is paused: kernel"),
+        (replace(ELIGIBLE, contends=False, paused=True), "b is paused"),
+        (replace(ELIGIBLE, contends=False, fit=False, reason="load 9.1"), "b is unhealthy: load 9.1"),
+        (replace(ELIGIBLE, contends=False), "b is not eligible to lead: `leader status` there says why"),
+        (replace(ELIGIBLE, sees_majority=False), "b cannot reach a majority of the Redis servers"),
+    ],
+)
+def test_ineligible_successor_is_refused_with_reason(candidate: CandidateNode, sentence: str) -> None:
+    """The same message appears alone, or in the list of all nodes if no successor was requested."""
+    assert choose_successor("b", candidate) == SuccessorChoice("", sentence)
+    assert choose_successor(None, candidate) == SuccessorChoice(
+        "", f"no other node is able to lead: {sentence}"
+    )
+
+
+def test_successor_not_seen_for_a_lease_is_refused() -> None:
+    """The message says when the node was last seen. Just before the lease has passed, it is accepted."""
+    assert choose_successor("b", ELIGIBLE, seen_ms_ago=LEASE_MS) == SuccessorChoice(
+        "", "b was last seen 12 s ago"
+    )
+    assert choose_successor("b", ELIGIBLE, seen_ms_ago=LEASE_MS - 1) == SuccessorChoice("b")
+
+
+def test_unknown_node_or_current_leader_is_refused_as_successor() -> None:
+    """After a mistyped name, the message lists the valid ones."""
+    others = (ELIGIBLE, replace(ELIGIBLE, node="c"))
+    assert (
+        choose_successor("x", *others).refusal == "no other node of default is called x: the others are b, c"
+    )
+    assert choose_successor("x").refusal == "no other node of default is called x: the others are none"
+    assert choose_successor("a", *others).refusal == "a is the node that leads default already"
+    assert choose_successor(None) == SuccessorChoice("", "there is no other node")
+
+
+def test_follower_refuses_to_choose_successor_and_names_the_leader() -> None:
+    """A majority of the instances must name the leader. Before any reply, the leader is unknown."""
+    node = Driver()
+    unknown = "a does not lead default: who does is unknown: this node sees no majority"
+    assert node.elector.choose_successor(None, 0).refusal == unknown
+    node.answer_all(held())
+    assert node.elector.choose_successor("c", 0).refusal == "a does not lead default: b does"
+
+
+DELAY_NS = 30_000 * NS_PER_MS
+OWN_HOLDER, SUCCESSOR = LeaseHolder("a", "i", 7), LeaseHolder("b", "i", 8)
+
+
+def policy_after_attempt() -> PreemptionPolicy:
+    """Return the policy of a node that has just handed over to b."""
+    policy = PreemptionPolicy("default", 50, 30_000, LEASE_NS)
+    policy.update_candidates([CandidateNode("b", 100, True, True, 0)], 0)
+    policy.begin_attempt("b", OWN_HOLDER.term, 0)
+    return policy
+
+
+def observe_holder(policy: PreemptionPolicy, holder: LeaseHolder | None, since: int, until: int) -> None:
+    """Observe this holder once a second, from `since` to `until`."""
+    for now in range(since, until + 1, 1000 * NS_PER_MS):
+        policy.evaluate_attempt(holder, now)
+
+
+def test_preemption_succeeds_if_successor_still_leads_after_the_delay() -> None:
+    """The delay before the next preemption stays the same."""
+    policy = policy_after_attempt()
+    observe_holder(policy, SUCCESSOR, 1000 * NS_PER_MS, DELAY_NS)
+    observe_holder(policy, LeaseHolder("a", "i", 9), DELAY_NS + 1, DELAY_NS + LEASE_NS)
+    assert policy.current_delay_ns == DELAY_NS
+
+
+def test_preemption_fails_if_another_node_leads_before_the_delay_ends() -> None:
+    """Each such failure doubles the delay."""
+    policy = policy_after_attempt()
+    observe_holder(policy, SUCCESSOR, 1000 * NS_PER_MS, DELAY_NS // 2)
+    policy.evaluate_attempt(LeaseHolder("a", "i", 9), DELAY_NS // 2 + 1)
+    assert policy.current_delay_ns == 2 * DELAY_NS
+
+
+def test_preemption_fails_if_successor_never_renews_its_claim() -> None:
+    """The successor never saw its grants, so the records name it for less than a lease."""
+    policy = policy_after_attempt()
+    observe_holder(policy, SUCCESSOR, DELAY_NS, DELAY_NS + LEASE_NS // 2)
+    policy.evaluate_attempt(LeaseHolder("a", "i", 9), DELAY_NS + LEASE_NS)
+    assert policy.current_delay_ns == 2 * DELAY_NS

@@ -1,0 +1,389 @@
+"""Lease files: the content of their names, when they are updated, and their timely removal (rule R4)."""
+
+import os
+import shutil
+import subprocess
+import sys
+import threading
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from leader.base import clock
+from leader.election.lease_files import (
+    LeaseDeadline,
+    LeaseFileWriter,
+    clocks_agree,
+    lease_directory,
+    process_marker,
+)
+from leader.election.rules.events import NS_PER_MS
+from leader.errors import ConfigurationError
+from tests.support.processes import running
+
+LEASE_NS = 10_000 * NS_PER_MS
+FIRST_DEADLINE_NS = 9_000 * NS_PER_MS
+
+
+class LeaseFileHarness:
+    """The lease file writer of one agent, with helpers to inspect its files."""
+
+    def __init__(self, directory: Path, *, open_to_all: bool = True) -> None:
+        self.socket = directory / "leader.sock"
+        self.directory = lease_directory(self.socket)
+        self.leases = LeaseFileWriter(self.socket, "web-1", LEASE_NS, open_to_all=open_to_all)
+        self.began = clock.now_ns()
+
+    def publish(self, later_ms: int = 0, *, term: int = 7, election: str = "default") -> None:
+        """Publish a deadline that is `later_ms` after the first one."""
+        self.leases.publish(
+            {election: LeaseDeadline(term, self.began + FIRST_DEADLINE_NS + later_ms * NS_PER_MS)}
+        )
+
+    def name_fields(self, election: str = "default") -> list[str]:
+        """Return the fields of an election's file name, or none if the file is missing or empty."""
+        names = [file.name for file in self.directory.glob(f"{election}:*") if file.stat().st_size]
+        assert len(names) < 2
+        return names[0].split(":") if names else []
+
+    def deadline_offset(self) -> int:
+        """Return the published deadline, in hundredths of a second after the first one."""
+        return int(self.name_fields()[4]) - (self.began + FIRST_DEADLINE_NS) // 10_000_000 + 1
+
+
+def test_lease_file_name_contains_election_term_node_and_deadline(tmp_path: Path) -> None:
+    """The directory is world-readable regardless of the umask."""
+    before = os.umask(0o077)
+    try:
+        harness = LeaseFileHarness(tmp_path)
+        harness.publish()
+    finally:
+        os.umask(before)
+    election, term, node, since, until, thread, marker = harness.name_fields()
+    assert (election, term, node) == ("default", "7", "web-1")
+    assert 0 <= clock.now_ns() // 10_000_000 - int(since) < 1000
+    assert int(until) == (harness.began + FIRST_DEADLINE_NS - 10 * NS_PER_MS) // 10_000_000
+    assert f"{thread}:{marker}" == process_marker()
+    assert harness.directory.stat().st_mode & 0o777 == 0o755
+
+
+def test_process_marker_is_a_uniquely_named_thread() -> None:
+    """The kernel shows the thread's name for as long as the process lives."""
+    code = (
+        "from leader.election.lease_files import process_marker; print(process_marker(), flush=True); input()"
+    )
+    markers = set()
+    for _ in range(2):
+        with running([sys.executable, "-c", code], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+            assert process.stdout
+            thread, marker = process.stdout.readline().strip().split(":")
+            name = Path(f"/proc/{thread}/comm")
+            assert name.read_text() == f"{marker}\n"
+            process.kill()
+            os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)
+            assert not name.exists()
+        markers.add(marker)
+    assert len(markers) == 2
+
+
+def test_process_marker_is_empty_if_no_thread_can_be_started(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The agent still starts, without lease files, and clients query it instead."""
+
+    def start(_thread: threading.Thread) -> None:
+        raise RuntimeError("can't start new thread")
+
+    process_marker.cache_clear()
+    monkeypatch.setattr(threading.Thread, "start", start)
+    assert not process_marker()
+    process_marker.cache_clear()
+
+
+@pytest.mark.needs("root", "unshare")
+@pytest.mark.parametrize(("shift", "has_files"), [("0", True), ("1", False), ("-1", False)])
+def test_shifted_boot_clock_disables_lease_files(shift: str, *, has_files: bool) -> None:
+    """In a time namespace, the agent's deadlines would mean a different moment to processes outside."""
+    code = "from leader.election.lease_files import process_marker; print(process_marker())"
+    command = ["unshare", "--time", "--boottime", shift, "--fork", sys.executable, "-c", code]
+    done = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True)
+    assert bool(done.stdout.strip()) is has_files
+
+
+def test_slightly_later_deadline_is_not_written(tmp_path: Path) -> None:
+    """Each server's vote moves the deadline a little. One update per renewal is enough."""
+    harness = LeaseFileHarness(tmp_path)
+    harness.publish()
+    harness.publish(999)
+    assert harness.deadline_offset() == 0
+    harness.publish(1000)
+    assert harness.deadline_offset() == 100
+
+
+def test_earlier_deadline_is_written_immediately(tmp_path: Path) -> None:
+    """Two names may turn out to be one server, in which case the published deadline is too late."""
+    harness = LeaseFileHarness(tmp_path)
+    harness.publish()
+    harness.publish(-20)
+    assert harness.deadline_offset() == -2
+
+
+def test_new_term_is_written_immediately(tmp_path: Path) -> None:
+    """Each leadership has its own file."""
+    harness = LeaseFileHarness(tmp_path)
+    harness.publish(term=7)
+    harness.publish(term=8)
+    assert harness.name_fields()[1] == "8"
+
+
+def test_lease_file_is_removed_when_withdrawn_or_no_longer_leading(tmp_path: Path) -> None:
+    """Other elections keep their files, and the file can be published again."""
+    harness = LeaseFileHarness(tmp_path)
+    harness.publish()
+    harness.publish(election="reports")
+    harness.leases.withdraw("default")
+    harness.leases.withdraw("default")
+    assert not harness.name_fields()
+    assert harness.name_fields("reports")
+    harness.leases.publish({"reports": None, "default": None})
+    assert not harness.name_fields("reports")
+    harness.publish()
+    assert harness.name_fields()
+
+
+def test_stale_lease_files_are_removed_at_startup(tmp_path: Path) -> None:
+    """This includes emptied files and those of elections that are no longer configured."""
+    harness = LeaseFileHarness(tmp_path)
+    harness.publish()
+    (harness.directory / "gone:7").write_text("\n")
+    (harness.directory / "reports:7").touch()
+    restarted = LeaseFileHarness(tmp_path)
+    assert not list(restarted.directory.iterdir())
+    restarted.publish()
+    assert restarted.name_fields()
+
+
+def test_agents_sharing_a_directory_keep_separate_lease_files(tmp_path: Path) -> None:
+    """Each agent has files next to its own socket, and does not remove the other's."""
+    harness = LeaseFileHarness(tmp_path)
+    harness.publish()
+    other = LeaseFileWriter(tmp_path / "b.sock", "web-2", LEASE_NS)
+    other.publish({"default": LeaseDeadline(9, harness.began + FIRST_DEADLINE_NS)})
+    other.close()
+    assert harness.name_fields()[2] == "web-1"
+
+
+def test_restricted_socket_disables_lease_files(tmp_path: Path) -> None:
+    """The files would inform users who may not use the socket. Files left by an earlier agent are removed."""
+    LeaseFileHarness(tmp_path).publish()
+    harness = LeaseFileHarness(tmp_path, open_to_all=False)
+    harness.publish()
+    assert not harness.name_fields()
+    assert not LeaseFileHarness(tmp_path / "empty", open_to_all=False).directory.exists()
+
+
+@pytest.mark.parametrize("shown", ["0.00 1.00", "99999999.00 1.00", "", "soon"])
+def test_mismatched_proc_uptime_disables_lease_files(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, shown: str
+) -> None:
+    """A container may have its own uptime, which a shell cannot compare with the deadline."""
+    harness = LeaseFileHarness(tmp_path)
+    harness.publish()
+    assert clocks_agree()
+    uptime = tmp_path / "uptime"
+    uptime.write_text(shown)
+    real = os.open
+    monkeypatch.setattr(
+        os, "open", lambda path, *rest: real(uptime if path == "/proc/uptime" else path, *rest)
+    )
+    assert not clocks_agree()
+    harness.publish(5000)
+    assert not harness.name_fields()
+
+
+@pytest.mark.parametrize(("ahead_ms", "agrees"), [(-60, False), (-5, True), (5, True), (60, False)])
+def test_clocks_agree_within_two_uptime_ticks(
+    monkeypatch: pytest.MonkeyPatch, ahead_ms: int, *, agrees: bool
+) -> None:
+    """One tick covers the resolution of /proc/uptime, and one the time to read it."""
+    monkeypatch.setattr(clock, "now_ns", lambda: 5_000_000_000)
+    monkeypatch.setattr(clock, "uptime_ns", lambda: 5_000_000_000 + ahead_ms * NS_PER_MS)
+    assert clocks_agree() is agrees
+
+
+def test_proc_uptime_matches_boot_clock() -> None:
+    """Its resolution is 10 ms."""
+    before = clock.now_ns()
+    assert before - 10 * NS_PER_MS <= clock.uptime_ns() <= clock.now_ns()
+
+
+def failing(name: str, when: Callable[[str], bool]) -> Callable[..., object]:
+    """Wrap an `os` function so that it fails for matching paths, as on a read-only file system."""
+    real = getattr(os, name)
+
+    def fails(path: "str | Path", *arguments: object, **options: object) -> object:
+        if when(str(path)):
+            raise OSError(30, "Read-only file system")
+        return real(path, *arguments, **options)
+
+    return fails
+
+
+def test_lease_file_that_cannot_be_removed_is_truncated(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The agent may write to the file but not to its directory."""
+    harness = LeaseFileHarness(tmp_path)
+    harness.publish()
+    monkeypatch.setattr(os, "unlink", failing("unlink", lambda path: "default" in path))
+    harness.leases.withdraw("default")
+    (file,) = harness.directory.iterdir()
+    assert file.stat().st_size == 0
+    harness.publish(term=8)
+    assert harness.name_fields()[1] == "8"
+
+
+def test_withdraw_raises_while_lease_file_can_be_neither_removed_nor_truncated(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The caller must not continue as if the file were gone."""
+    harness = LeaseFileHarness(tmp_path)
+    harness.publish()
+    with monkeypatch.context() as broken:
+        for name in ("unlink", "open"):
+            broken.setattr(os, name, failing(name, lambda path: "default" in path))
+        for _ in range(2):
+            with pytest.raises(OSError, match="Read-only"):
+                harness.leases.withdraw("default")
+        harness.leases.publish({"default": None})
+    assert harness.name_fields()
+    harness.leases.withdraw("default")
+    assert not harness.name_fields()
+
+
+def test_withdraw_of_missing_lease_file_succeeds_despite_unlink_error(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """If there is nothing to remove, a read-only file system must not block the release."""
+    harness = LeaseFileHarness(tmp_path)
+    harness.publish()
+    shutil.rmtree(harness.directory)
+    monkeypatch.setattr(os, "unlink", failing("unlink", lambda path: "default" in path))
+    harness.leases.withdraw("default")
+
+
+def test_failed_rename_logs_once_and_keeps_previous_deadline(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    """`is-leader` then takes the slower path. The previous deadline is still valid."""
+    harness = LeaseFileHarness(tmp_path)
+    harness.publish()
+    with monkeypatch.context() as broken:
+        broken.setattr(os, "rename", failing("rename", lambda _: True))
+        harness.publish(2000)
+        harness.publish(4000)
+    assert harness.deadline_offset() == 0
+    harness.publish(4000)
+    assert harness.deadline_offset() == 400
+    (message,) = caplog.messages
+    assert "cannot be updated (Read-only file system), so `leader is-leader` takes longer" in message
+
+
+def test_failed_rename_to_earlier_deadline_removes_lease_file(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The existing file would promise a deadline that is too late."""
+    harness = LeaseFileHarness(tmp_path)
+    harness.publish()
+    monkeypatch.setattr(os, "rename", failing("rename", lambda _: True))
+    harness.publish(-20)
+    assert not harness.name_fields()
+
+
+def test_deleted_lease_file_is_recreated(tmp_path: Path) -> None:
+    """Tools that clean up runtime directories may delete it."""
+    harness = LeaseFileHarness(tmp_path)
+    harness.publish()
+    for file in harness.directory.iterdir():
+        file.unlink()
+    harness.publish(2000)
+    assert harness.deadline_offset() == 200
+
+
+def test_deleted_lease_directory_is_recreated(tmp_path: Path) -> None:
+    """On a node that has not led for a long time, a cleanup tool may consider the empty directory unused."""
+    harness = LeaseFileHarness(tmp_path)
+    shutil.rmtree(harness.directory)
+    before = os.umask(0o077)
+    try:
+        harness.publish()
+    finally:
+        os.umask(before)
+    assert harness.name_fields()
+    assert harness.directory.stat().st_mode & 0o777 == 0o755
+
+
+def test_file_vanishing_during_startup_cleanup_does_not_disable_lease_files(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Another process may clean up the directory at the same time."""
+    with monkeypatch.context() as patched:
+        patched.setattr(Path, "iterdir", lambda place: iter([place / "gone"]))
+        harness = LeaseFileHarness(tmp_path)
+    harness.publish()
+    assert harness.name_fields()
+
+
+def test_lease_file_written_despite_an_error_can_be_withdrawn(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A network file system reports a full disk only on close. Until withdrawn, the file means "leader"."""
+    harness = LeaseFileHarness(tmp_path)
+    write = Path.write_bytes
+    with monkeypatch.context() as broken:
+        broken.setattr(
+            Path, "write_bytes", lambda path, text: write(path, text) and failing("close", bool)(path)
+        )
+        harness.publish()
+    assert harness.name_fields()
+    harness.leases.withdraw("default")
+    assert not harness.name_fields()
+
+
+def test_lease_file_stays_empty_until_a_write_succeeds(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """On a full disk the file is empty, which does not mean "leader"."""
+    harness = LeaseFileHarness(tmp_path)
+    with monkeypatch.context() as broken:
+        broken.setattr(Path, "write_bytes", lambda path, _: path.touch() or failing("open", bool)(path))
+        harness.publish()
+    assert list(harness.directory.iterdir())
+    assert not harness.name_fields()
+    harness.publish()
+    assert harness.name_fields()
+
+
+@pytest.mark.needs("root")
+def test_lease_directory_owned_by_another_user_prevents_startup(tmp_path: Path) -> None:
+    """Its owner could make this node appear to lead."""
+    directory = lease_directory(tmp_path / "leader.sock")
+    directory.mkdir()
+    os.chown(directory, 65534, 65534)
+    with pytest.raises(ConfigurationError, match="belongs to another user"):
+        LeaseFileHarness(tmp_path)
+
+
+def test_failure_to_create_lease_directory_is_not_fatal(tmp_path: Path) -> None:
+    """Lease files are only an optimization."""
+    lease_directory(tmp_path / "leader.sock").write_text("")
+    harness = LeaseFileHarness(tmp_path)
+    harness.publish()
+    harness.leases.close()
+
+
+def test_close_removes_lease_files_and_their_directory(tmp_path: Path) -> None:
+    """A clean shutdown leaves nothing behind."""
+    harness = LeaseFileHarness(tmp_path)
+    harness.publish()
+    harness.leases.close()
+    assert not list(tmp_path.iterdir())

@@ -1,0 +1,137 @@
+"""Which lease notifications are delivered immediately, and which are batched."""
+
+from collections.abc import Sequence
+
+from leader.election.notifications import MAX_PENDING, LeaseNotificationBatcher, ReceivedNotification
+from leader.election.rules.calls import (
+    LeaseHolder,
+    LeaseRecord,
+    LeaseRecordVersion,
+    LeaseState,
+    PublishedLeaseRecord,
+)
+from tests.rules.driver import Driver, held, released
+from tests.support.polling import eventually
+
+
+class BatcherHarness:
+    """Records the sequence numbers of each delivered batch, and of each hand-over to another node."""
+
+    def __init__(self, *others: str) -> None:
+        self.batches: list[list[int]] = []
+        self.handovers: list[int] = []
+        self.nodes = {election: Driver() for election in ("default", *others)}
+        electors = {election: driver.elector for election, driver in self.nodes.items()}
+        self.batcher = LeaseNotificationBatcher(
+            "b", electors, self._deliver, lambda: self.handovers.append(self._sequence)
+        )
+        self._sequence = 0
+
+    def _deliver(self, received: Sequence[ReceivedNotification]) -> None:
+        self.batches.append([notice.record.version.sequence for _, notice in received])
+
+    def put(
+        self,
+        sequence: int,
+        state: LeaseState,
+        successor: str | None = None,
+        *,
+        term: int = 7,
+        instance: str = "x",
+        election: str = "default",
+    ) -> None:
+        """Publish a record that node a, the holder, has written."""
+        self._sequence = sequence
+        version, holder = LeaseRecordVersion(sequence, "n"), LeaseHolder("a", "1", term)
+        record = LeaseRecord("p", version, state, 7, holder, successor=successor)
+        self.batcher.put(instance, PublishedLeaseRecord(election, record))
+
+
+async def test_release_to_this_node_or_to_nobody_is_delivered_immediately() -> None:
+    """In both cases this node may be the next leader."""
+    harness = BatcherHarness()
+    harness.put(1, LeaseState.RELEASED, "b")
+    harness.put(2, LeaseState.RELEASED)
+    assert harness.batches == [[1], [2]]
+
+
+async def test_notifications_about_other_nodes_are_batched() -> None:
+    """Another node renews and releases to a third node, which takes over."""
+    harness = BatcherHarness()
+    harness.put(1, LeaseState.HELD)
+    harness.put(2, LeaseState.RELEASED, "c")
+    harness.put(3, LeaseState.HELD)
+    assert harness.batches == []
+    await eventually(lambda: bool(harness.batches))
+    assert harness.batches == [[1, 2, 3]]
+    harness.put(4, LeaseState.HELD)
+    await eventually(lambda: len(harness.batches) > 1)
+
+
+async def test_urgent_notification_flushes_pending_batch_in_order() -> None:
+    """A server publishes its changes in order, and they are delivered in that order."""
+    harness = BatcherHarness()
+    harness.put(1, LeaseState.HELD)
+    harness.put(2, LeaseState.RELEASED, "b")
+    assert harness.batches == [[1, 2]]
+
+
+async def test_pending_notifications_are_bounded() -> None:
+    """A server that publishes endlessly cannot fill the memory."""
+    harness = BatcherHarness()
+    for sequence in range(MAX_PENDING):
+        harness.put(sequence, LeaseState.HELD)
+    assert [len(batch) for batch in harness.batches] == [MAX_PENDING]
+    harness.batcher.close()
+
+
+async def test_only_release_to_another_node_is_reported_as_handover() -> None:
+    """The changes that follow do not concern this node. The same release from other servers counts once."""
+    harness = BatcherHarness()
+    harness.put(1, LeaseState.HELD)
+    harness.put(2, LeaseState.RELEASED)
+    harness.put(3, LeaseState.RELEASED, "b")
+    harness.put(4, LeaseState.RELEASED, "c")
+    harness.put(5, LeaseState.RELEASED, "c")
+    harness.put(6, LeaseState.RELEASED, "c", term=8)
+    assert harness.handovers == [4, 6]
+    harness.batcher.close()
+
+
+async def test_handover_is_not_reported_while_releasing_node_holds_another_election() -> None:
+    """A node that holds several elections on a server may name a different successor for each."""
+    harness = BatcherHarness("other")
+    other = harness.nodes["other"]
+    other.answer("x", held(1, LeaseHolder("a", "1", 8)))
+    harness.put(1, LeaseState.RELEASED, "c", term=1)
+    assert harness.handovers == []
+    harness.put(2, LeaseState.RELEASED, "c", term=2, instance="y")
+    assert harness.handovers == [2]
+    other.notice("x", released(2, LeaseHolder("a", "1", 8)))
+    harness.put(3, LeaseState.RELEASED, "c", term=3)
+    other.notice("x", held(3, LeaseHolder("c", "1", 9)))
+    harness.put(4, LeaseState.RELEASED, "c", term=4)
+    assert harness.handovers == [2, 3, 4]
+    harness.batcher.close()
+
+
+async def test_notifications_for_unknown_elections_are_dropped() -> None:
+    """Anyone with the password can publish endlessly, under any name."""
+    harness = BatcherHarness()
+    for sequence in range(MAX_PENDING):
+        harness.put(sequence, LeaseState.RELEASED, "c", election=f"unknown-{sequence}")
+    harness.put(1, LeaseState.RELEASED)
+    assert harness.batches == [[1]]
+    assert harness.handovers == []
+
+
+async def test_other_nodes_renewal_is_delivered_immediately_and_own_renewal_dropped():
+    """A follower counts the lease from the renewal. The leader gets the same record in its reply."""
+    follower, leader = BatcherHarness(), BatcherHarness()
+    follower.nodes["default"].answer("x", held(1, LeaseHolder("a", "1", 7)))
+    follower.put(2, LeaseState.HELD)
+    assert follower.batches == [[2]]
+    holder = leader.nodes["default"].lead()
+    leader.batcher.put("x", PublishedLeaseRecord("default", held(50, holder)))
+    leader.batcher.put("x", PublishedLeaseRecord("default", released(51, holder)))
+    assert leader.batches == [[51]]

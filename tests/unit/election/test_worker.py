@@ -1,0 +1,181 @@
+"""The worker for one Redis server: registry reads, and which requests carry the registration."""
+
+import asyncio
+from collections.abc import Sequence
+
+import pytest
+
+from leader.base.event_bus import AgentEventBus
+from leader.election.rules.calls import (
+    HeartbeatReply,
+    LeaseHolder,
+    LeaseRecordVersion,
+    LeaseRequest,
+    ObserveLease,
+    QuorumCompatibilityKey,
+    RawNodeRegistryEntry,
+    ReleaseLease,
+    TakeLease,
+)
+from leader.election.rules.events import ElectorEvent
+from leader.election.worker import (
+    DEREGISTRATION,
+    NodeRegistryReadRotation,
+    RedisElectionWorker,
+    RedisElectionWorkerContext,
+)
+from leader.redis_client.client import RedisServerClient
+from leader.redis_client.problems import RedisErrorContext, RedisNoReplyError, explain_timeout
+from tests.support.polling import eventually
+
+HOUR_NS = 3600 * 10**9
+OBSERVE = LeaseRequest("default", "n", 0, ObserveLease())
+HOLDER = LeaseHolder("a", "a-1", 7)
+RELEASE = LeaseRequest("default", "n", 0, ReleaseLease(HOLDER))
+CLAIM = LeaseRequest("default", "n", 0, TakeLease(LeaseRecordVersion(1, "v"), HOLDER, 1000))
+EXTENSION = LeaseRequest(
+    "default", "n", 0, TakeLease(LeaseRecordVersion(1, "v"), HOLDER, 1000, incumbent=True)
+)
+
+
+def timeout_error(timeout_ns: int) -> RedisNoReplyError:
+    """Build the error that is raised when no reply arrives."""
+    return RedisNoReplyError(
+        explain_timeout(RedisErrorContext("x", "127.0.0.1:1", "test"), "answering", timeout_ns)
+    )
+
+
+class UnresponsiveRedisClient(RedisServerClient):
+    """A client whose server never replies. It records the registrations that it was asked to send."""
+
+    def __init__(self) -> None:
+        configuration = QuorumCompatibilityKey(1, "list", 1000)
+        super().__init__("x", "redis://127.0.0.1:1", cluster="c", node="a", configuration=configuration)
+        self.registrations: list[str] = []
+
+    async def call(
+        self,
+        calls: Sequence[LeaseRequest],  # noqa: ARG002 - as in the class above
+        *,
+        registration: str,
+        timeout_ns: int,
+        prefetch_registry: bool = False,  # noqa: ARG002 - likewise
+    ) -> HeartbeatReply:
+        self.registrations.append(registration)
+        raise timeout_error(timeout_ns)
+
+    async def read_registry(self, *, timeout_ns: int) -> tuple[RawNodeRegistryEntry, ...]:
+        raise timeout_error(timeout_ns)
+
+
+class RespondingRedisClient(RedisServerClient):
+    """A client whose server replies to heartbeats.
+
+    Registry reads return `shown`, or time out if it is None.
+    """
+
+    def __init__(self, name: str, shown: Sequence[RawNodeRegistryEntry] | None) -> None:
+        configuration = QuorumCompatibilityKey(1, "list", 1000)
+        super().__init__(name, "redis://127.0.0.1:1", cluster="c", node="a", configuration=configuration)
+        self.shown = shown
+        self.reads = 0
+
+    async def call(
+        self,
+        calls: Sequence[LeaseRequest],
+        *,
+        registration: str,  # noqa: ARG002 - as in the class above
+        timeout_ns: int,  # noqa: ARG002 - likewise
+        prefetch_registry: bool = False,  # noqa: ARG002 - likewise
+    ) -> HeartbeatReply:
+        assert not calls
+        return HeartbeatReply("p", 0, None, "", ())
+
+    async def read_registry(self, *, timeout_ns: int) -> tuple[RawNodeRegistryEntry, ...]:
+        self.reads += 1
+        if self.shown is None:
+            raise timeout_error(timeout_ns)
+        return tuple(self.shown)
+
+
+async def test_registry_read_falls_back_to_next_server_on_failure(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    """Each failure is logged once and costs no vote. A turn in the rotation lasts one heartbeat."""
+    workers: dict[str, RedisElectionWorker] = {}
+    learned: list[str] = []
+    instances = [RespondingRedisClient(name, [] if name == "b" else None) for name in "abcde"]
+    context = RedisElectionWorkerContext(
+        feed=lambda _events: None,
+        registration=lambda: "here I am",
+        on_reply=lambda _worker: None,
+        on_registry=lambda name, _found: learned.append(name),
+        rotation=NodeRegistryReadRotation(workers, HOUR_NS),
+        event_bus=AgentEventBus("a"),
+        lease_ns=3 * HOUR_NS,
+    )
+    workers |= {instance.name: RedisElectionWorker(instance, context) for instance in instances}
+    async with asyncio.TaskGroup() as group:
+        running = [group.create_task(worker.run()) for worker in workers.values()]
+        workers["a"].wake()
+        await eventually(lambda: learned == ["b"])
+        for worker in workers.values():
+            worker.wake()
+            await worker.wait_idle()
+        for task in running:
+            task.cancel()
+    assert learned == ["b"]
+    assert all(instance.reads <= 1 for instance in instances)
+    assert not any(worker.problem for worker in workers.values())
+    tried = sum(instance.reads for instance in instances)
+    warnings = [record for record in caplog.records if "the registry cannot be read" in record.getMessage()]
+    assert len(warnings) == tried - 1
+
+
+def worker_context(
+    events: list[ElectorEvent], workers: dict[str, RedisElectionWorker]
+) -> RedisElectionWorkerContext:
+    """Build the context that the workers of one node share."""
+    return RedisElectionWorkerContext(
+        feed=lambda fed: events.extend(event for _, event in fed),
+        registration=lambda: "here I am",
+        on_reply=lambda _worker: None,
+        on_registry=lambda _name, _found: None,
+        rotation=NodeRegistryReadRotation(workers, HOUR_NS),
+        event_bus=AgentEventBus("a"),
+        lease_ns=10,
+    )
+
+
+async def test_claim_and_release_requests_carry_no_registration() -> None:
+    """There is no leader until they are answered. The next heartbeat sends the registration."""
+    instance, workers = UnresponsiveRedisClient(), dict[str, RedisElectionWorker]()
+    worker = workers["x"] = RedisElectionWorker(instance, worker_context([], workers))
+    async with asyncio.TaskGroup() as group:
+        running = group.create_task(worker.run())
+        for call in (CLAIM, RELEASE, OBSERVE, EXTENSION):
+            worker.put(call)
+            await worker.wait_idle()
+        running.cancel()
+    assert instance.registrations == ["", "", "here I am", "here I am"]
+
+
+async def test_deregistered_node_does_not_register_again() -> None:
+    """A heartbeat that is due while the agent waits for another server must not register the node again."""
+    instance, timeout_events, workers = (
+        UnresponsiveRedisClient(),
+        list[ElectorEvent](),
+        dict[str, RedisElectionWorker](),
+    )
+    worker = workers["x"] = RedisElectionWorker(instance, worker_context(timeout_events, workers))
+    async with asyncio.TaskGroup() as group:
+        running = group.create_task(worker.run())
+        worker.put(OBSERVE)
+        await worker.wait_idle()
+        worker.deregister()
+        await worker.wait_idle()
+        worker.put(OBSERVE)
+        await worker.wait_idle()
+        running.cancel()
+    assert instance.registrations == ["here I am", DEREGISTRATION, ""]
+    assert len(timeout_events) == 2

@@ -1,0 +1,353 @@
+"""The leadership history: reported and observed changes, and their persistence across restarts."""
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from leader.base import clock
+from leader.base.snapshot import LeadershipPeriodView
+from leader.election.rules.calls import LeaseHolder
+from leader.election.rules.events import NS_PER_MS
+from leader.node import history
+from leader.node.history import LeadershipHistory, LeaseRenewalObservation
+from leader.node.history_file import FILE, LeadershipHistoryFile
+from leader.node.registry_entry import PublishedLeadershipEndCause, encode, read_ends
+from leader.node.registry_reader import MAX_REGISTRATION_CHARS
+from tests.unit.node.test_membership_registry import ENTRY
+
+SECOND = 1000 * NS_PER_MS
+BLIND = LeaseRenewalObservation(blind=True)
+
+
+@pytest.fixture
+async def history_file(tmp_path: Path) -> LeadershipHistoryFile:
+    """Return a history file in a temporary directory."""
+    return LeadershipHistoryFile(tmp_path)
+
+
+def load_history(directory: Path, node: str = "a", cluster: str = "prod") -> LeadershipHistory:
+    """Load the history as a restarted agent would."""
+    return LeadershipHistory(LeadershipHistoryFile(directory), node, cluster)
+
+
+def held(node: str, term: int) -> LeaseHolder:
+    """Build a lease holder as it appears in a record."""
+    return LeaseHolder(node, "0123", term)
+
+
+def causes(views: tuple[LeadershipPeriodView, ...]) -> list[tuple[int, str, str]]:
+    """Return the term, node and end cause of each leadership, newest first."""
+    return [(view.term, view.node, view.cause) for view in views]
+
+
+async def test_leadership_lasts_until_its_end_is_recorded(history_file: LeadershipHistoryFile) -> None:
+    """The duration uses the monotonic clock. The next leader ends the gap."""
+    recorded = LeadershipHistory(history_file, "a", "prod")
+    assert recorded.record_start("default", 5, "a", 0)
+    assert recorded.leaderships(3 * SECOND)[0].lasted_ms == 3000
+    recorded.record_end(PublishedLeadershipEndCause("default", 5, "paused", "paused by root"), 7 * SECOND)
+    (view,) = recorded.leaderships(100 * SECOND)
+    assert (view.lasted_ms, view.cause, view.reason, view.gap_ms) == (7000, "paused", "paused by root", None)
+    recorded.record_holder("default", held("b", 6), 8 * SECOND)
+    assert recorded.leaderships(8 * SECOND)[1].gap_ms is not None
+
+
+@pytest.mark.parametrize(("is_released", "cause"), [(True, "released"), (False, "expired")])
+async def test_end_cause_of_another_nodes_leadership_comes_from_lease_records(
+    history_file: LeadershipHistoryFile,
+    is_released: bool,  # noqa: FBT001  a parameter of the test
+    cause: str,
+) -> None:
+    """The lease was released, or else it expired. A new leader is reported as a change only once."""
+    recorded = LeadershipHistory(history_file, "a", "prod")
+    assert recorded.record_holder("default", held("b", 5), 0)
+    assert not recorded.record_holder("default", held("b", 5), SECOND)
+    if is_released:
+        recorded.record_release("default", 5)
+    recorded.record_holder("default", None, 2 * SECOND)
+    assert recorded.record_holder("default", held("c", 6), 3 * SECOND)
+    assert causes(recorded.leaderships(4 * SECOND)) == [(6, "c", ""), (5, "b", cause)]
+
+
+async def test_end_cause_reported_by_former_leader_overrides_observed_cause(
+    history_file: LeadershipHistoryFile,
+) -> None:
+    """The report may arrive before the leadership is observed. A report from another node is ignored."""
+    recorded = LeadershipHistory(history_file, "a", "prod")
+    recorded.record_holder("default", held("b", 5), 0)
+    recorded.record_holder("default", held("c", 6), SECOND)
+    assert causes(recorded.leaderships(SECOND))[1] == (5, "b", "expired")
+    recorded.record_reported_end("c", PublishedLeadershipEndCause("default", 5, "frozen", "a lie"), SECOND)
+    assert causes(recorded.leaderships(SECOND))[1] == (5, "b", "expired")
+    recorded.record_reported_end(
+        "b", PublishedLeadershipEndCause("default", 5, "frozen", "it stood still for 12.3 s"), SECOND
+    )
+    assert causes(recorded.leaderships(SECOND))[1] == (5, "b", "frozen")
+    recorded.record_reported_end(
+        "d", PublishedLeadershipEndCause("default", 7, "unfit", "it was ill"), 2 * SECOND
+    )
+    recorded.record_holder("default", held("d", 7), 3 * SECOND)
+    assert causes(recorded.leaderships(SECOND))[0] == (7, "d", "unfit")
+
+
+async def test_release_of_failed_claim_does_not_hide_earlier_release(
+    history_file: LeadershipHistoryFile,
+) -> None:
+    """Between two leaderships, other nodes may fail to claim and release the records that they took."""
+    recorded = LeadershipHistory(history_file, "a", "prod")
+    recorded.record_holder("default", held("b", 5), 0)
+    recorded.record_release("default", 5)
+    recorded.record_release("default", 6)
+    recorded.record_start("default", 7, "a", SECOND)
+    assert causes(recorded.leaderships(SECOND)) == [(7, "a", ""), (5, "b", "released")]
+
+
+async def test_leadership_end_is_never_before_its_start(history_file: LeadershipHistoryFile) -> None:
+    """The last renewal may precede this node's first observation of the records."""
+    recorded = LeadershipHistory(history_file, "a", "prod")
+    now = clock.now_ns()
+    recorded.record_holder("default", held("b", 5), now)
+    recorded.record_holder("default", held("b", 5), now, LeaseRenewalObservation(now - 3600 * SECOND))
+    recorded.record_holder("default", None, now)
+    (view,) = recorded.leaderships(now)
+    assert view.began <= view.ended
+    assert view.lasted_ms == 0
+
+
+async def test_holder_with_older_term_is_ignored(history_file: LeadershipHistoryFile) -> None:
+    """A majority that shows an older term is out of date."""
+    recorded = LeadershipHistory(history_file, "a", "prod")
+    recorded.record_holder("default", held("b", 6), 0)
+    assert not recorded.record_holder("default", held("c", 5), SECOND)
+    assert causes(recorded.leaderships(SECOND)) == [(6, "b", "")]
+
+
+async def test_history_survives_restart_without_inventing_end_times(
+    history_file: LeadershipHistoryFile, tmp_path: Path
+) -> None:
+    """A resumed leadership continues. The end time of one that ended during the restart is unknown."""
+    recorded = LeadershipHistory(history_file, "a", "prod")
+    recorded.record_holder("default", held("b", 5), 0)
+    recorded.record_start("reports", 9, "a", 0)
+    recorded.record_incident("frozen", 1500, "this agent stalled for 1.5 s")
+    history_file.close()
+    reloaded = load_history(tmp_path)
+    assert reloaded.incidents()[0].sentence == "this agent stalled for 1.5 s"
+    reloaded.record_start("reports", 9, "a", SECOND)
+    reloaded.record_holder("default", held("c", 6), SECOND, BLIND)
+    assert causes(reloaded.leaderships(SECOND)) == [(6, "c", ""), (9, "a", ""), (5, "b", "unseen")]
+    reloaded.record_reported_end(
+        "b", PublishedLeadershipEndCause("default", 5, "paused", "paused by root"), SECOND
+    )
+    assert reloaded.leaderships(SECOND)[2].cause == "paused"
+    assert reloaded.leaderships(SECOND)[2].gap_ms is None
+
+
+async def test_leaderless_gap_is_unknown_if_agent_restarted_during_it(
+    history_file: LeadershipHistoryFile, tmp_path: Path
+) -> None:
+    """The agent sees the next leader only after the restart, not when that leadership began."""
+    recorded = LeadershipHistory(history_file, "a", "prod")
+    recorded.record_start("default", 5, "a", 0)
+    recorded.record_end(
+        PublishedLeadershipEndCause("default", 5, "released", "this node's quorum configuration is changing"),
+        SECOND,
+    )
+    history_file.close()
+    reloaded = load_history(tmp_path)
+    reloaded.record_holder("default", held("b", 6), 2 * SECOND, BLIND)
+    assert causes(reloaded.leaderships(2 * SECOND)) == [(6, "b", ""), (5, "a", "released")]
+    assert reloaded.leaderships(2 * SECOND)[1].gap_ms is None
+
+
+async def test_leadership_observed_to_end_after_restart_is_marked_expired(
+    history_file: LeadershipHistoryFile, tmp_path: Path
+) -> None:
+    """The restarted agent saw the leadership continue, and saw its renewals stop."""
+    LeadershipHistory(history_file, "a", "prod").record_holder("default", held("b", 5), 0)
+    history_file.close()
+    reloaded = load_history(tmp_path)
+    reloaded.record_holder("default", held("b", 5), SECOND, LeaseRenewalObservation(SECOND, blind=True))
+    reloaded.record_holder("default", held("c", 6), 2 * SECOND, LeaseRenewalObservation(2 * SECOND))
+    assert causes(reloaded.leaderships(2 * SECOND)) == [(6, "c", ""), (5, "b", "expired")]
+    assert reloaded.leaderships(2 * SECOND)[1].gap_ms is not None
+
+
+async def test_leadership_marked_unseen_continues_when_observed_again(
+    history_file: LeadershipHistoryFile, tmp_path: Path
+) -> None:
+    """Its recorded end is removed, also from the file. A released leadership does not continue."""
+    recorded = LeadershipHistory(history_file, "a", "prod")
+    recorded.record_holder("default", held("b", 5), 0)
+    recorded.record_holder("default", None, 9 * SECOND, BLIND)
+    assert causes(recorded.leaderships(9 * SECOND)) == [(5, "b", "unseen")]
+    assert not recorded.record_holder("default", held("b", 5), 10 * SECOND, BLIND)
+    (view,) = recorded.leaderships(11 * SECOND)
+    assert (view.ended, view.cause, view.reason, view.lasted_ms) == ("", "", "", 11_000)
+    history_file.close()
+    assert causes(load_history(tmp_path).leaderships(0)) == [(5, "b", "")]
+    recorded.record_release("default", 5)
+    recorded.record_holder("default", None, 12 * SECOND)
+    recorded.record_holder("default", held("b", 5), 13 * SECOND)
+    assert causes(recorded.leaderships(13 * SECOND)) == [(5, "b", "released")]
+
+
+async def test_own_leadership_not_resumed_after_restart_is_marked_expired(
+    history_file: LeadershipHistoryFile, tmp_path: Path
+) -> None:
+    """The former leader knows that its own downtime was the cause."""
+    LeadershipHistory(history_file, "a", "prod").record_start("default", 5, "a", 0)
+    history_file.close()
+    reloaded = load_history(tmp_path)
+    reloaded.record_holder("default", held("b", 6), SECOND)
+    assert causes(reloaded.leaderships(SECOND)) == [(6, "b", ""), (5, "a", "expired")]
+
+
+async def test_history_recorded_under_another_cluster_name_is_ignored(
+    history_file: LeadershipHistoryFile, tmp_path: Path
+) -> None:
+    """Its terms may be higher and would hide the current leader. The earlier history is restored."""
+    recorded = LeadershipHistory(history_file, "a", "prod")
+    recorded.record_holder("default", held("b", 5), 0)
+    history_file.close()
+    other_cluster_file = LeadershipHistoryFile(tmp_path)
+    assert LeadershipHistory(other_cluster_file, "a", "typo").record_start("default", 9, "a", 0)
+    other_cluster_file.close()
+    reloaded = load_history(tmp_path)
+    reloaded.record_holder("default", held("b", 5), SECOND)
+    assert causes(reloaded.leaderships(SECOND)) == [(5, "b", "")]
+
+
+async def test_start_of_leadership_first_seen_midway_is_derived_from_its_term(
+    history_file: LeadershipHistoryFile,
+) -> None:
+    """A term is usually the time of its claim. One that is not a time, or is in the future, is ignored."""
+    recorded = LeadershipHistory(history_file, "a", "prod")
+    recorded.record_holder("default", held("b", clock.wall_ms() - 60_000), SECOND, BLIND)
+    recorded.record_holder("others", held("b", clock.wall_ms() + 60_000), SECOND, BLIND)
+    ahead, known = recorded.leaderships(SECOND)
+    assert 60_000 <= known.lasted_ms < 61_000
+    assert ahead.lasted_ms == 0
+
+
+async def test_corrupt_history_lines_are_skipped_and_others_kept(
+    history_file: LeadershipHistoryFile, tmp_path: Path
+) -> None:
+    """The entry after a torn line starts a new line. Invalid JSON and entries of other types are skipped."""
+    LeadershipHistory(history_file, "a", "prod").record_start("default", 5, "a", 0)
+    history_file.close()
+    damaged = (
+        '"term":7,"node":"b","began_ms":"soon"',
+        '"term":"7","node":"b","began_ms":1',
+        '"term":7,"node":[],"began_ms":1',
+        '"term":7,"node":"b","began_ms":1,"ended_ms":""',
+        '"term":7,"node":"b","began_ms":1e99',
+        '"term":7,"node":"b","began_ms":-1',
+    )
+    with (tmp_path / FILE).open("a") as file:
+        file.writelines(f'{{"line":"leadership","election":"default",{fields}}}\n' for fields in damaged)
+        file.write('{"line":"incident","kind":"frozen","at_ms":null,"duration_ms":1,"sentence":"x"}\n')
+        file.write('[]\nnonsense\n{"line":"leadership","term":7}\n{"line":"leadership","elec')
+    second = LeadershipHistoryFile(tmp_path)
+    LeadershipHistory(second, "a", "prod").record_start("default", 6, "a", 0)
+    second.close()
+    reloaded = load_history(tmp_path)
+    assert [view.term for view in reloaded.leaderships(0)] == [6, 5]
+    assert reloaded.incidents() == ()
+
+
+async def test_history_and_its_file_are_bounded(
+    history_file: LeadershipHistoryFile, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The oldest entries are dropped first.
+
+    The running agent compacts the file when most of it is outdated.
+    """
+    monkeypatch.setattr(history, "MAX_LEADERSHIPS", 10)
+    monkeypatch.setattr(history, "MAX_INCIDENTS", 10)
+    recorded = LeadershipHistory(history_file, "a", "prod")
+    for term in range(1, 100):
+        recorded.record_start("default", term, "a", term)
+        recorded.record_end(
+            PublishedLeadershipEndCause("default", term, "released", "the agent stopped"), term
+        )
+        recorded.record_incident("frozen", term, "this agent stood still")
+        history_file.close()
+        length = len((tmp_path / FILE).read_text().splitlines())
+        assert length == history_file.length
+        assert length <= 2 * (10 + 10) + history.COMPACTION_SLACK + 3
+    reloaded = load_history(tmp_path)
+    assert [view.term for view in reloaded.leaderships(0)] == list(range(99, 89, -1))
+    assert len(reloaded.incidents()) == 10
+
+
+async def test_all_recent_leadership_ends_are_published(history_file: LeadershipHistoryFile) -> None:
+    """Their number does not matter. Of old ends, only the last few are published."""
+    recorded = LeadershipHistory(history_file, "a", "prod")
+    for number in range(20):
+        recorded.record_start(f"e{number}", 7, "a", 0)
+        recorded.record_end(
+            PublishedLeadershipEndCause(f"e{number}", 7, "frozen", "this node stood still for 12.3 s"), 0
+        )
+    assert len(recorded.own_ends()) == history.MIN_PUBLISHED_ENDS
+    for number in range(20):
+        recorded.record_start(f"e{number}", 8, "a", SECOND)
+        recorded.record_end(
+            PublishedLeadershipEndCause(f"e{number}", 8, "frozen", "this node stood still for 12.3 s"),
+            clock.now_ns(),
+        )
+    assert {end.election for end in recorded.own_ends()} == {f"e{number}" for number in range(20)}
+
+
+async def test_published_leadership_ends_fit_registration_size_limit(
+    history_file: LeadershipHistoryFile,
+) -> None:
+    """Other nodes ignore a node whose entry is too long, so only the newest ends are published, in full."""
+    recorded = LeadershipHistory(history_file, "a", "prod")
+    for term in range(1, 900):
+        recorded.record_start("default", term, "a", term)
+        recorded.record_end(
+            PublishedLeadershipEndCause("default", term, "clock-jumped", "the wall clock jumped " * 8),
+            clock.now_ns(),
+        )
+    published = recorded.own_ends()
+    assert [end.term for end in published] == list(range(900 - len(published), 900))
+    assert len(encode(replace(ENTRY, ended=published))) < MAX_REGISTRATION_CHARS
+    assert len(published) > history.MIN_PUBLISHED_ENDS
+
+
+async def test_only_last_few_old_own_leadership_ends_are_published(
+    history_file: LeadershipHistoryFile, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The registry carries them at every heartbeat, so there are few. They survive encoding unchanged."""
+    recorded = LeadershipHistory(history_file, "a", "prod")
+    monkeypatch.setattr(history, "RECENT_END_MS", 0)
+    for term in range(1, 10):
+        recorded.record_start("default", term, "a", term)
+        recorded.record_end(
+            PublishedLeadershipEndCause("default", term, "released", "the agent stopped"), term
+        )
+    recorded.record_holder("default", held("b", 20), 0)
+    recorded.record_holder("default", held("c", 21), 0)
+    published = recorded.own_ends()
+    assert [end.term for end in published] == [5, 6, 7, 8, 9]
+    documents = [
+        {"election": e.election, "term": e.term, "cause": e.cause, "reason": e.reason} for e in published
+    ]
+    assert read_ends(documents) == published
+
+
+async def test_unwritable_history_file_logs_once_and_keeps_history_in_memory(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    """The failure affects nothing but the saved history."""
+    history_file = LeadershipHistoryFile(tmp_path / "not" / "there")
+    recorded = LeadershipHistory(history_file, "a", "prod")
+    for term in range(1, 4):
+        recorded.record_start("default", term, "a", term)
+        history_file.close()
+    assert len(recorded.leaderships(0)) == 3
+    assert [record.getMessage().partition(" (")[0] for record in caplog.records] == [
+        f"the history in {tmp_path}/not/there/{FILE} cannot be saved"
+    ]

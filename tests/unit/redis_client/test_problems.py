@@ -1,0 +1,211 @@
+"""Every reason why a Redis server cannot vote has a one-sentence message with a remedy."""
+
+import errno
+import re
+import socket
+import ssl
+from pathlib import Path
+
+import pytest
+from redis import exceptions
+from redis.exceptions import InvalidResponse
+
+from leader.redis_client.error_replies import ELIGIBILITIES, ERROR_REPLY_RULES, MINIMAL_ACL, RedisProblemKind
+from leader.redis_client.problems import (
+    RedisErrorContext,
+    RedisProblem,
+    explain_eligibility,
+    explain_error_reply,
+    explain_failure,
+    explain_timeout,
+)
+
+TCP_CONTEXT = RedisErrorContext("a", "10.0.0.11:6379", "prod", "agent")
+ACL = MINIMAL_ACL.format(cluster="prod")
+UNIX_CONTEXT = RedisErrorContext("a", "/run/redis.sock", "prod")
+
+RECORDED_ERRORS = [
+    line.split("\t")
+    for line in (Path(__file__).parent / "error_texts.txt").read_text().splitlines()
+    if not line.startswith("#")
+]
+
+HANDWRITTEN_ERRORS = {
+    RedisProblemKind.LOADING: "LOADING Redis is loading the dataset in memory",
+    RedisProblemKind.CLUSTER: "MOVED 3999 127.0.0.1:6381",
+    RedisProblemKind.DATABASE: "ERR DB index is out of range",
+    RedisProblemKind.PROTECTED: (
+        "DENIED Redis is running in protected mode because protected mode is enabled and no password is set "
+        "for the default user. In this mode connections are only accepted from the loopback interface."
+    ),
+    RedisProblemKind.UNKNOWN_COMMAND: "ERR unknown command 'EVALSHA', with args beginning with: '2f' '2'",
+    RedisProblemKind.KEY: "ERR user_script:63: LEADERKEY wrongtype leader:prod:nodes "
+    "script: on @user_script:63.",
+    RedisProblemKind.NO_PASSWORD_SET: "ERR Client sent AUTH, but no password is set",
+    RedisProblemKind.SCRIPT_WRITES: "ERR Write commands not allowed after non deterministic commands.",
+    RedisProblemKind.UNEXPECTED: "ERR something that no version says today",
+}
+
+
+def is_well_formed_message(problem: RedisProblem) -> bool:
+    """Check that the message names the server, has no placeholder left, and has a remedy or a hint."""
+    sentence = problem.message
+    return (
+        "Redis server a" in sentence
+        and not re.search(r"[{}\n]|\.$", sentence)
+        and bool(re.search(r"; \w|: ACL SETUSER", sentence))
+    )
+
+
+@pytest.mark.parametrize(("kind", "versions", "text"), RECORDED_ERRORS)
+def test_every_recorded_redis_error_is_classified_and_explained(kind: str, versions: str, text: str) -> None:
+    """The error code may appear anywhere in the text, because Redis up to 6.2 wraps script errors."""
+    problem = explain_error_reply(TCP_CONTEXT, text)
+    assert problem.kind == kind, versions
+    assert not problem.votes
+    assert is_well_formed_message(problem), problem.message
+
+
+@pytest.mark.parametrize(("kind", "text"), HANDWRITTEN_ERRORS.items())
+def test_hard_to_reproduce_redis_errors_are_classified_and_explained(
+    kind: RedisProblemKind, text: str
+) -> None:
+    """Loading, another slot, protected mode, a Sentinel, a foreign key, an unknown error."""
+    problem = explain_error_reply(TCP_CONTEXT, text)
+    assert problem.kind == kind
+    assert is_well_formed_message(problem), problem.message
+
+
+@pytest.mark.parametrize(
+    ("text", "rule"),
+    [
+        ("NOPERM User agent has no permissions to run the 'evalsha' command", "ACL SETUSER agent +evalsha"),
+        ("NOPERM this user has no permissions to run the 'script|load' command", "agent +script|load"),
+        ("ERR LEADERCOMMAND INFO ERR The user executing the script can't run this command", "agent +info"),
+        ("ERR LEADERCOMMAND HSET ERR ACL failure in script: User agent has no permissions to run", "+hset"),
+        ("NOPERM No permissions to access a key", "ACL SETUSER agent ~leader:prod:*"),
+        ("NOPERM No permissions to access a channel", "ACL SETUSER agent &leader:prod:*"),
+        ("ERR The user executing the script can't run this command or subcommand", ACL),
+    ],
+)  # fmt: skip
+def test_missing_permission_message_includes_acl_rule(text: str, rule: str) -> None:
+    """The rule names the missing permission and can be pasted."""
+    assert explain_error_reply(TCP_CONTEXT, text).message.endswith(rule)
+
+
+def test_foreign_key_message_includes_del_command() -> None:
+    """The key's name comes from the script's error."""
+    sentence = explain_error_reply(
+        TCP_CONTEXT, "ERR LEADERKEY unreadable leader:prod:nodes script: x"
+    ).message
+    assert sentence.endswith("DEL leader:prod:nodes")
+
+
+@pytest.mark.parametrize(
+    ("text", "remedy"),
+    [
+        (
+            "BUSY Redis is busy running a script. You can only call FUNCTION KILL or SHUTDOWN NOSAVE.",
+            "FUNCTION KILL or SHUTDOWN NOSAVE",
+        ),
+        ("BUSY somebody else's words", "SCRIPT KILL"),
+        ("MISCONF Errors writing to the AOF file: No space left on device", "CONFIG SET appendonly no"),
+        ("ERR Write commands not allowed after non deterministic commands.", "lua-replicate-commands yes"),
+    ],
+)
+def test_redis_error_message_suggests_matching_remedy(text: str, remedy: str) -> None:
+    """The server's own advice is used if it gives any. Otherwise each cause has its own setting."""
+    assert remedy in explain_error_reply(TCP_CONTEXT, text).message
+
+
+@pytest.mark.parametrize("eligibility", ["replica", "cluster", "sentinel", "evicts:allkeys-lru", "mode:odd"])
+def test_ineligible_server_message_explains_reason(eligibility: str) -> None:
+    """Each status that the script returns has a message."""
+    problem = explain_eligibility(TCP_CONTEXT, eligibility)
+    assert problem.kind == ELIGIBILITIES[eligibility.split(":", maxsplit=1)[0]][0]
+    assert is_well_formed_message(problem), problem.message
+
+
+def test_eviction_message_names_the_policy() -> None:
+    """The operator can then find it in the server's configuration."""
+    assert "allkeys-lru" in explain_eligibility(TCP_CONTEXT, "evicts:allkeys-lru").message
+
+
+def certificate_error() -> ssl.SSLCertVerificationError:
+    """Build the error that ssl raises for a host name mismatch."""
+    error = ssl.SSLCertVerificationError(1, "certificate verify failed")
+    error.verify_message = "Hostname mismatch"
+    error.verify_code = 62
+    return error
+
+
+def tls_error(reason: str) -> ssl.SSLError:
+    """Build the error that ssl raises for an OpenSSL reason code."""
+    error = ssl.SSLError(1, f"[SSL: {reason}] …")
+    error.reason = reason
+    return error
+
+
+@pytest.mark.parametrize(
+    ("subject", "error", "kind"),
+    [
+        (
+            TCP_CONTEXT,
+            ConnectionRefusedError(errno.ECONNREFUSED, "Connection refused"),
+            RedisProblemKind.REFUSED,
+        ),
+        (TCP_CONTEXT, OSError(errno.EHOSTUNREACH, "No route to host"), RedisProblemKind.UNREACHABLE),
+        (TCP_CONTEXT, OSError(errno.ENETUNREACH, "Network is unreachable"), RedisProblemKind.UNREACHABLE),
+        (
+            TCP_CONTEXT,
+            ConnectionResetError(errno.ECONNRESET, "Connection reset by peer"),
+            RedisProblemKind.CONNECTION_LOST,
+        ),
+        (
+            TCP_CONTEXT,
+            socket.gaierror(socket.EAI_NONAME, "Name or service not known"),
+            RedisProblemKind.NAME_NOT_FOUND,
+        ),
+        (TCP_CONTEXT, certificate_error(), RedisProblemKind.CERTIFICATE),
+        (TCP_CONTEXT, tls_error("WRONG_VERSION_NUMBER"), RedisProblemKind.PLAIN_PORT),
+        (TCP_CONTEXT, tls_error("TLSV13_ALERT_CERTIFICATE_REQUIRED"), RedisProblemKind.CERTIFICATE),
+        (TCP_CONTEXT, tls_error("NO_PROTOCOLS_AVAILABLE"), RedisProblemKind.TLS),
+        (TCP_CONTEXT, InvalidResponse("b'H'"), RedisProblemKind.PROTOCOL),
+        (TCP_CONTEXT, exceptions.ConnectionError("closed by the server"), RedisProblemKind.CONNECTION_LOST),
+        (
+            UNIX_CONTEXT,
+            FileNotFoundError(errno.ENOENT, "No such file or directory"),
+            RedisProblemKind.NO_SOCKET,
+        ),
+        (UNIX_CONTEXT, PermissionError(errno.EACCES, "Permission denied"), RedisProblemKind.SOCKET_FORBIDDEN),
+        (
+            UNIX_CONTEXT,
+            ConnectionRefusedError(errno.ECONNREFUSED, "Connection refused"),
+            RedisProblemKind.REFUSED,
+        ),
+    ],
+)
+def test_connection_errors_are_classified_and_explained(
+    subject: RedisErrorContext, error: Exception, kind: RedisProblemKind
+) -> None:
+    """This covers DNS, socket, TLS and protocol errors, also when a connection error wraps them."""
+    wrapped = exceptions.ConnectionError("not connected")
+    wrapped.__cause__ = error
+    for shown in (error, wrapped):
+        problem = explain_failure(subject, shown)
+        assert problem.kind is kind
+        assert is_well_formed_message(problem), problem.message
+
+
+@pytest.mark.parametrize("phase", ["resolving", "connecting", "handshaking", "answering"])
+def test_timeout_in_each_phase_is_explained_with_its_duration(phase: str) -> None:
+    """Resolving, connecting and waiting for the reply each have a different remedy."""
+    problem = explain_timeout(TCP_CONTEXT, phase, 1000)
+    assert "1000 ms" in problem.message
+    assert is_well_formed_message(problem)
+
+
+def test_every_error_reply_rule_is_reachable() -> None:
+    """No pattern is shadowed by earlier ones: each kind occurs among the sample errors."""
+    reached = {row[0] for row in RECORDED_ERRORS} | set(HANDWRITTEN_ERRORS)
+    assert {row.kind for row in ERROR_REPLY_RULES} <= reached
