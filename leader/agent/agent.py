@@ -13,16 +13,14 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from leader.agent.api_backend import AgentApiBackend, ApiBackendDependencies
 from leader.agent.cluster_callbacks import make_cluster_callbacks
+from leader.agent.job_wiring import make_job_components
 from leader.agent.runtime_files import AgentDirectories
+from leader.agent.status import AgentStatus
 from leader.alerts.service import AlertService, AlertServiceContext
 from leader.base import clock
 from leader.base.event_bus import AgentEventBus
 from leader.base.scheduling import RedisHeartbeatSchedule
-from leader.claims.coordinator import JobCoordinator
-from leader.claims.run_reports import RedisJobRequestWorker
-from leader.claims.run_tracker import JobCoordinatorContext
 from leader.config.model import Config
 from leader.cron_failover.blackout_monitor import HandoverBlackoutMonitor
 from leader.cron_failover.readiness_monitor import CronReadinessDependencies, CronReadinessMonitor
@@ -59,7 +57,6 @@ from leader.election.worker import (
 from leader.election.worker_group import RedisWorkerGroup
 from leader.inventory.cluster_inventory import ClusterCrontabInventory
 from leader.inventory.local_inventory import LocalCrontabInventory
-from leader.job_history.service import JobManagementContext, JobManagementService
 from leader.node.health_checker import HealthChecker
 from leader.node.history import LeadershipHistory
 from leader.node.history_file import LeadershipHistoryFile
@@ -152,20 +149,40 @@ class Agent:
         context = self._make_worker_context(addresses)
         self.workers |= {instance.name: RedisElectionWorker(instance, context) for instance in instances}
         self.inventories = ClusterCrontabInventory(config, self.inventory, self.registry, self.workers)
-        self._jobs = self._make_jobs(instances, context)
-        self.job_service = self._make_job_service()
+        self.jobs, self.job_service = make_job_components(
+            config,
+            instances,
+            timeout_ns=context.timeout_ns,
+            records=self.records,
+            cluster=self._cluster,
+            driver=self.driver,
+            event_bus=self.event_bus,
+            heartbeats=self.heartbeats,
+            registry=self.registry,
+            inventories=self.inventories,
+        )
         self.cron_follower = self._make_cron_monitor(directories.runtime)
         self._due_windows = HandoverBlackoutMonitor(self.driver, self.inventory)
         self.uncertain_runs = PossiblyMissedRunRecorder(
             config, directories.state, self.driver, self.inventory, self.event_bus, self.registry
         )
-        self._alerts = self._make_alerts(environment)
-        self._controller = self._make_controller(PauseStore(directories.state))
+        self.alerts = self._make_alerts(environment)
+        self.controller = self._make_controller(PauseStore(directories.state))
         self._watchdog = self._make_watchdog()
         self._other_clusters = ClusterNameTypoDetector(
             config.cluster, instances, self._cluster.alive, self.heartbeats, self._lease_ns
         )
-        self.api_backend: AgentApiBackend = self._make_api_backend()
+        self.status: AgentStatus = AgentStatus(
+            config,
+            driver=self.driver,
+            eligibility=self.eligibility,
+            workers=self.workers,
+            registry=self.registry,
+            jobs=self.jobs,
+            controller=self.controller,
+            other_clusters=self._other_clusters,
+            alerts=self.alerts,
+        )
 
     def _make_worker_context(self, addresses: Mapping[str, str]) -> RedisElectionWorkerContext:
         own_entry = NodeRegistryEntryBuilder(
@@ -191,65 +208,19 @@ class Agent:
             lease_ns=self._lease_ns,
         )
 
-    def _make_jobs(
-        self, instances: Sequence[RedisServerClient], context: RedisElectionWorkerContext
-    ) -> JobCoordinator:
-        workers = {
-            instance.name: RedisJobRequestWorker(instance, context.timeout_ns) for instance in instances
-        }
-        return JobCoordinator(
-            JobCoordinatorContext(
-                self.config.node.name,
-                workers,
-                self.config.quorum.voters(),
-                self.config.quorum.held_lease_ms,
-                self.records,
-            ),
-            self._cluster,
-            self.driver.guards,
-            self.event_bus,
-            self.heartbeats,
-        )
-
     def _make_cron_monitor(self, runtime: Path) -> CronReadinessMonitor:
         return CronReadinessMonitor(
             CronReadinessDependencies(
                 self.config,
                 self.driver,
                 self.inventory,
-                self._jobs,
+                self.jobs,
                 self.registry,
                 self.event_bus,
                 self.heartbeats,
             ),
             CronFailoverStateFile(runtime, boot_id()),
         )
-
-    def _make_api_backend(self) -> AgentApiBackend:
-        return AgentApiBackend(
-            ApiBackendDependencies(
-                self.config,
-                self.driver,
-                self.eligibility,
-                self.workers,
-                self.registry,
-                self._jobs,
-                self.job_service,
-                self.event_bus,
-                self.history,
-                self.uncertain_runs,
-                self._controller,
-                self._other_clusters,
-                self.inventories,
-                self._alerts,
-            )
-        )
-
-    def _make_job_service(self) -> JobManagementService:
-        cluster = self.registry, self.event_bus, self._cluster.alive, self.inventories.nodes
-        service = JobManagementService(JobManagementContext(self.config, self._jobs, self.records, *cluster))
-        self.inventories.subscribe(service.on_inventory_change)
-        return service
 
     def _make_alerts(self, environment: Mapping[str, str]) -> AlertService:
         context = AlertServiceContext(
@@ -261,11 +232,11 @@ class Agent:
             self._cluster.alive,
             self.inventories.nodes,
             self.cron_follower.faults,
-            lambda: self.api_backend.view(with_jobs=False),
+            lambda: self.status.view(with_jobs=False),
             self.history,
         )
         alerts = AlertService(context, environment)
-        self._jobs.is_false_miss = alerts.is_false_miss
+        self.jobs.is_false_miss = alerts.is_false_miss
         return alerts
 
     def _make_controller(self, pauses: PauseStore) -> OperatorCommandHandler:
@@ -273,7 +244,7 @@ class Agent:
             self.config.node.name,
             self.driver,
             self.eligibility,
-            self._jobs,
+            self.jobs,
             self.registry,
             self.event_bus,
             self._servers.forget,
@@ -325,7 +296,7 @@ class Agent:
             if self._watchdog is not None:
                 self._watchdog.start()
                 tasks.append(group.create_task(self._watchdog.run(), name="watchdog"))
-            self._controller.start()
+            self.controller.start()
             self.health_checker.start()
             plan = await self.shutdown_signal.wait()
             await self._shut_down(plan, drain_clients)
@@ -341,21 +312,21 @@ class Agent:
         for name, worker in self.workers.items():
             subscription = worker.instance.listen(
                 partial(self._record_batcher.put, name),
-                self._jobs.runs.on_published_run,
+                self.jobs.runs.on_published_run,
                 self._on_announcement,
                 partial(self.records.on_message, name),
             )
             yield f"notices {name}", subscription
-        yield "jobs", self._jobs.run()
+        yield "jobs", self.jobs.run()
         yield "records", self.records.run()
         yield "time", self.driver.run_timers()
         yield "hooks", self.hooks.run()
         yield "inventory", self.inventory.run()
         yield "cron follower", self.cron_follower.run()
         yield "cluster inventory", self.inventories.run()
-        yield "alerts", self._alerts.run(self.heartbeats)
+        yield "alerts", self.alerts.run(self.heartbeats)
         yield "fitness", self.health_checker.run()
-        yield "control", self._controller.run()
+        yield "control", self.controller.run()
         yield "stalls", self._stall_detector.run()
         yield "history", self._history_file.run()
         yield "other clusters", self._other_clusters.run()
@@ -370,7 +341,7 @@ class Agent:
         """
 
         async def stop_serving() -> None:
-            self._jobs.stop()  # a reloading leader claims ticks up to here, since no other node would
+            self.jobs.stop()  # a reloading leader claims ticks up to here, since no other node would
             await drain_clients()
 
         await self._due_windows.wait(self.driver.electors.keys() - plan.kept_elections)
@@ -378,7 +349,7 @@ class Agent:
         electors = self.driver.electors
         was_leader = any(elector.tenure is not None for elector in electors.values())
         if not plan.kept_elections:
-            self._jobs.stop()
+            self.jobs.stop()
             successors = {
                 name: elector.choose_successor(None, clock.now_ns()).node
                 for name, elector in electors.items()

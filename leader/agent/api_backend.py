@@ -9,78 +9,41 @@ from collections import Counter
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
 
-from leader import __version__
 from leader.agent import view
-from leader.agent.reload_check import describe_running_quorum
+from leader.agent.agent import Agent
 from leader.alerts.problems import ProblemReport
-from leader.alerts.service import AlertService
 from leader.base import clock
 from leader.base.event_bus import AgentEvent, AgentEventBus, EventListener
-from leader.base.immutable import immutable
 from leader.base.snapshot import ClusterStatusView, JobView, LeadershipHistoryView, LeadershipStatus
-from leader.claims.coordinator import JobCoordinator
 from leader.claims.gap import MAX_CLOCK_LAG_MS
 from leader.claims.runs import RunRecord
 from leader.claims.tick_claim import JobClaimRequest, ScheduledRunClaimer
-from leader.config.model import Config
-from leader.cron_failover.uncertain_run_recorder import PossiblyMissedRunRecorder
 from leader.cron_failover.uncertain_runs import PossiblyMissedRunsReport
-from leader.election.driver import ElectionDriver
-from leader.election.eligibility import EligibilityTracker
-from leader.election.rules.events import NS_PER_MS, Instant
 from leader.election.rules.reload_policy import ActiveQuorumConfig
-from leader.election.worker import RedisElectionWorker, responding_workers
-from leader.inventory.cluster_inventory import ClusterCrontabInventory
 from leader.inventory.model import NodeCronSnapshot
 from leader.job_history.service import JobManagementService
-from leader.node.history import LeadershipHistory
-from leader.node.membership import ClusterNameTypoDetector, NodeRegistry
-from leader.node.operator_commands import OperatorCommandHandler
 from leader.server.peers import PeerCredentials, claim_denial_reason, control_denial_reason
 from leader.server.source import INCIDENTS, AgentIdentity, AgentMetricCounters, NodeControlInterface
-
-
-@immutable
-class ApiBackendDependencies:
-    """The agent components that the API backend reads from."""
-
-    config: Config
-    driver: ElectionDriver
-    eligibility: EligibilityTracker
-    workers: Mapping[str, RedisElectionWorker]
-    registry: NodeRegistry
-    jobs: JobCoordinator
-    job_service: JobManagementService
-    event_bus: AgentEventBus
-    history: LeadershipHistory
-    uncertain_runs: PossiblyMissedRunRecorder
-    controller: OperatorCommandHandler
-    other_clusters: ClusterNameTypoDetector
-    inventories: ClusterCrontabInventory
-    alerts: AlertService
 
 
 class AgentApiBackend:
     """Serve API requests from the current state of the agent."""
 
-    def __init__(self, components: ApiBackendDependencies) -> None:
-        self._config = components.config
-        self._lease_ms = components.config.quorum.held_lease_ms
-        self._voters = components.config.quorum.voters()
-        self._driver = components.driver
-        self._eligibility = components.eligibility
-        self._workers = components.workers
-        self._registry = components.registry
-        self._jobs = components.jobs
-        self._job_service = components.job_service
-        self._event_bus = components.event_bus
-        self._history = components.history
-        self._uncertain_runs = components.uncertain_runs
-        self._controller = components.controller
-        self._other_clusters = components.other_clusters
-        self._inventories = components.inventories
-        self._alerts = components.alerts
-        self._counts = AgentEventCounters(components.event_bus)
+    def __init__(self, agent: Agent) -> None:
+        self._config = agent.config
+        self._lease_ms = agent.config.quorum.held_lease_ms
+        self._driver = agent.driver
+        self._workers = agent.workers
+        self._jobs = agent.jobs
+        self._job_service = agent.job_service
+        self._event_bus = agent.event_bus
+        self._history = agent.history
+        self._uncertain_runs = agent.uncertain_runs
+        self._controller = agent.controller
+        self._inventories = agent.inventories
+        self._alerts = agent.alerts
+        self._status = agent.status
+        self._counts = AgentEventCounters(agent.event_bus)
 
     def about(self) -> AgentIdentity:
         """Return the cluster name, node name and lease duration."""
@@ -171,34 +134,12 @@ class AgentApiBackend:
         return view.leadership(self._driver.electors[election], clock.now_ns())
 
     def running_quorum(self) -> ActiveQuorumConfig:
-        """Return the Redis quorum configuration in use, for checking that a new one is safe to load."""
-        return describe_running_quorum(self._config, self.view())
+        """Return the Redis quorum configuration in use."""
+        return self._status.running_quorum()
 
     def view(self, *, with_jobs: bool = True) -> ClusterStatusView:
         """Return a snapshot of elections, Redis servers, nodes and jobs."""
-        now = clock.now_ns()
-        quorum, pause = self._config.quorum, self._controller.current_pause
-        spare = self._spare_instances(now)
-        elections = tuple(view.election_view(elector, now) for elector in self._driver.electors.values())
-        return ClusterStatusView(
-            cluster=self._config.cluster,
-            node=self._config.node.name,
-            version=__version__,
-            lease_ms=self._lease_ms,
-            generation=quorum.generation,
-            changes=quorum.changes,
-            majority=quorum.majority,
-            tolerates=max(-1, spare),
-            verdict=quorum_summary(len(responding_workers(self._workers, now)), len(self._workers), spare),
-            pause=pause.view() if pause else None,
-            unfit=self._eligibility.unhealthy_reason,
-            elections=elections,
-            instances=tuple(view.instance_view(worker, now) for worker in self._workers.values()),
-            nodes=view.with_current_roles(self._registry.views(now), elections),
-            jobs=self._jobs.runs.views(limit=1) if with_jobs else (),
-            other_clusters=self._other_clusters.names,
-            untold=self._alerts.delivery_problem,
-        )
+        return self._status.view(with_jobs=with_jobs)
 
     def inventories(self) -> Mapping[str, NodeCronSnapshot]:
         """Return each node's cron status and the crontab lines that use `leader`, by node name."""
@@ -242,32 +183,12 @@ class AgentApiBackend:
         )
 
     def unready_reasons(self) -> list[str]:
-        """Return the reasons why the agent fails its readiness check.
-
-        There are none if a majority of the Redis servers responds and accepts this node's configuration.
-        """
-        now = clock.now_ns()
-        reasons = []
-        if (spare := self._spare_instances(now)) < 0:
-            voting = len(responding_workers(self._workers, now))
-            reasons.append(
-                f"{voting} of {len(self._workers)} Redis servers responded within the last lease, "
-                f"{-spare} too few"
-            )
-        barred = (elector.quorum_tracker.claim_block(now) for elector in self._driver.electors.values())
-        reasons += {view.describe_conflict(bar): None for bar in barred if bar}
-        return reasons
-
-    def _spare_instances(self, now: Instant) -> int:
-        """Return how many more Redis servers may fail; negative if the majority is already lost."""
-        return self._voters.spare_votes([worker.name for worker in responding_workers(self._workers, now)])
+        """Return the reasons why the agent fails its readiness check."""
+        return self._status.unready_reasons()
 
     def alive(self) -> bool:
-        """Return whether the agent passes its liveness check.
-
-        The check fails if an election timer is overdue by a whole lease period.
-        """
-        return clock.now_ns() - self._driver.wake_at < self._lease_ms * NS_PER_MS
+        """Return whether the agent passes its liveness check."""
+        return self._status.alive()
 
     def guard(self, election: str, listener: EventListener) -> Callable[[], None]:
         """Make leadership handovers wait for a running job until the returned function is called.
@@ -279,22 +200,6 @@ class AgentApiBackend:
     def subscribe(self, listener: EventListener) -> Callable[[], None]:
         """Pass each agent event to the listener until the returned function is called."""
         return self._event_bus.subscribe(listener)
-
-
-def quorum_summary(responding: int, instances: int, spare: int) -> str:
-    """Describe the health of the Redis quorum in one line.
-
-    `responding` of the `instances` configured servers respond. `spare` is the number of further failures that
-    the quorum tolerates, and is negative if the majority is lost.
-    """
-    if spare < 0:
-        return (
-            f"no majority: {responding} of {instances} Redis servers respond, "
-            "and this node cannot lead without "
-            f"{-spare} more"
-        )
-    more = "none may fail" if spare == 0 else f"{spare} more may fail"
-    return f"{responding} of {instances} Redis servers respond; {more}"
 
 
 class AgentEventCounters:

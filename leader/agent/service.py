@@ -18,6 +18,7 @@ from typing import NoReturn
 from leader import __version__
 from leader.agent import runtime_files
 from leader.agent.agent import Agent
+from leader.agent.api_backend import AgentApiBackend
 from leader.agent.descriptors import connection_limits, open_file_limit, raise_limit, restore_limit
 from leader.agent.interpreter import full_garbage_collections, tune_interpreter
 from leader.agent.reload_check import check_reload
@@ -148,7 +149,7 @@ class AgentProcessRunner:
             self._config, self._paths.directories, self._paths.socket, self._make_instances(self._config)
         )
         limits, remote_limits = connection_limits(open_file_limit(), len(agent.workers))
-        server = ApiServer(agent.api_backend, limits)
+        server = ApiServer(AgentApiBackend(agent), limits)
         self._install_signal_handlers(agent, resources)
         tune_interpreter()
         runtime_files.warn_if_inaccessible(self._paths.socket, self._config.api)
@@ -196,7 +197,7 @@ class AgentProcessRunner:
         if interval_s is None:
             await agent.shutdown_signal.wait()
         while True:
-            if agent.api_backend.alive():
+            if agent.status.alive():
                 if interval_s is not None:
                     self._systemd.notify("WATCHDOG=1")
                 if self._shutdown_plan is not None and not self._shutdown_plan.is_reload:
@@ -290,7 +291,7 @@ class AgentProcessRunner:
 
         async def restart_later() -> None:
             try:
-                await check_reload(agent.api_backend.running_quorum(), config)
+                await check_reload(agent.status.running_quorum(), config)
             except ConfigurationError as error:
                 _reject_reload(agent, error)
                 return

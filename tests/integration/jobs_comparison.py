@@ -33,7 +33,7 @@ from tests.simulation.jobs_instance import Kept
 from tests.support.polling import WAIT_TIMEOUT_S
 
 SCRIPT_DIRECTORY = Path(instance.__file__).parent
-JOBS_LUA = (SCRIPT_DIRECTORY / "jobs.lua").read_text(encoding="utf-8")
+JOBS_LUA = (SCRIPT_DIRECTORY.parent / "claims/jobs.lua").read_text(encoding="utf-8")
 
 CLOCK_KEY = "test:clock"
 TEST_CLOCK_LUA = f"local function wall_clock_ms() return tonumber(run('GET', '{CLOCK_KEY}')) end\n"

@@ -90,9 +90,7 @@ async def test_a_step_down_that_is_asked_for_before_the_agent_has_resumed_is_car
     agent = await led_before(quorum, tmp_path)
     running = asyncio.create_task(agent.run(is_reloaded=True))
     order = StepDownRequest("default", to=None, drains=False, is_forced=True, timeout_ms=0)
-    done = await agent.api_backend.control().step_down(
-        order, PeerCredentials(pid=1, uid=0, gid=0, groups=frozenset())
-    )
+    done = await agent.controller.step_down(order, PeerCredentials(pid=1, uid=0, gid=0, groups=frozenset()))
     assert done.node == "a"
     assert agent.registry.nodes().keys() == {"a"}
     agent.shutdown_signal.trigger(ShutdownPlan("the test is over"))

@@ -1,0 +1,122 @@
+"""The state of the whole agent: its status snapshot, readiness and liveness."""
+
+from collections.abc import Mapping
+
+from leader import __version__
+from leader.agent import view
+from leader.agent.reload_check import describe_running_quorum
+from leader.alerts.service import AlertService
+from leader.base import clock
+from leader.base.snapshot import ClusterStatusView
+from leader.claims.coordinator import JobCoordinator
+from leader.config.model import Config
+from leader.election.driver import ElectionDriver
+from leader.election.eligibility import EligibilityTracker
+from leader.election.rules.events import NS_PER_MS, Instant
+from leader.election.rules.reload_policy import ActiveQuorumConfig
+from leader.election.worker import RedisElectionWorker, responding_workers
+from leader.node.membership import ClusterNameTypoDetector, NodeRegistry
+from leader.node.operator_commands import OperatorCommandHandler
+
+
+class AgentStatus:
+    """Computes the agent's status from its components, at the time of each call."""
+
+    def __init__(  # noqa: PLR0913 - the status covers all components
+        self,
+        config: Config,
+        *,
+        driver: ElectionDriver,
+        eligibility: EligibilityTracker,
+        workers: Mapping[str, RedisElectionWorker],
+        registry: NodeRegistry,
+        jobs: JobCoordinator,
+        controller: OperatorCommandHandler,
+        other_clusters: ClusterNameTypoDetector,
+        alerts: AlertService,
+    ) -> None:
+        self._config = config
+        self._lease_ms = config.quorum.held_lease_ms
+        self._voters = config.quorum.voters()
+        self._driver = driver
+        self._eligibility = eligibility
+        self._workers = workers
+        self._registry = registry
+        self._jobs = jobs
+        self._controller = controller
+        self._other_clusters = other_clusters
+        self._alerts = alerts
+
+    def running_quorum(self) -> ActiveQuorumConfig:
+        """Return the Redis quorum configuration in use, for checking that a new one is safe to load."""
+        return describe_running_quorum(self._config, self.view())
+
+    def view(self, *, with_jobs: bool = True) -> ClusterStatusView:
+        """Return a snapshot of elections, Redis servers, nodes and jobs."""
+        now = clock.now_ns()
+        quorum, pause = self._config.quorum, self._controller.current_pause
+        spare = self._spare_instances(now)
+        elections = tuple(view.election_view(elector, now) for elector in self._driver.electors.values())
+        return ClusterStatusView(
+            cluster=self._config.cluster,
+            node=self._config.node.name,
+            version=__version__,
+            lease_ms=self._lease_ms,
+            generation=quorum.generation,
+            changes=quorum.changes,
+            majority=quorum.majority,
+            tolerates=max(-1, spare),
+            verdict=quorum_summary(len(responding_workers(self._workers, now)), len(self._workers), spare),
+            pause=pause.view() if pause else None,
+            unfit=self._eligibility.unhealthy_reason,
+            elections=elections,
+            instances=tuple(view.instance_view(worker, now) for worker in self._workers.values()),
+            nodes=view.with_current_roles(self._registry.views(now), elections),
+            jobs=self._jobs.runs.views(limit=1) if with_jobs else (),
+            other_clusters=self._other_clusters.names,
+            untold=self._alerts.delivery_problem,
+        )
+
+    def unready_reasons(self) -> list[str]:
+        """Return the reasons why the agent fails its readiness check.
+
+        There are none if a majority of the Redis servers responds and accepts this node's configuration.
+        """
+        now = clock.now_ns()
+        reasons = []
+        if (spare := self._spare_instances(now)) < 0:
+            voting = len(responding_workers(self._workers, now))
+            reasons.append(
+                f"{voting} of {len(self._workers)} Redis servers responded within the last lease, "
+                f"{-spare} too few"
+            )
+        barred = (elector.quorum_tracker.claim_block(now) for elector in self._driver.electors.values())
+        reasons += {view.describe_conflict(bar): None for bar in barred if bar}
+        return reasons
+
+    def _spare_instances(self, now: Instant) -> int:
+        """Return how many more Redis servers may fail; negative if the majority is already lost."""
+        return self._voters.spare_votes([worker.name for worker in responding_workers(self._workers, now)])
+
+    def alive(self) -> bool:
+        """Return whether the agent passes its liveness check.
+
+        The check fails if an election timer is overdue by a whole lease period.
+        """
+        return clock.now_ns() - self._driver.wake_at < self._lease_ms * NS_PER_MS
+
+
+def quorum_summary(responding: int, instances: int, spare: int) -> str:
+    """Describe the health of the Redis quorum in one line.
+
+    `responding` of the `instances` configured servers respond. `spare` is the number of further failures that
+    the quorum tolerates, and is negative if the majority is lost.
+    """
+    if spare < 0:
+        return (
+            f"no majority: {responding} of {instances} Redis servers respond, "
+            "and this node cannot lead without "
+            f"{-spare} more"
+        )
+    more = "none may fail" if spare == 0 else f"{spare} more may fail"
+    return f"{responding} of {instances} Redis servers respond; {more}"
