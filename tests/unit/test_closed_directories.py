@@ -1,4 +1,4 @@
-"""What stands behind a directory that this user may not enter: one sentence, and never "it is not there"."""
+"""A file in an inaccessible directory is reported as a permission error, never as missing."""
 
 import os
 from collections.abc import Callable, Iterator
@@ -18,8 +18,8 @@ SERVERS = 'cluster = "c"\n[quorum]\ninstances = ["rediss://10.0.0.11:6379"]\n'
 
 
 @pytest.fixture
-def closed() -> Iterator[Path]:
-    """A directory that only root may enter, for an ordinary user, whom this process is meanwhile."""
+def inaccessible() -> Iterator[Path]:
+    """Yield a directory that only root may enter, while this process runs as nobody."""
     with short_directory() as directory:
         directory.chmod(0o755)
         (directory / "closed").mkdir(mode=0o700)
@@ -32,37 +32,37 @@ def closed() -> Iterator[Path]:
             os.seteuid(0)
 
 
-def told(kind: type[LeaderError], does: Callable[[], object]) -> str:
-    """The sentence that this ends with."""
+def error_message(kind: type[LeaderError], does: Callable[[], object]) -> str:
+    """Call the function and return the message of the error that it raises."""
     with pytest.raises(kind) as raised:
         does()
     return str(raised.value)
 
 
-def test_a_configuration_at_the_default_path_cannot_be_read(
-    closed: Path, monkeypatch: pytest.MonkeyPatch
+def test_inaccessible_default_config_reports_permission_denied(
+    inaccessible: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """As where /etc/leader is root's alone; the environment does not count instead."""
-    file = closed / "leader.toml"
+    """/etc/leader may be root-only. The environment is not used as a fallback."""
+    file = inaccessible / "leader.toml"
     monkeypatch.setattr("leader.config.load.DEFAULT_PATH", str(file))
     for environ in ({}, {"LEADER_CLUSTER": "c"}):
-        said = told(ConfigurationError, lambda environ=environ: load(None, environ))
+        said = error_message(ConfigurationError, lambda environ=environ: load(None, environ))
         assert said.startswith(f"{file} cannot be read (Permission denied): it must be a file that ")
 
 
-def test_a_file_that_the_configuration_names_cannot_be_read(closed: Path) -> None:
-    """One for TLS."""
-    said = told(ConfigurationError, lambda: load(str(closed.with_name("tls.toml")), {}))
-    assert f'quorum.tls.ca_file = "{closed}/ca.pem": must be a file that user nobody can read' in said
+def test_inaccessible_tls_file_is_reported_as_unreadable(inaccessible: Path) -> None:
+    """The error names the key and the user."""
+    said = error_message(ConfigurationError, lambda: load(str(inaccessible.with_name("tls.toml")), {}))
+    assert f'quorum.tls.ca_file = "{inaccessible}/ca.pem": must be a file that user nobody can read' in said
 
 
-def test_an_agent_cannot_have_its_socket_there(closed: Path) -> None:
-    """Its lock lies beside it."""
-    said = told(Refused, lambda: FileLock(closed / "leader.sock"))
-    assert said.startswith(f"the lock {closed}/leader.sock.lock cannot be opened: Permission denied; ")
+def test_socket_lock_in_inaccessible_directory_reports_permission_denied(inaccessible: Path) -> None:
+    """The lock file is next to the socket."""
+    said = error_message(Refused, lambda: FileLock(inaccessible / "leader.sock"))
+    assert said.startswith(f"the lock {inaccessible}/leader.sock.lock cannot be opened: Permission denied; ")
 
 
-def test_the_doctor_finds_a_socket_that_may_not_be_used(closed: Path) -> None:
-    """It may well be there."""
-    facts = collect_host_facts(str(closed / "leader.sock"), 0)
+def test_doctor_treats_inaccessible_socket_as_forbidden_not_missing(inaccessible: Path) -> None:
+    """The socket may well exist."""
+    facts = collect_host_facts(str(inaccessible / "leader.sock"), 0)
     assert (facts.socket_exists, facts.may_use_socket) == (True, False)

@@ -1,4 +1,4 @@
-"""Reaching the agent's socket within a bounded time, and saying why it was not reached."""
+"""Connecting to the agent's socket with a deadline, and describing connection errors."""
 
 import os
 import socket
@@ -11,8 +11,8 @@ from leader.base.clock import SECOND_NS, now_ns
 from leader.fastpath import connect, describe_socket_error, remaining_timeout_s
 
 
-def full(path: Path) -> tuple[socket.socket, list[socket.socket]]:
-    """A socket whose backlog is full, and the clients that fill it."""
+def socket_with_full_backlog(path: Path) -> tuple[socket.socket, list[socket.socket]]:
+    """Return a socket whose backlog is full, and the clients that fill it."""
     listening = socket.socket(socket.AF_UNIX)
     listening.bind(str(path))
     listening.listen(0)
@@ -28,14 +28,14 @@ def full(path: Path) -> tuple[socket.socket, list[socket.socket]]:
 
 
 def close(*sockets: socket.socket) -> None:
-    """Close them all."""
+    """Close all these sockets."""
     for sock in sockets:
         sock.close()
 
 
-def test_a_full_backlog_is_tried_until_there_is_room(tmp_path: Path) -> None:
-    """EAGAIN means that the agent is busy, not that it is away."""
-    listening, clients = full(tmp_path / "s")
+def test_connect_retries_until_backlog_has_room(tmp_path: Path) -> None:
+    """EAGAIN means that the agent is busy, not that it is down."""
+    listening, clients = socket_with_full_backlog(tmp_path / "s")
     with socket.socket(socket.AF_UNIX) as sock:
         arrives = threading.Thread(
             target=connect, args=(sock, str(tmp_path / "s"), now_ns() + 20 * SECOND_NS)
@@ -47,9 +47,9 @@ def test_a_full_backlog_is_tried_until_there_is_room(tmp_path: Path) -> None:
     close(listening, *clients, *accepted)
 
 
-def test_a_backlog_that_stays_full_ends_at_the_deadline(tmp_path: Path) -> None:
-    """Not much later, and never early."""
-    listening, clients = full(tmp_path / "s")
+def test_connect_times_out_at_deadline_if_backlog_stays_full(tmp_path: Path) -> None:
+    """The timeout is never early, and not much late."""
+    listening, clients = socket_with_full_backlog(tmp_path / "s")
     deadline_ns = now_ns() + SECOND_NS // 5
     with socket.socket(socket.AF_UNIX) as sock, pytest.raises(TimeoutError):
         connect(sock, str(tmp_path / "s"), deadline_ns)
@@ -57,22 +57,22 @@ def test_a_backlog_that_stays_full_ends_at_the_deadline(tmp_path: Path) -> None:
     close(listening, *clients)
 
 
-def test_no_time_left_is_a_timeout_and_much_time_is_bounded() -> None:
-    """A socket takes neither zero nor centuries as a time-out."""
+def test_remaining_timeout_raises_at_deadline_and_is_capped() -> None:
+    """A socket accepts neither zero nor centuries as a timeout."""
     with pytest.raises(TimeoutError):
         remaining_timeout_s(now_ns())
     assert remaining_timeout_s(now_ns() + 10**9 * SECOND_NS) == 3600.0
 
 
-def failure(path: str) -> OSError:
-    """What the system says about that path."""
+def connect_error(path: str) -> OSError:
+    """Return the error from connecting to this path."""
     with socket.socket(socket.AF_UNIX) as sock, pytest.raises(OSError, match=r".") as caught:
         connect(sock, path, now_ns() + SECOND_NS)
     return caught.value
 
 
-def test_each_failure_is_a_sentence_with_a_remedy(tmp_path: Path) -> None:
-    """Missing, stale, below a file, too long: told apart."""
+def test_each_socket_path_error_has_specific_message(tmp_path: Path) -> None:
+    """The path is missing, stale, below a file, or too long."""
     (tmp_path / "file").write_text("")
     with socket.socket(socket.AF_UNIX) as stale:
         stale.bind(str(tmp_path / "stale"))
@@ -85,13 +85,13 @@ def test_each_failure_is_a_sentence_with_a_remedy(tmp_path: Path) -> None:
     }
     for name, words in expected.items():
         path = str(tmp_path / name)
-        sentence = describe_socket_error(path, failure(path))
+        sentence = describe_socket_error(path, connect_error(path))
         assert words in sentence
         assert path in sentence
 
 
-def test_where_there_is_a_service_that_is_what_to_start(tmp_path: Path) -> None:
-    """An agent started by hand may not use the service's directories; a socket that was named is another."""
+def test_socket_error_suggests_systemctl_if_unit_is_installed(tmp_path: Path) -> None:
+    """An agent started by hand may not use the service's directories. A custom socket is exempt."""
     unit = tmp_path / "leader.service"
     for error in (FileNotFoundError(), ConnectionRefusedError()):
         assert "start `leader agent`" in describe_socket_error("/run/leader/leader.sock", error, (str(unit),))
@@ -103,8 +103,8 @@ def test_where_there_is_a_service_that_is_what_to_start(tmp_path: Path) -> None:
         assert "start `leader agent`" in describe_socket_error("/elsewhere/a.sock", error, (str(unit),))
 
 
-def test_other_failures_are_sentences_too() -> None:
-    """Forbidden, silent, broken off, and what nobody thought of."""
+def test_other_socket_errors_have_readable_messages() -> None:
+    """These are denied access, a timeout, a reset, and an unexpected error."""
     assert "socket_mode" in describe_socket_error("/s", PermissionError(13, "Permission denied"))
     assert "in time" in describe_socket_error("/s", TimeoutError())
     assert "without an answer" in describe_socket_error("/s", ConnectionResetError())

@@ -1,4 +1,4 @@
-"""Every file that is read has a limit: a huge one is refused at once, and does not fill the memory."""
+"""Every file read has a size limit, so a huge file is rejected quickly without filling memory."""
 
 import subprocess
 import sys
@@ -19,20 +19,20 @@ from tests.unit.doctor.crontab_cases import HOST
 
 HUGE = 200_000_000
 GOOD = 'cluster = "c"\n[quorum]\ninstances = ["rediss://10.0.0.11"]\n'
-CAPS = "ulimit -v 300000; ulimit -t 10"
-"""Kilobytes of address space, most of it for the interpreter and what it loads; seconds of processor time."""
+ULIMITS = "ulimit -v 300000; ulimit -t 10"
+"""Address space in kilobytes, mostly for the interpreter and its modules, and CPU time in seconds."""
 
 
 def huge(path: Path) -> Path:
-    """A file that holds nothing but its size."""
+    """Create a huge sparse file."""
     with path.open("wb") as file:
         file.truncate(HUGE)
     return path
 
 
-def check(file: Path) -> str:
-    """What `leader config check` says of a file that it refuses, with little memory and time."""
-    command = f'{CAPS}; exec "$0" -m leader config check --config "$1"'
+def config_check_error(file: Path) -> str:
+    """Run `leader config check` with memory and CPU limits, and return its error output."""
+    command = f'{ULIMITS}; exec "$0" -m leader config check --config "$1"'
     checked = subprocess.run(
         ["/bin/sh", "-c", command, sys.executable, file], capture_output=True, text=True, check=False
     )
@@ -48,35 +48,35 @@ def check(file: Path) -> str:
         ('tls.cert_file = "{}"', "quorum.tls.cert_file = "),
     ],
 )
-def test_a_huge_file_that_the_configuration_names_is_refused(tmp_path: Path, more: str, told: str) -> None:
-    """By its key, with its limit."""
+def test_huge_password_or_tls_file_is_rejected(tmp_path: Path, more: str, told: str) -> None:
+    """The error names the key and the limit."""
     file = tmp_path / "leader.toml"
     file.write_text(GOOD + more.format(huge(tmp_path / "huge")))
-    said = check(file)
+    said = config_check_error(file)
     assert told in said
     assert "it has more than " in said
     assert said.count("\n") == 1
 
 
-def test_a_huge_crontab_is_refused(tmp_path: Path) -> None:
-    """Also where it is no file of its own."""
+def test_huge_crontab_is_rejected(tmp_path: Path) -> None:
+    """This includes an endless device."""
     for file in (huge(tmp_path / "crontab"), Path("/dev/zero")):
         with pytest.raises(UsageError, match="has more than 2 MB, too large for a crontab: specify another"):
             check_file(str(file), ["default"], HOST)
 
 
-def test_a_huge_configuration_is_refused(tmp_path: Path) -> None:
-    """Also one that has no end."""
+def test_huge_configuration_is_rejected(tmp_path: Path) -> None:
+    """This includes an endless device."""
     for file in (huge(tmp_path / "leader.toml"), Path("/dev/zero")):
-        assert f"{file} cannot be read (it has more than 1,000,000 bytes)" in check(file)
+        assert f"{file} cannot be read (it has more than 1,000,000 bytes)" in config_check_error(file)
 
 
 @pytest.mark.parametrize("opening", ["[", "{a="])
-def test_a_configuration_without_an_end_of_nesting_is_refused(tmp_path: Path, opening: str) -> None:
-    """As a mistake in the file, and not in the program."""
+def test_deeply_nested_configuration_is_rejected(tmp_path: Path, opening: str) -> None:
+    """It is reported as a mistake in the file, not as a bug."""
     file = tmp_path / "leader.toml"
     file.write_text(f"{GOOD}a = {opening * 100_000}")
-    assert "is nested too deeply" in check(file)
+    assert "is nested too deeply" in config_check_error(file)
 
 
 @pytest.mark.parametrize(
@@ -86,10 +86,10 @@ def test_a_configuration_without_an_end_of_nesting_is_refused(tmp_path: Path, op
         (PAUSE, lambda where: PauseStore(where).load()),
     ],
 )
-def test_a_state_that_no_agent_has_written_is_refused(
+def test_huge_or_deeply_nested_state_file_is_rejected(
     tmp_path: Path, name: str, read: Callable[[Path], object]
 ) -> None:
-    """Too large, or nested without an end: it is told as a file that cannot be read."""
+    """It is reported as an unreadable file."""
     huge(tmp_path / name)
     with pytest.raises(ConfigurationError, match="it has more than"):
         read(tmp_path)
@@ -98,14 +98,14 @@ def test_a_state_that_no_agent_has_written_is_refused(
         read(tmp_path)
 
 
-def test_a_history_that_is_too_long_is_begun_anew(tmp_path: Path) -> None:
-    """Nothing depends on it."""
+def test_huge_history_file_is_read_as_empty(tmp_path: Path) -> None:
+    """Nothing depends on the history."""
     huge(tmp_path / HISTORY)
     assert LeadershipHistoryFile(tmp_path).read() == []
 
 
-def test_a_file_of_just_the_limit_is_read(tmp_path: Path) -> None:
-    """And one byte more is too much."""
+def test_read_limited_accepts_file_of_exactly_max_size(tmp_path: Path) -> None:
+    """One more byte is rejected."""
     file = tmp_path / "file"
     file.write_bytes(b"x" * 100_000)
     assert len(read_limited(file, 100_000)) == 100_000

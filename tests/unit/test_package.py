@@ -1,4 +1,4 @@
-"""The public names: each loads from its home on first use, and nothing loads before."""
+"""The package's public names are imported lazily, on first use."""
 
 import subprocess
 import sys
@@ -9,32 +9,32 @@ import leader
 
 
 @pytest.mark.parametrize("name", leader.__all__)
-def test_each_public_name_is_there(name: str) -> None:
-    """With the name that it has at home."""
+def test_each_public_name_resolves(name: str) -> None:
+    """It has the same name as in the module that defines it."""
     assert getattr(getattr(leader, name), "__name__", "__version__") == name
 
 
-def test_every_home_is_public() -> None:
-    """Nothing is offered in secret."""
+def test_lazy_exports_match_dunder_all() -> None:
+    """There are no undeclared exports."""
     assert {*leader._HOMES, "__version__"} == set(leader.__all__)
 
 
-def test_another_name_is_none_of_ours() -> None:
-    """As with any module."""
+def test_unknown_package_attribute_raises_attribute_error() -> None:
+    """Any other module does the same."""
     with pytest.raises(AttributeError, match="has no attribute 'nope'"):
         leader.nope  # noqa: B018
 
 
 @pytest.mark.parametrize("name", ["Client", "check", "term", "LeadershipLost"])
-def test_who_needs_no_event_loop_loads_none(name: str) -> None:
-    """The library for threads is the standard library alone, without asyncio."""
+def test_sync_api_imports_no_asyncio_or_third_party_package(name: str) -> None:
+    """It needs only the standard library."""
     code = f"import sys, leader; leader.{name}; print(*{{m.partition('.')[0] for m in sys.modules}})"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert not {"asyncio", "h11", "redis", "typer", "psutil"} & set(done.stdout.split())
 
 
-def test_the_library_for_tasks_needs_nothing_else() -> None:
-    """asyncio, and nothing that has to be installed."""
+def test_async_api_imports_no_third_party_package() -> None:
+    """It needs only asyncio and the rest of the standard library."""
     code = "import sys, leader; leader.AsyncClient; print(*{m.partition('.')[0] for m in sys.modules})"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert not {"h11", "redis", "typer", "psutil"} & set(done.stdout.split())

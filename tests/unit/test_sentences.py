@@ -1,7 +1,7 @@
-"""What the parts say when the system or an agent fails them: the whole sentence, in-process.
+"""The exact error messages for system and agent failures, tested in-process.
 
-What commands say stands in `tests/integration/test_sentences.py`; most tests of messages stand beside what
-those are about.
+Messages of commands are in `tests/integration/test_sentences.py`. Most other messages are tested with
+their feature.
 """
 
 import asyncio
@@ -56,57 +56,59 @@ from tests.unit.api import fakes
 
 
 @contextmanager
-def saying(kind: type[Exception], sentence: str) -> Iterator[None]:
-    """What is done meanwhile ends in this error, with exactly this sentence."""
+def raises_exactly(kind: type[Exception], sentence: str) -> Iterator[None]:
+    """Expect the block to raise this error with exactly this message."""
     with pytest.raises(kind) as raised:
         yield
     assert str(raised.value) == sentence
 
 
 def no_locks(*_: object) -> NoReturn:
-    """As on a network file system without a lock daemon."""
+    """Fail like `flock` on a network file system without a lock daemon."""
     raise OSError(errno.ENOLCK, os.strerror(errno.ENOLCK))
 
 
 # Files.
 
 
-def test_a_lock_that_cannot_be_had_says_why(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """Not opened, or on a file system without locks."""
-    with saying(
+def test_lock_error_states_cause_and_remedy(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    """The file cannot be opened, or the file system has no locks."""
+    with raises_exactly(
         Refused,
         f"the lock {tmp_path}/none/x.lock cannot be opened: No such file or directory; "
         "run the agent as the user that owns the directory, or name another directory",
     ):
         FileLock(tmp_path / "none" / "x")
     monkeypatch.setattr(fcntl, "flock", no_locks)
-    with saying(Refused, f"{tmp_path}/lock cannot be locked: No locks available; use a local directory"):
+    with raises_exactly(
+        Refused, f"{tmp_path}/lock cannot be locked: No locks available; use a local directory"
+    ):
         FileLock(tmp_path)
 
 
-def test_a_file_of_terms_that_cannot_be_locked_says_why(
+def test_unlockable_term_file_error_states_cause_and_remedy(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    """On a file system without locks."""
+    """The file system has no locks."""
     path = tmp_path / "term"
     monkeypatch.setattr(fcntl, "flock", no_locks)
-    with saying(
+    with raises_exactly(
         Refused, f"{path} cannot be locked: No locks available; name a file on a file system with locks"
     ):
         HighestFencingTokenFile(str(path), 0)
 
 
-def test_directories_and_terms_that_cannot_be_written_say_so(tmp_path: Path) -> None:
-    """A file stands in the way, or a directory."""
+def test_unwritable_directory_and_term_store_errors_state_remedy(tmp_path: Path) -> None:
+    """A file or a directory is in the way."""
     (tmp_path / "file").touch()
-    with saying(
+    with raises_exactly(
         ConfigurationError,
         f"the directory {tmp_path}/file/below cannot be created (Not a directory): create it, or choose "
         "another one",
     ):
         make_directory(tmp_path / "file" / "below", 0o755)
     (tmp_path / "terms.new").mkdir()
-    with saying(
+    with raises_exactly(
         TermPersistenceError,
         f"{tmp_path}/terms.json cannot be written (Is a directory), so this node claims no "
         "leadership: free up space or make it writable",
@@ -114,12 +116,12 @@ def test_directories_and_terms_that_cannot_be_written_say_so(tmp_path: Path) -> 
         TermStore(tmp_path, "c").save("default", 42)
 
 
-def test_a_history_that_cannot_be_kept_is_told_once(caplog: pytest.LogCaptureFixture, tmp_path: Path) -> None:
-    """Until it can be kept again."""
-    annals = LeadershipHistoryFile(tmp_path / "gone")
+def test_history_write_failure_is_logged_once(caplog: pytest.LogCaptureFixture, tmp_path: Path) -> None:
+    """It is not logged again until a write has succeeded."""
+    history = LeadershipHistoryFile(tmp_path / "gone")
     for _ in range(2):
-        annals.add({"line": "x"})
-        annals.close()
+        history.add({"line": "x"})
+        history.close()
     (told,) = caplog.messages
     file = tmp_path / "gone" / "history.jsonl"
     assert told == (
@@ -131,8 +133,8 @@ def test_a_history_that_cannot_be_kept_is_told_once(caplog: pytest.LogCaptureFix
 # The agent.
 
 
-async def test_a_hook_that_fails_or_cannot_be_started_is_named(caplog: pytest.LogCaptureFixture) -> None:
-    """With its exit code; a command line may be longer than the kernel takes."""
+async def test_failed_or_unstartable_hook_is_logged(caplog: pytest.LogCaptureFixture) -> None:
+    """The log has the exit code. A command line may exceed the kernel's limit."""
     long = "true " + "x" * 200_000
     hooks = LeadershipHookRunner({"e": ElectionConfig("e", on_lost=("exit 3", long))}, {})
     ended = asyncio.Event()
@@ -148,10 +150,10 @@ async def test_a_hook_that_fails_or_cannot_be_started_is_named(caplog: pytest.Lo
     ]
 
 
-def test_an_agent_that_broke_says_where_and_that_it_may_be_started_again() -> None:
-    """What nobody foresaw is one sentence; what was foreseen keeps its own."""
+def test_agent_crash_message_gives_location_and_restart_advice() -> None:
+    """An unexpected error becomes one message, and an expected one keeps its own."""
     try:
-        raise RuntimeError("no way")  # noqa: TRY301 - it needs a place
+        raise RuntimeError("no way")  # noqa: TRY301 - the error needs a traceback
     except RuntimeError as error:
         told = _user_facing_error(BaseExceptionGroup("", [error]))
     line = told.args[0].split(" ")[4].partition(":")[2]
@@ -163,18 +165,18 @@ def test_an_agent_that_broke_says_where_and_that_it_may_be_started_again() -> No
     assert _user_facing_error(BaseExceptionGroup("", [BaseExceptionGroup("", [own])])) is own
 
 
-def test_a_development_agent_does_not_reload(caplog: pytest.LogCaptureFixture) -> None:
-    """SIGHUP is told, and changes nothing."""
+def test_development_agent_does_not_reload(caplog: pytest.LogCaptureFixture) -> None:
+    """SIGHUP is logged and changes nothing."""
     service = AgentProcessRunner(cast(Config, None), cast(AgentPaths, None), lambda _: [], reload=None)
     service._restart(cast(Agent, None), cast(SocketsAndLocks, None))
     assert caplog.messages == ["a development agent does not reload: stop and start it"]
 
 
-def test_a_tcp_address_that_cannot_be_had_is_told() -> None:
-    """Taken, or none of this machine."""
+def test_tcp_port_in_use_error_states_remedy() -> None:
+    """The remedy also covers an address that is not local."""
     with socket.create_server(("127.0.0.1", 0)) as taken:
         address = f"127.0.0.1:{taken.getsockname()[1]}"
-        with saying(
+        with raises_exactly(
             ConfigurationError,
             f"the agent cannot listen at {address} (Address already in use): set [api] listen to an "
             "address of this machine whose port is free",
@@ -182,66 +184,66 @@ def test_a_tcp_address_that_cannot_be_had_is_told() -> None:
             TcpListener.open(address)
 
 
-# Whoever asks the agent.
+# Clients of the agent.
 
 
-def test_an_answer_that_is_too_old_is_none(tmp_path: Path) -> None:
-    """The lease that it tells of is over when it comes."""
+def test_expired_response_error_suggests_retry(tmp_path: Path) -> None:
+    """The lease has expired by the time the response arrives."""
     source = fakes.FakeSource(remaining_ms=0)
     with fakes.thread(tmp_path / "s", source):
-        with saying(AgentUnreachable, "the answer is too old: the lease may have expired; try again"):
+        with raises_exactly(AgentUnreachable, "the answer is too old: the lease may have expired; try again"):
             Client(tmp_path / "s").leadership()
 
 
-def test_an_agent_without_room_for_one_more_listener_says_so(tmp_path: Path) -> None:
-    """An agent that has no stream to give."""
+def test_refused_event_stream_error_includes_reason_from_agent(tmp_path: Path) -> None:
+    """The agent has no free stream slot."""
     with fake_unix_server(tmp_path / "s", b'HTTP/1.1 503 -\r\nContent-Length: 16\r\n\r\n{"error": "why"}'):
-        with saying(AgentUnreachable, "the agent does not report its changes: why"):
+        with raises_exactly(AgentUnreachable, "the agent does not report its changes: why"):
             next(Client(tmp_path / "s").events())
 
 
-def test_a_guard_whose_agent_is_gone_says_so(tmp_path: Path) -> None:
-    """What the agent knew of the job is gone, too."""
+def test_guard_error_reports_connection_closed_by_agent(tmp_path: Path) -> None:
+    """The agent no longer tracks the job."""
     about = b'{"cluster": "c", "node": "a", "lease_ms": 2000}\n'
     with fake_unix_server(tmp_path / "s", b"HTTP/1.1 200 OK\r\n\r\n" + about):
         guard = HandoverGuardConnection(str(tmp_path / "s"), "default", now_ns() + 10**10)
-        with saying(AgentUnreachable, "the agent closed the connection: see its log"):
+        with raises_exactly(AgentUnreachable, "the agent closed the connection: see its log"):
             while not guard.must_end():
                 pass
         guard.close()
 
 
-def test_a_claim_that_was_not_explained_is_told_all_the_same() -> None:
-    """An agent of another version may leave the sentence out."""
-    with saying(Undecided, "it is unknown whether another node runs the job: see the agent's log"):
+def test_undecided_claim_without_reason_gets_default_message() -> None:
+    """An agent of another version may omit the reason."""
+    with raises_exactly(Undecided, "it is unknown whether another node runs the job: see the agent's log"):
         is_claim_granted({"leader-claim": "expired"})
 
 
-def test_what_a_program_asks_wrongly_is_told() -> None:
-    """A time below zero; the term of another election."""
-    with saying(UsageError, "gap is -1: use 0 or more seconds"):
+def test_invalid_library_argument_errors_state_remedy() -> None:
+    """The arguments are a negative duration, and the term of another election."""
+    with raises_exactly(UsageError, "gap is -1: use 0 or more seconds"):
         to_milliseconds(-1, "gap")
-    with saying(
+    with raises_exactly(
         UsageError,
         "LEADER_TERM is the term of 'a' and not of 'b': leave out the election, or give the term",
     ):
         resolve_token({"LEADER_ELECTION": "a", "LEADER_TERM": "7"}, "b")
 
 
-# The quorums that are made here.
+# Local development quorums.
 
 
-def test_a_directory_that_is_no_place_for_a_development_quorum_says_so(tmp_path: Path) -> None:
-    """A file stands there; or the path is too long for a socket."""
+def test_unusable_dev_quorum_directory_error_states_remedy(tmp_path: Path) -> None:
+    """A file is in the way, or the path is too long for a socket."""
     (tmp_path / "file").touch()
-    with saying(
+    with raises_exactly(
         RedisServerUnusableError,
         f"the directory {tmp_path}/file of the --dev quorum cannot be used (File exists); remove it, or set "
         "LEADER_RUNTIME_DIR to another",
     ):
         join_dev_quorum(tmp_path / "file")
     long = tmp_path / ("x" * 100)
-    with saying(
+    with raises_exactly(
         RedisServerUnusableError,
         f"no socket can be made in {long} (AF_UNIX path too long); choose a shorter path",
     ):
@@ -249,12 +251,12 @@ def test_a_directory_that_is_no_place_for_a_development_quorum_says_so(tmp_path:
 
 
 def hang_up(connection: socket.socket) -> None:
-    """Close at once."""
+    """Close the connection immediately."""
     connection.close()
 
 
-def hold_on(connection: socket.socket) -> None:
-    """Say nothing until the other side goes."""
+def stay_silent(connection: socket.socket) -> None:
+    """Send nothing until the peer disconnects."""
     connection.recv(1)
     connection.close()
 
@@ -263,37 +265,37 @@ def hold_on(connection: socket.socket) -> None:
     ("does", "said"),
     [
         (hang_up, "the --dev quorum in {} did not start: its log is empty"),
-        (hold_on, "the --dev quorum in {} does not answer; end it and try again"),
+        (stay_silent, "the --dev quorum in {} does not answer; end it and try again"),
     ],
 )
-def test_a_development_quorum_that_does_not_answer_says_so(
+def test_unresponsive_dev_quorum_is_reported(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, does: Callable[[socket.socket], None], said: str
 ) -> None:
-    """Its supervisor has ended without a word, or hangs."""
+    """Its supervisor has exited silently, or hangs."""
     monkeypatch.setattr(dev, "_RESPONSE_TIMEOUT_S", 0.2)
     with (
         fake_unix_server(tmp_path / dev._SOCKET_NAME, does),
-        saying(RedisServerUnusableError, said.format(tmp_path)),
+        raises_exactly(RedisServerUnusableError, said.format(tmp_path)),
     ):
         join_dev_quorum(tmp_path)
 
 
-def test_a_supervisor_that_cannot_be_reached_says_where_its_log_is(
+def test_unreachable_dev_supervisor_error_names_log_file(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    """It ended before anybody could ask."""
+    """The supervisor exited before the first connection."""
     monkeypatch.setattr(dev, "_connect", lambda _: None)
-    with saying(
+    with raises_exactly(
         RedisServerUnusableError,
         f"the --dev quorum in {tmp_path} does not start; see {tmp_path}/supervisor.log",
     ):
         join_dev_quorum(tmp_path)
 
 
-def test_a_server_that_does_not_answer_says_where_its_log_is(
+def test_unresponsive_local_redis_error_names_log_file(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    """A program that starts, and is no server."""
+    """The program starts, but is not a server."""
     program = tmp_path / "redis-server"
     program.write_text("#!/bin/sh\nexec sleep 60\n")
     program.chmod(0o755)
@@ -304,11 +306,11 @@ def test_a_server_that_does_not_answer_says_where_its_log_is(
             pass
 
 
-# The demo, which checks what it shows.
+# The demo's own checks.
 
 
-class Play:
-    """A stage on which these nodes say that they lead, and where jobs run whoever leads."""
+class FakeDemoCluster:
+    """A demo cluster in which these nodes claim to lead, and jobs run regardless of the leader."""
 
     def __init__(self, *leads: ObservedLeader) -> None:
         self.leads = leads
@@ -319,10 +321,10 @@ class Play:
         return ObservedLeader("a", 7)
 
     def inject_fault(self, name: str, how: str) -> None:
-        """Nothing happens."""
+        """Do nothing."""
 
     def log(self, message: str) -> None:
-        """To nobody."""
+        """Discard the message."""
 
     def wait_until(self, what: str, condition: Callable[[], bool], *_: object, **__: object) -> None:
         assert condition(), what
@@ -340,15 +342,15 @@ class Play:
         return list(self.leads)
 
     def leader(self, among: object = ()) -> ObservedLeader | None:
-        """As on the real one."""
+        """Use the real cluster's implementation."""
         return DemoCluster.leader(cast(DemoCluster, self), cast(list[str], among))
 
 
-def test_the_demo_ends_if_two_nodes_lead_or_one_that_must_not() -> None:
-    """What it promises is checked all the time."""
-    with saying(DemoCheckError, "two nodes lead at once: a and b"):
-        Play(ObservedLeader("a", 7), ObservedLeader("b", 8)).leader()
-    with saying(DemoCheckError, "a leads without a majority"):
-        chapters.check_no_leader(cast(DemoCluster, Play(ObservedLeader("a", 7))))
-    with saying(DemoCheckError, "2 jobs ran while nobody led"):
-        chapters.kill_majority(cast(DemoCluster, Play()))
+def test_demo_fails_on_two_leaders_or_activity_without_majority() -> None:
+    """The demo checks its promises continuously."""
+    with raises_exactly(DemoCheckError, "two nodes lead at once: a and b"):
+        FakeDemoCluster(ObservedLeader("a", 7), ObservedLeader("b", 8)).leader()
+    with raises_exactly(DemoCheckError, "a leads without a majority"):
+        chapters.check_no_leader(cast(DemoCluster, FakeDemoCluster(ObservedLeader("a", 7))))
+    with raises_exactly(DemoCheckError, "2 jobs ran while nobody led"):
+        chapters.kill_majority(cast(DemoCluster, FakeDemoCluster()))

@@ -115,7 +115,7 @@ class FakeSource:
     names: list[str] = field(default_factory=lambda: ["default", "reports"])
     node: str = "web-1"
     reasons: list[str] = field(default_factory=list)
-    turns: bool = True
+    is_alive: bool = True
     listeners: list[EventListener] = field(default_factory=list)
     guards: dict[str, list[EventListener]] = field(default_factory=dict)
     forbidden: str = ""
@@ -123,7 +123,7 @@ class FakeSource:
     wishes: list[JobClaimRequest] = field(default_factory=list)
     connected: list[RunRecord] = field(default_factory=list)
     ended: list[RunRecord] = field(default_factory=list)
-    ledger: tuple[JobView, ...] = ()
+    job_views: tuple[JobView, ...] = ()
     writes: bool = True
     past: LeadershipHistoryView = field(default_factory=lambda: LeadershipHistoryView((), ()))
     counted: AgentMetricCounters = field(default_factory=AgentMetricCounters)
@@ -162,7 +162,7 @@ class FakeSource:
         return written
 
     async def jobs(self, only: str = "") -> tuple[JobView, ...]:
-        return tuple(job for job in self.ledger if only in ("", job.job))
+        return tuple(job for job in self.job_views if only in ("", job.job))
 
     def elections(self) -> Collection[str]:
         return self.names
@@ -227,7 +227,7 @@ class FakeSource:
         return self.reasons
 
     def alive(self) -> bool:
-        return self.turns
+        return self.is_alive
 
     def subscribe(self, listener: EventListener) -> Callable[[], None]:
         self.listeners.append(listener)
@@ -238,7 +238,7 @@ class FakeSource:
         guards.append(listener)
         return lambda: guards.remove(listener)
 
-    def tell_guards(self, change: ChangeEvent, election: str = "default") -> None:
+    def notify_guards(self, change: ChangeEvent, election: str = "default") -> None:
         """Notify all guards of an election."""
         for listener in tuple(self.guards.get(election, ())):
             listener(change)
@@ -313,9 +313,9 @@ class ServerThread:
     source: FakeSource
     loop: asyncio.AbstractEventLoop
 
-    def tell_guards(self, change: ChangeEvent) -> None:
+    def notify_guards(self, change: ChangeEvent) -> None:
         """Notify all guards of the default election."""
-        self.loop.call_soon_threadsafe(self.source.tell_guards, change)
+        self.loop.call_soon_threadsafe(self.source.notify_guards, change)
 
     def guards(self) -> int:
         """Count the guards of the default election."""

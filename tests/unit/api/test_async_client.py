@@ -1,4 +1,4 @@
-"""Asking and working under a leadership on asyncio: the answers of `Client`, a block that is cancelled."""
+"""`AsyncClient`: the same responses as `Client`, and a block that is cancelled when leadership is lost."""
 
 import asyncio
 import contextlib
@@ -19,24 +19,24 @@ from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection, Usa
 from tests.support.polling import NS_PER_S, eventually, throughout
 from tests.unit.api.fakes import FakeSource, InitiallyExpiredSource, not_leader_response, process, serving
 from tests.unit.api.talking import REQUEST_TIMEOUT_S
-from tests.unit.api.test_client import saying
+from tests.unit.api.test_client import canned_response
 
 LEASE_MS = 1000
 MUST_END = {"event": "ends", "election": "default", "term": 4610}
 
 
-def source(**settings: object) -> FakeSource:
-    """An agent with a short lease that is always sure for most of it."""
+def short_lease_source(**settings: object) -> FakeSource:
+    """Return a fake agent with a short lease, most of which is always left."""
     return FakeSource(lease_ms=LEASE_MS, remaining_ms=900, **settings)
 
 
-def guards(served: FakeSource) -> int:
-    """How many guards the agent has."""
+def guard_count(served: FakeSource) -> int:
+    """Count the guards of the default election."""
     return len(served.guards.get("default", ()))
 
 
-async def test_the_answers_are_those_of_the_other_client(path: Path) -> None:
-    """A yes counted down, a no with who leads, the names that exist."""
+async def test_async_client_returns_the_same_results_as_sync_client(path: Path) -> None:
+    """This covers the remaining lease, the current holder, and unknown elections."""
     async with serving(path) as served:
         client = leader.AsyncClient(path)
         leadership = await client.leadership("reports")
@@ -53,8 +53,10 @@ async def test_the_answers_are_those_of_the_other_client(path: Path) -> None:
                 await client.leadership(name)
 
 
-async def test_the_term_is_checked(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """With the environment's, as by `Client.check`."""
+async def test_async_check_verifies_term_and_remaining_lease(
+    path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The term defaults to LEADER_TERM, as in `Client.check`."""
     monkeypatch.setenv("LEADER_TERM", "4610")
     client = AsyncClient(path, timeout=0.2)
     with pytest.raises(AgentUnreachable):
@@ -70,8 +72,8 @@ async def test_the_term_is_checked(path: Path, monkeypatch: pytest.MonkeyPatch) 
             await client.check()
 
 
-async def test_a_stopped_agent_ends_the_question_in_time(path: Path) -> None:
-    """And other tasks go on meanwhile."""
+async def test_async_query_to_stopped_agent_times_out(path: Path) -> None:
+    """Other tasks keep running meanwhile."""
     with process(path) as agent:
         agent.send_signal(signal.SIGSTOP)
         asked = asyncio.create_task(AsyncClient(path, timeout=0.3).is_leader())
@@ -85,8 +87,8 @@ async def test_a_stopped_agent_ends_the_question_in_time(path: Path) -> None:
         agent.send_signal(signal.SIGCONT)
 
 
-async def test_a_full_backlog_is_tried_again(path: Path) -> None:
-    """It neither blocks nor counts as an answer."""
+async def test_async_query_retries_full_backlog_until_timeout(path: Path) -> None:
+    """A full backlog neither blocks the loop nor counts as a response."""
     with socket.socket(socket.AF_UNIX) as listening, socket.socket(socket.AF_UNIX) as other:
         listening.bind(str(path))
         listening.listen(0)
@@ -110,59 +112,59 @@ async def test_a_full_backlog_is_tried_again(path: Path) -> None:
         b"HTTP/1.1 200 OK\r\n\r\n" + b" " * 70_000,
     ],
 )
-async def test_what_is_no_answer_of_an_agent_is_never_taken_for_one(path: Path, answer: bytes) -> None:
-    """Cut off, another program, another document: unknown."""
-    with saying(path, answer), pytest.raises(AgentUnreachable):
+async def test_async_client_rejects_malformed_response(path: Path, answer: bytes) -> None:
+    """A truncated or foreign response means that leadership is unknown."""
+    with canned_response(path, answer), pytest.raises(AgentUnreachable):
         await AsyncClient(path).is_leader()
 
 
-async def test_an_answer_that_is_too_old_is_no_answer(path: Path) -> None:
-    """Nothing left of the lease by the time the answer is here: unknown, not yes (rule R6)."""
+async def test_async_client_rejects_response_with_expired_lease(path: Path) -> None:
+    """If the lease has expired when the response arrives, leadership is unknown (rule R6)."""
     async with serving(path, FakeSource(remaining_ms=0)):
         with pytest.raises(AgentUnreachable, match="too old"):
             await AsyncClient(path).is_leader()
 
 
-async def test_a_yes_that_waited_too_long_is_asked_for_again(path: Path) -> None:
-    """As while an agent restarts, which answers at once by then."""
+async def test_async_client_retries_after_one_expired_response(path: Path) -> None:
+    """A restart can delay one response; the agent answers the retry immediately."""
     async with serving(path, InitiallyExpiredSource()):
         assert await AsyncClient(path, REQUEST_TIMEOUT_S).is_leader()
 
 
-async def test_the_block_knows_its_term_and_its_deadline(path: Path) -> None:
-    """The agent knows of the work as long as it goes on; nothing is left of the watch afterwards."""
-    async with serving(path, source()) as served:
+async def test_async_leader_block_exposes_term_and_advancing_deadline(path: Path) -> None:
+    """The guard is registered while the block runs, and no task is left afterwards."""
+    async with serving(path, short_lease_source()) as served:
         tasks = asyncio.all_tasks()
         async with AsyncClient(path).run_while_leader() as lead:
             assert (lead.election, lead.node, lead.term) == ("default", "web-1", 4610)
-            assert guards(served) == 1
+            assert guard_count(served) == 1
             deadline = lead.deadline
             assert abs(deadline - lead.remaining() - now_ns() / NS_PER_S) < 0.5
             await eventually(lambda: lead.deadline > deadline)
             assert not lead.lost.is_set()
-        await eventually(lambda: guards(served) == 0 and asyncio.all_tasks() <= tasks)
+        await eventually(lambda: guard_count(served) == 0 and asyncio.all_tasks() <= tasks)
 
 
-async def test_a_hand_over_cancels_the_block_and_waits_for_it(path: Path) -> None:
-    """The cancellation becomes LeadershipLost at the block's end, and nothing of it remains."""
-    async with serving(path, source()) as served:
+async def test_handover_cancels_async_block_and_waits_for_its_exit(path: Path) -> None:
+    """The cancellation becomes LeadershipLost when the block exits, and is then cleared."""
+    async with serving(path, short_lease_source()) as served:
         with pytest.raises(LeadershipLost, match="this node hands") as caught:
             async with AsyncClient(path).run_while_leader() as lead:
-                served.tell_guards(MUST_END)
+                served.notify_guards(MUST_END)
                 try:
                     await asyncio.Event().wait()
                 finally:
-                    await throughout(lambda: guards(served) == 1 and lead.remaining() > 0, 0.2)
+                    await throughout(lambda: guard_count(served) == 1 and lead.remaining() > 0, 0.2)
         assert isinstance(caught.value.__cause__, asyncio.CancelledError)
         task = asyncio.current_task()
         assert task is not None
         assert task.cancelling() == 0
-        await eventually(lambda: guards(served) == 0)
+        await eventually(lambda: guard_count(served) == 0)
 
 
-async def test_a_group_of_tasks_in_the_block_is_cancelled_with_it(path: Path) -> None:
-    """Structured work ends as a whole, with one exception."""
-    async with serving(path, source()) as served:
+async def test_leadership_loss_cancels_task_group_inside_block(path: Path) -> None:
+    """All tasks end, and a single exception is raised."""
+    async with serving(path, short_lease_source()) as served:
         cancelled: list[int] = []
 
         async def work(number: int) -> None:
@@ -176,31 +178,31 @@ async def test_a_group_of_tasks_in_the_block_is_cancelled_with_it(path: Path) ->
                 for number in range(3):
                     group.create_task(work(number))
                 await asyncio.sleep(0)
-                served.tell_guards(MUST_END)
+                served.notify_guards(MUST_END)
         assert sorted(cancelled) == [0, 1, 2]
 
 
-async def test_a_cancellation_from_outside_is_never_swallowed(path: Path) -> None:
-    """Neither alone nor at the same moment as the loss; a time-out around the block stays one, too."""
-    async with serving(path, source()) as served:
+async def test_external_cancellation_propagates_through_leader_block(path: Path) -> None:
+    """This holds even during a leadership loss, and an enclosing timeout still raises TimeoutError."""
+    async with serving(path, short_lease_source()) as served:
         for with_loss in (False, True):
             begun = asyncio.Event()
-            task = asyncio.create_task(hold(path, begun))
+            task = asyncio.create_task(work_until_cancelled(path, begun))
             await begun.wait()
             if with_loss:
-                served.tell_guards(MUST_END)
+                served.notify_guards(MUST_END)
                 await eventually(lambda task=task: task.cancelling() > 0)
             task.cancel()
             with pytest.raises(asyncio.CancelledError):
                 await task
-            await eventually(lambda: guards(served) == 0)
+            await eventually(lambda: guard_count(served) == 0)
         with pytest.raises(TimeoutError):
             async with asyncio.timeout(0.1):
-                await hold(path, asyncio.Event())
+                await work_until_cancelled(path, asyncio.Event())
 
 
-async def hold(path: Path, begun: asyncio.Event) -> None:
-    """Work for ever under a leadership, and end slowly."""
+async def work_until_cancelled(path: Path, begun: asyncio.Event) -> None:
+    """Work as leader until cancelled, then take a moment to clean up."""
     async with AsyncClient(path).run_while_leader():
         begun.set()
         try:
@@ -209,35 +211,35 @@ async def hold(path: Path, begun: asyncio.Event) -> None:
             await asyncio.sleep(0.05)
 
 
-async def test_a_block_that_catches_its_cancellation_has_lost_all_the_same(path: Path) -> None:
-    """It ended by itself, and may not have done all of its work."""
-    async with serving(path, source()) as served:
+async def test_block_that_suppresses_cancellation_still_raises_leadership_lost(path: Path) -> None:
+    """The block exited normally, but its work may be incomplete."""
+    async with serving(path, short_lease_source()) as served:
         with pytest.raises(LeadershipLost):
             async with AsyncClient(path).run_while_leader():
-                served.tell_guards(MUST_END)
+                served.notify_guards(MUST_END)
                 with contextlib.suppress(asyncio.CancelledError):
                     await asyncio.Event().wait()
         await asyncio.sleep(0)  # no cancellation is left over
 
 
-async def test_what_the_block_raises_goes_on_as_it_is(path: Path) -> None:
-    """Whether or not the leadership was lost."""
-    async with serving(path, source()) as served:
+async def test_exception_in_async_leader_block_propagates_unchanged(path: Path) -> None:
+    """This holds whether or not leadership was lost."""
+    async with serving(path, short_lease_source()) as served:
         with pytest.raises(ZeroDivisionError):
             async with AsyncClient(path).run_while_leader():
                 raise ZeroDivisionError
         with pytest.raises(ZeroDivisionError):
             async with AsyncClient(path).run_while_leader():
-                served.tell_guards(MUST_END)
+                served.notify_guards(MUST_END)
                 try:
                     await asyncio.Event().wait()
                 except asyncio.CancelledError:
                     raise ZeroDivisionError from None
 
 
-async def test_without_an_answer_the_block_is_cancelled_before_the_deadline(path: Path) -> None:
-    """The agent's end closes the connection, and nobody is there to ask."""
-    agent = serving(path, source())
+async def test_async_block_is_cancelled_before_deadline_when_agent_exits(path: Path) -> None:
+    """The connection closes, and no agent is left to confirm the lease."""
+    agent = serving(path, short_lease_source())
     await agent.__aenter__()
     left_s = 0.0
     with pytest.raises(LeadershipLost, match="no longer certain"):
@@ -250,79 +252,81 @@ async def test_without_an_answer_the_block_is_cancelled_before_the_deadline(path
     assert 0 < left_s <= 0.2
 
 
-async def test_an_agent_that_comes_back_in_time_goes_on(path: Path) -> None:
-    """The work joins it again, and a hand-over waits for it as before."""
-    agent = serving(path, source())
+async def test_async_block_survives_quick_agent_restart(path: Path) -> None:
+    """The guard reconnects, so a handover still waits for the block."""
+    agent = serving(path, short_lease_source())
     await agent.__aenter__()
     async with AsyncClient(path).run_while_leader(grace=0.1) as lead:
         await agent.__aexit__(None, None, None)
-        async with serving(path, source()) as served:
-            await eventually(lambda: guards(served) == 1)
+        async with serving(path, short_lease_source()) as served:
+            await eventually(lambda: guard_count(served) == 1)
             await throughout(lambda: not lead.lost.is_set(), 1.5 * LEASE_MS / 1000)
-        async with serving(path, source()):
+        async with serving(path, short_lease_source()):
             await eventually(lambda: lead.remaining() > 0.8)
 
 
-class Overtaken(AsyncClient):
-    """Asks an agent that comes back between the attempt to join it and the question, and says no at first."""
+class AgentRestartingClient(AsyncClient):
+    """Restarts the agent between a failed guard reconnect and the next query, which gets "not leader"."""
 
     def __init__(self, path: Path, stack: contextlib.AsyncExitStack) -> None:
         super().__init__(path)
         self.path = path
-        self.is_away = False
+        self.agent_is_down = False
         self._stack = stack
 
     async def _query_leadership(self, election: str, deadline_ns: int) -> LeadershipResponse:
-        if not self.is_away:
+        if not self.agent_is_down:
             return await super()._query_leadership(election, deadline_ns)
-        self.is_away = False
-        await self._stack.enter_async_context(serving(self.path, source()))
+        self.agent_is_down = False
+        await self._stack.enter_async_context(serving(self.path, short_lease_source()))
         return not_leader_response(election)
 
 
-async def test_the_no_of_an_agent_that_has_just_come_back_does_not_count(path: Path) -> None:
-    """It has not resumed yet, and the work had no chance to join it before."""
-    agent = serving(path, source())
+async def test_async_block_ignores_not_leader_from_just_restarted_agent(path: Path) -> None:
+    """The agent has not resumed its lease yet, and the guard has had no chance to reconnect."""
+    agent = serving(path, short_lease_source())
     await agent.__aenter__()
     async with contextlib.AsyncExitStack() as stack:
-        client = Overtaken(path, stack)
+        client = AgentRestartingClient(path, stack)
         async with client.run_while_leader(grace=0.1) as lead:
-            client.is_away = True
+            client.agent_is_down = True
             await agent.__aexit__(None, None, None)
-            await eventually(lambda: not client.is_away)
+            await eventually(lambda: not client.agent_is_down)
             await throughout(lambda: not lead.lost.is_set(), LEASE_MS / 1000)
 
 
-class Late(Overtaken):
-    """Hears the no when nothing is left of the time for the question: `late_ns` later."""
+class DelayedResponseClient(AgentRestartingClient):
+    """Receives "not leader" just as the query's timeout expires, which is `late_ns` later."""
 
     late_ns = 0
 
     async def _query_leadership(self, election: str, deadline_ns: int) -> LeadershipResponse:
-        was_away, answer = self.is_away, await super()._query_leadership(election, deadline_ns)
-        if was_away:
+        was_down, answer = self.agent_is_down, await super()._query_leadership(election, deadline_ns)
+        if was_down:
             self.late_ns = deadline_ns - now_ns()
         return answer
 
 
-async def test_a_no_that_comes_late_leaves_time_to_join(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """An agent that has just come back answers first what waited for it."""
+async def test_async_guard_can_reconnect_after_late_not_leader_response(
+    path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A restarted agent first answers the requests that were queued for it."""
     agent = serving(path, FakeSource(lease_ms=600_000, remaining_ms=540_000))
     await agent.__aenter__()
     async with contextlib.AsyncExitStack() as stack:
-        client = Late(path, stack)
+        client = DelayedResponseClient(path, stack)
         for module in (fastpath, async_watch):
             monkeypatch.setattr(module, "now_ns", lambda: now_ns() + client.late_ns)
         async with client.run_while_leader() as lead:
-            client.is_away = True
+            client.agent_is_down = True
             await agent.__aexit__(None, None, None)
             await eventually(lambda: client.late_ns != 0)
             await throughout(lambda: not lead.lost.is_set(), LEASE_MS / 1000)
 
 
-async def test_another_term_and_a_no_end_the_work(path: Path) -> None:
-    """The one at once, the other by the deadline only, while the agent knows of the work."""
-    async with serving(path, source()) as served:
+async def test_async_block_ends_on_new_term_or_not_leader_response(path: Path) -> None:
+    """A new term ends it immediately; "not leader" only near the deadline, if the guard is connected."""
+    async with serving(path, short_lease_source()) as served:
         with pytest.raises(LeadershipLost, match="no longer certain"):
             async with AsyncClient(path).run_while_leader(grace=0.2):
                 served.leads = False
@@ -334,22 +338,24 @@ async def test_another_term_and_a_no_end_the_work(path: Path) -> None:
                 await asyncio.Event().wait()
 
 
-async def test_a_watch_that_cannot_go_on_is_a_loss(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Nobody may work unwatched."""
+async def test_async_lease_monitor_crash_raises_leadership_lost(
+    path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Work must not continue unmonitored."""
     asyncio.get_running_loop().set_exception_handler(lambda _loop, _context: None)
-    async with serving(path, source()):
+    async with serving(path, short_lease_source()):
         with pytest.raises(LeadershipLost, match="monitoring the lease failed"):
             async with AsyncClient(path).run_while_leader() as lead:
                 monkeypatch.setattr(lead._policy, "record_response", None)
                 await asyncio.Event().wait()
 
 
-async def test_who_does_not_lead_waits_no_longer_than_it_said(path: Path) -> None:
-    """Once, if it said nothing; no agent, no election and a wrong grace are said as ever."""
+async def test_async_run_while_leader_raises_if_block_cannot_start(path: Path) -> None:
+    """A zero timeout tries once. A missing agent, unknown election and invalid grace raise as usual."""
     client = AsyncClient(path)
     with pytest.raises(AgentUnreachable, match="start `leader agent`"):
         await client.run_while_leader(timeout=0.2).__aenter__()
-    async with serving(path, source(leads=False)) as served:
+    async with serving(path, short_lease_source(leads=False)) as served:
         for timeout in (0, 0.2):
             with pytest.raises(TimeoutError, match="web-2 leads it"):
                 await client.run_while_leader(timeout=timeout).__aenter__()
@@ -358,18 +364,20 @@ async def test_who_does_not_lead_waits_no_longer_than_it_said(path: Path) -> Non
         served.leads = True
         with pytest.raises(UsageError, match="half of the lease"):
             await client.run_while_leader(grace=0.6).__aenter__()
-        await eventually(lambda: guards(served) == 0)
+        await eventually(lambda: guard_count(served) == 0)
 
 
-@pytest.mark.parametrize("went_on", [True, False])
-async def test_work_that_ended_after_the_deadline_asks_once_more(path: Path, *, went_on: bool) -> None:
-    """A loop that stood still may have been overtaken; if the agent renewed all the time, it was not."""
-    async with serving(path, source()) as served:
+@pytest.mark.parametrize("still_leader", [True, False])
+async def test_async_block_ending_after_deadline_rechecks_leadership(
+    path: Path, *, still_leader: bool
+) -> None:
+    """Another node may have led while the loop stalled, unless the agent kept renewing the lease."""
+    async with serving(path, short_lease_source()) as served:
         block = AsyncClient(path).run_while_leader()
         lead = await block.__aenter__()
-        served.leads = went_on
+        served.leads = still_leader
         lead._policy.until_ns = now_ns() - 1
-        if went_on:
+        if still_leader:
             await block.__aexit__(None, None, None)
         else:
             with pytest.raises(LeadershipLost):

@@ -1,4 +1,4 @@
-"""A program asks the agent: typed answers, bounded waits, errors that say what to do."""
+"""`Client`: typed responses, timeouts, and errors that name a remedy."""
 
 import signal
 import socket
@@ -21,8 +21,8 @@ from tests.unit.api.talking import REQUEST_TIMEOUT_S
 
 
 @contextmanager
-def saying(path: Path, answer: bytes) -> Iterator[None]:
-    """Something at that path that says the same to one client, and closes."""
+def canned_response(path: Path, answer: bytes) -> Iterator[None]:
+    """Serve this response to one client, then close the connection."""
 
     def serve() -> None:
         client, _ = listening.accept()
@@ -39,8 +39,8 @@ def saying(path: Path, answer: bytes) -> Iterator[None]:
         thread.join()
 
 
-def test_a_leader_is_told_so_with_what_is_left(path: Path) -> None:
-    """The time since the question is already off."""
+def test_leadership_on_leader_returns_term_and_remaining_lease(path: Path) -> None:
+    """The time since the request is already subtracted."""
     with process(path):
         client = Client(path)
         leadership = client.leadership("reports")
@@ -49,21 +49,21 @@ def test_a_leader_is_told_so_with_what_is_left(path: Path) -> None:
         assert client.is_leader()
 
 
-def test_who_does_not_lead_is_told_who_does(path: Path) -> None:
-    """A no is an answer and no error."""
+def test_leadership_on_follower_returns_current_holder(path: Path) -> None:
+    """Not being the leader is a result, not an error."""
     with process(path, leads=False):
         assert Client(path).leadership() == LeadershipStatus("default", "web-1", False, 4610, "web-2", 0)
 
 
-def test_status_and_one_election_are_what_the_commands_show(path: Path) -> None:
-    """As dictionaries, so that a newer agent may say more."""
+def test_status_and_election_return_dictionaries(path: Path) -> None:
+    """Dictionaries let a newer agent add fields."""
     with process(path):
         assert Client(path).status()["cluster"] == "prod"
         assert Client(path).election("reports")["role"] == "holder"
 
 
-def test_an_unknown_election_names_those_that_exist(path: Path) -> None:
-    """Exit code 2, whatever characters the name has."""
+def test_unknown_election_error_lists_existing_elections(path: Path) -> None:
+    """This holds for any characters in the name. The exit code is 2."""
     with process(path):
         for name in ("nope", "a/b c", "ü"):
             for ask in (Client(path).leadership, Client(path).election, Client(path).wait):
@@ -71,26 +71,26 @@ def test_an_unknown_election_names_those_that_exist(path: Path) -> None:
                     ask(name)
 
 
-def test_an_answer_that_is_too_old_is_no_answer(path: Path) -> None:
-    """Nothing left of the lease by the time the answer is here: unknown, not yes (rule R6)."""
+def test_client_rejects_response_with_expired_lease(path: Path) -> None:
+    """If the lease has expired when the response arrives, leadership is unknown (rule R6)."""
     with process(path, remaining_ms=0), pytest.raises(AgentUnreachable, match="too old"):
         Client(path).is_leader()
 
 
-def test_a_yes_that_waited_too_long_is_asked_for_again(path: Path) -> None:
-    """As while an agent restarts, which answers at once by then."""
+def test_client_retries_after_one_expired_response(path: Path) -> None:
+    """A restart can delay one response; the agent answers the retry immediately."""
     with thread(path, InitiallyExpiredSource()):
         assert Client(path, REQUEST_TIMEOUT_S).is_leader()
 
 
-def test_no_agent_is_a_sentence_and_not_a_no(path: Path) -> None:
-    """Exit code 3."""
+def test_is_leader_without_agent_raises_agent_unreachable(path: Path) -> None:
+    """The exit code is 3."""
     with pytest.raises(AgentUnreachable, match="start `leader agent`") as caught:
         Client(path).is_leader()
     assert caught.value.exit_code == 3
 
 
-def test_a_stopped_agent_ends_the_question_in_time(path: Path) -> None:
+def test_query_to_stopped_agent_times_out(path: Path) -> None:
     """SIGSTOP leaves the socket open and silent."""
     with process(path) as agent:
         agent.send_signal(signal.SIGSTOP)
@@ -111,14 +111,14 @@ def test_a_stopped_agent_ends_the_question_in_time(path: Path) -> None:
         b'HTTP/1.1 503 Busy\r\nContent-Length: 16\r\n\r\n{"error": "full"}',
     ],
 )
-def test_what_is_no_answer_of_an_agent_is_never_taken_for_one(path: Path, answer: bytes) -> None:
-    """Cut off, another program, another document: unknown."""
-    with saying(path, answer), pytest.raises(AgentUnreachable):
+def test_client_rejects_malformed_response(path: Path, answer: bytes) -> None:
+    """A truncated or foreign response means that leadership is unknown."""
+    with canned_response(path, answer), pytest.raises(AgentUnreachable):
         Client(path).is_leader()
 
 
-def test_events_are_told_as_they_happen_until_the_agent_ends(path: Path) -> None:
-    """Longer than the time-out of a question, if need be."""
+def test_events_stream_until_agent_exits(path: Path) -> None:
+    """The stream may outlast the request timeout."""
     with process(path) as agent:
         events = Client(path, timeout=5).events()
         assert next(events)["event"] == "snapshot"
@@ -126,14 +126,14 @@ def test_events_are_told_as_they_happen_until_the_agent_ends(path: Path) -> None
         assert [event["event"] for event in events] == ["ended"]
 
 
-def test_following_without_an_agent_is_an_error(path: Path) -> None:
-    """At the first line."""
+def test_events_without_agent_raises_agent_unreachable(path: Path) -> None:
+    """The error is raised when the first event is read."""
     with pytest.raises(AgentUnreachable):
         next(Client(path).events())
 
 
-def test_wait_ends_as_soon_as_this_node_leads_though_the_agent_came_later(path: Path) -> None:
-    """It keeps trying while the agent is down."""
+def test_wait_returns_leadership_when_agent_starts_later(path: Path) -> None:
+    """The client retries while the agent is down."""
     command = [
         sys.executable,
         "-c",
@@ -144,30 +144,30 @@ def test_wait_ends_as_soon_as_this_node_leads_though_the_agent_came_later(path: 
     assert "leader=True" in said
 
 
-def test_wait_for_any_node_is_content_with_another_holder(path: Path) -> None:
-    """`leader wait --any`."""
+def test_wait_for_any_node_accepts_another_holder(path: Path) -> None:
+    """This is what `leader wait --any` uses."""
     with process(path, leads=False):
         leadership = Client(path).wait(any_node=True, timeout=5)
         assert leadership is not None
         assert leadership.holder == "web-2"
 
 
-def test_wait_tells_a_no_from_silence(path: Path) -> None:
-    """None when somebody else led all the time, an error when no answer ever came."""
+def test_wait_timeout_returns_none_on_follower_and_raises_without_agent(path: Path) -> None:
+    """None means that another node led throughout; the error means that no response arrived."""
     with process(path, leads=False):
         assert Client(path).wait(timeout=0.3) is None
     with pytest.raises(AgentUnreachable):
         Client(path).wait(timeout=0.3)
 
 
-def test_a_path_that_is_too_long_is_one_sentence(tmp_path: Path) -> None:
-    """Before anybody is asked."""
+def test_client_rejects_too_long_socket_path(tmp_path: Path) -> None:
+    """The error is raised before any request."""
     with pytest.raises(ConfigurationError, match="107"):
         Client(tmp_path / ("x" * 108))
 
 
-def test_the_library_asks_where_the_command_asks(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """`leader.is_leader()` in a program, `LEADER_SOCKET` in its environment."""
+def test_is_leader_function_uses_leader_socket_variable(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The library finds the socket in the same way as the command."""
     monkeypatch.setenv("LEADER_SOCKET", str(path))
     with process(path):
         assert leader.is_leader()

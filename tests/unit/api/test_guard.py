@@ -1,4 +1,4 @@
-"""How a program joins the agent's guards, and hears that it must end."""
+"""Handover guards: how a program registers with the agent and receives the notification to stop."""
 
 import asyncio
 import socket
@@ -16,14 +16,14 @@ from leader.errors import AgentUnreachable
 from tests.support.polling import until
 
 HEAD = b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n"
-ABOUT = b'{"event": "guarding", "cluster": "prod", "node": "web-1", "lease_ms": 10000}\n'
-ENDS = b'{"event": "ends", "election": "default", "term": 7}\n'
-PATIENCE_NS = 10_000_000_000
+GREETING = b'{"event": "guarding", "cluster": "prod", "node": "web-1", "lease_ms": 10000}\n'
+STOP_EVENT = b'{"event": "ends", "election": "default", "term": 7}\n'
+TIMEOUT_NS = 10_000_000_000
 
 
 @contextmanager
-def saying(path: Path, *parts: bytes, stays: bool = True) -> Iterator[None]:
-    """An agent that sends this to one guard, part by part, and closes unless it stays."""
+def canned_guard_stream(path: Path, *parts: bytes, stays: bool = True) -> Iterator[None]:
+    """Send these parts to one guard, then close the connection unless `stays` is set."""
     left = threading.Event()
 
     def serve() -> None:
@@ -47,14 +47,14 @@ def saying(path: Path, *parts: bytes, stays: bool = True) -> Iterator[None]:
             thread.join()
 
 
-def test_the_first_line_may_come_in_pieces_and_with_more() -> None:
-    """Bytes have no borders."""
-    whole = HEAD + ABOUT
+def test_parse_greeting_handles_partial_input_and_trailing_bytes() -> None:
+    """A byte stream has no message boundaries."""
+    whole = HEAD + GREETING
     assert all(parse_greeting(whole[:length]) is None for length in range(len(whole)))
-    answer = parse_greeting(whole + ENDS)
+    answer = parse_greeting(whole + STOP_EVENT)
     assert answer is not None
     about, rest = answer
-    assert (about.cluster, about.node, about.lease_ms, rest) == ("prod", "web-1", 10_000, ENDS)
+    assert (about.cluster, about.node, about.lease_ms, rest) == ("prod", "web-1", 10_000, STOP_EVENT)
 
 
 @pytest.mark.parametrize(
@@ -68,50 +68,53 @@ def test_the_first_line_may_come_in_pieces_and_with_more() -> None:
         HEAD + b"\xff" * 70_000,
     ],
 )
-def test_what_is_no_guards_stream_is_an_error(tmp_path: Path, answer: bytes) -> None:
-    """Of one kind, for threads and for tasks."""
+def test_guard_rejects_malformed_greeting(tmp_path: Path, answer: bytes) -> None:
+    """The sync and async guards raise the same error."""
     path = tmp_path / "s"
     for join in (
-        lambda: HandoverGuardConnection(str(path), "default", now_ns() + PATIENCE_NS),
-        lambda: asyncio.run(AsyncHandoverGuard.join(str(path), "default", now_ns() + PATIENCE_NS)),
+        lambda: HandoverGuardConnection(str(path), "default", now_ns() + TIMEOUT_NS),
+        lambda: asyncio.run(AsyncHandoverGuard.join(str(path), "default", now_ns() + TIMEOUT_NS)),
     ):
-        with saying(path, answer, stays=False), pytest.raises(AgentUnreachable, match="accepts no job"):
+        with (
+            canned_guard_stream(path, answer, stays=False),
+            pytest.raises(AgentUnreachable, match="accepts no job"),
+        ):
             join()
         path.unlink()
 
 
-def test_what_came_with_the_first_line_is_not_lost(tmp_path: Path) -> None:
-    """An agent that hands over says so in the moment in which a guard joins."""
+def test_guard_receives_stop_event_sent_with_greeting(tmp_path: Path) -> None:
+    """During a handover, the agent sends the stop event as soon as a guard connects."""
     path = tmp_path / "s"
-    with saying(path, HEAD + ABOUT + ENDS):
-        guard = HandoverGuardConnection(str(path), "default", now_ns() + PATIENCE_NS)
+    with canned_guard_stream(path, HEAD + GREETING + STOP_EVENT):
+        guard = HandoverGuardConnection(str(path), "default", now_ns() + TIMEOUT_NS)
         assert guard.must_end()
         guard.close()
     path.unlink()
 
-    async def heard() -> None:
-        guard = await AsyncHandoverGuard.join(str(path), "default", now_ns() + PATIENCE_NS)
+    async def await_stop_event() -> None:
+        guard = await AsyncHandoverGuard.join(str(path), "default", now_ns() + TIMEOUT_NS)
         await guard.must_end()
         guard.close()
 
-    with saying(path, HEAD + ABOUT + ENDS):
-        asyncio.run(heard())
+    with canned_guard_stream(path, HEAD + GREETING + STOP_EVENT):
+        asyncio.run(await_stop_event())
 
 
-def test_a_line_that_comes_in_two_pieces_is_understood(tmp_path: Path) -> None:
-    """And before it nothing must end."""
+def test_guard_parses_stop_event_split_across_writes(tmp_path: Path) -> None:
+    """The job need not stop before the event is complete."""
     path = tmp_path / "s"
-    with saying(path, HEAD + ABOUT, ENDS[:14], ENDS[14:]):
-        guard = HandoverGuardConnection(str(path), "default", now_ns() + PATIENCE_NS)
+    with canned_guard_stream(path, HEAD + GREETING, STOP_EVENT[:14], STOP_EVENT[14:]):
+        guard = HandoverGuardConnection(str(path), "default", now_ns() + TIMEOUT_NS)
         until(guard.must_end, "it is told to end")
         guard.close()
 
 
-def test_the_end_of_the_agent_is_an_error(tmp_path: Path) -> None:
-    """Then nobody knows of the job."""
+def test_guard_raises_when_agent_closes_connection(tmp_path: Path) -> None:
+    """No agent tracks the job after that."""
     path = tmp_path / "s"
-    with saying(path, HEAD + ABOUT, stays=False):
-        guard = HandoverGuardConnection(str(path), "default", now_ns() + PATIENCE_NS)
+    with canned_guard_stream(path, HEAD + GREETING, stays=False):
+        guard = HandoverGuardConnection(str(path), "default", now_ns() + TIMEOUT_NS)
 
         def is_gone() -> bool:
             try:

@@ -1,4 +1,4 @@
-"""A block that runs once per tick, in threads and in tasks: what it asks, is given, and tells at its end."""
+"""`once` blocks in threads and asyncio: the claim request, the tick, and the reported result."""
 
 import asyncio
 import socket
@@ -20,35 +20,35 @@ from leader.errors import AgentUnreachable, LeadershipLost, Refused, Undecided, 
 from tests.support.blocks import BLOCKS, Block
 from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, always, eventually, until
 from tests.unit.api.fakes import FakeSource, serving, thread
-from tests.unit.api.test_client import saying
+from tests.unit.api.test_client import canned_response
 
 
 @pytest.fixture(params=BLOCKS)
 def block(request: pytest.FixtureRequest) -> Block:
-    """A block of each kind."""
+    """Return a sync or an async block runner."""
     return BLOCKS[request.param]
 
 
-def decided(decision: JobClaimDecision | None = JobClaimDecision.YOURS) -> FakeSource:
-    """An agent that decides so, at once."""
+def deciding_source(decision: JobClaimDecision | None = JobClaimDecision.YOURS) -> FakeSource:
+    """Return a fake agent that makes this decision immediately."""
     source = FakeSource(decision=decision)
     source.decides.set()
     return source
 
 
-def nothing(_tick: ClaimedTick | None) -> None:
+def do_nothing(_tick: ClaimedTick | None) -> None:
     """Do nothing."""
 
 
-def never(_tick: ClaimedTick | None) -> None:
-    """Must not be called."""
+def fail_if_entered(_tick: ClaimedTick | None) -> None:
+    """Fail the test, since the block must not run."""
     raise AssertionError("the block was entered")
 
 
-def test_a_tick_that_is_claimed_comes_with_its_token(path: Path, block: Block) -> None:
-    """The agent hears the wishes, stands by the run, and is told its end."""
+def test_claimed_tick_yields_fencing_token_and_reports_result(path: Path, block: Block) -> None:
+    """The agent receives the claim, tracks the run, and receives its result."""
     ticks: list[ClaimedTick | None] = []
-    with thread(path, decided()) as served:
+    with thread(path, deciding_source()) as served:
 
         def work(tick: ClaimedTick | None) -> None:
             ticks.append(tick)
@@ -56,32 +56,30 @@ def test_a_tick_that_is_claimed_comes_with_its_token(path: Path, block: Block) -
 
         block(path, work)
         until(lambda: not served.source.connected, "the agent knows that it has ended")
-    (wish,), (run,) = served.source.wishes, served.source.ended
-    assert ticks == [ClaimedTick("report", "default", "web-1", 4610, utc_iso(wish.tick_ms))]
-    assert (wish.job, wish.election, wish.gap_ms, wish.wait_ms) == ("report", "default", 45_000, 20_000)
-    assert (wish.overlaps, wish.reruns_interrupted) == (True, False)
-    assert (run.state, run.code, run.nonce, run.term) == (RunState.DONE, 0, wish.nonce, 4610)
+    (claim,), (run,) = served.source.wishes, served.source.ended
+    assert ticks == [ClaimedTick("report", "default", "web-1", 4610, utc_iso(claim.tick_ms))]
+    assert (claim.job, claim.election, claim.gap_ms, claim.wait_ms) == ("report", "default", 45_000, 20_000)
+    assert (claim.overlaps, claim.reruns_interrupted) == (True, False)
+    assert (run.state, run.code, run.nonce, run.term) == (RunState.DONE, 0, claim.nonce, 4610)
     assert 0 <= run.duration_ms <= run.age_ms < 30_000
 
 
-def test_all_that_is_said_is_asked_for(path: Path, block: Block) -> None:
-    """In milliseconds; no more time is left to the agent than is left of the patience."""
-    with thread(path, decided()) as served:
+def test_once_options_are_sent_in_claim_request(path: Path, block: Block) -> None:
+    """Durations are in milliseconds, and the agent gets only the remaining wait time."""
+    with thread(path, deciding_source()) as served:
         said = {"gap": 3600.5, "wait": 90, "election": "reports", "overlap": "skip"}
-        block(path, nothing, "mail", rerun_interrupted=True, **said)
-    (wish,) = served.source.wishes
-    assert (wish.job, wish.election, wish.gap_ms) == ("mail", "reports", 3_600_500)
-    assert 80_000 < wish.wait_ms <= 90_000
-    assert (wish.overlaps, wish.reruns_interrupted) == (False, True)
+        block(path, do_nothing, "mail", rerun_interrupted=True, **said)
+    (claim,) = served.source.wishes
+    assert (claim.job, claim.election, claim.gap_ms) == ("mail", "reports", 3_600_500)
+    assert 80_000 < claim.wait_ms <= 90_000
+    assert (claim.overlaps, claim.reruns_interrupted) == (False, True)
 
 
 @pytest.mark.parametrize("decision", [JobClaimDecision.TAKEN, JobClaimDecision.OVERLAPS])
-def test_a_tick_that_is_rightly_not_ours_gives_none(
-    path: Path, block: Block, decision: JobClaimDecision
-) -> None:
-    """And nothing is told of it."""
+def test_taken_or_overlapping_tick_yields_none(path: Path, block: Block, decision: JobClaimDecision) -> None:
+    """No result is reported."""
     ticks: list[ClaimedTick | None] = []
-    with thread(path, decided(decision)) as served:
+    with thread(path, deciding_source(decision)) as served:
         block(path, ticks.append)
     assert ticks == [None]
     assert not served.source.ended
@@ -91,120 +89,120 @@ def test_a_tick_that_is_rightly_not_ours_gives_none(
     ("decision", "told"),
     [(JobClaimDecision.MISSED, "nobody leads default"), (None, "the agent stops or restarts")],
 )
-def test_a_tick_that_nobody_decides_is_an_error(
+def test_undecided_tick_raises_without_entering_block(
     path: Path, block: Block, decision: JobClaimDecision | None, told: str
 ) -> None:
-    """With the agent's sentence; the block is not entered."""
-    with thread(path, decided(decision)), pytest.raises(Undecided, match=told) as caught:
-        block(path, never, wait=0)
+    """The error carries the agent's message."""
+    with thread(path, deciding_source(decision)), pytest.raises(Undecided, match=told) as caught:
+        block(path, fail_if_entered, wait=0)
     assert caught.value.exit_code == 75
 
 
-def test_an_agent_that_ends_undecided_is_asked_again(path: Path, block: Block) -> None:
-    """With the same nonce, until the patience is over."""
-    with thread(path, decided(None)) as served:
-        asked = threading.Thread(target=block, args=(path, nothing))
-        asked.start()
+def test_undecided_claim_is_retried_with_same_nonce(path: Path, block: Block) -> None:
+    """Retries continue until the wait time is over."""
+    with thread(path, deciding_source(None)) as served:
+        caller = threading.Thread(target=block, args=(path, do_nothing))
+        caller.start()
         until(lambda: served.source.wishes, "it has asked")
         served.source.decision = JobClaimDecision.YOURS
-        asked.join()
+        caller.join()
     first, *more = served.source.wishes
     assert more
-    assert {wish.nonce for wish in more} == {first.nonce}
+    assert {claim.nonce for claim in more} == {first.nonce}
     assert len(served.source.ended) == 1
 
 
 @pytest.mark.parametrize("cut", [b"", b"HTTP/1.1 200 OK\r\nLeader-Claim: yours"])
-def test_an_answer_that_is_lost_is_asked_for_again(path: Path, block: Block, cut: bytes) -> None:
-    """The agent was restarted meanwhile: the same nonce, through the next one, even without patience."""
-    with saying(path, cut):
-        asked = threading.Thread(target=block, args=(path, nothing), kwargs={"wait": 0})
-        asked.start()
+def test_lost_claim_response_is_retried_with_restarted_agent(path: Path, block: Block, cut: bytes) -> None:
+    """The retry keeps the nonce, and happens even with a wait time of zero."""
+    with canned_response(path, cut):
+        caller = threading.Thread(target=block, args=(path, do_nothing), kwargs={"wait": 0})
+        caller.start()
     path.unlink()
-    with thread(path, decided()) as served:
-        asked.join()
-    (wish,), (run,) = served.source.wishes, served.source.ended
-    assert (wish.nonce, run.state) == (run.nonce, RunState.DONE)
+    with thread(path, deciding_source()) as served:
+        caller.join()
+    (claim,), (run,) = served.source.wishes, served.source.ended
+    assert (claim.nonce, run.state) == (run.nonce, RunState.DONE)
 
 
-def test_without_an_agent_the_patience_ends(path: Path, block: Block) -> None:
-    """And not later: nobody was asked, so that nothing can be claimed."""
+def test_once_without_agent_fails_after_wait_time(path: Path, block: Block) -> None:
+    """It waits no longer: no request was sent, so the tick cannot have been claimed."""
     asked_ns = now_ns()
     with pytest.raises(AgentUnreachable, match="start `leader agent`"):
-        block(path, never, wait=0.2)
+        block(path, fail_if_entered, wait=0.2)
     assert 0.2 <= (now_ns() - asked_ns) / NS_PER_S < 4
 
 
-def hang_after(monkeypatch: pytest.MonkeyPatch, silence_ns: int, patience_ms: int) -> None:
-    """Have an agent count as hung after such a silence, and one that is not there be waited for so long."""
+def patch_claim_timeouts(monkeypatch: pytest.MonkeyPatch, silence_ns: int, agent_wait_ms: int) -> None:
+    """Set the liveness timeout and the time to wait for a missing agent."""
     for module in (claims, async_client):
         monkeypatch.setattr(module, "LIVENESS_TIMEOUT_NS", silence_ns)
-    monkeypatch.setattr(claims, "DEFAULT_AGENT_WAIT_MS", patience_ms)
+    monkeypatch.setattr(claims, "DEFAULT_AGENT_WAIT_MS", agent_wait_ms)
     monkeypatch.setattr(claims, "LOST_RESPONSE_RETRY_NS", 0)
 
 
-def test_an_agent_that_hangs_is_told_of_however_long_the_gap(
+def test_once_reports_hung_agent_despite_long_gap(
     path: Path, block: Block, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """As one that is stopped: the kernel takes what it is asked, and nothing is ever said."""
-    hang_after(monkeypatch, NS_PER_S // 10, patience_ms=0)
+    """As with a stopped process, the kernel accepts the request and no response follows."""
+    patch_claim_timeouts(monkeypatch, NS_PER_S // 10, agent_wait_ms=0)
     with socket.socket(socket.AF_UNIX) as hung:
         hung.bind(str(path))
         hung.listen()
         with pytest.raises(AgentUnreachable, match="did not answer in time: check whether it is hung"):
-            block(path, never, gap=3600)
+            block(path, fail_if_entered, gap=3600)
 
 
-def test_an_agent_that_hears_out_an_instance_that_hangs_is_waited_for(path: Path) -> None:
-    """For a tenth of the longest lease, however short its patience: the tick may be claimed by then."""
+def test_claim_deadline_allows_for_hung_redis_server(path: Path) -> None:
+    """It exceeds a tenth of the max lease even with a zero wait, since the claim may yet succeed."""
     asking = JobClaimOptions(wait=0).create_attempt(claims.JobInvocation(str(path), "report", "default"))
     assert asking.deadline_ns - now_ns() > claims.MAX_LEASE_MS // 10 * claims.MILLISECOND_NS
 
 
-class Looked(FakeSource):
-    """Counts how often it was asked whether it is there."""
+class LivenessCountingSource(FakeSource):
+    """Counts liveness checks."""
 
-    looks = 0
+    liveness_checks = 0
 
     def alive(self) -> bool:
-        self.looks += 1
+        self.liveness_checks += 1
         return super().alive()
 
 
-def test_an_agent_that_waits_for_a_leader_is_waited_for(
+def test_slow_claim_does_not_time_out_while_agent_is_alive(
     path: Path, block: Block, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It says that it is there, however long the claim takes."""
-    hang_after(monkeypatch, NS_PER_S // 2, patience_ms=3_600_000)
-    source, ticks = Looked(), list[ClaimedTick | None]()
+    """The agent answers liveness checks while it waits for a leader."""
+    patch_claim_timeouts(monkeypatch, NS_PER_S // 2, agent_wait_ms=3_600_000)
+    source, ticks = LivenessCountingSource(), list[ClaimedTick | None]()
     with thread(path, source) as served:
-        asked = threading.Thread(target=block, args=(path, ticks.append), kwargs={"gap": 3600})
-        asked.start()
-        until(lambda: source.looks > 1, "it was asked whether it is there")
+        caller = threading.Thread(target=block, args=(path, ticks.append), kwargs={"gap": 3600})
+        caller.start()
+        until(lambda: source.liveness_checks > 1, "it was asked whether it is there")
         assert not ticks
         served.loop.call_soon_threadsafe(source.decides.set)
-        asked.join()
+        caller.join()
     assert [tick is not None for tick in ticks] == [True]
 
 
-def test_what_is_no_agent_is_told_so(path: Path, block: Block) -> None:
-    """Another program, or an agent that knows no jobs."""
-    with saying(path, b"hello\r\n\r\n"), pytest.raises(AgentUnreachable):
-        block(path, never, wait=0)
+def test_once_rejects_malformed_claim_response(path: Path, block: Block) -> None:
+    """The peer may be another program, or an agent without job support."""
+    with canned_response(path, b"hello\r\n\r\n"), pytest.raises(AgentUnreachable):
+        block(path, fail_if_entered, wait=0)
 
 
-def test_who_may_not_claim_is_told_what_to_do(path: Path, block: Block) -> None:
-    """In the agent's words, and at once."""
-    source = decided()
+def test_unauthorized_claim_raises_refused_with_remedy(path: Path, block: Block) -> None:
+    """The agent's message is raised without a retry."""
+    source = deciding_source()
     source.forbidden = "adduser www-data leader"
     with thread(path, source), pytest.raises(Refused, match="adduser www-data leader"):
-        block(path, never)
+        block(path, fail_if_entered)
 
 
-def test_an_unknown_election_is_told_with_those_that_exist(path: Path, block: Block) -> None:
-    """As for every other question."""
-    with thread(path, decided()), pytest.raises(UnknownElection, match="there is: default, reports"):
-        block(path, never, election="nope")
+def test_once_with_unknown_election_lists_existing_elections(path: Path, block: Block) -> None:
+    """All other requests do the same."""
+    with thread(path, deciding_source()), pytest.raises(UnknownElection, match="there is: default, reports"):
+        block(path, fail_if_entered, election="nope")
 
 
 @pytest.mark.parametrize(
@@ -222,19 +220,19 @@ def test_an_unknown_election_is_told_with_those_that_exist(path: Path, block: Bl
         ({"overlap": "maybe"}, "use allow or skip"),
     ],
 )
-def test_a_wrong_value_is_told_in_one_sentence(
+def test_invalid_once_option_raises_one_line_usage_error(
     path: Path, block: Block, said: dict[str, object], told: str
 ) -> None:
-    """Before anybody is asked."""
+    """The error is raised before any request."""
     with pytest.raises(UsageError, match=told) as caught:
-        block(path, never, **said)
+        block(path, fail_if_entered, **said)
     assert "\n" not in str(caught.value)
 
 
-def test_what_only_the_agent_finds_wrong_is_told_in_its_words(path: Path, block: Block) -> None:
-    """Such as a gap of years."""
-    with thread(path, decided()), pytest.raises(UsageError, match="gap_ms must be"):
-        block(path, never, gap=10.0**9)
+def test_option_rejected_by_agent_raises_usage_error(path: Path, block: Block) -> None:
+    """A gap of years is an example. The error carries the agent's message."""
+    with thread(path, deciding_source()), pytest.raises(UsageError, match="gap_ms must be"):
+        block(path, fail_if_entered, gap=10.0**9)
 
 
 @pytest.mark.parametrize(
@@ -246,11 +244,11 @@ def test_what_only_the_agent_finds_wrong_is_told_in_its_words(path: Path, block:
         (LeadershipLost("lost"), RunState.STOPPED, 75),
     ],
 )
-def test_what_a_block_raises_is_told_and_goes_on(
+def test_exception_in_once_block_is_reported_and_propagates(
     path: Path, error: BaseException, state: RunState, code: int
 ) -> None:
-    """As it is."""
-    with thread(path, decided()) as served:
+    """The exception is not wrapped."""
+    with thread(path, deciding_source()) as served:
         with pytest.raises(type(error)) as caught, Client(path).once("report"):
             raise error
         assert caught.value is error
@@ -270,34 +268,36 @@ def test_what_a_block_raises_is_told_and_goes_on(
         (asyncio.CancelledError(), ("failed", 1)),
     ],
 )
-def test_how_a_block_has_ended(error: BaseException | None, told: tuple[str, int]) -> None:
-    """A program that exits says its code, as to a shell."""
+def test_classify_exit_maps_exception_to_state_and_exit_code(
+    error: BaseException | None, told: tuple[str, int]
+) -> None:
+    """SystemExit gives the exit code that a shell would see."""
     assert classify_exit(error) == told
 
 
-def test_an_agent_that_was_restarted_hears_of_the_run_again(path: Path, block: Block) -> None:
-    """The block goes on, and its end is told to the new one."""
+def test_running_block_reconnects_to_restarted_agent(path: Path, block: Block) -> None:
+    """The block continues, and reports its result to the new agent."""
     agents: list[FakeSource] = []
 
-    def start_again() -> None:
+    def restart_agent() -> None:
         stack.close()
-        agents.append(stack.enter_context(thread(path, decided())).source)
+        agents.append(stack.enter_context(thread(path, deciding_source())).source)
 
     def work(_tick: ClaimedTick | None) -> None:
         until(lambda: agents[0].connected, "the first agent knows")
-        start_again()
+        restart_agent()
         until(lambda: agents[1].connected, "the second agent knows")
 
     with ExitStack() as stack:
-        start_again()
+        restart_agent()
         block(path, work)
-    (wish,), (run,) = agents[0].wishes, agents[1].ended
-    assert (run.nonce, run.term, run.state) == (wish.nonce, 4610, RunState.DONE)
+    (claim,), (run,) = agents[0].wishes, agents[1].ended
+    assert (run.nonce, run.term, run.state) == (claim.nonce, 4610, RunState.DONE)
     assert not agents[0].ended
 
 
-def test_an_end_is_told_to_an_agent_that_comes_back(path: Path, block: Block) -> None:
-    """It is waited for, some seconds."""
+def test_result_report_is_retried_until_agent_returns(path: Path, block: Block) -> None:
+    """The retries last some seconds."""
     left = threading.Event()
 
     def work(_tick: ClaimedTick | None) -> None:
@@ -305,19 +305,19 @@ def test_an_end_is_told_to_an_agent_that_comes_back(path: Path, block: Block) ->
         left.set()
 
     with ExitStack() as stack:
-        stack.enter_context(thread(path, decided()))
+        stack.enter_context(thread(path, deciding_source()))
         told = threading.Thread(target=block, args=(path, work))
         told.start()
         assert left.wait(WAIT_TIMEOUT_S)
         always(told.is_alive, "it goes on trying", 0.3)
-        with thread(path, decided()) as second:
+        with thread(path, deciding_source()) as second:
             told.join()
     assert [run.state for run in second.source.ended] == [RunState.DONE]
 
 
-async def test_a_block_that_is_cancelled_is_told(path: Path) -> None:
-    """As failed; and the cancellation goes on."""
-    async with serving(path, decided()) as served:
+async def test_cancelled_once_block_is_reported_as_failed(path: Path) -> None:
+    """The cancellation propagates."""
+    async with serving(path, deciding_source()) as served:
 
         async def work() -> None:
             async with leader.AsyncClient(path).once("report"):
@@ -331,8 +331,8 @@ async def test_a_block_that_is_cancelled_is_told(path: Path) -> None:
         assert [(run.state, run.code) for run in served.ended] == [(RunState.FAILED, 1)]
 
 
-async def test_other_tasks_go_on_while_a_claim_waits(path: Path) -> None:
-    """And it can be cancelled."""
+async def test_pending_async_claim_does_not_block_event_loop(path: Path) -> None:
+    """The claim can also be cancelled."""
     async with serving(path) as served:
         block = AsyncClient(path).once("report", gap=3600, wait=1800)
         task = asyncio.create_task(block.__aenter__())
@@ -343,9 +343,9 @@ async def test_other_tasks_go_on_while_a_claim_waits(path: Path) -> None:
         assert task.cancelled()
 
 
-async def test_a_block_that_never_waits_leaves_nothing_behind(path: Path) -> None:
-    """No task, no connection."""
-    async with serving(path, decided()) as served:
+async def test_async_once_block_without_await_leaks_no_task_or_connection(path: Path) -> None:
+    """The result is still reported."""
+    async with serving(path, deciding_source()) as served:
         async with AsyncClient(path).once("report") as tick:
             assert tick is not None
         assert [run.state for run in served.ended] == [RunState.DONE]
@@ -353,8 +353,8 @@ async def test_a_block_that_never_waits_leaves_nothing_behind(path: Path) -> Non
         await eventually(lambda: not served.connected)
 
 
-def test_no_thread_is_left_behind(path: Path) -> None:
-    """The one that stood for the run has ended before the end is told."""
-    with thread(path, decided()), Client(path).once("report"):
+def test_once_block_leaks_no_thread(path: Path) -> None:
+    """The thread that holds the run's connection exits before the result is reported."""
+    with thread(path, deciding_source()), Client(path).once("report"):
         assert any(one.name == "leader-once" for one in threading.enumerate())
     assert not any(one.name == "leader-once" for one in threading.enumerate())

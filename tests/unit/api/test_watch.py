@@ -1,4 +1,4 @@
-"""A block that works while this node leads, in a thread's program: told in time, and left in order."""
+"""`Client.run_while_leader`: timely notification of a lost leadership, and a clean exit."""
 
 import threading
 from contextlib import ExitStack
@@ -20,14 +20,14 @@ LEASE_MS = 1000
 MUST_END = {"event": "ends", "election": "default", "term": 4610}
 
 
-def source(**settings: object) -> FakeSource:
-    """An agent with a short lease that is always sure for most of it."""
+def short_lease_source(**settings: object) -> FakeSource:
+    """Return a fake agent with a short lease, most of which is always left."""
     return FakeSource(lease_ms=LEASE_MS, remaining_ms=900, **settings)
 
 
-def test_the_block_knows_its_term_and_its_deadline(path: Path) -> None:
-    """It moves on with each renewal, and the agent knows of the work as long as it goes on."""
-    with thread(path, source()) as served:
+def test_leader_block_exposes_term_and_advancing_deadline(path: Path) -> None:
+    """Each renewal extends the deadline, and the guard is registered while the block runs."""
+    with thread(path, short_lease_source()) as served:
         with Client(path).run_while_leader() as lead:
             assert (lead.election, lead.node, lead.term, lead.reason) == ("default", "web-1", 4610, "")
             assert served.guards() == 1
@@ -39,29 +39,29 @@ def test_the_block_knows_its_term_and_its_deadline(path: Path) -> None:
         until(lambda: served.guards() == 0, "the agent knows that the work has ended")
 
 
-def test_a_hand_over_is_told_at_once_and_waits(path: Path) -> None:
-    """Once, and long before the deadline; what ends by itself after it raises."""
-    told: list[str] = []
-    with thread(path, source()) as served:
+def test_handover_notifies_block_immediately_and_waits_for_its_exit(path: Path) -> None:
+    """`on_loss` is called once, well before the deadline. The block then raises when it exits."""
+    reasons: list[str] = []
+    with thread(path, short_lease_source()) as served:
         with pytest.raises(
             LeadershipLost,
             match=r"term 4610 was lost: this node hands .*; leave the rest of the work to the next leader",
         ) as caught:
-            with Client(path, timeout=5).run_while_leader(on_loss=told.append) as lead:
-                served.tell_guards(MUST_END)
+            with Client(path, timeout=5).run_while_leader(on_loss=reasons.append) as lead:
+                served.notify_guards(MUST_END)
                 assert lead.lost.wait(10)
                 assert lead.remaining() > 0
-                until(lambda: told, "it is told")
+                until(lambda: reasons, "it is told")
                 always(lambda: served.guards() == 1, "the hand-over waits", 0.2)
         until(lambda: served.guards() == 0, "the hand-over goes on")
-    assert told == [lead.reason]
+    assert reasons == [lead.reason]
     assert caught.value.exit_code == 75
 
 
-def test_without_an_answer_the_block_is_told_before_the_deadline(path: Path) -> None:
-    """The agent's end closes the connection, and nobody is there to ask."""
+def test_block_is_notified_before_deadline_when_agent_exits(path: Path) -> None:
+    """The connection closes, and no agent is left to confirm the lease."""
     client = Client(path)
-    with thread(path, source()):
+    with thread(path, short_lease_source()):
         block = client.run_while_leader(grace=0.2)
         lead = block.__enter__()
     assert not lead.lost.is_set()
@@ -71,86 +71,94 @@ def test_without_an_answer_the_block_is_told_before_the_deadline(path: Path) -> 
         block.__exit__(None, None, None)
 
 
-def test_an_agent_that_comes_back_in_time_goes_on(path: Path) -> None:
-    """The work joins it again, and a hand-over waits for it as before."""
-    with thread(path, source()):
+def test_leader_block_survives_quick_agent_restart(path: Path) -> None:
+    """The guard reconnects, so a handover still waits for the block."""
+    with thread(path, short_lease_source()):
         block = Client(path).run_while_leader(grace=0.1)
         lead = block.__enter__()
-    with thread(path, source()) as served:
+    with thread(path, short_lease_source()) as served:
         until(lambda: served.guards() == 1, "the new agent knows of the work")
         always(lambda: not lead.lost.is_set(), "the work goes on", 1.5 * LEASE_MS / 1000)
         block.__exit__(None, None, None)
         until(lambda: served.guards() == 0, "the agent knows that the work has ended")
 
 
-class Overtaken(Client):
-    """Asks an agent that comes back between the attempt to join it and the question, and says no at first."""
+class AgentRestartingClient(Client):
+    """Restarts the agent between a failed guard reconnect and the next query, which gets "not leader"."""
 
     def __init__(self, path: Path, stack: ExitStack) -> None:
         super().__init__(path)
         self.path = path
-        self.is_away = False
+        self.agent_is_down = False
         self._stack = stack
 
     async def _query_leadership(self, election: str, deadline_ns: int) -> LeadershipResponse:
-        if not self.is_away:
+        if not self.agent_is_down:
             return await super()._query_leadership(election, deadline_ns)
-        self.is_away = False
-        self._stack.enter_context(thread(self.path, source()))
+        self.agent_is_down = False
+        self._stack.enter_context(thread(self.path, short_lease_source()))
         return not_leader_response(election)
 
 
-def test_the_no_of_an_agent_that_has_just_come_back_does_not_count(path: Path) -> None:
-    """It has not resumed yet, and the work had no chance to join it before."""
+def test_leader_block_ignores_not_leader_from_just_restarted_agent(path: Path) -> None:
+    """The agent has not resumed its lease yet, and the guard has had no chance to reconnect."""
     with ExitStack() as stack:
-        client = Overtaken(path, stack)
-        with thread(path, source()):
+        client = AgentRestartingClient(path, stack)
+        with thread(path, short_lease_source()):
             block = client.run_while_leader(grace=0.1)
             lead = block.__enter__()
-            client.is_away = True
-        until(lambda: not client.is_away, "it has come back")
+            client.agent_is_down = True
+        until(lambda: not client.agent_is_down, "it has come back")
         always(lambda: not lead.lost.is_set(), "the work goes on", LEASE_MS / 1000)
         block.__exit__(None, None, None)
 
 
-class Late(Overtaken):
-    """Hears the no when nothing is left of the time for the question: `late_ns` later."""
+class DelayedResponseClient(AgentRestartingClient):
+    """Receives "not leader" just as the query's timeout expires, which is `late_ns` later."""
 
     late_ns = 0
 
     async def _query_leadership(self, election: str, deadline_ns: int) -> LeadershipResponse:
-        was_away, answer = self.is_away, await super()._query_leadership(election, deadline_ns)
-        if was_away:
+        was_down, answer = self.agent_is_down, await super()._query_leadership(election, deadline_ns)
+        if was_down:
             self.late_ns = deadline_ns - now_ns()
         return answer
 
 
-def test_a_no_that_comes_late_leaves_time_to_join(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """An agent that has just come back answers first what waited for it."""
+def test_guard_can_reconnect_after_late_not_leader_response(
+    path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A restarted agent first answers the requests that were queued for it."""
     with ExitStack() as stack:
-        client = Late(path, stack)
+        client = DelayedResponseClient(path, stack)
         for module in (fastpath, watch):
             monkeypatch.setattr(module, "now_ns", lambda: now_ns() + client.late_ns)
         with thread(path, FakeSource(lease_ms=600_000, remaining_ms=540_000)):
             block = client.run_while_leader()
             lead = block.__enter__()
-            client.is_away = True
+            client.agent_is_down = True
         until(lambda: client.late_ns, "it has come back")
         always(lambda: not lead.lost.is_set(), "the work goes on", LEASE_MS / 1000)
         block.__exit__(None, None, None)
 
 
-def test_another_term_ends_the_work(path: Path) -> None:
-    """Though it is this node that leads."""
-    with thread(path, source()) as served, pytest.raises(LeadershipLost, match="with term 4611 now"):
+def test_new_term_ends_leader_block(path: Path) -> None:
+    """This holds although the same node still leads."""
+    with (
+        thread(path, short_lease_source()) as served,
+        pytest.raises(LeadershipLost, match="with term 4611 now"),
+    ):
         with Client(path).run_while_leader() as lead:
             served.source.term = 4611
             assert lead.lost.wait(10)
 
 
-def test_a_no_alone_ends_the_work_by_the_deadline_only(path: Path) -> None:
-    """While the agent knows of the work."""
-    with thread(path, source()) as served, pytest.raises(LeadershipLost, match="no longer certain"):
+def test_not_leader_response_ends_block_only_near_deadline(path: Path) -> None:
+    """This applies while the guard is connected."""
+    with (
+        thread(path, short_lease_source()) as served,
+        pytest.raises(LeadershipLost, match="no longer certain"),
+    ):
         with Client(path).run_while_leader(grace=0.2) as lead:
             deadline = lead.deadline
             served.source.leads = False
@@ -159,58 +167,59 @@ def test_a_no_alone_ends_the_work_by_the_deadline_only(path: Path) -> None:
             assert lead.remaining() <= 0.2
 
 
-def test_what_the_block_raises_goes_on_as_it_is(path: Path) -> None:
-    """Whether or not the leadership was lost."""
-    with thread(path, source()) as served:
+def test_exception_in_leader_block_propagates_unchanged(path: Path) -> None:
+    """This holds whether or not leadership was lost."""
+    with thread(path, short_lease_source()) as served:
         with pytest.raises(ZeroDivisionError), Client(path).run_while_leader():
             raise ZeroDivisionError
         until(lambda: served.guards() == 0, "it has left")
         with pytest.raises(ZeroDivisionError), Client(path).run_while_leader() as lead:
-            served.tell_guards(MUST_END)
+            served.notify_guards(MUST_END)
             assert lead.lost.wait(10)
             raise ZeroDivisionError
 
 
-def test_what_on_loss_raises_is_reported_and_harms_nothing(
-    path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """As in any thread, and at once."""
+def test_exception_in_on_loss_goes_to_thread_excepthook(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """It is reported immediately, and the block still raises LeadershipLost."""
     reported: list[str] = []
     monkeypatch.setattr(threading, "excepthook", lambda report: reported.append(report.exc_type.__name__))
 
     def fail(_reason: str) -> None:
         raise ZeroDivisionError
 
-    with thread(path, source()) as served, pytest.raises(LeadershipLost):
+    with thread(path, short_lease_source()) as served, pytest.raises(LeadershipLost):
         with Client(path).run_while_leader(on_loss=fail):
-            served.tell_guards(MUST_END)
+            served.notify_guards(MUST_END)
             until(lambda: reported, "it is reported")
     assert reported == ["ZeroDivisionError"]
 
 
-def test_a_watch_that_cannot_go_on_is_a_loss(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Nobody may work unwatched."""
+def test_lease_monitor_crash_raises_leadership_lost(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Work must not continue unmonitored."""
     reported: list[object] = []
     monkeypatch.setattr(threading, "excepthook", reported.append)
     client = Client(path)
-    with thread(path, source()), pytest.raises(LeadershipLost, match="monitoring the lease failed"):
+    with (
+        thread(path, short_lease_source()),
+        pytest.raises(LeadershipLost, match="monitoring the lease failed"),
+    ):
         with client.run_while_leader() as lead:
             monkeypatch.setattr(lead._policy, "record_response", None)
             assert lead.lost.wait(10)
     assert len(reported) == 1
 
 
-def test_who_does_not_lead_waits_no_longer_than_it_said(path: Path) -> None:
-    """Once, if it said nothing; and the agent is not left with a guard."""
-    with thread(path, source(leads=False)) as served:
+def test_run_while_leader_times_out_on_follower(path: Path) -> None:
+    """A zero timeout tries once, and no guard stays registered."""
+    with thread(path, short_lease_source(leads=False)) as served:
         for timeout in (0, 0.2):
             with pytest.raises(TimeoutError, match=r"did not lead default within 0\S* s: web-2 leads it"):
                 Client(path).run_while_leader(timeout=timeout).__enter__()
         assert served.guards() == 0
 
 
-def test_it_begins_when_this_node_leads(path: Path) -> None:
-    """Without a time it waits for ever, and an agent that is down is waited for too."""
+def test_run_while_leader_without_timeout_waits_for_leadership(path: Path) -> None:
+    """It also waits for an agent that is down."""
     terms: list[int] = []
 
     def work() -> None:
@@ -219,40 +228,40 @@ def test_it_begins_when_this_node_leads(path: Path) -> None:
 
     worker = threading.Thread(target=work)
     worker.start()
-    with thread(path, source(leads=False)) as served:
+    with thread(path, short_lease_source(leads=False)) as served:
         served.source.term = 5000
         served.source.leads = True
         worker.join(30)
     assert terms == [5000]
 
 
-def test_no_agent_and_no_election_are_said_as_ever(path: Path) -> None:
-    """Patience ended without any answer is not a no."""
+def test_run_while_leader_reports_missing_agent_and_unknown_election(path: Path) -> None:
+    """A timeout without any response does not mean "not leader"."""
     with pytest.raises(AgentUnreachable, match="start `leader agent`"):
         Client(path).run_while_leader(timeout=0.2).__enter__()
     with thread(path), pytest.raises(UnknownElection, match="there is: default, reports"):
         Client(path).run_while_leader("nope").__enter__()
 
 
-def test_a_grace_has_to_leave_room_for_a_late_renewal(path: Path) -> None:
-    """As with `leader run`; and nothing is left with the agent."""
-    with thread(path, source()) as served:
+def test_grace_outside_zero_to_half_lease_is_rejected(path: Path) -> None:
+    """As in `leader run`, a late renewal needs the other half. No guard stays registered."""
+    with thread(path, short_lease_source()) as served:
         for grace in (-0.001, 0.501, float("nan"), float("inf")):
             with pytest.raises(UsageError, match="half of the lease, 1s"):
                 Client(path).run_while_leader(grace=grace).__enter__()
         until(lambda: served.guards() == 0, "it has left")
 
 
-@pytest.mark.parametrize("went_on", [True, False])
-def test_work_that_ended_after_the_deadline_asks_once_more(path: Path, *, went_on: bool) -> None:
-    """A program that stood still may have been overtaken; if the agent renewed all the time, it was not."""
+@pytest.mark.parametrize("still_leader", [True, False])
+def test_block_ending_after_deadline_rechecks_leadership(path: Path, *, still_leader: bool) -> None:
+    """Another node may have led while the program stalled, unless the agent kept renewing the lease."""
     slow = FakeSource(lease_ms=60_000, remaining_ms=50_000)
     with thread(path, slow) as served:
         block = Client(path).run_while_leader()
         lead = block.__enter__()
-        served.source.leads = went_on
+        served.source.leads = still_leader
         lead._policy.until_ns = now_ns() - 1
-        if went_on:
+        if still_leader:
             block.__exit__(None, None, None)
         else:
             with pytest.raises(LeadershipLost, match="the deadline passed"):

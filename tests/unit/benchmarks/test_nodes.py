@@ -8,8 +8,8 @@ import pytest
 from tests.benchmarks.nodes import Cluster, Node
 
 
-def test_the_stream_of_an_agent_that_has_ended_is_read_once(tmp_path: Path) -> None:
-    """It could be read for ever; whoever observes at real-time priority would keep a core from the others."""
+def test_event_stream_of_exited_agent_is_unregistered(tmp_path: Path) -> None:
+    """Otherwise it stays readable, and an observer at real-time priority would monopolize a core."""
     cluster = Cluster(tmp_path, [], "2s")
     ours, theirs = socket.socketpair()
     node = cluster.nodes["a"] = Node("a", tmp_path, tmp_path, tmp_path, stream=ours)

@@ -1,4 +1,4 @@
-"""Tests of the benchmarks' peers: any processes of which one says that it leads; here, those of `flock`."""
+"""Benchmark peers are processes of which one announces that it leads. These tests use `flock`."""
 
 import os
 import signal
@@ -10,12 +10,12 @@ from tests.support.polling import until
 
 
 def command(lock: Path, then: str) -> list[str]:
-    """Wait for a lock, say so, and do this; the lock is free once that process is gone."""
+    """Return a command that takes a lock, prints "leads" and runs `then`. Its exit frees the lock."""
     return ["flock", "--no-fork", str(lock), "sh", "-c", f"echo leads; {then}"]
 
 
-def test_a_leader_that_is_killed_is_followed_by_another_and_replaced(tmp_path: Path) -> None:
-    """The time runs until the next one says that it leads; as many as before are left."""
+def test_killed_peer_leader_fails_over_and_is_replaced(tmp_path: Path) -> None:
+    """The time is measured until the next leader announces itself. The peer count stays the same."""
     with Peers(command(tmp_path / "lock", "exec sleep 60"), 3) as peers:
         first, *others = peers.pids
         assert peers.replaced(signal.SIGKILL, 0) > 0
@@ -25,16 +25,16 @@ def test_a_leader_that_is_killed_is_followed_by_another_and_replaced(tmp_path: P
         assert len(peers.pids) == 3
 
 
-def test_a_leader_that_ends_unasked_is_replaced_while_they_are_left_alone(tmp_path: Path) -> None:
-    """Each one that leads ends at once, and still a signal finds a leader."""
+def test_peer_leader_that_exits_while_idle_is_replaced(tmp_path: Path) -> None:
+    """The first leader exits immediately, and the signal still finds a leader."""
     once = f"test -e {tmp_path}/ended && exec sleep 60; touch {tmp_path}/ended"
     with Peers(command(tmp_path / "lock", once), 2) as peers:
         assert peers.replaced(signal.SIGKILL, 0.1) > 0
         assert len(peers.pids) == 2
 
 
-def test_one_that_says_late_that_it_led_and_ends_hides_no_leader(tmp_path: Path) -> None:
-    """What two of them say is not always read in the order in which they said it."""
+def test_late_announcement_of_exited_peer_does_not_hide_leader(tmp_path: Path) -> None:
+    """The output of two peers is not always read in the order in which it was written."""
     first, second = tmp_path / "first", tmp_path / "second"
     late = f"until test -e {second}; do sleep 0.01; done; echo leads"
     command = f"mkdir {first} 2>&- && {{ {late}; exit; }}; echo leads; touch {second}; exec sleep 60"
@@ -43,8 +43,8 @@ def test_one_that_says_late_that_it_led_and_ends_hides_no_leader(tmp_path: Path)
         assert peers.replaced(signal.SIGKILL, 0.5) > 0
 
 
-def test_who_observes_goes_first_for_as_long_as_it_does() -> None:
-    """Where it may not, nothing changes, and a row will say so."""
+def test_realtime_priority_applies_only_inside_context() -> None:
+    """Without permission the priority is unchanged, and the result row says so."""
     usual = os.sched_getscheduler(0)
     with realtime_priority() as may:
         assert os.sched_getscheduler(0) == (REALTIME_POLICY if may else usual)
@@ -54,8 +54,8 @@ def test_who_observes_goes_first_for_as_long_as_it_does() -> None:
     )
 
 
-def test_who_takes_the_place_of_one_that_ended_has_no_precedence(tmp_path: Path) -> None:
-    """Not even where it is started while its group is observed."""
+def test_replacement_peer_does_not_inherit_realtime_priority(tmp_path: Path) -> None:
+    """This holds even if it starts while its group is being observed."""
     once = f"test -e {tmp_path}/ended && exec sleep 60; touch {tmp_path}/ended"
     usual = os.sched_getscheduler(0)
     with Peers(command(tmp_path / "lock", once), 2) as peers:

@@ -1,4 +1,4 @@
-"""Tests of how `make bench` runs its steps: which, for how long, and what becomes of one that fails."""
+"""How `make bench` selects and schedules its steps, and handles one that fails."""
 
 import os
 import signal
@@ -21,14 +21,14 @@ SESSION = "Session(Path(), False, None, '2026-01-02 03:04', 'a machine', 'versio
 
 @pytest.fixture
 def programs(tmp_path: Path) -> Path:
-    """A place for programs that are run as those of the benchmarks are."""
+    """Return a directory for fake benchmark programs."""
     package = tmp_path / "tests" / "benchmarks"
     package.mkdir(parents=True)
     return package
 
 
 def run_together(directory: Path, steps: str, before: str = "") -> None:
-    """Run them as one group, in a process of its own, since that kills all that descends from it."""
+    """Run the steps as one group. This needs a subprocess, since the runner kills all descendants."""
     program = (
         "from pathlib import Path\n"
         "from leader.jobs.processes import adopt_orphans\n"
@@ -41,15 +41,15 @@ def run_together(directory: Path, steps: str, before: str = "") -> None:
     subprocess.run([sys.executable, "-c", program], cwd=directory, env=environment, check=True)
 
 
-def kept(directory: Path, slug: str) -> tuple[Run, list[Row]]:
-    """What is known of a step after that."""
+def saved_step(directory: Path, slug: str) -> tuple[Run, list[Row]]:
+    """Return the saved run and rows of a step."""
     found = load_step(directory, slug)
     assert found is not None
     return found[0], list(found[1])
 
 
-def test_all_burdens_at_once_and_all_that_peers_have_too_come_first_and_within_70_minutes() -> None:
-    """What is left out for want of time is what the agent is compared with nobody in."""
+def test_load_steps_and_peer_comparisons_fit_into_70_minutes() -> None:
+    """A time limit drops only steps that compare the agent with no peer."""
     (load,) = [group for group in PLAN if group[0].program == "load"]
     assert len(load) == 4
     assert minutes_of(load, quick=False) >= 15
@@ -59,8 +59,8 @@ def test_all_burdens_at_once_and_all_that_peers_have_too_come_first_and_within_7
     assert groups_within(PLAN, 0.5, quick=False) == []
 
 
-def test_steps_are_chosen_by_program_or_by_name_and_a_quick_run_leaves_out_the_long_ones() -> None:
-    """Those of a group stay side by side."""
+def test_steps_are_selected_by_program_or_name_and_quick_skips_long_ones() -> None:
+    """The steps of a group stay together."""
     assert [step for group in select_groups([], quick=False) for step in group] == list(STEPS)
     assert {step.program for group in select_groups(["failover"], quick=False) for step in group} == {
         "failover"
@@ -70,8 +70,8 @@ def test_steps_are_chosen_by_program_or_by_name_and_a_quick_run_leaves_out_the_l
     assert select_groups(["failover-among-20"], quick=True) == []
 
 
-def test_the_timetable_says_when_each_group_begins_and_what_it_takes_in_all() -> None:
-    """Steps side by side take as long as the longest of them."""
+def test_timetable_shows_group_start_times_and_total() -> None:
+    """A group of parallel steps takes as long as its longest step."""
     groups = [(Step("one", minutes=61),), (Step("two", minutes=2), Step("three", minutes=4.5))]
     assert timetable(groups, quick=False).splitlines() == [
         "begins  minutes  what",
@@ -81,16 +81,14 @@ def test_the_timetable_says_when_each_group_begins_and_what_it_takes_in_all() ->
     ]
 
 
-def test_rows_of_steps_side_by_side_are_kept_whether_they_reach_their_goals_or_fail(
-    programs: Path, tmp_path: Path
-) -> None:
-    """One that fails keeps the rows that it has measured, and a row says why it failed."""
+def test_parallel_steps_save_rows_after_missed_goal_or_failure(programs: Path, tmp_path: Path) -> None:
+    """A failed step keeps the rows that it measured, and an extra row gives the cause."""
     (programs / "good.py").write_text(f"{RECORDS}; raise SystemExit({MISSED})")
     (programs / "bad.py").write_text(f"{RECORDS}; raise OSError('no room')")
     run_together(tmp_path, "Step('good'), Step('bad')")
-    run, rows = kept(tmp_path, "good")
+    run, rows = saved_step(tmp_path, "good")
     assert (run.code, run.beside, [row.case for row in rows]) == (MISSED, ("bad",), ["c"])
-    run, rows = kept(tmp_path, "bad")
+    run, rows = saved_step(tmp_path, "bad")
     assert (run.is_complete, run.beside) == (False, ("good",))
     assert [(row.case, row.how) for row in rows] == [
         ("c", "absent: x"),
@@ -99,10 +97,8 @@ def test_rows_of_steps_side_by_side_are_kept_whether_they_reach_their_goals_or_f
     assert {path.suffix for path in (tmp_path / "data").iterdir()} == {".jsonl"}
 
 
-def test_a_step_that_runs_far_too_long_is_ended_with_all_that_it_started(
-    programs: Path, tmp_path: Path
-) -> None:
-    """It may unwind first; a process that it left in a session of its own is killed."""
+def test_timed_out_step_is_stopped_with_all_descendants(programs: Path, tmp_path: Path) -> None:
+    """The step may clean up first. A process that it left in another session is killed."""
     child = "import signal; signal.pause()"
     (programs / "long.py").write_text(
         "import os, signal, subprocess, sys\n"
@@ -121,7 +117,7 @@ def test_a_step_that_runs_far_too_long_is_ended_with_all_that_it_started(
         before="running.PROGRESS_INTERVAL_S = 0.1\n"
         "running.StepProcess.left_s = property(lambda step: 0 if Path('child').exists() else 60)",
     )
-    run, rows = kept(tmp_path, "long")
+    run, rows = saved_step(tmp_path, "long")
     assert run.code == -signal.SIGINT
     assert (tmp_path / "unwound").exists()
     assert [row.how for row in rows] == ["absent: x", "failed: it took too long"]
@@ -129,7 +125,7 @@ def test_a_step_that_runs_far_too_long_is_ended_with_all_that_it_started(
         os.kill(int((tmp_path / "child").read_text()), 0)
 
 
-def test_a_step_is_told_its_own_words() -> None:
-    """In full and quick; a step without quick words has no part in a quick run."""
+def test_step_command_depends_on_quick_mode() -> None:
+    """A step without quick arguments is left out of a quick run."""
     step = Step("one", words=("a",), quick=("b",))
     assert (step.command(quick=False), step.command(quick=True)) == (("a",), ("b",))

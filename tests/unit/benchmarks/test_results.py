@@ -1,4 +1,4 @@
-"""Tests of what `make bench` makes of what it measured: the table, the page, the picture."""
+"""The table, page and chart that `make bench` generates from its measurements."""
 
 from dataclasses import replace
 from pathlib import Path
@@ -33,46 +33,46 @@ CRASHES, IS_LEADER = "failover-lease-2-s", "is-leader"
 
 
 def run_of(step: str, *, whole: str = "2026-01-02 03:04", quick: bool = False, code: int = 0) -> Run:
-    """A run of that step."""
+    """Build a run of this step."""
     return Run(step, whole, "2026-01-02 03:05", 90.0, 0.25, quick, code, (), "a machine", "versions")
 
 
-SOME = Results((run_of(IS_LEADER), run_of(CRASHES)), (SLOW, OURS, THEIRS, ABSENT))
+RESULTS = Results((run_of(IS_LEADER), run_of(CRASHES)), (SLOW, OURS, THEIRS, ABSENT))
 
 
-def kept(directory: Path) -> Path:
-    """A directory that these were kept in."""
+def save_examples(directory: Path) -> Path:
+    """Save the example results in this directory, and return it."""
     save_step(directory, run_of(CRASHES), as_lines((OURS, THEIRS, ABSENT)))
     save_step(directory, run_of(IS_LEADER), as_lines((SLOW,)))
     return directory
 
 
-def test_a_peer_is_shown_as_a_multiple_of_the_own_figure_in_the_same_case() -> None:
-    """The own row and an absent peer have no ratio."""
-    assert ratios(SOME.rows) == ["", "", "2.50 x", ""]
+def test_peer_ratio_is_relative_to_own_figure_of_same_case() -> None:
+    """This project's row and an absent peer have no ratio."""
+    assert ratios(RESULTS.rows) == ["", "", "2.50 x", ""]
 
 
-def test_a_row_shows_peers_goal_and_the_version_it_was_measured_on() -> None:
+def test_page_row_shows_peers_goal_and_measured_version() -> None:
     """The version comes from the row's own step, and an absent peer is named."""
     older = replace(run_of(CRASHES), versions="leader 0.1.0 (abc, changed), etcd 3.4")
-    text = page((run_of(IS_LEADER), older), SOME.rows)
+    text = page((run_of(IS_LEADER), older), RESULTS.rows)
     peers = "etcd 3.4: 2,000 ms; another: absent: apt install another"
     assert f"| 800 ms | {peers} | ≤ 1,100 ms: met | 0.1.0 (abc, changed), machine 1 |" in text
     assert "- Machine 1: a machine\n- Software: etcd 3.4\n" in text
 
 
-def test_the_page_names_quick_and_failed_steps() -> None:
+def test_results_page_lists_quick_and_failed_steps() -> None:
     """Their figures are less reliable, or missing."""
-    assert "QUICK" not in page(SOME.runs, SOME.rows)
-    lines = page((run_of(CRASHES), run_of(IS_LEADER, quick=True, code=1)), SOME.rows).splitlines()
+    assert "QUICK" not in page(RESULTS.runs, RESULTS.rows)
+    lines = page((run_of(CRASHES), run_of(IS_LEADER, quick=True, code=1)), RESULTS.rows).splitlines()
     assert "- Measured with few repetitions (`QUICK=1`): is-leader" in lines
     assert "- Failed, so figures are missing: is-leader" in lines
 
 
-def test_a_missed_goal_is_listed_even_without_a_published_row() -> None:
+def test_missed_goal_is_listed_even_without_published_row() -> None:
     """The selection of rows cannot hide a bad result."""
     assert "- Other missed goals: is_leader, unpublished: 210 ms (goal ≤ 150 ms)" in page(
-        SOME.runs, SOME.rows
+        RESULTS.runs, RESULTS.rows
     )
 
 
@@ -85,29 +85,29 @@ def test_every_published_row_has_data() -> None:
         assert entry.figures[0] in {figure.name for figure in row.figures}
 
 
-def test_rows_of_one_case_stand_together_wherever_they_were_told() -> None:
-    """A peer that was measured later is shown beside the own row."""
+def test_rows_are_grouped_by_case_regardless_of_order() -> None:
+    """A peer that was measured later is shown beside this project's row."""
     assert group_by_case([OURS, SLOW, THEIRS]) == [OURS, THEIRS, SLOW]
 
 
-def test_the_table_for_a_terminal_is_aligned_part_by_part() -> None:
+def test_terminal_table_is_aligned_within_each_part() -> None:
     """Each column begins at the same place in all lines of a part."""
-    *_, heading, columns, first, second, _ = render_table(SOME.rows).splitlines()
+    *_, heading, columns, first, second, _ = render_table(RESULTS.rows).splitlines()
     assert heading == "failover"
     assert columns.index("who") == first.index(OWN, len(CASE)) == second.index("etcd")
 
 
-def test_results_come_back_as_they_were_kept_and_a_step_that_is_run_again_is_replaced(tmp_path: Path) -> None:
+def test_saved_results_round_trip_and_rerun_replaces_step(tmp_path: Path) -> None:
     """The rows of other steps stay, in the order of the plan."""
-    assert load(kept(tmp_path)) == SOME
+    assert load(save_examples(tmp_path)) == RESULTS
     faster = Row("is_leader", "unpublished", OWN, (Figure("p50", 100.0, "ms", most=150.0),))
     save_step(tmp_path, run_of(IS_LEADER), as_lines((faster,)))
     assert load(tmp_path).rows == (faster, OURS, THEIRS, ABSENT)
     assert load(tmp_path / "nowhere") == Results()
 
 
-def test_a_step_need_not_be_run_again_by_the_same_versions_on_the_same_machine(tmp_path: Path) -> None:
-    """A missed goal is a result; a failure is none, and neither is a quick run for a full one."""
+def test_saved_step_is_reused_only_for_same_versions_and_machine(tmp_path: Path) -> None:
+    """A missed goal is reusable. A failure is not, and a quick run does not replace a full one."""
     here = {"machine": "a machine", "versions": "versions"}
     for code, serves in ((0, True), (MISSED, True), (1, False), (-2, False)):
         save_step(tmp_path, run_of(IS_LEADER, code=code), "")
@@ -119,17 +119,17 @@ def test_a_step_need_not_be_run_again_by_the_same_versions_on_the_same_machine(t
     assert load_step(tmp_path, CRASHES) is None
 
 
-def test_the_picture_has_a_bar_for_each_contender_as_long_as_its_figure(tmp_path: Path) -> None:
-    """The longest one fills the room; what is absent has none."""
-    save(kept(tmp_path))
+def test_chart_has_one_bar_per_measured_contender(tmp_path: Path) -> None:
+    """The longest bar fills the width, and an absent peer has none."""
+    save(save_examples(tmp_path))
     picture = (tmp_path / PICTURE).read_text()
     assert picture.count("<rect") == 2
     assert 'class="own"' in picture
     assert ">2,000 ms</text>" in picture
 
 
-def test_page_and_picture_are_what_the_program_makes_of_the_data(tmp_path: Path) -> None:
-    """Nobody edits them by hand; where nothing was measured yet, there are none."""
+def test_committed_page_and_chart_match_the_data(tmp_path: Path) -> None:
+    """They are never edited by hand, and do not exist without data."""
     assert (HERE / DATA).exists() == (HERE / PAGE).exists() == (HERE / PICTURE).exists()
     if (HERE / DATA).exists():
         (tmp_path / DATA).symlink_to(HERE / DATA)
@@ -138,37 +138,37 @@ def test_page_and_picture_are_what_the_program_makes_of_the_data(tmp_path: Path)
             assert (HERE / name).read_text() == (tmp_path / name).read_text()
 
 
-def test_each_file_of_results_belongs_to_a_step_of_the_plan() -> None:
-    """What a step left that is no more would never be shown, nor replaced."""
+def test_each_result_file_belongs_to_a_planned_step() -> None:
+    """The file of a removed step would never be shown or replaced."""
     slugs = {step.slug for step in STEPS}
     assert len(slugs) == len(STEPS)
     assert {path.name.removesuffix(".jsonl") for path in (HERE / DATA).glob("*")} <= slugs
 
 
-def test_a_spread_tells_median_percentile_worst_and_count() -> None:
-    """Of a hundred, the 99th percentile is the last but one; a goal belongs to one of them."""
+def test_latency_figures_are_median_p99_max_and_count() -> None:
+    """The 99th percentile of 100 values is the second largest. A goal applies to one figure."""
     p50, p99, worst, of = latency_figures([float(value) for value in range(1, 101)], p99=98.0)
     assert (p50.value, p99.value, worst.value, of.value) == (50.5, 99.0, 100.0, 100)
     assert (p50.reached, p99.reached) == (None, False)
     assert exit_code() == 0, "only a row that is recorded counts"
 
 
-def burdened(burden: str, *lost: int) -> list[Row]:
-    """What leases of 1, 2 and 5 s lost under a burden."""
+def lost_leadership_rows(burden: str, *lost: int) -> list[Row]:
+    """Build rows with the leaderships lost at leases of 1, 2 and 5 s under one load."""
     return [
         Row("load", f"{burden}: lease {lease} s", OWN, (Figure("lost", count, "leaderships"),))
         for lease, count in zip((1, 2, 5), lost, strict=True)
     ]
 
 
-def test_the_lowest_stable_lease_lost_nothing_under_any_burden_and_neither_did_a_longer_one() -> None:
-    """It is made of all burdens; an absent one says nothing."""
+def test_lowest_stable_lease_has_no_losses_at_or_above_it() -> None:
+    """All kinds of load count, except those that were not measured."""
     absent = Row("load", "1 % of packets lost", OWN, (), "absent: a network namespace needs root")
-    calm, busy = burdened("disk busy", 0, 0, 0), burdened("cores busy", 3, 0, 0)
+    calm, busy = lost_leadership_rows("disk busy", 0, 0, 0), lost_leadership_rows("cores busy", 3, 0, 0)
     (lowest,) = lowest_lease([*busy, *calm, absent, OURS])
     assert [str(figure) for figure in lowest.figures] == ["lease 2 s"]
     assert lowest.how == "under cores busy, disk busy; tried were 1, 2, 5 s"
-    (lowest,) = lowest_lease(burdened("cores busy", 0, 0, 1))
+    (lowest,) = lowest_lease(lost_leadership_rows("cores busy", 0, 0, 1))
     assert lowest.figures == ()
     assert lowest.how.startswith("none: ")
     assert lowest_lease([absent]) == []

@@ -23,7 +23,7 @@ FILLED_IN = (
 
 
 def run(*arguments: str) -> str:
-    """What the command prints; an error of ours is raised, as the entry point gets it."""
+    """Return the command's output. A LeaderError is raised, as the entry point would receive it."""
     result = CliRunner().invoke(app, arguments)
     if isinstance(result.exception, LeaderError):
         raise result.exception
@@ -33,19 +33,19 @@ def run(*arguments: str) -> str:
 
 @pytest.fixture
 def file(tmp_path: Path) -> Path:
-    """A path for a configuration, in a folder that is not there yet."""
+    """Return a configuration path in a directory that does not exist yet."""
     return tmp_path / "etc" / "leader.toml"
 
 
 def fill_in(file: Path) -> None:
-    """Do what the written file asks for: list the servers."""
+    """Uncomment the list of servers in the generated file."""
     text = file.read_text()
     assert FILLED_IN[0] in text
     file.write_text(text.replace(*FILLED_IN))
 
 
-def test_what_init_writes_passes_check_once_it_is_filled_in(file: Path) -> None:
-    """And not before: the list of servers is nobody's to guess."""
+def test_generated_config_passes_check_once_servers_are_listed(file: Path) -> None:
+    """It fails before that, since the servers have no default."""
     assert f"leader config check --config {file}" in run("init", "--config", str(file))
     with pytest.raises(ConfigurationError, match="must list the URL of at least one"):
         run("check", "--config", str(file))
@@ -56,8 +56,8 @@ def test_what_init_writes_passes_check_once_it_is_filled_in(file: Path) -> None:
     assert "note:" not in said
 
 
-def test_all_that_is_commented_out_in_the_written_file_is_right_too(file: Path) -> None:
-    """With every # before a key taken away, only the files that it names are missing."""
+def test_commented_out_keys_in_generated_config_are_valid(file: Path) -> None:
+    """With all keys uncommented, the only errors are the missing files that they name."""
     run("init", "--config", str(file))
     fill_in(file)
     lines = [
@@ -77,15 +77,15 @@ def test_all_that_is_commented_out_in_the_written_file_is_right_too(file: Path) 
 
 
 def is_toml(line: str) -> bool:
-    """Whether a line says something in TOML."""
+    """Return whether the line is TOML that defines something."""
     try:
         return bool(tomllib.loads(line))
     except tomllib.TOMLDecodeError:
         return False
 
 
-def test_init_does_not_overwrite_unless_it_is_told_to(file: Path) -> None:
-    """What somebody filled in is worth a question."""
+def test_init_overwrites_existing_file_only_with_force(file: Path) -> None:
+    """The file may contain the user's edits."""
     run("init", "--config", str(file))
     file.write_text("mine")
     with pytest.raises(Refused, match="already exists: --force overwrites it"):
@@ -95,15 +95,15 @@ def test_init_does_not_overwrite_unless_it_is_told_to(file: Path) -> None:
     assert "[quorum]" in file.read_text()
 
 
-def test_init_where_nothing_can_be_written_says_what_to_do(tmp_path: Path) -> None:
-    """A file stands where a folder should be."""
+def test_init_to_unwritable_path_suggests_config_option(tmp_path: Path) -> None:
+    """The parent directory is a regular file."""
     (tmp_path / "etc").touch()
     with pytest.raises(Refused, match=r"cannot be written .*--config"):
         run("init", "--config", str(tmp_path / "etc" / "leader.toml"))
 
 
 def test_check_prints_notes_and_raises_problems(file: Path) -> None:
-    """A note is no failure; a problem ends with exit code 78."""
+    """A note is not a failure; a problem gives exit code 78."""
     run("init", "--config", str(file))
     fill_in(file)
     file.write_text(file.read_text().replace('"redis://', '"redis://:secret@', 1) + "\n[api]\n")
@@ -115,7 +115,7 @@ def test_check_prints_notes_and_raises_problems(file: Path) -> None:
 
 
 def test_show_prints_toml_without_passwords(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """As it is in effect, the environment included."""
+    """It prints the effective configuration, including environment overrides."""
     run("init", "--config", str(file))
     monkeypatch.setenv("LEADER_QUORUM", "redis://:topsecret@10.0.0.1")
     monkeypatch.setenv("LEADER_CONFIG", str(file))
@@ -128,8 +128,8 @@ def test_show_prints_toml_without_passwords(file: Path, monkeypatch: pytest.Monk
 @pytest.mark.parametrize(
     "change", [lambda text: b"\xef\xbb\xbf" + text, lambda text: text.replace(b"\n", b"\r")]
 )
-def test_a_file_is_read_as_editors_save_it(file: Path, change: Callable[[bytes], bytes]) -> None:
-    """With a byte-order mark, or the line ends of another system."""
+def test_config_with_bom_or_cr_line_endings_is_accepted(file: Path, change: Callable[[bytes], bytes]) -> None:
+    """Some editors save files this way."""
     run("init", "--config", str(file))
     fill_in(file)
     file.write_bytes(change(file.read_bytes()))
@@ -137,8 +137,8 @@ def test_a_file_is_read_as_editors_save_it(file: Path, change: Callable[[bytes],
 
 
 @pytest.mark.needs("root")
-def test_root_checks_as_the_user_of_the_service(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Root can read a password that its agent cannot; of another file it sees what it can."""
+def test_check_as_root_uses_permissions_of_service_user(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Root can read a password that the agent cannot. A non-default file is checked as root."""
     with short_directory() as directory:
         directory.chmod(0o755)
         file, password, state = (directory / name for name in ("leader.toml", "password", "state"))
@@ -168,8 +168,8 @@ def test_root_checks_as_the_user_of_the_service(monkeypatch: pytest.MonkeyPatch)
         ("cluster = “prod”", "write LEFT DOUBLE QUOTATION MARK (U+201C) as plain ASCII"),
     ],
 )
-def test_a_sign_that_only_looks_right_is_named(file: Path, line: str, sign: str) -> None:
-    """A word processor or a web page has put it there."""
+def test_syntax_error_names_lookalike_unicode_character(file: Path, line: str, sign: str) -> None:
+    """Such characters come from word processors and web pages."""
     file.parent.mkdir()
     file.write_text(line)
     with pytest.raises(

@@ -1,4 +1,4 @@
-"""`--timeout` of the commands that change something on this node is how long they wait for the agent."""
+"""`--timeout` limits how long a control command waits for the agent."""
 
 from pathlib import Path
 from typing import NoReturn
@@ -13,16 +13,16 @@ NS_PER_MS = 1_000_000
 
 
 def hang(_path: str, _target: str, deadline_ns: int, _body: bytes) -> NoReturn:
-    """An agent that says nothing, asked by somebody who has no more than 200 ms."""
+    """Simulate a request that times out, and check that its timeout is at most 200 ms."""
     assert deadline_ns - now_ns() <= 200 * NS_PER_MS
     raise TimeoutError
 
 
 @pytest.mark.parametrize("words", [["pause"], ["resume"], ["forget", "web-9"]])
-def test_an_agent_that_does_not_answer_is_waited_for_so_long_and_told(
+def test_control_command_exits_3_after_timeout(
     words: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """And no longer, whatever the agent has to do for it; 3."""
+    """The timeout applies regardless of how much work the request needs."""
     monkeypatch.setattr(client, "send_request", hang)
     path = tmp_path / "leader.sock"
     assert main([*words, "--timeout", "200ms", "--socket", str(path)]) == 3

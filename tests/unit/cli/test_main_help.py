@@ -1,4 +1,4 @@
-"""Help, however somebody asks for it."""
+"""The `help` command and the `--help` option."""
 
 import pytest
 
@@ -13,10 +13,10 @@ from leader.cli.main import main
         (["help", "config", "init"], ["config", "init", "-h"]),
     ],
 )
-def test_help_as_a_word_is_help_as_an_option(
+def test_help_command_prints_same_text_as_help_option(
     asked: list[str], same: list[str], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """As other programs with many commands have it."""
+    """Other programs with subcommands do the same."""
     assert main(asked) == 0
     said = capsys.readouterr().out
     assert said.startswith("Usage: leader")
@@ -25,9 +25,9 @@ def test_help_as_a_word_is_help_as_an_option(
 
 
 @pytest.mark.parametrize(("command", "says"), [("once", True), ("status", True), ("redis", False)])
-def test_a_command_that_takes_a_duration_says_how_to_write_one(
+def test_help_explains_duration_format_only_where_used(
     command: str, capsys: pytest.CaptureFixture[str], *, says: bool
 ) -> None:
-    """Below its options, where they call it D."""
+    """The explanation follows the options, which call a duration D."""
     assert main([command, "--help"]) == 0
     assert ("D is a duration, such as 500ms" in capsys.readouterr().out) is says

@@ -1,4 +1,4 @@
-"""URLs of instances."""
+"""Parsing the URLs of Redis servers."""
 
 import pytest
 from hypothesis import given
@@ -19,8 +19,8 @@ from leader.config.address import hide_password, parse_address
         ("unix:///run/redis.sock?db=2", "/run/redis.sock/2"),
     ],
 )
-def test_an_instance_is_called_by_host_port_and_database(url: str, name: str) -> None:
-    """What nobody named gets its address for a name."""
+def test_default_instance_name_is_host_port_and_database(url: str, name: str) -> None:
+    """An unnamed instance is named after its address."""
     assert parse_address(url).name == name
 
 
@@ -28,21 +28,21 @@ def test_an_instance_is_called_by_host_port_and_database(url: str, name: str) ->
     "url",
     ["redis://10.0.0.11:6379 ", "\tredis://10.0.0.11", "redis://10.0.0.11\u00a0", " redis://10.0.0.11/0\n"],
 )
-def test_blanks_around_an_address_are_read_over(url: str) -> None:
-    """They come with what is copied from a page or a table."""
+def test_whitespace_around_url_is_ignored(url: str) -> None:
+    """It often comes with text that was copied from a page or a table."""
     assert parse_address(url).name == "10.0.0.11:6379/0"
 
 
 @pytest.mark.parametrize(
     "host", ["redis_1", "redis.1.x7", "büro.example", "a-b.c.", "10.0.0.11.example", "1und1"]
 )
-def test_names_that_a_resolver_takes_are_hosts(host: str) -> None:
-    """Those of containers, with accents, or with numbers in them."""
+def test_unusual_but_resolvable_host_names_are_accepted(host: str) -> None:
+    """These include container names, and names with accents or digits."""
     assert parse_address(f"redis://{host}:6379").host == host
 
 
-def test_user_and_password_are_taken_from_a_url_and_decoded() -> None:
-    """Characters that mean something in a URL are written with a percent sign."""
+def test_url_user_and_password_are_percent_decoded() -> None:
+    """Reserved characters are percent-encoded in a URL."""
     address = parse_address("redis://us%65r:p%40ss%2F@h:1")
     assert (address.username, address.password) == ("user", "p@ss/")
     assert parse_address("redis://:word@h").password == "word"
@@ -63,8 +63,8 @@ def test_user_and_password_are_taken_from_a_url_and_decoded() -> None:
         ("unix:///run/r.sock", "unix:///run/r.sock?db=0"),
     ],
 )
-def test_two_spellings_of_one_server_are_equal(one: str, other: str) -> None:
-    """Ports, databases, cases and forms of addresses are brought into one form."""
+def test_equivalent_urls_have_same_canonical_address(one: str, other: str) -> None:
+    """Ports, databases, letter case and address notations are normalized."""
     assert parse_address(one).canonical == parse_address(other).canonical
 
 
@@ -77,7 +77,7 @@ def test_two_spellings_of_one_server_are_equal(one: str, other: str) -> None:
         ("unix:///run/a.sock", "unix:///run/b.sock"),
     ],
 )
-def test_different_servers_are_different(one: str, other: str) -> None:
+def test_different_servers_have_different_canonical_addresses(one: str, other: str) -> None:
     """Another loopback address may well be another server."""
     assert parse_address(one).canonical != parse_address(other).canonical
 
@@ -85,8 +85,8 @@ def test_different_servers_are_different(one: str, other: str) -> None:
 @pytest.mark.parametrize(
     "url", ["redis://localhost", "redis://127.0.0.9", "redis://[::1]", "unix:///r", "redis://0"]
 )
-def test_addresses_of_this_machine_are_told(url: str) -> None:
-    """They mean another server on every node."""
+def test_local_addresses_are_detected(url: str) -> None:
+    """They refer to a different server on each node."""
     assert parse_address(url).on_this_machine
 
 
@@ -135,15 +135,15 @@ def test_addresses_of_this_machine_are_told(url: str) -> None:
         ("unix://", "three slashes"),
     ],
 )
-def test_a_url_that_breaks_a_rule_is_refused_with_the_rule(url: str, rule: str) -> None:
-    """The rule says what a good one looks like."""
+def test_invalid_url_error_states_violated_rule(url: str, rule: str) -> None:
+    """The rule describes a valid URL."""
     with pytest.raises(ValueError, match="must") as refusal:
         parse_address(url)
     assert rule in str(refusal.value)
 
 
-def test_passwords_are_struck_out_even_of_what_is_no_url() -> None:
-    """All before the last @ may be secret."""
+def test_hide_password_also_redacts_malformed_urls() -> None:
+    """Everything before the last @ may be secret."""
     assert hide_password("redis://user:secret@h:1/0") == "redis://***@h:1/0"
     assert hide_password("redis://:a/b@c@h") == "redis://***@h"
     assert hide_password(":secret@h") == "***@h"
@@ -154,14 +154,14 @@ def test_passwords_are_struck_out_even_of_what_is_no_url() -> None:
 
 
 @given(st.text(alphabet="redis:/@[]0123456789.%#?=ux\\ ü", max_size=40))
-def test_any_text_is_an_address_or_breaks_a_rule(text: str) -> None:
-    """Nothing but a rule comes out of the parser, whatever is written behind the scheme."""
+def test_any_text_parses_as_address_or_raises_rule_error(text: str) -> None:
+    """The parser raises no other error, whatever follows the scheme."""
     for url in (text, f"redis://{text}", f"unix:///{text}"):
         assert outcome(url)
 
 
 def outcome(url: str) -> str:
-    """The canonical host, or the rule that is broken."""
+    """Return the canonical host, or the message of the violated rule."""
     try:
         return parse_address(url).canonical[0]
     except ValueError as refusal:

@@ -1,4 +1,4 @@
-"""TLS files that no connection could be made with: which one it is, and why, before any agent starts."""
+"""Unusable TLS files are reported by name and with the reason, before an agent starts."""
 
 import subprocess
 from collections.abc import Callable
@@ -15,15 +15,15 @@ Files = dict[str, Path]
 
 
 @pytest.fixture(scope="module")
-def good(tmp_path_factory: pytest.TempPathFactory) -> Files:
-    """An authority, and a certificate of it with its key."""
+def valid_files(tmp_path_factory: pytest.TempPathFactory) -> Files:
+    """Return a CA certificate, and a certificate that it signed with its key."""
     authority = Authority(tmp_path_factory.mktemp("tls"))
     cert, key = authority.issue("client")
     return {"ca_file": authority.ca_file, "cert_file": cert, "key_file": key}
 
 
 def problems(files: Files, instance: str = "rediss://10.0.0.1") -> str:
-    """What is wrong with a configuration that names these files; empty if nothing is."""
+    """Return the errors of a configuration with these files, or an empty string."""
     quorum = {"instances": [instance], "tls": {key: str(path) for key, path in files.items()}}
     try:
         from_document({"cluster": "c", "quorum": quorum}, "leader.toml", node="a")
@@ -32,8 +32,8 @@ def problems(files: Files, instance: str = "rediss://10.0.0.1") -> str:
     return ""
 
 
-def changed(path: Path, change: Callable[[bytes], bytes]) -> Path:
-    """A copy with another content."""
+def modified_copy(path: Path, change: Callable[[bytes], bytes]) -> Path:
+    """Write a copy of the file with modified content, and return its path."""
     content = change(path.read_bytes())
     copy = path.with_name(f"{len(content)}-{path.name}")
     copy.write_bytes(content)
@@ -41,27 +41,27 @@ def changed(path: Path, change: Callable[[bytes], bytes]) -> Path:
 
 
 def as_der(path: Path, command: str) -> Path:
-    """The same, not as text."""
+    """Convert a PEM file to DER."""
     der = path.with_suffix(".der")
     subprocess.run(["openssl", command, "-in", path, "-outform", "der", "-out", der], check=True)
     return der
 
 
-def test_good_files_are_taken_as_editors_save_them(good: Files) -> None:
-    """With a byte-order mark, other line ends, or words before the certificate."""
-    assert problems(good) == ""
+def test_tls_files_with_bom_crlf_or_leading_text_are_accepted(valid_files: Files) -> None:
+    """Editors and tools save files this way."""
+    assert problems(valid_files) == ""
     for change in (
         lambda text: b"\xef\xbb\xbf" + text,
         lambda text: text.replace(b"\n", b"\r\n"),
         lambda text: b"Subject: redis\n" + text,
     ):
-        assert problems({key: changed(path, change) for key, path in good.items()}) == ""
+        assert problems({key: modified_copy(path, change) for key, path in valid_files.items()}) == ""
 
 
-def test_each_file_that_holds_something_else_is_named_with_the_reason(good: Files) -> None:
-    """Empty, in another format, swapped, torn, or behind a passphrase."""
-    ca, cert, key = good.values()
-    empty = changed(ca, lambda _: b"")
+def test_invalid_tls_file_is_reported_with_name_and_reason(valid_files: Files) -> None:
+    """The file is empty, DER-encoded, swapped, damaged or encrypted."""
+    ca, cert, key = valid_files.values()
+    empty = modified_copy(ca, lambda _: b"")
     cases = [
         ({"ca_file": empty}, f'ca_file = "{empty}": holds no certificate in PEM: it is empty'),
         ({"ca_file": key}, f'ca_file = "{key}": holds no certificate in PEM, but a key'),
@@ -73,37 +73,39 @@ def test_each_file_that_holds_something_else_is_named_with_the_reason(good: File
         ),
         ({"key_file": cert}, f'key_file = "{cert}": holds no key in PEM, but a certificate'),
         (
-            {"ca_file": changed(ca, lambda text: text.replace(b"M", b"", 1))},
+            {"ca_file": modified_copy(ca, lambda text: text.replace(b"M", b"", 1))},
             "is refused by OpenSSL: it is damaged",
         ),
-        ({"cert_file": changed(cert, lambda text: text.replace(b"M", b"", 1))}, "tls.cert_file = "),
-        ({"key_file": changed(key, lambda text: text.replace(b"M", b"", 1))}, "tls.key_file = "),
+        ({"cert_file": modified_copy(cert, lambda text: text.replace(b"M", b"", 1))}, "tls.cert_file = "),
+        ({"key_file": modified_copy(key, lambda text: text.replace(b"M", b"", 1))}, "tls.key_file = "),
         ({"key_file": encrypted(key)}, "has a passphrase, which an agent cannot enter"),
     ]
     for files, told in cases:
-        said = problems(good | files)
+        said = problems(valid_files | files)
         assert told in said
         assert said.count("\n") == 0
 
 
-def test_only_the_certificate_of_a_server_can_be_pinned(good: Files) -> None:
-    """One that signs others would let in whoever has one of those; several would be no pin."""
-    folder = good["ca_file"].parent
+def test_pinned_file_must_hold_exactly_one_server_certificate(valid_files: Files) -> None:
+    """A CA certificate would admit every certificate that it signed, and several are not a pin."""
+    folder = valid_files["ca_file"].parent
     pinned = self_signed_certificate(folder, "pinned")
     assert problems({"pinned_file": pinned}) == ""
-    two = changed(pinned, lambda text: text + self_signed_certificate(folder, "second").read_bytes())
-    for file in (good["ca_file"], self_signed_certificate(folder, "signs", authority="TRUE"), two):
+    two = modified_copy(pinned, lambda text: text + self_signed_certificate(folder, "second").read_bytes())
+    for file in (valid_files["ca_file"], self_signed_certificate(folder, "signs", authority="TRUE"), two):
         assert "must hold the certificate of a server alone" in problems({"pinned_file": file})
-    assert "must have no ca_file beside it" in problems({"pinned_file": pinned, "ca_file": good["ca_file"]})
+    assert "must have no ca_file beside it" in problems(
+        {"pinned_file": pinned, "ca_file": valid_files["ca_file"]}
+    )
 
 
-def test_a_key_of_another_certificate_is_told(good: Files) -> None:
-    """As after a renewal that replaced one of the two."""
-    _, other = Authority(good["ca_file"].parent, "another").issue("other")
-    said = problems(good | {"key_file": other})
-    assert f'key_file = "{other}": holds a key that does not match {good["cert_file"]}' in said
+def test_key_not_matching_certificate_is_rejected(valid_files: Files) -> None:
+    """This happens when a renewal replaces only one of the two files."""
+    _, other = Authority(valid_files["ca_file"].parent, "another").issue("other")
+    said = problems(valid_files | {"key_file": other})
+    assert f'key_file = "{other}": holds a key that does not match {valid_files["cert_file"]}' in said
 
 
-def test_files_that_no_instance_needs_are_not_examined(good: Files) -> None:
-    """They have no effect, which is told as such."""
-    assert problems({"ca_file": good["key_file"]}, "redis://10.0.0.1") == ""
+def test_tls_files_are_not_validated_without_tls_instances(valid_files: Files) -> None:
+    """They have no effect, and a note says so."""
+    assert problems({"ca_file": valid_files["key_file"]}, "redis://10.0.0.1") == ""

@@ -12,7 +12,7 @@ SETUP = 'cluster = "prod"\n[quorum]\ninstances = ["redis://127.0.0.1:1"]\n[jobs]
 APPENDED = SETUP + '[node]\nname = "a"\n[jobs] # ours\nusers = ["root"]'
 
 
-def test_both_tables_apply(tmp_path):
+def test_duplicate_jobs_tables_are_merged(tmp_path):
     """The table between them is not affected."""
     file = tmp_path / "leader.toml"
     file.write_text(APPENDED)
@@ -20,7 +20,7 @@ def test_both_tables_apply(tmp_path):
     assert (config.jobs.keep_output, config.jobs.users, config.node.name) == (True, ("root",), "a")
 
 
-def test_a_quorum_change_keeps_both_tables_and_their_comments():
+def test_quorum_change_keeps_both_jobs_tables_and_comments():
     """The result is plain TOML."""
     text = write_step(APPENDED, {**read_step(APPENDED), "lease": "15s"})
     assert tomllib.loads(text)["jobs"] == {"keep_output": True, "users": ["root"]}
@@ -28,6 +28,6 @@ def test_a_quorum_change_keeps_both_tables_and_their_comments():
 
 
 @pytest.mark.parametrize("rest", ["[jobs]\nkeep_output = false\n", "on_trouble = ['''\n[jobs]\n''']\n"])
-def test_conflicting_keys_and_strings_are_left_alone(rest):
+def test_merge_leaves_conflicting_keys_and_strings_unchanged(rest):
     """A conflict stays an error, and a string stays text."""
     assert merge_jobs_tables(SETUP + rest) == SETUP + rest

@@ -1,4 +1,4 @@
-"""What is said of the configuration's keys is so: none is missing or made up, and defaults are in effect."""
+"""The documented configuration keys and defaults match those that the loader uses."""
 
 import re
 import tomllib
@@ -12,17 +12,17 @@ from leader.config.model import Config
 from leader.errors import ConfigurationError
 
 GOOD: dict[str, Any] = {"cluster": "main", "quorum": {"instances": ["redis://10.0.0.11"], "generation": 2}}
-WORDS_ONLY = {
+KEYS_WITH_PROSE_DEFAULT = {
     *("cluster", "node.name", "quorum.instances", "quorum.username", "quorum.password_file"),
     *("quorum.tls.ca_file", "quorum.tls.cert_file", "quorum.tls.key_file", "quorum.tls.pinned_file"),
     *("quorum.previous.instances", "quorum.previous.lease", "elections.default.preempt_delay"),
     *("fitness.max_load_per_cpu", "fitness.max_memory", "watchdog.safety_margin", "api.listen"),
 }
-"""Keys whose default is none, or is no constant."""
+"""Keys without a default, or whose default is not a constant."""
 
 
 def with_key(section: str, key: str, value: object) -> dict[str, Any]:
-    """A good configuration that says this, too."""
+    """Return a valid configuration document with this key added."""
     document: dict[str, Any] = {**GOOD, "quorum": dict(GOOD["quorum"])}
     table = document
     for name in filter(None, section.split(".")):
@@ -31,8 +31,8 @@ def with_key(section: str, key: str, value: object) -> dict[str, Any]:
     return document
 
 
-def known(section: str) -> set[str]:
-    """The keys of a table that the program reads, as it tells who wrote another one."""
+def accepted_keys(section: str) -> set[str]:
+    """Return the keys that the loader accepts in a table, from its error for an unknown key."""
     with pytest.raises(ConfigurationError) as refusal:
         from_document(with_key(section, "zzzz", 1), "test")
     told = (
@@ -44,20 +44,20 @@ def known(section: str) -> set[str]:
 
 
 @pytest.mark.parametrize("section", SECTIONS, ids=lambda section: section.name or "outermost")
-def test_the_keys_of_a_table_are_those_that_the_program_reads(section: ConfigSectionDoc) -> None:
-    """Whoever adds one must document it."""
+def test_documented_keys_match_keys_accepted_by_loader(section: ConfigSectionDoc) -> None:
+    """A new key must be documented."""
     within = {one.name.rpartition(".")[2] for one in SECTIONS if one.name.rpartition(".")[0] == section.name}
     tables = (within - {"", "default"}) | ({"elections"} if not section.name else set())
-    assert {key.name for key in section.keys} | tables == known(section.name)
+    assert {key.name for key in section.keys} | tables == accepted_keys(section.name)
 
 
 def effective(config: Config) -> tuple[object, ...]:
-    """All but where it came from."""
+    """Return the configuration's values without their origins."""
     return (config.cluster, config.quorum, config.elections, config.fitness, config.api, config.watchdog)
 
 
 def value_of(default: str) -> object:
-    """What a default says in TOML; None where it says it in words."""
+    """Parse a documented default as TOML, or return None if it is prose."""
     try:
         return tomllib.loads(f"x = {default}")["x"]
     except tomllib.TOMLDecodeError:
@@ -69,11 +69,11 @@ def value_of(default: str) -> object:
     [(section.name, key) for section in SECTIONS for key in section.keys],
     ids=lambda one: one.name if isinstance(one, ConfigKeyDoc) else one,
 )
-def test_a_default_written_out_changes_nothing(section: str, key: ConfigKeyDoc) -> None:
-    """It is what counts without the key."""
+def test_setting_documented_default_changes_nothing(section: str, key: ConfigKeyDoc) -> None:
+    """The documented default is the value that applies without the key."""
     value = value_of(key.default)
     if value is None:
-        assert f"{section}.{key.name}".lstrip(".") in WORDS_ONLY
+        assert f"{section}.{key.name}".lstrip(".") in KEYS_WITH_PROSE_DEFAULT
         return
     if key.name == "generation":
         assert (

@@ -1,4 +1,4 @@
-"""The configuration: what is read, what wins, and how every broken rule is told."""
+"""Loading the configuration: values, precedence and error messages."""
 
 import os
 import pwd
@@ -23,23 +23,23 @@ GOOD = {"cluster": "prod", "node": {"name": "web-1"}, "quorum": {"instances": TH
 
 
 def read(toml: str = "", environ: dict[str, str] | None = None, **quorum: object) -> Config:
-    """The configuration of a good document with some TOML after it, and some keys of [quorum]."""
+    """Load a valid document with this extra TOML and these [quorum] keys."""
     document: dict[str, Any] = GOOD | tomllib.loads(toml)
     return from_document(document | {"quorum": document["quorum"] | quorum}, "leader.toml", environ)
 
 
 def problems(toml: str = "", environ: dict[str, str] | None = None, **quorum: object) -> str:
-    """What `read` finds wrong, one to a line."""
+    """Return the errors that `read` raises, one per line."""
     with pytest.raises(ConfigurationError) as refusal:
         read(toml, environ, **quorum)
     return str(refusal.value)
 
 
-class TestWhatIsRead:
-    """Values, defaults, and what wins over what."""
+class TestValuesAndPrecedence:
+    """Values, defaults and precedence."""
 
-    def test_a_minimal_file_has_defaults_for_the_rest(self) -> None:
-        """Ten seconds of lease, generation 1, one election called `default`."""
+    def test_minimal_config_uses_defaults(self) -> None:
+        """The defaults are a 10 s lease, generation 1, and one election called `default`."""
         config = read()
         assert (config.cluster, config.node.name, config.quorum.lease_ms) == ("prod", "web-1", 10_000)
         assert [instance.name for instance in config.quorum.instances] == [
@@ -54,8 +54,8 @@ class TestWhatIsRead:
         assert config.api.socket_mode == 0o666
         assert config.notes == ()
 
-    def test_every_key_of_the_documentation_is_read(self) -> None:
-        """And those without effect in this version are named as such."""
+    def test_every_documented_key_is_loaded(self) -> None:
+        """No note calls these keys ineffective."""
         config = read(
             """
             [elections.default]
@@ -93,41 +93,41 @@ class TestWhatIsRead:
         assert config.fitness.min_free_disk_percent == {"/": 2.0}
         assert config.jobs == JobsConfig(("deploy",), ('tell "$LEADER_SUMMARY"',))
         assert config.api.socket_mode == 0o660
-        told = "\n".join(config.notes)
-        assert "preempt" not in told
-        assert "on_gained" not in told
-        assert "api.group" not in told
-        assert "api.listen" not in told
+        message = "\n".join(config.notes)
+        assert "preempt" not in message
+        assert "on_gained" not in message
+        assert "api.group" not in message
+        assert "api.listen" not in message
 
-    def test_a_better_node_is_waited_for_three_leases_unless_a_file_says_how_long(self) -> None:
-        """The wait follows the lease; it is shown where it matters."""
+    def test_preempt_delay_defaults_to_three_leases(self) -> None:
+        """`config show` prints the delay only for elections with preemption."""
         text = "[elections.a]\npreempt = true\n[elections.b]"
         config = read(text, lease="20s")
         assert {election.preempt_delay_ms for election in config.elections.values()} == {60_000}
         assert render(config).count("preempt_delay") == 1
         assert "elections.a.preempt_delay" in problems('[elections.a]\npreempt_delay = "10ms"')
 
-    def test_instances_can_have_names_of_their_own(self) -> None:
-        """A table gives the names; they do not change the fingerprint, and neither does the order."""
+    def test_instance_names_and_order_do_not_affect_fingerprint(self) -> None:
+        """A table assigns the names."""
         named = read(instances={"c": THREE[2], "a": THREE[0], "b": THREE[1]})
         assert [instance.name for instance in named.quorum.instances] == ["c", "a", "b"]
         assert named.quorum.fingerprint == read().quorum.fingerprint
 
-    def test_the_fingerprint_is_of_the_servers(self) -> None:
-        """Another host, port or database is another list; another user or spelling is not."""
+    def test_fingerprint_depends_only_on_server_addresses(self) -> None:
+        """Host, port and database change it; the user and the spelling do not."""
         base = read().quorum.fingerprint
         assert len(base) == 16
         assert read(instances=[*THREE[:2], "redis://10.0.2.11:6380"]).quorum.fingerprint != base
         assert read(instances=[*THREE[:2], "redis://10.0.2.11/1"]).quorum.fingerprint != base
         assert read(instances=[*THREE[:2], "redis://u@10.0.2.11"]).quorum.fingerprint == base
 
-    def test_agents_compare_generation_fingerprint_and_lease(self) -> None:
-        """What rule R10 needs comes out of the file."""
+    def test_compatibility_key_has_generation_fingerprint_and_lease(self) -> None:
+        """The values that rule R10 compares come from the file."""
         config = read(lease="1m", generation=7)
         assert config.configuration() == QuorumCompatibilityKey(7, config.quorum.fingerprint, 60_000, "")
 
-    def test_while_the_quorum_changes_the_list_before_votes_too(self) -> None:
-        """A server of both lists is one instance, whatever it is called before; what is left out, stays."""
+    def test_previous_instances_also_vote_during_quorum_change(self) -> None:
+        """A server in both lists is one instance, whatever its old name. Omitted keys are unchanged."""
         five = [*THREE, "redis://10.0.3.11", "redis://10.0.4.11"]
         grown = read(generation=2, instances=five, lease="20s", previous={"instances": THREE, "lease": "10s"})
         names = tuple(instance.name for instance in grown.quorum.all_instances)
@@ -141,8 +141,8 @@ class TestWhatIsRead:
         longer = read(generation=2, previous={"lease": "5s"}).quorum
         assert longer.voters().lists[0] == longer.voters().lists[1]
 
-    def test_the_environment_wins_over_the_file(self, tmp_path: Path) -> None:
-        """Each of the five variables; an empty one counts as not set."""
+    def test_environment_overrides_config_file(self, tmp_path: Path) -> None:
+        """This covers all five variables. An empty variable counts as unset."""
         (tmp_path / "password").write_text("from the variable\n")
         environ = {
             "LEADER_CLUSTER": "test",
@@ -157,8 +157,8 @@ class TestWhatIsRead:
         assert {instance.password for instance in config.quorum.instances} == {"from the variable"}
         assert read(environ=dict.fromkeys(environ, "")) == read()
 
-    def test_the_option_wins_over_the_environment(self, tmp_path: Path) -> None:
-        """`--node` is what was typed last."""
+    def test_node_option_overrides_environment(self, tmp_path: Path) -> None:
+        """`--node` is the most explicit choice."""
         file = tmp_path / "leader.toml"
         file.write_text('cluster = "c"\nnode.name = "f"\nquorum.instances = ["redis://10.0.0.1"]')
         assert load(str(file), {"LEADER_NODE": "e"}, node="o").node.name == "o"
@@ -166,27 +166,27 @@ class TestWhatIsRead:
         assert load(str(file), {}).node.name == "f"
         assert load(None, {"LEADER_CONFIG": str(file)}).node.name == "f"
 
-    def test_without_a_name_the_node_is_called_as_its_host(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        """A host name that does not fit is told with the ways to give another."""
+    def test_node_name_defaults_to_host_name(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        """The error for an invalid host name lists the ways to set another name."""
         monkeypatch.setattr(socket, "gethostname", lambda: "box-7.example")
         assert read("[node]").node.name == "box-7.example"
         monkeypatch.setattr(socket, "gethostname", lambda: "büro")
-        told = problems("[node]")
-        assert 'the host name, = "büro": must be 1 to 64 letters' in told
-        assert "set node.name, LEADER_NODE or --node" in told
+        message = problems("[node]")
+        assert 'the host name, = "büro": must be 1 to 64 letters' in message
+        assert "set node.name, LEADER_NODE or --node" in message
 
-    def test_the_environment_alone_can_be_enough(
+    def test_config_loads_from_environment_without_file(
         self, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
     ) -> None:
-        """As containers like it; the default file need not be there."""
+        """This suits containers, where the default file need not exist."""
         monkeypatch.setattr("leader.config.load.DEFAULT_PATH", str(tmp_path / "leader.toml"))
         environ = {"LEADER_CLUSTER": "c", "LEADER_QUORUM": "redis://10.0.0.1", "LEADER_NODE": "n"}
         assert load(None, environ).source == "environment"
         with pytest.raises(ConfigurationError, match=r"environment: quorum\.instances: is missing"):
             load(None, {"LEADER_CLUSTER": "c"})
 
-    def test_a_user_of_a_url_wins_over_that_of_the_quorum(self, tmp_path: Path) -> None:
-        """User and password go together: none is taken from elsewhere."""
+    def test_url_credentials_override_quorum_credentials(self, tmp_path: Path) -> None:
+        """User and password are a pair, and never come from different sources."""
         (tmp_path / "password").write_text("common")
         (tmp_path / "password").chmod(0o600)
         config = read(
@@ -203,11 +203,11 @@ class TestWhatIsRead:
         assert "common" not in repr(config)
 
 
-class TestWhatIsRefused:
-    """Each broken rule is one sentence that names file, key, value and rule."""
+class TestValidationErrors:
+    """Each violated rule gives one message with the file, key, value and rule."""
 
     @pytest.mark.parametrize(
-        ("toml", "told"),
+        ("toml", "message"),
         [
             ('cluster = "a b"', 'leader.toml: cluster = "a b": must be 1 to 64 letters'),
             ('cluster = ""', 'cluster = "": must be'),
@@ -249,12 +249,12 @@ class TestWhatIsRefused:
             ("[api]\nsocket_mode = 438", "must be octal permissions in quotes"),
         ],
     )
-    def test_a_value_or_a_key_outside_the_quorum(self, toml: str, told: str) -> None:
-        """Names, types, ranges, and keys that do not exist."""
-        assert told in problems(toml)
+    def test_invalid_key_or_value_outside_quorum_is_rejected(self, toml: str, message: str) -> None:
+        """This covers names, types, ranges and unknown keys."""
+        assert message in problems(toml)
 
     @pytest.mark.parametrize(
-        ("quorum", "told"),
+        ("quorum", "message"),
         [
             ({"lease": "500ms"}, 'leader.toml: quorum.lease = "500ms": must be from 1s to 1h'),
             ({"lease": "2h"}, 'quorum.lease = "2h": must be from 1s to 1h'),
@@ -301,9 +301,9 @@ class TestWhatIsRefused:
             ({"instaces": THREE}, 'quorum.instaces = …: no such key; did you mean "instances"?'),
         ],
     )
-    def test_a_value_or_a_key_of_the_quorum(self, quorum: dict[str, object], told: str) -> None:
-        """Leases, lists, files, and what this version cannot do."""
-        assert told in problems("", None, **quorum)
+    def test_invalid_quorum_key_or_value_is_rejected(self, quorum: dict[str, object], message: str) -> None:
+        """This covers leases, server lists, files and quorum changes."""
+        assert message in problems("", None, **quorum)
 
     @pytest.mark.parametrize(
         ("one", "other"),
@@ -315,59 +315,59 @@ class TestWhatIsRefused:
             ("unix:///run/redis.sock", "unix:///run/redis.sock?db=2"),
         ],
     )
-    def test_the_same_server_twice(self, one: str, other: str) -> None:
-        """Rule R7: one server, one vote, whatever the spelling and the number of the database."""
-        told = problems(instances=[one, "redis://10.0.0.2", other])
-        assert "quorum.instances[2]" in told
-        assert "must not be the same server as quorum.instances[0]" in told
+    def test_duplicate_server_is_rejected(self, one: str, other: str) -> None:
+        """Rule R7: one server has one vote, regardless of spelling and database number."""
+        message = problems(instances=[one, "redis://10.0.0.2", other])
+        assert "quorum.instances[2]" in message
+        assert "must not be the same server as quorum.instances[0]" in message
 
-    def test_an_address_of_this_machine_in_a_list_with_others(self) -> None:
-        """Rule R7: it would be another server on every node; a list all on this machine is for trying out."""
-        told = problems(instances=["redis://10.0.0.1", "redis://127.0.0.1", "unix:///run/redis.sock"])
-        assert "quorum.instances[1]" in told
-        assert "quorum.instances[2]" in told
-        assert "must be an address that means the same server on every node" in told
+    def test_mix_of_local_and_remote_servers_is_rejected(self) -> None:
+        """Rule R7: a local address is another server on each node. An all-local list is for trials."""
+        message = problems(instances=["redis://10.0.0.1", "redis://127.0.0.1", "unix:///run/redis.sock"])
+        assert "quorum.instances[1]" in message
+        assert "quorum.instances[2]" in message
+        assert "must be an address that means the same server on every node" in message
         local = read(instances=["unix:///a", "unix:///b", "redis://127.0.0.1"])
         assert "no other machine can share this quorum" in local.notes[0]
 
-    def test_a_key_without_its_certificate(self, tmp_path: Path) -> None:
+    def test_tls_key_without_certificate_is_rejected(self, tmp_path: Path) -> None:
         """TLS files come in pairs."""
         (tmp_path / "key").touch()
         assert "must have a cert_file beside it" in problems(tls={"key_file": str(tmp_path / "key")})
 
-    def test_a_password_file_that_says_nothing(self, tmp_path: Path) -> None:
-        """An empty file is a mistake, and so is one that is no text."""
+    def test_empty_or_binary_password_file_is_rejected(self, tmp_path: Path) -> None:
+        """Either is a mistake."""
         empty, binary = tmp_path / "empty", tmp_path / "binary"
         empty.write_text("\n")
         binary.write_bytes(b"\xff")
         assert "must hold a password, and is empty" in problems(password_file=str(empty))
         assert "must be a text file in UTF-8" in problems(password_file=str(binary))
 
-    def test_what_is_missing(self) -> None:
-        """A cluster's name and a list have no default."""
+    def test_missing_cluster_and_instances_are_reported(self) -> None:
+        """These two keys have no default."""
         with pytest.raises(ConfigurationError) as refusal:
             from_document({}, "leader.toml")
         assert "leader.toml: cluster: is missing" in str(refusal.value)
         assert "leader.toml: quorum.instances: is missing" in str(refusal.value)
 
-    def test_a_variable_is_named_as_what_is_wrong(self) -> None:
-        """Not the key that it stands for: nobody would find it in the file."""
-        told = problems(
+    def test_error_names_environment_variable_instead_of_key(self) -> None:
+        """The user would not find the key in the file."""
+        message = problems(
             environ={"LEADER_LEASE": "1", "LEADER_CLUSTER": "a b", "LEADER_QUORUM": "h redis://h"}
         )
-        assert 'environment: LEADER_LEASE = "1": must be a duration' in told
-        assert 'environment: LEADER_CLUSTER = "a b": must be 1 to 64' in told
-        assert 'environment: LEADER_QUORUM[0] = "h": must begin with' in told
+        assert 'environment: LEADER_LEASE = "1": must be a duration' in message
+        assert 'environment: LEADER_CLUSTER = "a b": must be 1 to 64' in message
+        assert 'environment: LEADER_QUORUM[0] = "h": must begin with' in message
 
-    def test_all_that_is_wrong_at_once(self) -> None:
-        """One sentence for each, so that nobody mends a file ten times."""
-        told = problems('cluster = "!"\nzzz = 1\n[node]\nname = "?"', lease="1", generation=0)
-        assert len(told.splitlines()) == 5
+    def test_all_errors_are_reported_together(self) -> None:
+        """Each gets one line, so that the file can be fixed in one pass."""
+        message = problems('cluster = "!"\nzzz = 1\n[node]\nname = "?"', lease="1", generation=0)
+        assert len(message.splitlines()) == 5
 
     @pytest.mark.parametrize(
         "url", ["redis://u:topsecret@", "redis://:topsecret@h:x", "rdis://u:topsecret@h"]
     )
-    def test_no_secret_is_quoted(self, url: str) -> None:
+    def test_errors_do_not_contain_passwords(self, url: str) -> None:
         """Errors end up in logs and tickets."""
         assert "topsecret" not in problems(instances=[url])
         assert "topsecret" not in problems(environ={"LEADER_QUORUM": url})
@@ -377,18 +377,18 @@ class TestWhatIsRefused:
 class TestFiles:
     """Files that are missing, unreadable, or not TOML."""
 
-    def test_without_file_and_environment_the_way_on_is_shown(
+    def test_missing_config_suggests_setup_or_dev_mode(
         self, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
     ) -> None:
-        """The first thing that a new user meets."""
+        """This is the first error that a new user sees."""
         monkeypatch.setattr("leader.config.load.DEFAULT_PATH", str(tmp_path / "leader.toml"))
         with pytest.raises(
             ConfigurationError, match=r"make it with `leader setup`, or try `leader agent --dev"
         ):
             load(None, {})
 
-    def test_a_file_that_was_asked_for_must_be_there(self, tmp_path: Path) -> None:
-        """By option or by variable, whatever else the environment says."""
+    def test_explicitly_named_config_file_must_exist(self, tmp_path: Path) -> None:
+        """This holds for the option and the variable, whatever else the environment sets."""
         missing = str(tmp_path / "missing.toml")
         with pytest.raises(ConfigurationError, match=r"missing\.toml is not there: write it with"):
             load(missing, {"LEADER_QUORUM": "redis://10.0.0.1"})
@@ -396,7 +396,7 @@ class TestFiles:
             load(None, {"LEADER_CONFIG": missing})
 
     @pytest.mark.parametrize(
-        ("content", "told"),
+        ("content", "message"),
         [
             (b'cluster = "x\n', "line 1, column 13: illegal character"),
             (b"cluster = ", "end of document: invalid value"),
@@ -404,28 +404,28 @@ class TestFiles:
             (b"cluster = '\xff'", "is not text in UTF-8, from byte 11 on"),
         ],
     )
-    def test_a_syntax_error_is_one_sentence_with_its_place(
-        self, tmp_path: Path, content: bytes, told: str
+    def test_syntax_error_is_one_message_with_position(
+        self, tmp_path: Path, content: bytes, message: str
     ) -> None:
-        """Line and column, as tomllib knows them."""
+        """The line and column come from tomllib."""
         file = tmp_path / "leader.toml"
         file.write_bytes(content)
         with pytest.raises(ConfigurationError) as refusal:
             load(str(file), {})
-        assert told in str(refusal.value)
+        assert message in str(refusal.value)
         assert len(refusal.value.problems) == 1
 
-    def test_a_folder_is_no_file(self, tmp_path: Path) -> None:
-        """What the system says is passed on in the sentence."""
+    def test_directory_as_config_file_is_rejected(self, tmp_path: Path) -> None:
+        """The message includes the system's error text."""
         with pytest.raises(ConfigurationError, match=r"cannot be read \(Is a directory\)"):
             load(str(tmp_path), {})
 
 
 class TestNotes:
-    """What is allowed and unwise."""
+    """Settings that are allowed but unwise."""
 
-    def test_the_number_of_instances(self) -> None:
-        """One is a single point of failure; an even number is one too many."""
+    def test_single_instance_or_even_count_gives_note(self) -> None:
+        """One is a single point of failure, and an even count adds no fault tolerance."""
         assert "no node leads while it is down" in read(instances=THREE[:1]).notes[0]
         assert (
             "are 2, which survive the loss of none, as 1 would: list 1 or 3"
@@ -434,8 +434,8 @@ class TestNotes:
         four = [f"redis://10.0.0.{n}" for n in range(4)]
         assert "are 4, which survive the loss of 1, as 3 would: list 3 or 5" in read(instances=four).notes[0]
 
-    def test_passwords_that_others_can_see(self, tmp_path: Path) -> None:
-        """In the file itself, or in one that everybody can read."""
+    def test_inline_or_world_readable_password_gives_warning(self, tmp_path: Path) -> None:
+        """Other users could read either."""
         note = read(instances=["redis://:topsecret@10.0.0.1", *THREE[1:]]).notes[0]
         assert "quorum.instances[0]: holds a plain-text password" in note
         assert "topsecret" not in note
@@ -450,8 +450,8 @@ class TestNotes:
         assert read(password_file=str(file)).warnings == ()
 
     @pytest.mark.needs("openssl")
-    def test_tls_without_any_use(self, tmp_path: Path) -> None:
-        """Files for TLS and no instance that uses it."""
+    def test_unused_tls_settings_give_note(self, tmp_path: Path) -> None:
+        """TLS files are configured, but no instance uses TLS."""
         tls = {"ca_file": str(Authority(tmp_path).ca_file)}
         assert read(tls=tls).notes == ()
         assert "no server uses rediss://" in read(tls=tls, instances=["redis://10.0.0.1"] * 1).notes[-1]
@@ -461,8 +461,8 @@ class TestShow:
     """The effective configuration as TOML."""
 
     @pytest.mark.needs("openssl")
-    def test_what_is_shown_can_be_read_back(self, tmp_path: Path) -> None:
-        """Nothing is lost but where the values came from."""
+    def test_rendered_config_round_trips(self, tmp_path: Path) -> None:
+        """Only the origins of the values are lost."""
         (tmp_path / "password").write_text("topsecret")
         config = read(
             """
@@ -496,7 +496,7 @@ class TestShow:
         assert "topsecret" not in shown
 
     def test_unnamed_instances_are_shown_as_a_list(self) -> None:
-        """Default names are no names that could be written."""
+        """Default names are not valid as explicit names."""
         config = read(instances=["redis://10.0.0.1", "redis://u:topsecret@10.0.0.2/3", "redis://[fd00::1]:7"])
         shown = render(config)
         assert tomllib.loads(shown)["quorum"]["instances"] == [
@@ -506,8 +506,8 @@ class TestShow:
         ]
         assert "topsecret" not in shown
 
-    def test_each_value_tells_where_it_came_from(self) -> None:
-        """The file, a variable, the host name, or a default."""
+    def test_rendered_config_shows_origin_of_each_value(self) -> None:
+        """The origin is the file, a variable, the host name or a default."""
         lines = render(read(environ={"LEADER_LEASE": "2s"})).splitlines()
         origin = {line.split(" = ")[0]: line.rpartition("# ")[2] for line in lines if " = " in line}
         assert origin["cluster"] == "leader.toml"
@@ -516,8 +516,8 @@ class TestShow:
         assert origin["instances"] == "leader.toml"
 
 
-def test_a_password_file_of_somebody_else_is_told(tmp_path: Path) -> None:
-    """By the name of who cannot read it; root, who may read everything, becomes nobody for a while."""
+def test_unreadable_password_file_error_names_user(tmp_path: Path) -> None:
+    """Root can read everything, so the test switches to nobody temporarily."""
     file = tmp_path / "password"
     file.write_text("secret")
     file.chmod(0)
@@ -525,14 +525,14 @@ def test_a_password_file_of_somebody_else_is_told(tmp_path: Path) -> None:
     os.seteuid(user or NOBODY)
     reader = pwd.getpwuid(os.geteuid()).pw_name
     try:
-        told = problems(password_file=str(file))
+        message = problems(password_file=str(file))
     finally:
         os.seteuid(user)
-    assert f"must be a file that user {reader} can read (Permission denied)" in told
+    assert f"must be a file that user {reader} can read (Permission denied)" in message
 
 
-def test_a_user_without_a_name_is_told_by_number(monkeypatch: pytest.MonkeyPatch) -> None:
-    """As in a container that runs under a number of its own."""
+def test_unreadable_file_error_shows_uid_of_unnamed_user(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Containers often run under a uid without a name."""
     monkeypatch.setattr(os, "geteuid", lambda: 4_000_000_000)
-    told = problems("", None, password_file="/nowhere/p")
-    assert "must be a file that user 4000000000 can read" in told
+    message = problems("", None, password_file="/nowhere/p")
+    assert "must be a file that user 4000000000 can read" in message

@@ -1,4 +1,4 @@
-"""Documents that nobody would write: a sentence comes out, or a configuration."""
+"""Arbitrary documents give either a configuration or a validation error."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -30,8 +30,8 @@ VALUES = st.recursive(
 
 
 @given(st.dictionaries(st.sampled_from(SECTIONS), VALUES))
-def test_any_document_is_a_configuration_or_broken_rules(document: dict[str, object]) -> None:
-    """No value of the wrong type brings the reader down, and each sentence names the source."""
+def test_any_document_loads_or_raises_configuration_error(document: dict[str, object]) -> None:
+    """No value of the wrong type crashes the loader, and each message names the source."""
     try:
         from_document(document, "some.toml")
     except ConfigurationError as refusal:

@@ -1,4 +1,4 @@
-"""The section [watchdog]: which leases leave room for whole seconds, and how long a leader leads with it."""
+"""[watchdog]: which leases allow a timeout in whole seconds, and how it shortens the deadline."""
 
 import tomllib
 
@@ -11,7 +11,7 @@ from leader.errors import ConfigurationError
 
 
 def read(section: str, lease: str = "10s") -> Config:
-    """A configuration with this section."""
+    """Load a configuration with this [watchdog] section."""
     text = f"""
         cluster = "test"
         [quorum]
@@ -23,14 +23,14 @@ def read(section: str, lease: str = "10s") -> Config:
     return from_document(tomllib.loads(text), "leader.toml", node="a")
 
 
-def test_without_it_a_leader_leads_for_the_whole_deadline() -> None:
-    """It is off, and takes nothing away."""
+def test_disabled_watchdog_reserves_no_lease_time() -> None:
+    """The watchdog is off by default."""
     assert read("").watchdog == WatchdogConfig()
     assert read('mode = "off"', "1s").watchdog.reserve_ms(1_000) == 0
 
 
 @pytest.mark.parametrize(
-    ("lease", "timeout_s", "sure_ms"),
+    ("lease", "timeout_s", "deadline_ms"),
     [
         ("2500ms", 2, 1750),
         ("3s", 2, 1700),
@@ -40,25 +40,27 @@ def test_without_it_a_leader_leads_for_the_whole_deadline() -> None:
         ("1h", 2880, 2_520_000),
     ],
 )
-def test_a_leader_stops_a_margin_before_the_device_acts(lease: str, timeout_s: int, sure_ms: int) -> None:
-    """The device's time-out is eight tenths of the lease, in whole seconds; the margin is one tenth."""
+def test_leadership_ends_one_margin_before_watchdog_timeout(
+    lease: str, timeout_s: int, deadline_ms: int
+) -> None:
+    """The timeout is 0.8 of the lease in whole seconds, and the margin is 0.1 of the lease."""
     config = read('mode = "required"', lease)
     assert config.watchdog.timeout_s == timeout_s
     lease_ms = config.quorum.lease_ms
-    assert lease_ms * 9 // 10 - config.watchdog.reserve_ms(lease_ms) == sure_ms
+    assert lease_ms * 9 // 10 - config.watchdog.reserve_ms(lease_ms) == deadline_ms
     assert config.notes == ()
 
 
-def test_every_lease_from_four_seconds_on_has_room() -> None:
-    """And leaves a leader half of it at least."""
+def test_every_lease_of_at_least_four_seconds_supports_watchdog() -> None:
+    """The leader keeps at least half of the lease."""
     for lease_ms in range(4_000, 20_001, 73):
         config = read('mode = "required"', f"{lease_ms}ms")
-        sure_ms = lease_ms * 9 // 10 - config.watchdog.reserve_ms(lease_ms)
-        assert lease_ms / 2 <= sure_ms < config.watchdog.timeout_s * 1000 <= lease_ms * 8 / 10
+        deadline_ms = lease_ms * 9 // 10 - config.watchdog.reserve_ms(lease_ms)
+        assert lease_ms / 2 <= deadline_ms < config.watchdog.timeout_s * 1000 <= lease_ms * 8 / 10
 
 
-def test_a_lease_without_room_is_an_error_where_it_is_required_and_a_note_else() -> None:
-    """With what to do."""
+def test_short_lease_fails_required_watchdog_and_disables_automatic() -> None:
+    """Both messages name the remedy."""
     why = "a device counts whole seconds, and a lease of 2s leaves no room for that"
     why += "; give quorum.lease 4s or more"
     with pytest.raises(ConfigurationError) as raised:
@@ -85,15 +87,15 @@ def test_a_lease_without_room_is_an_error_where_it_is_required_and_a_note_else()
         ('modus = "off"', "no such key"),
     ],
 )
-def test_what_is_wrong_is_said_with_the_rule(section: str, said: str) -> None:
-    """In one sentence."""
+def test_invalid_watchdog_setting_error_states_rule(section: str, said: str) -> None:
+    """The message is one sentence."""
     with pytest.raises(ConfigurationError) as raised:
         read(section)
     assert said in str(raised.value)
 
 
-def test_what_is_shown_can_be_read_back() -> None:
-    """And what is off is not shown."""
+def test_rendered_watchdog_section_round_trips() -> None:
+    """A disabled watchdog is not rendered."""
     config = read('mode = "automatic"\ndevice = "/dev/watchdog1"\nsafety_margin = "1500ms"')
     again = from_document(tomllib.loads(render(config)), "leader.toml")
     assert (

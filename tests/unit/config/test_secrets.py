@@ -1,4 +1,4 @@
-"""The quorum's password: where it may stand, who else can read it, and that no error quotes it."""
+"""The quorum password: its sources, its file permissions, and its absence from error messages."""
 
 import os
 from pathlib import Path
@@ -16,57 +16,57 @@ URLS = ["redis://10.0.0.1", "redis://10.0.0.2", "redis://10.0.0.3"]
 
 
 def read(environ: dict[str, str] | None = None, **quorum: object) -> Config:
-    """A configuration with that section."""
+    """Load a configuration with these [quorum] keys."""
     document = {"cluster": "prod", "quorum": {"instances": URLS, **quorum}}
     return from_document(document, "leader.toml", environ, node="a")
 
 
-def refused(environ: dict[str, str] | None = None, **quorum: object) -> str:
-    """All that is wrong with such a configuration."""
+def load_errors(environ: dict[str, str] | None = None, **quorum: object) -> str:
+    """Return the errors of a configuration with these [quorum] keys."""
     with pytest.raises(ConfigurationError) as error:
         read(environ, **quorum)
     return str(error.value)
 
 
 def passwords(config: Config) -> set[str]:
-    """What is sent to the instances."""
+    """Return the passwords that are sent to the instances."""
     return {instance.password for instance in config.quorum.instances}
 
 
-def file_of(path: Path, password: str = SECRET, mode: int = 0o600) -> str:
-    """A file with a password."""
+def write_password(path: Path, password: str = SECRET, mode: int = 0o600) -> str:
+    """Write a password file and return its path."""
     path.write_text(f"{password}\n")
     path.chmod(mode)
     return str(path)
 
 
-def test_a_credential_of_systemd_is_the_password(tmp_path: Path) -> None:
-    """If neither the file nor a variable names another, and where it came from is shown."""
-    handed_over = file_of(tmp_path / "leader.password", "handed over", 0o444)
+def test_systemd_credential_is_default_password_source(tmp_path: Path) -> None:
+    """The file or a variable overrides it, and its origin is recorded."""
+    handed_over = write_password(tmp_path / "leader.password", "handed over", 0o444)
     environ = {"CREDENTIALS_DIRECTORY": str(tmp_path)}
     config = read(environ)
     assert passwords(config) == {"handed over"}
     assert config.quorum.password_file == handed_over
     assert config.origins["quorum.password_file"] == "CREDENTIALS_DIRECTORY"
     assert config.warnings == ()
-    other = file_of(tmp_path / "other", "other")
+    other = write_password(tmp_path / "other", "other")
     assert passwords(read(environ, password_file=other)) == {"other"}
     assert passwords(read(environ | {"LEADER_PASSWORD_FILE": other})) == {"other"}
     (tmp_path / "leader.password").unlink()
     assert passwords(read(environ)) == {""}
 
 
-def test_a_place_of_credentials_that_cannot_be_searched_holds_none() -> None:
-    """Such as that of another user's service, whose environment was passed on."""
+def test_inaccessible_credentials_directory_is_ignored() -> None:
+    """The variable may be inherited from another user's service."""
     assert passwords(read({"CREDENTIALS_DIRECTORY": "/" + "x" * 300})) == {""}
 
 
-def test_an_empty_credential_is_refused(tmp_path: Path) -> None:
-    """By the variable's name, for that is where it comes from."""
-    file_of(tmp_path / "leader.password", "")
-    told = refused({"CREDENTIALS_DIRECTORY": str(tmp_path)})
-    assert told.startswith("environment: CREDENTIALS_DIRECTORY = ")
-    assert "must hold a password, and is empty" in told
+def test_empty_systemd_credential_is_rejected(tmp_path: Path) -> None:
+    """The error names the variable that points to it."""
+    write_password(tmp_path / "leader.password", "")
+    message = load_errors({"CREDENTIALS_DIRECTORY": str(tmp_path)})
+    assert message.startswith("environment: CREDENTIALS_DIRECTORY = ")
+    assert "must hold a password, and is empty" in message
 
 
 @pytest.mark.parametrize(
@@ -83,11 +83,11 @@ def test_an_empty_credential_is_refused(tmp_path: Path) -> None:
     ],
 )
 @pytest.mark.needs("root", "openssl")
-def test_whoever_else_can_read_a_password_or_a_key_is_told(
+def test_password_or_key_readable_by_others_gives_warning(
     tmp_path: Path, mode: int, owner: tuple[int, int], advice: str
 ) -> None:
-    """All users, or a group; but root's own file may let one group read: the agent's."""
-    file = file_of(tmp_path / "secret", mode=mode)
+    """One exception: a file owned by root may be readable by one group, the agent's."""
+    file = write_password(tmp_path / "secret", mode=mode)
     cert, key = Authority(tmp_path).issue("client")
     key.chmod(mode)
     for secret in (file, key):
@@ -97,8 +97,8 @@ def test_whoever_else_can_read_a_password_or_a_key_is_told(
         assert [advice in warning for warning in config.warnings] == ([True] if advice else [])
 
 
-def test_a_byte_order_mark_and_the_end_of_the_line_are_no_password(tmp_path: Path) -> None:
-    """As editors and shells of Windows save it."""
+def test_bom_and_line_ending_are_stripped_from_password(tmp_path: Path) -> None:
+    """Windows editors and shells add them."""
     file = tmp_path / "password"
     file.write_bytes(b"\xef\xbb\xbftopsecret\r\n")
     file.chmod(0o600)
@@ -108,7 +108,7 @@ def test_a_byte_order_mark_and_the_end_of_the_line_are_no_password(tmp_path: Pat
 
 
 @pytest.mark.parametrize(
-    ("saved", "told"),
+    ("saved", "message"),
     [
         (f"{SECRET} \n", "has a space before or after the password"),
         (f"{SECRET}\u00a0", "has a space before or after the password"),
@@ -118,28 +118,32 @@ def test_a_byte_order_mark_and_the_end_of_the_line_are_no_password(tmp_path: Pat
         (f"REDIS_PASSWORD={SECRET}\n", "has a variable's name before the password"),
     ],
 )
-def test_what_nobody_means_by_a_password_is_told_and_not_shown(tmp_path: Path, saved: str, told: str) -> None:
-    """It may be meant, so it counts as it stands."""
-    config = read(password_file=file_of(tmp_path / "password", saved.rstrip("\n")))
+def test_suspicious_password_gives_note_without_revealing_it(
+    tmp_path: Path, saved: str, message: str
+) -> None:
+    """It may be intentional, so the password is used unchanged."""
+    config = read(password_file=write_password(tmp_path / "password", saved.rstrip("\n")))
     assert passwords(config) == {saved.rstrip("\n")}
     (note,) = config.notes
-    assert f"{tmp_path}/password {told}, and the whole text is taken for the password" in note
+    assert f"{tmp_path}/password {message}, and the whole text is taken for the password" in note
     assert SECRET not in note
 
 
-def test_a_user_alone_may_be_a_password_without_its_colon() -> None:
-    """Redis takes such a URL for a user who has none."""
+def test_url_user_without_password_gives_missing_colon_note() -> None:
+    """Redis treats such a URL as a user without a password."""
     config = read(instances=[f"redis://{SECRET}@10.0.0.1", *URLS[1:]])
     assert "write a colon before it, as in redis://:PASSWORD@HOST" in config.notes[0]
     assert SECRET not in config.notes[0]
 
 
-def test_what_is_no_file_is_not_waited_for(tmp_path: Path) -> None:
-    """A pipe would let the agent wait at each reload until somebody writes."""
+def test_fifo_or_directory_as_password_file_is_rejected(tmp_path: Path) -> None:
+    """A FIFO would block the agent at each reload until something writes to it."""
     pipe = tmp_path / "pipe"
     os.mkfifo(pipe)
     for path in (pipe, tmp_path):
-        assert "must be a file, because it is read again at each reload" in refused(password_file=str(path))
+        assert "must be a file, because it is read again at each reload" in load_errors(
+            password_file=str(path)
+        )
 
 
 @pytest.mark.parametrize(
@@ -165,12 +169,12 @@ def test_what_is_no_file_is_not_waited_for(tmp_path: Path) -> None:
         {"tls": f"{SECRET}@"},
     ],
 )
-def test_no_error_quotes_what_may_be_a_password(quorum: dict[str, object]) -> None:
-    """Wherever it was written by mistake; the key is named, so that it is found."""
-    told = refused(None, **quorum)
-    assert SECRET not in told
-    assert "12345" not in told
-    assert "leader.toml: quorum." in told
+def test_misplaced_password_is_not_quoted_in_errors(quorum: dict[str, object]) -> None:
+    """The error names the key instead, so that the mistake can be found."""
+    message = load_errors(None, **quorum)
+    assert SECRET not in message
+    assert "12345" not in message
+    assert "leader.toml: quorum." in message
 
 
 @pytest.mark.parametrize(
@@ -181,24 +185,24 @@ def test_no_error_quotes_what_may_be_a_password(quorum: dict[str, object]) -> No
         {"LEADER_QUORUM": f"rdis://:{SECRET}@10.0.0.1"},
     ],
 )
-def test_no_error_quotes_a_password_of_the_environment(environ: dict[str, str]) -> None:
-    """A path that is none, a URL that is none."""
-    told = refused(environ)
-    assert SECRET not in told
-    assert f"environment: {next(iter(environ))}" in told
+def test_password_in_environment_is_not_quoted_in_errors(environ: dict[str, str]) -> None:
+    """The variable holds an invalid path or URL."""
+    message = load_errors(environ)
+    assert SECRET not in message
+    assert f"environment: {next(iter(environ))}" in message
 
 
-def test_a_whole_section_that_is_none_is_not_quoted() -> None:
-    """A URL where a table belongs."""
+def test_url_in_place_of_quorum_table_is_not_quoted() -> None:
+    """The URL may contain a password."""
     with pytest.raises(ConfigurationError) as error:
         from_document({"cluster": "prod", "quorum": f"redis://:{SECRET}@h"}, "leader.toml", node="a")
     assert SECRET not in str(error.value)
 
 
-def test_nothing_that_python_prints_of_a_configuration_has_the_password(tmp_path: Path) -> None:
-    """Neither of the whole, nor of an instance, nor of an address."""
+def test_repr_and_str_of_config_omit_password(tmp_path: Path) -> None:
+    """This also holds for an instance and an address."""
     urls = [f"redis://:{SECRET}@10.0.0.1", *URLS[1:]]
-    config = read(instances=urls, password_file=file_of(tmp_path / "password", f"{SECRET}2"))
+    config = read(instances=urls, password_file=write_password(tmp_path / "password", f"{SECRET}2"))
     assert passwords(config) == {SECRET, f"{SECRET}2"}
     assert SECRET not in repr(config)
     assert SECRET not in str(config)

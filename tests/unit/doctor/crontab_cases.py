@@ -36,7 +36,7 @@ class Case:
 
     code: str
     broken: str
-    sound: str
+    valid: str
     name: str = "stdin"
     host: CronHostEnvironment = HOST
     elections: tuple[str, ...] = ()

@@ -1,4 +1,4 @@
-"""What an agent says of itself, against the file and the program that are here."""
+"""Doctor rules that compare an agent's status with the local configuration and version."""
 
 from dataclasses import replace
 
@@ -38,13 +38,13 @@ VIEW = ClusterStatusView(
 )
 
 
-def of(view: ClusterStatusView, *incidents: StallOrClockJumpView) -> AgentDiagnosticData:
-    """What is known of an agent that says this."""
+def agent_data(view: ClusterStatusView, *incidents: StallOrClockJumpView) -> AgentDiagnosticData:
+    """Build the diagnostic data of an agent with this status."""
     return AgentDiagnosticData("/s", pid=7, uid=0, view=view, history=LeadershipHistoryView((), incidents))
 
 
-def frozen(ms_ago: int) -> StallOrClockJumpView:
-    """The agent stood still."""
+def stall_incident(ms_ago: int) -> StallOrClockJumpView:
+    """Build an incident in which the agent stalled."""
     return StallOrClockJumpView(
         "frozen", "2026-01-31T12:00:00Z", ms_ago, 9000, "the agent stood still for 9 s"
     )
@@ -58,27 +58,27 @@ def frozen(ms_ago: int) -> StallOrClockJumpView:
             "agent-absent",
             "start it",
         ),
-        (of(replace(VIEW, version="1.0.0")), "agent-version", "reload it: systemctl reload leader"),
-        (of(replace(VIEW, unfit="the disk at / is full")), "agent-unfit", "[fitness]"),
+        (agent_data(replace(VIEW, version="1.0.0")), "agent-version", "reload it: systemctl reload leader"),
+        (agent_data(replace(VIEW, unfit="the disk at / is full")), "agent-unfit", "[fitness]"),
         (
-            of(replace(VIEW, pause=NodePauseView("backup", "uid 0", "", None))),
+            agent_data(replace(VIEW, pause=NodePauseView("backup", "uid 0", "", None))),
             "agent-paused",
             "leader resume",
         ),
-        (of(VIEW, frozen(60_000)), "agent-frozen", "leader history"),
+        (agent_data(VIEW, stall_incident(60_000)), "agent-frozen", "leader history"),
     ],
 )
-def test_each_fault_of_an_agent_is_told_with_its_remedy(
+def test_each_agent_fault_gives_one_finding_with_remedy(
     facts: AgentDiagnosticData, code: str, remedy: str
 ) -> None:
-    """One finding, of that code, that says what to do."""
+    """The finding has the fault's code."""
     (finding,) = check_agent(facts, VERSION, None)
     assert finding.code == code
     assert remedy in finding.remedy
 
 
-def test_an_election_that_nobody_leads_is_told_with_what_keeps_each_candidate_from_it() -> None:
-    """If nothing does, this node's own reason; nothing is said where it is unknown who leads."""
+def test_leaderless_finding_explains_why_each_candidate_cannot_lead() -> None:
+    """If one can, this node's own reason is given. There is no finding if the leader is unknown."""
     vacant = replace(VACANT.elections[0], election="default")
     paused = replace(VACANT.nodes[0], priority={"default": 1}, paused=True, reason="an upgrade")
     unfit = replace(paused, name="web-2", paused=False, fit=False, reason="its disk is full")
@@ -87,7 +87,7 @@ def test_an_election_that_nobody_leads_is_told_with_what_keeps_each_candidate_fr
 
     def found(*nodes: NodeView, unknown: str = "") -> list[str]:
         view = replace(VIEW, elections=(replace(vacant, unknown=unknown),), nodes=nodes)
-        findings = check_agent(of(view), VERSION, None)
+        findings = check_agent(agent_data(view), VERSION, None)
         assert {finding.code for finding in findings} <= {"agent-leaderless"}
         return [finding.what for finding in findings]
 
@@ -102,22 +102,22 @@ def test_an_election_that_nobody_leads_is_told_with_what_keeps_each_candidate_fr
     assert found(unfit, ready, unknown="this node sees no majority") == []
 
 
-def test_more_jobs_than_are_remembered_are_told() -> None:
-    """From then on a late node may start one again."""
+def test_reaching_max_tracked_jobs_gives_finding() -> None:
+    """Beyond the limit, a late node may start a job again."""
     jobs = [JobView(f"job-{number}", "default", 0, 0, ()) for number in range(500)]
-    (finding,) = check_agent(of(replace(VIEW, jobs=tuple(jobs))), VERSION, None)
+    (finding,) = check_agent(agent_data(replace(VIEW, jobs=tuple(jobs))), VERSION, None)
     assert finding.code == "agent-jobs"
-    assert check_agent(of(replace(VIEW, jobs=tuple(jobs[1:]))), VERSION, None) == []
+    assert check_agent(agent_data(replace(VIEW, jobs=tuple(jobs[1:]))), VERSION, None) == []
 
 
-def test_what_is_long_over_is_no_finding() -> None:
-    """History has it."""
-    assert check_agent(of(VIEW, frozen(2 * 60 * 60 * 1000)), VERSION, None) == []
+def test_old_incident_gives_no_finding() -> None:
+    """It remains in the history."""
+    assert check_agent(agent_data(VIEW, stall_incident(2 * 60 * 60 * 1000)), VERSION, None) == []
 
 
-def test_each_difference_from_the_file_is_named() -> None:
-    """All in one finding, since one remedy mends them."""
-    (finding,) = check_agent(of(replace(VIEW, lease_ms=4000, cluster="test")), VERSION, CONFIG)
+def test_config_mismatch_finding_lists_every_difference() -> None:
+    """They share one finding, since one reload fixes them all."""
+    (finding,) = check_agent(agent_data(replace(VIEW, lease_ms=4000, cluster="test")), VERSION, CONFIG)
     assert finding.code == "agent-configuration"
     assert "cluster test there, prod in the file" in finding.what
     assert "lease 4s there, 10s in the file" in finding.what

@@ -1,4 +1,4 @@
-"""What is said of crontabs: each rule with a text that breaks it and one that does not."""
+"""Crontab rules, each tested with a crontab that violates it and one that does not."""
 
 import io
 import sys
@@ -17,7 +17,7 @@ from leader.doctor.crontab import check_file, check_text
 from leader.errors import UsageError
 from tests.unit.doctor.crontab_cases import BARE, CASES, EVERY, HOST, PROGRAM, Case
 
-WITHOUT_LINE = {
+RULES_WITHOUT_CORRECTED_LINE = {
     *("unknown-command", "schedule", "election", "zone-ignored"),
     *(
         "no-newline",
@@ -44,16 +44,16 @@ WITHOUT_LINE = {
 }
 
 
-def found(case: Case, text: str) -> list[DoctorFinding]:
-    """What the rule of a case says of a text."""
+def findings_for(case: Case, text: str) -> list[DoctorFinding]:
+    """Return the findings of the case's rule for this crontab text."""
     all_found = check_text(case.name, text, case.elections, case.host)
     return [finding for finding in all_found if finding.code == f"crontab-{case.code}"]
 
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.code)
-def test_what_breaks_a_rule_is_found_where_it_stands(case: Case) -> None:
-    """The finding names the file and the line, and says why it matters and what to do."""
-    (finding,) = found(case, case.broken)
+def test_rule_violation_is_reported_with_file_and_line(case: Case) -> None:
+    """The finding also gives a reason and a remedy."""
+    (finding,) = findings_for(case, case.broken)
     place, _, seen = finding.what.partition(": ")
     number = int(place.removeprefix(f"{case.name}:"))
     assert 1 <= number <= case.broken.count("\n") + 1
@@ -63,38 +63,38 @@ def test_what_breaks_a_rule_is_found_where_it_stands(case: Case) -> None:
 
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.code)
-def test_what_keeps_a_rule_is_not_found(case: Case) -> None:
-    """A text that comes near, and is right, is left alone by that rule."""
-    assert found(case, case.sound) == []
+def test_similar_valid_crontab_does_not_trigger_rule(case: Case) -> None:
+    """The crontab differs only slightly from the violation."""
+    assert findings_for(case, case.valid) == []
 
 
 def with_remedy(text: str, finding: DoctorFinding) -> str:
-    """The text with the corrected line that a remedy gives."""
+    """Return the text with the remedy's corrected line applied."""
     place, _, corrected = finding.remedy.partition(" as: ")
     lines = text.split("\n")
     lines[int(place.split()[-1]) - 1] = corrected
     return "\n".join(lines)
 
 
-def test_each_remedy_of_a_line_is_right_in_all_that_is_wrong_with_it() -> None:
-    """Whoever takes the corrected line of one finding has no other finding of that line left."""
+def test_each_corrected_line_fixes_all_findings_of_that_line() -> None:
+    """Applying any one of the remedies is enough."""
     text = "*/5 * * * * leader is-leader; date +%F && leader once a --gap 1h -- b; c; leader run -- d >x\n"
-    found = [each for each in check_text("stdin", text, (), BARE) if " as: " in each.remedy]
+    findings_for = [each for each in check_text("stdin", text, (), BARE) if " as: " in each.remedy]
     leader = PROGRAM
     right = (
         f"*/5 * * * * {leader} is-leader && {{ date +\\%F && {leader} once a --gap 3m45s -- b;"
         f" c; {leader} run --timeout 10s -- d >x; }}\n"
     )
-    assert {with_remedy(text, each) for each in found} == {right}
-    assert len(found) == 5
+    assert {with_remedy(text, each) for each in findings_for} == {right}
+    assert len(findings_for) == 5
 
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.code)
-def test_the_corrected_line_of_a_remedy_mends_it(case: Case) -> None:
-    """A remedy that is a line puts an end to its finding, and brings no other."""
-    (finding,) = found(case, case.broken)
+def test_corrected_line_resolves_finding_without_adding_others(case: Case) -> None:
+    """Only some rules have a remedy that is not a corrected line."""
+    (finding,) = findings_for(case, case.broken)
     if " as: " not in finding.remedy:
-        assert case.code in WITHOUT_LINE
+        assert case.code in RULES_WITHOUT_CORRECTED_LINE
         return
     mended = check_text(case.name, with_remedy(case.broken, finding), case.elections, case.host)
     assert f"crontab-{case.code}" not in {each.code for each in mended}
@@ -102,8 +102,8 @@ def test_the_corrected_line_of_a_remedy_mends_it(case: Case) -> None:
     assert {each.code for each in mended} - {"crontab-mailed"} <= {each.code for each in before}
 
 
-def test_how_bad_a_finding_is_follows_what_it_does() -> None:
-    """What makes a job run nowhere or everywhere is critical; what is only good to know is information."""
+def test_crontab_finding_severity_matches_impact() -> None:
+    """A job that runs nowhere or everywhere is critical; a mere hint is informational."""
     text = EVERY + "leader is-leader; job\n" + EVERY + "leader run -- job >x\n@daily job\n"
     severities = {finding.code: finding.severity for finding in check_text("stdin", text, (), HOST)}
     assert severities == {
@@ -114,8 +114,8 @@ def test_how_bad_a_finding_is_follows_what_it_does() -> None:
     }
 
 
-def test_several_lines_that_need_a_shell_are_given_the_one_that_is_there() -> None:
-    """The remedy for more than one job is a SHELL= line, with the path at which this machine has it."""
+def test_remedy_for_several_shell_lines_suggests_installed_leader_once() -> None:
+    """The suggested SHELL= line has the path of `leader-once` on this machine."""
     line = EVERY + "leader once a -- cd /srv && job\n"
     text = line + EVERY + "leader once b -- job; job\n"
     beside = PROGRAM + "-once"
@@ -128,28 +128,28 @@ def test_several_lines_that_need_a_shell_are_given_the_one_that_is_there() -> No
         assert "SHELL=" not in single
 
 
-def test_the_command_that_was_mistyped_is_guessed_and_its_line_is_not_called_unguarded() -> None:
-    """It runs nowhere; the corrected line has the command that is nearest."""
+def test_mistyped_command_is_corrected_and_not_reported_as_unguarded() -> None:
+    """The job runs nowhere. The corrected line uses the closest command."""
     text = EVERY + "leader is-leadr && job >x\n" + EVERY + "leader is-leader && job >x\n"
     remedies = {finding.code: finding.remedy for finding in check_text("stdin", text, (), HOST)}
     assert remedies["crontab-unknown-command"] == ("write line 1 as: * * * * * leader is-leader && job >x")
     assert "crontab-unguarded" not in remedies
 
 
-def test_every_command_of_leader_is_known_to_the_rules() -> None:
-    """Else a crontab with a new one would be called wrong."""
+def test_crontab_rules_know_every_leader_command() -> None:
+    """Otherwise a crontab with a new command would be reported as wrong."""
     assert {*COMMANDS, *OTHER_COMMANDS} == {*ALL, "help"}
 
 
-def test_what_only_debian_does_is_found_there_only() -> None:
-    """Other crons know CRON_TZ, and have bounds of their own."""
+def test_debian_specific_rules_do_not_apply_to_cronie() -> None:
+    """Other crons support CRON_TZ and have their own limits."""
     text = "CRON_TZ=UTC\n" + EVERY + "leader is-leader && job " + "x" * 999 + "\n"
     elsewhere = replace(HOST, cron=CRONIE)
     assert {each.code for each in check_text("stdin", text, (), elsewhere)} == {"crontab-mailed"}
 
 
-def test_a_crontab_without_leader_is_no_business_of_ours() -> None:
-    """Of a file in which nothing calls leader only that is said, whatever is wrong with it."""
+def test_crontab_without_leader_is_only_reported_as_unguarded() -> None:
+    """Its other mistakes are ignored."""
     text = "PATH=$PATH\nCRON_TZ=x\n* * * * * root job %"
     (finding,) = check_text("/etc/cron.d/a.b", text, ("a",), HOST)
     assert (finding.code, finding.severity) == ("crontab-unguarded", FindingSeverity.INFO)
@@ -165,10 +165,10 @@ def test_a_crontab_without_leader_is_no_business_of_ours() -> None:
         (CRONIE, "jobs.rpmsave", True),
     ],
 )
-def test_a_name_that_cron_ignores_is_found(
+def test_file_name_ignored_by_cron_is_reported(
     tmp_path: Path, cron: CronDialect, name: str, *, is_ignored: bool
 ) -> None:
-    """To Debian's cron a dot in the name makes a file of cron.d ineffective; the remedy's name does not."""
+    """Debian's cron ignores a file in cron.d with a dot in its name. The suggested name is valid."""
     host = replace(HOST, cron=cron)
     path = tmp_path / "cron.d" / name
     path.parent.mkdir()
@@ -182,8 +182,8 @@ def test_a_name_that_cron_ignores_is_found(
         assert "crontab-ignored-name" not in {each.code for each in check_file(str(better), (), host)}
 
 
-def test_one_job_in_two_crontabs_is_found() -> None:
-    """As in two lines of one; a copy of the line is no fault, and neither is a job of another election."""
+def test_job_name_conflict_across_crontabs_is_reported() -> None:
+    """An identical line is no conflict, and neither is a job in another election."""
     host = replace(HOST, jobs={})
     line = EVERY + "root leader once a -- job >x\n"
     assert check_text("/etc/cron.d/one", line, (), host) == []
@@ -195,8 +195,8 @@ def test_one_job_in_two_crontabs_is_found() -> None:
     assert finding.remedy.endswith("leader once a-1 -- job2 >x")
 
 
-def test_a_dash_means_standard_input(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The output of `crontab -l` can be handed over, with bytes that are no text."""
+def test_dash_reads_crontab_from_stdin(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The output of `crontab -l` can be piped in, even with invalid UTF-8."""
     content = io.BytesIO(b"# \xff\n* * * * * leader is-leader; job\n")
     monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(content))
     places = {each.code: each.what.split(": ")[0] for each in check_file("-", (), HOST)}
@@ -204,8 +204,8 @@ def test_a_dash_means_standard_input(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("path", ["nowhere", ".", "a\0b"])
-def test_a_file_that_cannot_be_read_is_a_wrong_call(path: str) -> None:
-    """One sentence says which file and why."""
+def test_unreadable_crontab_raises_usage_error(path: str) -> None:
+    """The message names the file and the reason."""
     with pytest.raises(UsageError, match=r"the crontab .* cannot be read \(.+\)"):
         check_file(path, (), HOST)
 
@@ -220,8 +220,8 @@ LIKELY = st.lists(PIECES, max_size=30).map(lambda pieces: "* * * * * leader " + 
 
 @settings(max_examples=150, deadline=None)
 @given(text=st.text() | LIKELY, name=st.sampled_from(["stdin", "/etc/crontab", "/etc/cron.d/a.b", "x"]))
-def test_no_text_is_too_odd(text: str, name: str) -> None:
-    """Whatever a file has in it, the rules get through it, and what they say is whole."""
+def test_any_crontab_text_gives_complete_findings_without_crash(text: str, name: str) -> None:
+    """Each finding has a code, description, reason and remedy."""
     for finding in check_text(name, text, ("default",), HOST):
         assert all((finding.code.startswith("crontab-"), finding.what, finding.why, finding.remedy))
 
@@ -246,11 +246,8 @@ def test_no_text_is_too_odd(text: str, name: str) -> None:
         '"\\" ',
     ],
 )
-def test_a_very_long_line_is_read(piece: str) -> None:
-    """A line of a hundred thousand characters, of any kind, has its findings as a short one has.
-
-    No shell takes some of them, and then that is found.
-    """
+def test_crontab_line_of_100000_characters_is_checked(piece: str) -> None:
+    """It gets the same findings as a short line, or a syntax finding if no shell accepts it."""
     long = EVERY + "leader run -- job " + piece * (100_000 // len(piece)) + "\n"
     codes = {each.code for each in check_text("stdin", long, (), HOST)}
     assert {"crontab-run-unbounded", "crontab-syntax"} & codes

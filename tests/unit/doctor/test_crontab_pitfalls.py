@@ -67,7 +67,7 @@ def diagnose(text: str, host: CronHostEnvironment = HOST, name: str = "stdin") -
         (GUARDED + "LEADER_MAX_RUN=soon job", "critical refused"),
     ],
 )
-def test_pitfall_is_reported(text: str, expected: str) -> None:
+def test_crontab_pitfall_is_reported(text: str, expected: str) -> None:
     """Each has exactly one finding."""
     assert diagnose(text) == expected
 
@@ -121,7 +121,7 @@ def test_suggested_line_has_the_right_exit_code(prefix: str, command: str, exit_
     assert subprocess.call([job.shell, "-c", fixed.replace(r"\%", "%")]) == exit_code
 
 
-def test_equal_lines_with_different_variables_conflict() -> None:
+def test_identical_crontab_lines_with_different_variables_conflict() -> None:
     """Variables are not part of the job name, so one application's runs would be lost."""
     host = replace(HOST, jobs={})
     results = [diagnose(f"APP={app}\n{GUARDED}root job", host, f"/etc/cron.d/{app}") for app in "ab"]
@@ -129,7 +129,7 @@ def test_equal_lines_with_different_variables_conflict() -> None:
 
 
 @pytest.mark.parametrize(("command", "expected"), [("LEADER_JOB=a job", "warning same-job"), ("job", "")])
-def test_users_share_only_explicit_names(command: str, expected: str) -> None:
+def test_jobs_of_different_users_conflict_only_with_explicit_name(command: str, expected: str) -> None:
     """This holds within a system crontab and between users' crontabs."""
     assert diagnose(f"{GUARDED}root {command}\n{EVERY}www-data {command}", name="/etc/cron.d/a") == expected
     host = replace(HOST, jobs={})
@@ -148,7 +148,7 @@ def test_users_share_only_explicit_names(command: str, expected: str) -> None:
         ("UTC0", "0 2,3", False),
     ],
 )
-def test_summer_time_note_follows_the_zone(zone: str, schedule: str, *, is_merged: bool) -> None:
+def test_daylight_saving_note_depends_on_time_zone(zone: str, schedule: str, *, is_merged: bool) -> None:
     """Only fixed times in the skipped hour and at its end coincide."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("TZ", zone)
@@ -170,13 +170,13 @@ def test_job_name_does_not_hide_a_wrong_socket() -> None:
     assert diagnose(GUARDED + "LEADER_JOB=a job", replace(HOST, socket="/srv/a.sock")) == "critical socket"
 
 
-def test_mail_note_includes_lines_below_the_shell() -> None:
+def test_mail_note_includes_lines_under_leader_once_shell() -> None:
     """Their output is lost like that of any other line."""
     (finding,) = check_text("stdin", ONCE + JOB + EVERY + "job >log\n" + EVERY + "job 2\n", (), HOST)
     assert finding.what.endswith("lines 2, 4")
 
 
-def test_cr_line_endings_are_named(tmp_path: Path) -> None:
+def test_crontab_with_cr_line_endings_is_reported(tmp_path: Path) -> None:
     """They are the only finding, and the suggested command repairs the file."""
     path, text = tmp_path / "my jobs", GUARDED + "job >log\n"
     path.write_text(text.replace("\n", "\r"))
@@ -204,7 +204,7 @@ def test_critical_problems_omit_warnings_and_backups(name: str, expected: list[t
     assert critical_problems(crontab) == expected
 
 
-def test_any_bytes_are_checked_in_an_ascii_locale() -> None:
+def test_non_ascii_crontab_is_checked_in_ascii_locale() -> None:
     """UTF-8, Latin-1 and NUL appear in variables and commands."""
     text = "A=Grüße\nB=\0\n=x\n" + GUARDED + "echo Grüße\n" + EVERY
     process = subprocess.run(

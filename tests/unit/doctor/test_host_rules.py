@@ -1,4 +1,4 @@
-"""Each fault of a machine, planted in what it says; and how findings are shown."""
+"""Doctor rules for the host, tested with injected faults, and the format of the report."""
 
 from pathlib import Path
 
@@ -11,8 +11,8 @@ from leader.doctor.this_node import HostDiagnosticData, check_machine
 from leader.tui.table import format_plain
 
 
-def test_nothing_is_found_on_a_sound_machine() -> None:
-    """What a machine does not say is not held against it."""
+def test_healthy_host_gives_no_findings() -> None:
+    """A fact that could not be collected is not a fault."""
     assert check_machine(HostDiagnosticData()) == []
     assert (
         check_machine(HostDiagnosticData("tsc", synchronised=True, file_limit=1024, socket_exists=True)) == []
@@ -34,17 +34,17 @@ def test_nothing_is_found_on_a_sound_machine() -> None:
         ),
     ],
 )
-def test_each_fault_of_a_machine_is_told_with_its_remedy(
+def test_each_host_fault_gives_one_finding_with_remedy(
     facts: HostDiagnosticData, code: str, remedy: str
 ) -> None:
-    """One finding, of that code, that says what to do."""
+    """The finding has the fault's code."""
     (finding,) = check_machine(facts)
     assert finding.code == code
     assert remedy in finding.remedy
 
 
-def test_a_clock_that_cannot_be_mended_from_a_container_is_a_note() -> None:
-    """So the doctor can find a container well; where chrony runs, it may only have to tell the kernel."""
+def test_unsynchronised_clock_is_only_a_note_in_container() -> None:
+    """A container cannot fix it, and should still pass. A running chrony may only lack rtcsync."""
     for in_container, severity in ((True, FindingSeverity.INFO), (False, FindingSeverity.WARNING)):
         (finding,) = check_machine(HostDiagnosticData(synchronised=False, in_container=in_container))
         assert finding.severity is severity
@@ -52,8 +52,8 @@ def test_a_clock_that_cannot_be_mended_from_a_container_is_a_note() -> None:
         assert ("on the host of this container" in finding.remedy) is in_container
 
 
-def test_this_machine_says_what_there_is_to_judge(tmp_path: Path) -> None:
-    """Its kernel answers; a socket that is not there is none that is forbidden."""
+def test_host_facts_are_collected_from_real_kernel(tmp_path: Path) -> None:
+    """A missing socket is not reported as forbidden."""
     facts = collect_host_facts(str(tmp_path / "leader.sock"), 0)
     assert facts.file_limit
     assert facts.slept_ms >= 0
@@ -61,8 +61,8 @@ def test_this_machine_says_what_there_is_to_judge(tmp_path: Path) -> None:
     assert not [finding for finding in check_machine(facts) if finding.code == "host-socket"]
 
 
-def test_findings_stand_in_groups_and_the_worst_first() -> None:
-    """Each with its why and what to do; at the end how many, and what was checked."""
+def test_report_groups_findings_and_sorts_by_severity() -> None:
+    """Each has its reason and remedy. The last line has the counts and what was checked."""
     info, warning, critical = (
         DoctorFinding(severity, code, f"what-{severity}", "why", "remedy")
         for severity, code in zip(FindingSeverity, ("instance-a", "instance-b", "crontab-c"), strict=True)
@@ -86,8 +86,8 @@ def test_findings_stand_in_groups_and_the_worst_first() -> None:
     assert needs_attention([info, warning])
 
 
-def test_a_note_alone_is_nothing_wrong() -> None:
-    """One line reassures; the exit code is that of success."""
+def test_report_with_only_notes_says_nothing_is_wrong() -> None:
+    """The exit code then means success."""
     note = DoctorFinding(FindingSeverity.INFO, "instance-a", "what", "why", "remedy")
     assert format_plain(*format_report([], ["3 instances"])) == "Nothing is wrong. Checked: 3 instances.\n"
     assert (

@@ -1,4 +1,4 @@
-"""What cannot be planted in a server at will: clocks, slow links, certificates, forks, old versions."""
+"""Redis faults that are hard to inject: clocks, slow links, certificates, forks and old versions."""
 
 import pytest
 
@@ -21,8 +21,8 @@ LEASE_MS = 10_000
 NOW_MS = 1_790_000_000_000
 
 
-def sound(name: str, **more: object) -> RedisProbeResult:
-    """An instance that nothing is wrong with, but for what is said."""
+def healthy_probe(name: str, **more: object) -> RedisProbeResult:
+    """Build the probe result of a healthy instance, with these fields overridden."""
     values: dict[str, object] = {
         "server": "Redis 7.2.4",
         "process": f"{name}:x",
@@ -33,13 +33,13 @@ def sound(name: str, **more: object) -> RedisProbeResult:
     return RedisProbeResult(name, f"redis://{name}:6379/0", "default", **(values | more))
 
 
-def found(*examined: RedisProbeResult) -> list[DoctorFinding]:
-    """What is found with two sound instances beside."""
-    return check_instances(quorum_of(*examined, sound("r8"), sound("r9")), NOW_MS)
+def findings_for(*examined: RedisProbeResult) -> list[DoctorFinding]:
+    """Return the findings for these instances plus two healthy ones."""
+    return check_instances(quorum_of(*examined, healthy_probe("r8"), healthy_probe("r9")), NOW_MS)
 
 
 def quorum_of(*examined: RedisProbeResult) -> QuorumProbeResults:
-    """A quorum that lists these."""
+    """Build the probe results of a quorum of these instances."""
     voters = JointQuorum((tuple(one.name for one in examined),))
     return QuorumProbeResults(examined, QuorumCompatibilityKey(1, "f", LEASE_MS), voters)
 
@@ -51,20 +51,20 @@ def quorum_of(*examined: RedisProbeResult) -> QuorumProbeResults:
         (4, "4 of 5 Redis servers vote: 1 more may fail"),
     ],
 )
-def test_an_instance_that_gives_no_vote_says_what_that_means_for_the_others(
+def test_non_voting_instance_finding_states_remaining_fault_tolerance(
     others: int, what_it_means: str
 ) -> None:
-    """How many more may fail; what is wrong is the instance's own sentence, with its remedy."""
+    """The description and remedy come from the instance's own error message."""
     problem = RedisProblem(RedisProblemKind.BUSY, "instance r1 does not answer; see why")
     silent = RedisProbeResult("r1", "redis://r1:6379/0", "default", problem)
-    beside = [sound(f"r{at}") for at in range(2, 2 + others)]
+    beside = [healthy_probe(f"r{at}") for at in range(2, 2 + others)]
     (finding,) = check_instances(quorum_of(silent, *beside), NOW_MS)
     assert (finding.why, finding.remedy) == (what_it_means, "see why")
 
 
-def test_nothing_is_found_in_what_is_sound() -> None:
-    """Silence means that all is well."""
-    assert found(sound("r1")) == []
+def test_healthy_instances_give_no_findings() -> None:
+    """The doctor reports only faults."""
+    assert findings_for(healthy_probe("r1")) == []
 
 
 @pytest.mark.parametrize(
@@ -92,30 +92,34 @@ def test_nothing_is_found_in_what_is_sound() -> None:
         ({"process": "r9:x"}, "instance-duplicate", "list an independent server"),
     ],
 )
-def test_each_fault_is_told_with_its_remedy(more: dict[str, object], code: str, remedy: str) -> None:
-    """One finding, of that code, that says what to do."""
-    (finding,) = found(sound("r1", **more))
+def test_each_instance_fault_gives_one_finding_with_remedy(
+    more: dict[str, object], code: str, remedy: str
+) -> None:
+    """The finding has the fault's code and names the instance."""
+    (finding,) = findings_for(healthy_probe("r1", **more))
     assert finding.code == code
     assert remedy in finding.remedy
     assert "r1" in finding.what
 
 
-def test_a_clock_that_differs_from_all_others_is_this_machines() -> None:
-    """Three servers agree that we are behind, so nothing is wrong with theirs."""
+def test_same_offset_on_all_servers_is_blamed_on_host_clock() -> None:
+    """Three servers agree that this host is behind, so their clocks are right."""
     ahead = (RedisClockOffset(4000, 1),) * 2
-    (finding,) = check_instances(quorum_of(*(sound(n, clocks=ahead) for n in ("r1", "r2", "r3"))), NOW_MS)
+    (finding,) = check_instances(
+        quorum_of(*(healthy_probe(n, clocks=ahead) for n in ("r1", "r2", "r3"))), NOW_MS
+    )
     assert finding.code == "host-clock"
     assert "this machine is 4.0 s behind" in finding.what
 
 
-def test_the_shortest_safe_lease_leaves_time_for_a_connection_and_two_beats() -> None:
-    """Ten times the longer of both, as an agent waits for a tenth of it."""
-    assert min_lease_ms(sound("r1", connect_ns=30 * NS_PER_MS, heartbeats_ns=(9 * NS_PER_MS,))) == 300
-    assert min_lease_ms(sound("r1", connect_ns=10 * NS_PER_MS, heartbeats_ns=(9 * NS_PER_MS,))) == 180
+def test_min_lease_allows_for_connect_or_two_heartbeats() -> None:
+    """It is ten times the longer of the two, since an agent's timeout is a tenth of the lease."""
+    assert min_lease_ms(healthy_probe("r1", connect_ns=30 * NS_PER_MS, heartbeats_ns=(9 * NS_PER_MS,))) == 300
+    assert min_lease_ms(healthy_probe("r1", connect_ns=10 * NS_PER_MS, heartbeats_ns=(9 * NS_PER_MS,))) == 180
 
 
-def test_where_no_instance_answers_nothing_is_said_to_be_measured() -> None:
-    """Zeroes would look like a fast network."""
+def test_latency_summary_has_no_figures_without_responses() -> None:
+    """Zeros would look like a fast network."""
     silent = RedisProbeResult(
         "r1",
         "redis://r1:6379/0",
@@ -123,9 +127,11 @@ def test_where_no_instance_answers_nothing_is_said_to_be_measured() -> None:
         RedisProblem(RedisProblemKind.BUSY, "instance r1 does not answer"),
     )
     assert describe_latency(quorum_of(silent)) == "no answer to measure, the lease is 10s"
-    assert describe_latency(quorum_of(silent, sound("r2"))).startswith("slowest answer 1.0 ms, ")
+    assert describe_latency(quorum_of(silent, healthy_probe("r2"))).startswith("slowest answer 1.0 ms, ")
 
 
-def test_no_lease_is_named_that_a_configuration_may_not_have() -> None:
-    """However fast the instances answer."""
-    assert describe_latency(quorum_of(sound("r1"))).endswith("shortest safe lease 1s, the lease is 10s")
+def test_shortest_safe_lease_is_at_least_configurable_minimum() -> None:
+    """This holds however fast the instances respond."""
+    assert describe_latency(quorum_of(healthy_probe("r1"))).endswith(
+        "shortest safe lease 1s, the lease is 10s"
+    )

@@ -1,4 +1,4 @@
-"""What other nodes registered, compared with what this one sees: faults that are hard to plant."""
+"""Doctor rules that compare other nodes' registry entries with this node's view."""
 
 from dataclasses import replace
 
@@ -13,7 +13,7 @@ from leader.doctor.nodes import (
 )
 from leader.election.rules.calls import QuorumCompatibilityKey
 from leader.node.registry_entry import NodeRegistryEntry
-from tests.unit.doctor.test_instance_rules import NOW_MS, quorum_of, sound
+from tests.unit.doctor.test_instance_rules import NOW_MS, healthy_probe, quorum_of
 
 ENTRY = NodeRegistryEntry(
     "web-1",
@@ -28,44 +28,52 @@ ENTRY = NodeRegistryEntry(
 )
 
 
-def around(*entries: NodeRegistryEntry, **more: object) -> ClusterDiagnosticData:
-    """This node, called me, among these; it lists r1 wrongly."""
+def cluster_data(*entries: NodeRegistryEntry, **more: object) -> ClusterDiagnosticData:
+    """Build the data of node `me`, which sees these entries and misspells the host r1."""
     values: dict[str, object] = {
         "processes": {"rr1:6379/0": "", "r2:6379/0": "p2"},
         "unresolved": ["rr1:6379/0"],
     }
-    glances = [[[ObservedNodeRegistryEntry(entry, 0) for entry in entries]]]
+    samples = [[[ObservedNodeRegistryEntry(entry, 0) for entry in entries]]]
     return ClusterDiagnosticData(
-        "me", __version__, 1000, 1, ["default"], registry_samples=glances, **(values | more)
+        "me", __version__, 1000, 1, ["default"], registry_samples=samples, **(values | more)
     )
 
 
-def test_a_mistyped_host_name_is_one_finding_whatever_follows_from_it() -> None:
-    """Not one for each node and instance; a list that differs in more than that is told as before."""
+def test_mistyped_host_name_gives_single_finding() -> None:
+    """It is not repeated per node and instance. Other list differences are reported as usual."""
     others = ENTRY, replace(ENTRY, node="web-2")
-    (told,) = check_nodes(around(*others))
-    assert (told.severity, told.code) == (FindingSeverity.CRITICAL, "node-other-list")
-    assert told.what == (
+    (only_finding,) = check_nodes(cluster_data(*others))
+    assert (only_finding.severity, only_finding.code) == (FindingSeverity.CRITICAL, "node-other-list")
+    assert only_finding.what == (
         "this node lists rr1:6379/0, which does not resolve, where web-1, web-2 use r1:6379/0 instead"
     )
-    assert len(check_nodes(around(*others, unresolved=[]))) == 2
-    assert find_misspelt_hosts(around(replace(ENTRY, processes={"r1:6379/0": "p", "r3:6379/0": "p"}))) == {}
+    assert len(check_nodes(cluster_data(*others, unresolved=[]))) == 2
+    assert (
+        find_misspelt_hosts(cluster_data(replace(ENTRY, processes={"r1:6379/0": "p", "r3:6379/0": "p"})))
+        == {}
+    )
 
 
-def test_clocks_of_nodes_that_are_far_apart_are_told() -> None:
-    """By more than ten seconds; what is gone, or does not say, does not count."""
+def test_node_clock_skew_over_ten_seconds_is_reported() -> None:
+    """Nodes that are gone or report no offset are ignored."""
     others = [replace(ENTRY, node=f"web-{n}", ahead_s=ahead_s) for n, ahead_s in enumerate((-3, 7, None))]
-    assert check_nodes(around(*others, unresolved=[], processes=ENTRY.processes)) == []
+    assert check_nodes(cluster_data(*others, unresolved=[], processes=ENTRY.processes)) == []
     others.append(replace(ENTRY, node="web-9", ahead_s=8))
-    (told,) = check_nodes(around(*others, unresolved=[], processes=ENTRY.processes))
-    assert (told.code, told.what) == ("node-clocks", "the clock of web-9 is 11 s ahead of that of web-0")
+    (only_finding,) = check_nodes(cluster_data(*others, unresolved=[], processes=ENTRY.processes))
+    assert (only_finding.code, only_finding.what) == (
+        "node-clocks",
+        "the clock of web-9 is 11 s ahead of that of web-0",
+    )
 
 
-def test_instances_that_keep_the_list_without_the_mistake_are_no_further_findings() -> None:
-    """Another lease there is one all the same."""
+def test_mistyped_host_suppresses_instance_fingerprint_findings() -> None:
+    """A different lease on an instance is still reported."""
     kept = QuorumCompatibilityKey(1, "other", 10_000)
     found = [
-        examine_instances(replace(quorum_of(sound("r1", configuration=one)), is_misspelt=True), NOW_MS)
+        examine_instances(
+            replace(quorum_of(healthy_probe("r1", configuration=one)), is_misspelt=True), NOW_MS
+        )
         for one in (kept, replace(kept, lease_ms=5000))
     ]
     assert [[finding.code for finding in findings] for findings in found] == [

@@ -1,4 +1,4 @@
-"""`leader-once`: what it says when a line cannot run, and what it takes from whom."""
+"""`leader-once`: its errors when a line cannot run, and the precedence of its settings."""
 
 import os
 from collections.abc import Callable
@@ -9,13 +9,13 @@ import pytest
 from leader.base import clock
 from leader.jobs import crontab_shell
 
-NOBODY = 75
+UNDECIDED = 75
 HOUR_MS = 3_600_000
 
 
 @pytest.fixture
 def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[[str], int]:
-    """Runs a line on a node without an agent, which is waited for only a moment."""
+    """Return a function that runs a crontab line without an agent, and with a short wait time."""
     monkeypatch.setenv("SHELL", "/usr/bin/leader-once")
     monkeypatch.setenv("LEADER_SOCKET", str(tmp_path / "leader.sock"))
     monkeypatch.setattr(crontab_shell, "WAIT", "1ms")
@@ -23,27 +23,27 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[[str], int]
     return lambda line: crontab_shell.main(["-c", line])
 
 
-def test_what_nobody_could_decide_is_told_once_an_hour_for_each_job(
+def test_undecided_error_is_printed_once_per_hour_and_job(
     run: Callable[[str], int], monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    """An outage is not mailed at each minute; a later one is told again, and 75 is the code each time."""
+    """An outage must not cause a mail every minute. The exit code is always 75."""
     told = []
     now = clock.wall_ms()
     for job, after_ms in [("a", 0), ("a", 60_000), ("b", 60_000), ("a", HOUR_MS), ("a", -HOUR_MS)]:
         monkeypatch.setattr(clock, "wall_ms", lambda after_ms=after_ms: now + after_ms)
-        assert run(f"LEADER_JOB={job} true") == NOBODY
+        assert run(f"LEADER_JOB={job} true") == UNDECIDED
         told.append(len(capfd.readouterr().err.splitlines()))
     assert told == [1, 0, 1, 1, 1], "told, known, another job, an hour later, a clock that was set back"
 
 
-def test_notes_of_another_user_keep_nothing_from_being_told(
+def test_world_writable_rate_limit_directory_suppresses_no_errors(
     run: Callable[[str], int], tmp_path: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    """Who makes the directory first cannot silence a job."""
+    """Another user cannot silence a job by creating the directory first."""
     (tmp_path / f"notes-{os.getuid()}").mkdir(mode=0o777)
     (tmp_path / f"notes-{os.getuid()}").chmod(0o777)
     for _ in range(2):
-        assert run("true") == NOBODY
+        assert run("true") == UNDECIDED
         assert "leader-once: " in capfd.readouterr().err
 
 
@@ -61,10 +61,10 @@ def test_notes_of_another_user_keep_nothing_from_being_told(
         (" ", "the line is empty"),
     ],
 )
-def test_a_wrong_setting_is_told_and_nothing_runs(
+def test_invalid_line_setting_exits_2_with_one_line_error(
     run: Callable[[str], int], capfd: pytest.CaptureFixture[str], line: str, told: str
 ) -> None:
-    """2 and one sentence, each time."""
+    """This error is not rate-limited."""
     for _ in range(2):
         assert run(line) == 2
         (sentence,) = capfd.readouterr().err.splitlines()
@@ -72,14 +72,16 @@ def test_a_wrong_setting_is_told_and_nothing_runs(
 
 
 @pytest.mark.parametrize("arguments", [[], ["/run/job.sh"], ["--help"], ["-c"], ["-c", "true", "x"], ["-l"]])
-def test_called_otherwise_it_says_what_works(arguments: list[str], capfd: pytest.CaptureFixture[str]) -> None:
-    """As by a cron that starts a file, not a line."""
+def test_unsupported_arguments_exit_2_and_suggest_leader_once(
+    arguments: list[str], capfd: pytest.CaptureFixture[str]
+) -> None:
+    """Some crons pass a file instead of a line."""
     assert crontab_shell.main(arguments) == 2
     assert "leader once JOB -c 'LINE'" in capfd.readouterr().err
 
 
-def test_a_name_in_the_environment_counts_for_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
-    """One line of the crontab would make all below it one job; at the head of a line it names that one."""
+def test_leader_job_variable_applies_only_at_start_of_line(monkeypatch: pytest.MonkeyPatch) -> None:
+    """As a crontab variable, it would merge all following lines into one job."""
     monkeypatch.setenv("SHELL", "/usr/bin/leader-once")
     monkeypatch.setenv("LEADER_JOB", "all")
     monkeypatch.setenv("LEADER_OVERLAP", "skip")
@@ -91,7 +93,7 @@ def test_a_name_in_the_environment_counts_for_nothing(monkeypatch: pytest.Monkey
     assert [word.values["--overlap"] for word in words] == ["skip", "skip", "allow"]
 
 
-def test_a_line_overrides_the_time_limit_of_the_crontab(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_line_setting_overrides_max_run_of_crontab(monkeypatch: pytest.MonkeyPatch) -> None:
     """An empty value removes the limit."""
     monkeypatch.setenv("SHELL", "/usr/bin/leader-once")
     monkeypatch.setenv("LEADER_MAX_RUN", "4m")

@@ -32,54 +32,54 @@ ECHO = ("--", "sh", "-c", "echo ran with $LEADER_TERM")
 
 @pytest.fixture
 def file(tmp_path: Path) -> Path:
-    """A file that is not there yet."""
+    """Return the path of a term file that does not exist yet."""
     return tmp_path / "term"
 
 
 def refusal(done: ProcessResult, code: int = REFUSED) -> str:
-    """The one sentence of a fence that has started nothing."""
+    """Check that the fence ran no command, and return its one-line error."""
     assert (done.code, done.output) == (code, ""), done
     assert done.complaint.startswith("leader fence: ")
     assert done.complaint.count("\n") == 1
     return done.complaint
 
 
-# Who may run.
+# Which terms are admitted.
 
 
-def test_a_term_runs_again_and_a_higher_one_too(file: Path) -> None:
-    """The file is made, and holds the term as one line."""
+def test_fence_admits_equal_and_higher_terms(file: Path) -> None:
+    """The file is created, and holds the term as one line."""
     for term in (41, 41, 42):
         assert fence(file, *ECHO, term=term) == ProcessResult(0, f"ran with {term}\n")
         assert file.read_text() == f"{term}\n"
 
 
-def test_a_lower_term_never_runs_again(file: Path) -> None:
-    """One sentence says who is stale: the file, its term, and ours."""
+def test_fence_refuses_lower_term(file: Path) -> None:
+    """The error names the file, its term and the stale term."""
     assert fence(file, "--", "true", term=42).code == 0
-    told = refusal(fence(file, *ECHO, term=41))
-    assert f"{file} has seen term 42, and term 41 is older" in told
+    message = refusal(fence(file, *ECHO, term=41))
+    assert f"{file} has seen term 42, and term 41 is older" in message
     assert file.read_text() == "42\n"
 
 
-def test_the_option_wins_over_the_environment(file: Path) -> None:
-    """And the command finds that term in its environment."""
+def test_term_option_overrides_environment(file: Path) -> None:
+    """The command gets that term in its environment."""
     assert fence(file, "--term", "7", *ECHO, term=6) == ProcessResult(0, "ran with 7\n")
     assert fence(file, "--term=8", *ECHO) == ProcessResult(0, "ran with 8\n")
 
 
-def test_a_refusal_may_have_a_code_of_its_own(file: Path) -> None:
-    """So that it is not taken for the command's own 1."""
+def test_refused_exit_option_sets_exit_code_of_refusal(file: Path) -> None:
+    """This distinguishes a refusal from the command's own exit code 1."""
     assert fence(file, "--", "true", term=42).code == 0
     refusal(fence(file, "--refused-exit", "75", *ECHO, term=41), 75)
     refusal(fence(file, "--refused-exit", "0", *ECHO, term=41), 0)
 
 
-# What is wrong, in one sentence; nothing is started or lost.
+# Errors: one line, no command is started, and no term is lost.
 
 
 @pytest.mark.parametrize(
-    ("words", "term", "told"),
+    ("words", "term", "message"),
     [
         (ECHO, None, "LEADER_TERM is not set: start this under `leader run`, or use --term N"),
         (ECHO, "", "LEADER_TERM is not set"),
@@ -93,39 +93,39 @@ def test_a_refusal_may_have_a_code_of_its_own(file: Path) -> None:
         (("true",), 1, "no command is given: put it after --"),
     ],
 )
-def test_wrong_usage_is_2_and_makes_no_file(
-    file: Path, words: tuple[str, ...], term: str | None, told: str
+def test_fence_usage_error_exits_2_without_creating_file(
+    file: Path, words: tuple[str, ...], term: str | None, message: str
 ) -> None:
-    """What is missing, and what to say instead."""
-    assert told in refusal(fence(file, *words, term=term), WRONG_USAGE)
+    """The message names the mistake and the correct usage."""
+    assert message in refusal(fence(file, *words, term=term), WRONG_USAGE)
     assert not file.exists()
 
 
-def test_a_file_must_be_named() -> None:
-    """An empty name is none."""
+def test_fence_requires_file_argument() -> None:
+    """An empty name counts as missing."""
     for words in (["--", "true"], ["", "--", "true"]):
         done = run_with_term([sys.executable, "-m", "leader", "fence", *words], 1)
         assert "name the file that keeps the highest term" in refusal(done, WRONG_USAGE)
 
 
 @pytest.mark.parametrize("content", [b"many\n", b"\xff\xfe", b"41\n42\n", b"\0" * 9, b"{}", b"-1", b"9" * 99])
-def test_a_file_with_something_else_in_it_stays_as_it_is(file: Path, content: bytes) -> None:
-    """It may be anybody's: nothing is written, nothing is started, and the sentence says what to do."""
+def test_fence_refuses_and_preserves_file_with_invalid_content(file: Path, content: bytes) -> None:
+    """The file may belong to another program. The error names a remedy."""
     file.write_bytes(content)
-    told = refusal(fence(file, *ECHO, term=43))
-    assert f"{file} holds " in told
-    assert "not a term: name another file" in told
+    message = refusal(fence(file, *ECHO, term=43))
+    assert f"{file} holds " in message
+    assert "not a term: name another file" in message
     assert file.read_bytes() == content
 
 
-def test_a_directory_that_is_not_there_is_told(file: Path) -> None:
-    """And not made: it may be one that is not mounted."""
-    told = refusal(fence(file / "nowhere", *ECHO, term=1))
-    assert "cannot be opened: No such file or directory; create its directory" in told
+def test_fence_reports_missing_directory(file: Path) -> None:
+    """The directory is not created, since it may be an unmounted file system."""
+    message = refusal(fence(file / "nowhere", *ECHO, term=1))
+    assert "cannot be opened: No such file or directory; create its directory" in message
 
 
-def test_what_is_no_file_is_told(tmp_path: Path) -> None:
-    """A directory, a device, a pipe that nobody writes to."""
+def test_fence_refuses_non_regular_file(tmp_path: Path) -> None:
+    """This covers a directory, a device, and a FIFO without a writer."""
     os.mkfifo(tmp_path / "pipe")
     assert "Is a directory; name a file in it" in refusal(fence(tmp_path, *ECHO, term=1))
     for path in (tmp_path / "pipe", Path("/dev/null")):
@@ -133,36 +133,36 @@ def test_what_is_no_file_is_told(tmp_path: Path) -> None:
 
 
 @pytest.mark.needs("setpriv")
-def test_a_file_or_directory_that_this_user_may_not_write_is_told(file: Path) -> None:
-    """The term of the file stays, and the command of a term that is not noted does not start."""
+def test_fence_reports_unwritable_file_or_directory(file: Path) -> None:
+    """The stored term is kept, and a command does not start unless its term was saved."""
     ordinary = ["setpriv", "--bounding-set=-all", "--"] if os.geteuid() == 0 else []
     file.write_text("41\n")
     file.chmod(0o444)
-    told = refusal(run_with_term([*ordinary, *fence_command(file, *ECHO)], 42))
-    assert f"{file} cannot be opened: Permission denied; run this as a user that may write it" in told
+    message = refusal(run_with_term([*ordinary, *fence_command(file, *ECHO)], 42))
+    assert f"{file} cannot be opened: Permission denied; run this as a user that may write it" in message
     file.chmod(0o644)
     file.parent.chmod(0o555)
-    told = refusal(run_with_term([*ordinary, *fence_command(file, *ECHO)], 42))
-    assert f"{file} cannot be written: Permission denied; run this as a user that may write it" in told
+    message = refusal(run_with_term([*ordinary, *fence_command(file, *ECHO)], 42))
+    assert f"{file} cannot be written: Permission denied; run this as a user that may write it" in message
     assert file.read_text() == "41\n"
     file.parent.chmod(0o755)
 
 
-def test_a_write_that_fails_starts_nothing_and_loses_no_term(file: Path) -> None:
-    """Here the process may not write a byte to any file; the next one may, and goes on from what was."""
+def test_failed_term_write_starts_no_command_and_keeps_old_term(file: Path) -> None:
+    """One process has a file size limit of zero; the next continues from the old term."""
     assert fence(file, "--", "true", term=41).code == 0
-    told = refusal(
+    message = refusal(
         run_with_term(["sh", "-c", 'ulimit -f 0; exec "$@"', "sh", *fence_command(file, *ECHO)], 42)
     )
-    assert f"{file} cannot be written: File too large" in told
-    assert "the command was not started, and no term is lost" in told
+    assert f"{file} cannot be written: File too large" in message
+    assert "the command was not started, and no term is lost" in message
     assert [path.name for path in file.parent.iterdir()] == ["term"]
     assert fence(file, *ECHO, term=41) == ProcessResult(0, "ran with 41\n")
 
 
 @pytest.mark.needs("root", "unshare", "mount")
-def test_a_full_file_system_starts_nothing_and_loses_no_term(file: Path) -> None:
-    """A real one, without a block to spare; with room again, the same call runs."""
+def test_full_disk_starts_no_command_and_keeps_old_term(file: Path) -> None:
+    """The file system is really full. The same call succeeds once there is space."""
     disk = file.parent / "disk"
     disk.mkdir()
     script = (
@@ -177,7 +177,7 @@ def test_a_full_file_system_starts_nothing_and_loses_no_term(file: Path) -> None
     assert done.complaint.count("\n") == 1
 
 
-# The command is as if the shell had started it.
+# The command behaves as if the shell had started it.
 
 
 @pytest.mark.parametrize(
@@ -191,8 +191,8 @@ def test_a_full_file_system_starts_nothing_and_loses_no_term(file: Path) -> None
         (["sh", "-c", "kill -PIPE $$"], 128 + 13),
     ],
 )
-def test_the_exit_code_is_the_commands_own(file: Path, command: list[str], code: int) -> None:
-    """Never changed; death by a signal as a shell tells it."""
+def test_fence_passes_through_exit_code_of_command(file: Path, command: list[str], code: int) -> None:
+    """Death by a signal gives the code that a shell reports."""
     done = run_with_term(["sh", "-c", '"$@"; exit $?', "sh", *fence_command(file, "--", *command)], 1)
     assert (done.code, done.output) == (code, "")
     assert "leader" not in done.complaint
@@ -206,14 +206,16 @@ def test_the_exit_code_is_the_commands_own(file: Path, command: list[str], code:
         ("/etc/passwd", 126, "Permission"),
     ],
 )
-def test_what_cannot_be_run_is_127_or_126(file: Path, word: str, code: int, why: str) -> None:
-    """As a shell has it, with one sentence; the term counts as seen."""
+def test_missing_or_non_executable_command_exits_127_or_126(
+    file: Path, word: str, code: int, why: str
+) -> None:
+    """These are the shell's codes. The term is still saved."""
     assert f"leader fence: {word!r} cannot be run: {why}" in refusal(fence(file, "--", word, term=3), code)
     assert file.read_text() == "3\n"
 
 
-def test_a_script_without_a_first_line_for_the_kernel_is_run_by_the_shell(file: Path, tmp_path: Path) -> None:
-    """Named by its path or found on the PATH, before others behind it, with its arguments, as by cron."""
+def test_script_without_shebang_is_run_by_shell(file: Path, tmp_path: Path) -> None:
+    """As under cron, it is found by path or as the first match on PATH, and gets its arguments."""
     script, behind = tmp_path / "report", tmp_path / "behind" / "report"
     behind.parent.mkdir()
     for path, text in ((script, 'echo "$0 ran with $1"\nexit 7\n'), (behind, "#!/bin/sh\nexit 9\n")):
@@ -226,17 +228,17 @@ def test_a_script_without_a_first_line_for_the_kernel_is_run_by_the_shell(file: 
         assert run_with_term(command, 1) == ProcessResult(7, f"{script} ran with 3\n")
 
 
-def test_a_program_for_another_machine_is_126(file: Path, tmp_path: Path) -> None:
-    """It is no script that a shell could read."""
+def test_binary_with_invalid_format_exits_126(file: Path, tmp_path: Path) -> None:
+    """It must not be passed to a shell as a script."""
     program = tmp_path / "program"
     program.write_bytes(b"\x7fELF\x02\x01\x01" + bytes(100))
     program.chmod(0o755)
-    told = refusal(fence(file, "--", str(program), term=1), 126)
-    assert told.endswith("cannot be run: Exec format error\n")
+    message = refusal(fence(file, "--", str(program), term=1), 126)
+    assert message.endswith("cannot be run: Exec format error\n")
 
 
-def test_a_caller_that_has_closed_its_streams_does_not_hand_the_file_to_the_command(file: Path) -> None:
-    """What the command prints must not end up in the file of the term."""
+def test_term_file_does_not_replace_closed_standard_streams(file: Path) -> None:
+    """The command's output must not end up in the term file."""
     script, terms = "echo out; echo err >&2; exit 7", itertools.count(1)
     for closed in ("<&-", ">&-", "<&- >&- 2>&-"):
         done = run_with_term(
@@ -248,8 +250,8 @@ def test_a_caller_that_has_closed_its_streams_does_not_hand_the_file_to_the_comm
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGUSR1])
-def test_signals_reach_the_command_itself(file: Path, number: signal.Signals) -> None:
-    """The process that was started is the command by now."""
+def test_signals_reach_fenced_command_directly(file: Path, number: signal.Signals) -> None:
+    """The fence process has been replaced by the command."""
     name = number.name.removeprefix("SIG")
     script = f"trap 'echo got; exit 9' {name}; echo began; while :; do :; done"
     with held(file, 1, "sh", "-c", script) as holder:
@@ -258,8 +260,8 @@ def test_signals_reach_the_command_itself(file: Path, number: signal.Signals) ->
     assert (holder.returncode, output, errors) == (9, "got\n", "")
 
 
-def test_a_process_that_waits_for_its_turn_ends_at_a_signal(file: Path) -> None:
-    """At once, without a word of Python; its command never starts."""
+def test_fence_waiting_for_lock_exits_on_signal(file: Path) -> None:
+    """It exits immediately without a traceback, and its command never starts."""
     with held(file, 1):
         for number, code in ((signal.SIGTERM, -signal.SIGTERM), (signal.SIGINT, INTERRUPTED)):
             waiting = start_fence(file, *ECHO, term=2)
@@ -270,11 +272,11 @@ def test_a_process_that_waits_for_its_turn_ends_at_a_signal(file: Path) -> None:
     assert file.read_text() == "1\n"
 
 
-# One at a time.
+# Mutual exclusion.
 
 
-def test_a_higher_term_waits_for_the_command_that_runs_and_a_lower_one_is_then_refused(file: Path) -> None:
-    """The order in which they get the lock is the order in which they count as seen."""
+def test_higher_term_waits_for_running_command_then_fences_lower_term(file: Path) -> None:
+    """Terms are saved in the order in which they acquire the lock."""
     with held(file, 41) as holder:
         higher = start_fence(file, *ECHO, term=42)
         until(lambda: waits_for_a_lock(higher.pid), "it waits")
@@ -284,8 +286,8 @@ def test_a_higher_term_waits_for_the_command_that_runs_and_a_lower_one_is_then_r
     refusal(fence(file, *ECHO, term=41))
 
 
-def test_a_lower_term_that_waited_while_a_higher_one_was_seen_is_refused(file: Path) -> None:
-    """It waited for the lock on a file that has been replaced since, and looks again."""
+def test_lower_term_is_refused_after_waiting_for_lock(file: Path) -> None:
+    """The term is compared after the lock is acquired."""
     with held(file, 41) as first:
         lower = start_fence(file, *ECHO, term=40)
         until(lambda: waits_for_a_lock(lower.pid), "it waits")
@@ -295,8 +297,8 @@ def test_a_lower_term_that_waited_while_a_higher_one_was_seen_is_refused(file: P
     assert "has seen term 41, and term 40 is older" in errors
 
 
-def test_who_waited_for_a_file_that_was_replaced_looks_at_the_new_one(file: Path) -> None:
-    """A lock on the file from before is none: the term in the new one counts."""
+def test_waiting_fence_rereads_replaced_term_file(file: Path) -> None:
+    """A lock on the replaced file is worthless; the term in the new file counts."""
     file.write_text("40\n")
     with file.open() as before:
         fcntl.flock(before, fcntl.LOCK_EX)
@@ -310,19 +312,19 @@ def test_who_waited_for_a_file_that_was_replaced_looks_at_the_new_one(file: Path
 
 
 @pytest.mark.parametrize("timeout", ["0s", "200ms"])
-def test_patience_has_an_end(file: Path, timeout: str) -> None:
-    """`--timeout 0s` is one try; the term of a command that did not get its turn is not noted."""
+def test_fence_times_out_waiting_for_lock(file: Path, timeout: str) -> None:
+    """`--timeout 0s` tries once. The term of a command that timed out is not saved."""
     with held(file, 41):
-        told = refusal(fence(file, "--timeout", timeout, *ECHO, term=42))
-        assert f"another command has locked {file} and did not end within {timeout}" in told
+        message = refusal(fence(file, "--timeout", timeout, *ECHO, term=42))
+        assert f"another command has locked {file} and did not end within {timeout}" in message
         assert file.read_text() == "41\n"
     until(lambda: not have_open(file), "the lock is let go")
     assert fence(file, "--timeout", timeout, *ECHO, term=42) == ProcessResult(0, "ran with 42\n")
 
 
 @pytest.mark.parametrize("timeout", ["1s", "99999999999999999999d"])
-def test_the_alarm_of_a_timeout_does_not_reach_the_command(file: Path, timeout: str) -> None:
-    """A command that runs for longer than that lives."""
+def test_lock_timeout_alarm_does_not_kill_command(file: Path, timeout: str) -> None:
+    """The command may run for longer than the timeout."""
     with held(file, 1) as holder:
         waiting = start_fence(file, "--timeout", timeout, "--", "sh", "-c", "sleep 1.2; echo done", term=1)
         until(lambda: waits_for_a_lock(waiting.pid) or waiting.poll() is not None, "it waits")
@@ -332,8 +334,8 @@ def test_the_alarm_of_a_timeout_does_not_reach_the_command(file: Path, timeout: 
 
 
 @pytest.mark.needs("pidfd")
-def test_a_command_that_closes_what_it_inherits_keeps_the_lock(file: Path) -> None:
-    """As ssh, sudo and daemons do; signals to all that descend do not end the lock, its end does."""
+def test_lock_is_held_when_command_closes_inherited_descriptors(file: Path) -> None:
+    """ssh, sudo and daemons do this. Only the command's exit frees the lock, not a group signal."""
     script = "import os; os.closerange(3, 1000); print('began', flush=True); input()"
     with held(file, 41, sys.executable, "-c", script) as holder:
         (keeper,) = have_open(file)
@@ -341,14 +343,14 @@ def test_a_command_that_closes_what_it_inherits_keeps_the_lock(file: Path) -> No
         for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT):
             os.kill(keeper, number)
         assert have_open(file) == [keeper]
-        told = refusal(fence(file, "--timeout", "0s", *ECHO, term=42))
-        assert "another command has locked" in told
+        message = refusal(fence(file, "--timeout", "0s", *ECHO, term=42))
+        assert "another command has locked" in message
         release_fence(holder)
         assert fence(file, "--timeout", "10s", *ECHO, term=42).code == 0
 
 
-def test_what_a_command_leaves_behind_keeps_the_lock(file: Path) -> None:
-    """It may still write; when it ends, the next one runs."""
+def test_background_child_of_command_keeps_lock(file: Path) -> None:
+    """The child may still write. The next command runs once it exits."""
     script = "sleep 1000 >/dev/null 2>&1 & echo $!"
     left = fence(file, "--", "sh", "-c", script, term=41)
     refusal(fence(file, "--timeout", "0s", *ECHO, term=42))
@@ -356,32 +358,36 @@ def test_what_a_command_leaves_behind_keeps_the_lock(file: Path) -> None:
     assert fence(file, "--timeout", "10s", *ECHO, term=42) == ProcessResult(0, "ran with 42\n")
 
 
-def test_the_command_has_no_child_that_it_did_not_start(file: Path) -> None:
-    """A program that waits for all its children is not held up."""
+def test_fenced_command_inherits_no_child_process(file: Path) -> None:
+    """A program that waits for all its children must not block."""
     script = "import os\ntry: os.wait()\nexcept ChildProcessError: print('none')"
     assert fence(file, "--", sys.executable, "-c", script, term=1) == ProcessResult(0, "none\n")
 
 
-def test_a_reader_of_the_output_sees_its_end_with_the_command(file: Path) -> None:
-    """Nothing else holds the streams: a command that closes its output early is heard to the end at once."""
+def test_reader_gets_eof_when_fenced_command_closes_stdout(file: Path) -> None:
+    """No other process holds the stream open."""
     with held(file, 1, "sh", "-c", "echo began; exec >&-; read end") as holder:
         assert holder.stdout is not None
         assert holder.stdout.read() == ""
         assert holder.poll() is None
 
 
-# Many at once, and killed at any moment.
+# Concurrency and crashes.
 
-ALONE = 'mkdir "$0" && echo $LEADER_TERM >>"$0.log" && rmdir "$0"'
-"""Notes the term; fails if another one is at it."""
+EXCLUSIVE_SCRIPT = 'mkdir "$0" && echo $LEADER_TERM >>"$0.log" && rmdir "$0"'
+"""Logs the term, and fails if another copy is running."""
 
 
-def test_racing_commands_of_many_terms_run_one_at_a_time_in_the_order_of_their_terms(tmp_path: Path) -> None:
-    """Whoever wins each race: no lower term starts after a higher one, and the highest stays."""
+def test_concurrent_fenced_commands_run_serially_in_term_order(tmp_path: Path) -> None:
+    """No lower term starts after a higher one, and the file ends with the highest."""
     file, alone = tmp_path / "term", tmp_path / "alone"
     terms = [random.Random(7).randint(1, 12) for _ in range(40)]
     with ThreadPoolExecutor(8) as pool:
-        done = list(pool.map(lambda term: fence(file, "--", "sh", "-c", ALONE, str(alone), term=term), terms))
+        done = list(
+            pool.map(
+                lambda term: fence(file, "--", "sh", "-c", EXCLUSIVE_SCRIPT, str(alone), term=term), terms
+            )
+        )
     ran = [int(line) for line in alone.with_suffix(".log").read_text().split()]
     assert ran == sorted(ran)
     assert sorted(ran) == sorted(term for term, end in zip(terms, done, strict=True) if end.code == 0)
@@ -390,8 +396,8 @@ def test_racing_commands_of_many_terms_run_one_at_a_time_in_the_order_of_their_t
 
 
 @pytest.mark.timeout(120)
-def test_a_kill_at_any_moment_loses_no_term(tmp_path: Path) -> None:
-    """After it the file is whole, holds no less than before, and the next term runs."""
+def test_sigkill_of_fence_at_any_moment_loses_no_term(tmp_path: Path) -> None:
+    """The file stays intact, its term never decreases, and the next term runs."""
     file, log = tmp_path / "term", tmp_path / "log"
     random_ = random.Random(11)
     log.touch()
@@ -412,8 +418,8 @@ def test_a_kill_at_any_moment_loses_no_term(tmp_path: Path) -> None:
     assert fence(file, *ECHO, term=99) == ProcessResult(0, "ran with 99\n")
 
 
-def test_it_starts_without_what_takes_long_to_load(file: Path) -> None:
-    """Nothing third-party, no asyncio, no pathlib: what is loaded when the command is to start."""
+def test_fence_imports_no_slow_modules(file: Path) -> None:
+    """No third-party package, asyncio or pathlib is loaded when the command starts."""
     code = (
         f"import os, sys; sys.argv = ['leader', 'fence', {str(file)!r}, '--timeout', '1s', '--', 'true']\n"
         "os.execve = lambda *_: sys.exit(print(*sys.modules, sep='\\n'))\n"

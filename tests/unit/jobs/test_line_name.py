@@ -1,4 +1,4 @@
-"""What a line of a crontab is called: a format that never changes, for by the name two calls are one tick."""
+"""Job names of crontab lines. The format must never change: the name makes two calls one tick."""
 
 from base64 import b32encode
 from hashlib import sha256
@@ -37,23 +37,23 @@ SAMPLES = {
     "'unbalanced": "unbalanced-2gqsqohmjx",
     "$( ( `": "line-dzrgpwmdnx",
 }
-"""As root, in the election `default`."""
+"""Each line's job name for the user root and the election `default`."""
 
 
 @pytest.mark.parametrize("line", SAMPLES)
-def test_a_line_has_the_name_that_it_always_had(line: str) -> None:
-    """Whoever must change a sample splits the jobs of every cluster that is being upgraded."""
+def test_generated_job_names_are_stable(line: str) -> None:
+    """Changing a sample would split the jobs of every cluster during an upgrade."""
     assert job_name_for_line("root", "default", line.encode()) == SAMPLES[line]
 
 
-def test_the_ten_characters_are_the_beginning_of_a_digest_in_base_32() -> None:
-    """Of user, election and line, with a zero byte between them."""
+def test_job_name_suffix_is_base32_sha256_prefix() -> None:
+    """The digest covers user, election and line, separated by NUL bytes."""
     digest = b32encode(sha256(b"daemon\0reports\0./a b").digest()).decode()
     assert job_name_for_line("daemon", "reports", b"./a b") == f"a-{digest[:10].lower()}"
 
 
-def test_user_election_and_line_make_a_job_and_blanks_at_its_ends_do_not() -> None:
-    """What is called alike runs once; each of the three tells two jobs apart."""
+def test_job_name_depends_on_user_election_and_stripped_line() -> None:
+    """Lines with the same name run only once, so each of the three must change the name."""
     name = job_name_for_line("root", "default", b"a b")
     assert job_name_for_line("root", "default", b" \ta b \r\n") == name
     others = [("daemon", "default", b"a b"), ("root", "reports", b"a b"), ("root", "default", b"a  b")]
@@ -61,8 +61,8 @@ def test_user_election_and_line_make_a_job_and_blanks_at_its_ends_do_not() -> No
 
 
 @given(st.binary(max_size=80) | st.text("ab1/. \t\n\"'`$(){}&|;<>#\\=-ä").map(str.encode))
-def test_every_line_has_a_name(line: bytes) -> None:
-    """Whatever a crontab has in it, quotes without an end and no text at all included."""
+def test_any_line_gets_valid_job_name(line: bytes) -> None:
+    """This includes unbalanced quotes and binary data."""
     assert is_valid_name(job_name_for_line("root", "default", line))
 
 
@@ -75,8 +75,8 @@ def test_every_line_has_a_name(line: bytes) -> None:
         ("LEADER_JOB=täglich", {"LEADER_JOB": "täglich"}),
     ],
 )
-def test_settings_stand_at_the_head_of_a_line(line: str, settings: dict[str, str]) -> None:
-    """Behind the first command they are the command's."""
+def test_only_leading_assignments_are_line_settings(line: str, settings: dict[str, str]) -> None:
+    """Assignments after the first command belong to the command."""
     assert leading_assignments(line.encode()) == settings
 
 
@@ -91,6 +91,6 @@ def test_settings_stand_at_the_head_of_a_line(line: str, settings: dict[str, str
         ("", False),
     ],
 )
-def test_a_line_guards_itself_if_it_is_one_call_of_once(line: str, *, guards: bool) -> None:
-    """What stands behind it would otherwise run on every node."""
+def test_is_once_call_accepts_only_single_leader_once_command(line: str, *, guards: bool) -> None:
+    """Any following command would otherwise run on every node."""
     assert is_once_call(line.encode()) is guards

@@ -1,4 +1,4 @@
-"""What `once` asks the agent before its command starts, and tells it when that has ended."""
+"""The requests of `leader once` before its command starts and after it ends."""
 
 import asyncio
 from pathlib import Path
@@ -14,8 +14,8 @@ from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, eventually
 from tests.unit.api.fakes import FakeSource, serving
 
 
-async def test_an_end_that_no_majority_has_yet_is_told_again(tmp_path: Path) -> None:
-    """An agent that is stopped may take what it could not write with it; the next one hears it, too."""
+async def test_result_is_resent_until_majority_has_recorded_it(tmp_path: Path) -> None:
+    """A stopping agent may lose an unwritten result, so its successor must receive it too."""
     source = FakeSource(writes=False)
     path = tmp_path / "s"
     async with serving(path, source):
@@ -29,7 +29,7 @@ async def test_an_end_that_no_majority_has_yet_is_told_again(tmp_path: Path) -> 
 
 
 @pytest.mark.parametrize("status", [400, 403])
-async def test_a_rejected_result_is_not_retried(status):
+async def test_rejected_result_report_is_not_retried(status):
     """The job's caller would wait ten seconds for the same response."""
     responses = [b"HTTP/1.1 %d No\r\n\r\n" % status]
 
@@ -41,8 +41,8 @@ async def test_a_rejected_result_is_not_retried(status):
     assert not responses
 
 
-class Restarted(FakeSource):
-    """An agent that has still to resume what it held when it is asked for the first time."""
+class RestartedSource(FakeSource):
+    """An agent that has not yet resumed its lease at the first request."""
 
     asked = 0
 
@@ -53,14 +53,14 @@ class Restarted(FakeSource):
 
 
 @pytest.mark.parametrize(("term", "starts"), [(4610, True), (4609, False)])
-async def test_an_agent_that_was_restarted_just_after_the_claim_is_waited_for(
+async def test_once_waits_for_agent_restarted_just_after_claim(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, term: int, *, starts: bool
 ) -> None:
-    """With --stop-on-loss the command starts if the leadership goes on, and not under another one."""
+    """With --stop-on-loss, the command starts only if the term is unchanged."""
     monkeypatch.setattr(once, "RESTART_TIMEOUT_NS", int(WAIT_TIMEOUT_S * NS_PER_S))
     path, words = tmp_path / "s", ParsedArguments()
     words.values["--stop-on-loss"] = ""
-    async with serving(path, Restarted()):
+    async with serving(path, RestartedSource()):
         call = JobInvocation(str(path), "report", "default")
         allowed = await asyncio.to_thread(once.create_policy, call, term, once.OnceCommandOptions(words))
     assert (allowed is not None) is starts

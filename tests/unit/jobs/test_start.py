@@ -1,4 +1,4 @@
-"""Which words only a shell knows."""
+"""`requires_shell`: which command words only a shell can run."""
 
 import pytest
 
@@ -8,8 +8,8 @@ from leader.jobs.start import requires_shell
 @pytest.mark.parametrize(
     "word", ["cd", ".", "exec", "A=1", "_a1=", "PATH=/usr/bin:/bin", "[[", "!", "cd /srv", "a && b", "a; b"]
 )
-def test_words_of_the_shell(word: str) -> None:
-    """No program can be started by them."""
+def test_shell_builtins_and_syntax_require_shell(word: str) -> None:
+    """They do not name a program."""
     assert requires_shell(word)
 
 
@@ -34,6 +34,6 @@ def test_words_of_the_shell(word: str) -> None:
         "cd-rip",
     ],
 )
-def test_words_that_can_be_a_programs(word: str) -> None:
-    """They are looked for when the job starts, as ever."""
+def test_possible_program_names_do_not_require_shell(word: str) -> None:
+    """They are looked up as usual when the job starts."""
     assert not requires_shell(word)

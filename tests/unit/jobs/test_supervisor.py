@@ -1,4 +1,4 @@
-"""How the process that watches a command hears of its end, and what it says of one that had to be killed."""
+"""How the job supervisor detects a command's exit, and reports a command that it killed."""
 
 import os
 import subprocess
@@ -10,7 +10,7 @@ import pytest
 from tests.e2e.terminal import on_terminal
 from tests.support.polling import WAIT_TIMEOUT_S, until
 
-STUBBORN = """
+IGNORES_SIGTERM = """
 import signal
 from leader.base.clock import now_ns
 from leader.jobs.supervisor import ForegroundJobRunner
@@ -24,7 +24,7 @@ ended = ForegroundJobRunner("leader once", frozenset({signal.SIGTERM}), judge).r
 print(ended.status, ended.stop_reason)
 """
 
-DEAF = """
+BLOCKS_ALL_SIGNALS = """
 import signal
 from leader.base.clock import now_ns
 from leader.jobs.supervisor import ForegroundJobRunner
@@ -36,20 +36,20 @@ print(ForegroundJobRunner("leader once", frozenset(), judge).run(["sh", "-c", "e
 """
 
 
-def said(program: str) -> str:
-    """What a Python program prints."""
+def output_of(program: str) -> str:
+    """Run a Python program and return its output."""
     command = [sys.executable, "-c", program]
     return subprocess.run(command, capture_output=True, text=True, check=True, timeout=WAIT_TIMEOUT_S).stdout
 
 
-def test_a_command_that_ignores_sigterm_is_killed_because_it_ran_for_too_long() -> None:
-    """Its watcher has time to say so, and is not taken for one that hangs."""
-    assert said(STUBBORN) == "9 it ran for longer than it may\n"
+def test_command_ignoring_sigterm_is_killed_at_time_limit() -> None:
+    """The supervisor has time to report the reason, and is not mistaken for hung."""
+    assert output_of(IGNORES_SIGTERM) == "9 it ran for longer than it may\n"
 
 
-def test_the_end_of_a_command_is_heard_of_also_where_all_signals_are_blocked() -> None:
-    """As in what a program starts on a thread to which no signal is to go."""
-    assert said(DEAF) == "3\n"
+def test_command_exit_is_detected_with_all_signals_blocked() -> None:
+    """A process inherits that mask when it is started from a thread that blocks signals."""
+    assert output_of(BLOCKS_ALL_SIGNALS) == "3\n"
 
 
 INTERACTIVE = """
@@ -67,7 +67,7 @@ print("leaked", len(os.listdir("/proc/self/fd")) - before)
 
 @pytest.mark.needs("bash")
 @pytest.mark.parametrize("suspends_again", [False, True])
-def test_the_terminal_follows_the_shells_job_control(tmp_path, suspends_again):
+def test_terminal_ownership_follows_shell_job_control(tmp_path, suspends_again):
     """After Ctrl-Z and `bg` the shell keeps the terminal; after `fg` the job can read from it again."""
     (tmp_path / "job.py").write_text(INTERACTIVE)
     for name in ("gate", "gate2"):

@@ -1,4 +1,4 @@
-"""The file that holds the highest term: what it takes in, what it turns away, what becomes of it."""
+"""The file with the highest term: which terms it admits, and how it is parsed and replaced."""
 
 import os
 import stat
@@ -17,7 +17,7 @@ TERMS = st.integers(0, MAX_TERM)
 
 
 def admit(path: Path, term: int) -> bool:
-    """Whether the file lets this term in."""
+    """Return whether the file admits this term."""
     file = HighestFencingTokenFile(str(path), 0)
     try:
         file.admit(term)
@@ -29,8 +29,8 @@ def admit(path: Path, term: int) -> bool:
 
 
 @given(st.lists(TERMS))
-def test_a_term_is_let_in_exactly_if_none_before_was_higher(terms: list[int]) -> None:
-    """And the file holds the highest, as one line; a symbolic link to it is as good."""
+def test_term_is_admitted_exactly_if_no_earlier_term_was_higher(terms: list[int]) -> None:
+    """The file holds the highest term as one line. A symbolic link to it works too."""
     with TemporaryDirectory() as directory:
         path, link = Path(directory) / "term", Path(directory) / "link"
         link.symlink_to("term")
@@ -43,14 +43,14 @@ def test_a_term_is_let_in_exactly_if_none_before_was_higher(terms: list[int]) ->
 
 
 @given(TERMS, st.sampled_from(["{}", "{}\n", " {}\r\n\n", "00{}"]))
-def test_a_term_that_was_written_by_hand_is_understood(term: int, form: str) -> None:
-    """As `echo 41 > FILE` leaves it, with or without the end of the line."""
+def test_parse_term_accepts_whitespace_and_leading_zeros(term: int, form: str) -> None:
+    """The file may be written by hand, as with `echo 41 > FILE`."""
     assert parse_term(form.format(term)) == term
 
 
 @given(st.text().filter(lambda text: not (text.isascii() and text.strip().isdigit())))
-def test_whatever_else_is_no_term(text: str) -> None:
-    """Words, signs, fractions, digits of other scripts."""
+def test_parse_term_rejects_non_numeric_text(text: str) -> None:
+    """This includes words, signs, fractions and non-ASCII digits."""
     with pytest.raises(ValueError, match="is not a valid term"):
         parse_term(text)
 
@@ -58,19 +58,19 @@ def test_whatever_else_is_no_term(text: str) -> None:
 @pytest.mark.parametrize(
     "text", ["", " ", "-1", "+1", "1.0", "1e3", "0x1", "1 2", "1\n2", "0\x85", "9" * 16, "9" * 5000]
 )
-def test_what_looks_like_a_term_and_is_none(text: str) -> None:
-    """Two of them, a sign, a blank beyond ASCII, a number beyond the largest."""
+def test_parse_term_rejects_malformed_and_oversized_numbers(text: str) -> None:
+    """This includes two numbers, a sign, non-ASCII whitespace and values above the max."""
     with pytest.raises(ValueError, match="is not a valid term"):
         parse_term(text)
 
 
-def test_the_largest_term_is_that_of_the_protocol() -> None:
-    """Whatever an agent may lead with is let in."""
+def test_fence_max_term_equals_protocol_max_term() -> None:
+    """Every term that an agent can hold must be admitted."""
     assert calls.MAX_TERM == MAX_TERM
 
 
-def test_a_file_keeps_its_mode_and_a_new_one_is_its_owners_alone(tmp_path: Path) -> None:
-    """Who may read it could lock it; who shares it between users has made it beforehand."""
+def test_term_file_is_created_private_and_keeps_its_mode(tmp_path: Path) -> None:
+    """Any reader could lock it. To share it between users, create it beforehand."""
     path = tmp_path / "term"
     assert admit(path, 1)
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
@@ -80,8 +80,8 @@ def test_a_file_keeps_its_mode_and_a_new_one_is_its_owners_alone(tmp_path: Path)
 
 
 @pytest.mark.needs("root")
-def test_a_file_stays_its_owners(tmp_path: Path) -> None:
-    """Root's job does not take it away from the jobs of the user who made it."""
+def test_term_file_keeps_its_owner(tmp_path: Path) -> None:
+    """A job run by root must not lock out the jobs of the user who created the file."""
     path = tmp_path / "term"
     path.touch()
     os.chown(path, 1234, 2345)
@@ -89,8 +89,8 @@ def test_a_file_stays_its_owners(tmp_path: Path) -> None:
     assert (path.stat().st_uid, path.stat().st_gid) == (1234, 2345)
 
 
-def test_what_a_killed_process_left_beside_the_file_is_no_obstacle(tmp_path: Path) -> None:
-    """Half a term in a file of its own, and a link that somebody put in its place, are not used."""
+def test_leftover_temporary_file_or_symlink_is_ignored(tmp_path: Path) -> None:
+    """Neither a partly written term nor a planted link is used."""
     elsewhere = tmp_path / "elsewhere"
     elsewhere.write_text("precious")
     for number in range(2):

@@ -1,4 +1,4 @@
-"""The man pages: all that `--help` says is in them, they are well formed, and nothing is left out."""
+"""The man pages are complete, well formed, and contain all of `--help`."""
 
 import ast
 import os
@@ -20,25 +20,25 @@ INTERNAL_VARIABLES = {
     "LEADER_INHERITED_WATCHDOG",
     "LEADER_TEST_SERVER",
 }
-"""Variables that nobody sets by hand: from one agent to the next, and for the tests."""
+"""Variables that users never set: an agent passes them to its successor, or tests use them."""
 
 
 @pytest.fixture(scope="module")
 def tree() -> CliCommandSpec:
-    """The whole command line."""
+    """Return the tree of all commands."""
     return read_tree()
 
 
 @pytest.fixture(scope="module")
 def directory(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Where the pages were written."""
+    """Write the man pages and return their directory."""
     written = tmp_path_factory.mktemp("man") / "man"
     main(["man", str(written)])
     return written
 
 
-def shown(page: Path) -> str:
-    """The page as `man` shows it on a terminal, in one line of words."""
+def render_page(page: Path) -> str:
+    """Return the page as `man` shows it, joined into one line."""
     done = subprocess.run(
         ["man", "--warnings", "-E", "UTF-8", "-l", str(page)],
         capture_output=True,
@@ -55,17 +55,17 @@ def shown(page: Path) -> str:
     return " ".join(done.stdout.split())
 
 
-def test_every_command_has_a_page_and_so_has_the_configuration(directory: Path) -> None:
+def test_every_command_and_config_file_has_man_page(directory: Path) -> None:
     """`man leader-NAME` finds each."""
     names = {f"leader-{name}.1" for name in COMMANDS} | {"leader.1", "leader.toml.5"}
     assert {page.name for page in directory.iterdir()} == names
 
 
 @pytest.mark.needs("man")
-def test_a_page_says_what_help_says(directory: Path, tree: CliCommandSpec) -> None:
-    """Each paragraph, option, value, default and argument, as troff makes them."""
+def test_man_page_contains_all_help_text(directory: Path, tree: CliCommandSpec) -> None:
+    """This covers each paragraph, option, value, default and argument after troff formatting."""
     for command in tree.leaves():
-        page = shown(directory / f"leader-{command.path[1]}.1")
+        page = render_page(directory / f"leader-{command.path[1]}.1")
         for text in (*command.paragraphs, *(option.help for option in command.options)):
             assert " ".join(text.replace("`", "").split()) in page
         for option in command.options:
@@ -75,8 +75,8 @@ def test_a_page_says_what_help_says(directory: Path, tree: CliCommandSpec) -> No
 
 
 @pytest.mark.needs("mandoc")
-def test_pages_pass_mandoc_lint(directory: Path) -> None:
-    """But for the date of a release, which is the packager's."""
+def test_man_pages_pass_mandoc_lint(directory: Path) -> None:
+    """The missing release date is ignored, since the packager sets it."""
     done = subprocess.run(
         ["mandoc", "-T", "lint", "-W", "warning", *map(str, sorted(directory.iterdir()))],
         capture_output=True,
@@ -87,7 +87,7 @@ def test_pages_pass_mandoc_lint(directory: Path) -> None:
 
 
 def test_every_environment_variable_is_documented(directory: Path) -> None:
-    """In leader(1)."""
+    """They are listed in leader(1)."""
     read = {
         name
         for file in PACKAGE.rglob("*.py")
@@ -105,8 +105,8 @@ def test_every_chapter_belongs_to_a_page() -> None:
     assert {file.stem for file in CHAPTERS.glob("*.md")} <= {"leader", "configuration", *COMMANDS}
 
 
-def test_every_command_that_a_chapter_refers_to_is_there(directory: Path) -> None:
-    """`leader-NAME(1)` in a text is a page."""
+def test_man_page_cross_references_resolve(directory: Path) -> None:
+    """Each `leader-NAME(1)` in a chapter names an existing page."""
     there = {page.name for page in directory.iterdir()}
     for chapter in CHAPTERS.glob("*.md"):
         for name, section in re.findall(r"(leader[\w.-]*)`?\(([15])\)", chapter.read_text()):
@@ -115,7 +115,7 @@ def test_every_command_that_a_chapter_refers_to_is_there(directory: Path) -> Non
 
 @pytest.mark.parametrize("words", [[], ["man"], ["manual", "build"], ["man", "build", "more"]])
 def test_invalid_arguments_print_the_usage(words: list[str], capsys: pytest.CaptureFixture[str]) -> None:
-    """Exit code 2, as all commands have it, and the usage."""
+    """The exit code is 2, as for all commands."""
     with pytest.raises(SystemExit) as end:
         main(words)
     assert end.value.code == 2

@@ -29,7 +29,7 @@ def _part(pattern: ast.pattern) -> str:
             return ""
 
 
-def test_every_path_is_documented_and_no_other() -> None:
+def test_documented_routes_match_served_routes() -> None:
     """Internal routes are listed too."""
     text = " ".join((CHAPTERS / "agent.md").read_text().split())
     documented = set(re.findall(r"(?<=[ ,])/[\w./-]*", text))

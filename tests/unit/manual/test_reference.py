@@ -1,4 +1,4 @@
-"""The guide's pages for looking things up leave nothing out of what the program has."""
+"""The guide's reference pages cover everything in the program."""
 
 import re
 
@@ -13,18 +13,18 @@ from tests.support.pages import GUIDE
 PAGE = (GUIDE / NAME).read_text()
 
 
-def test_the_reference_is_what_the_program_says() -> None:
+def test_committed_reference_matches_generated_reference() -> None:
     """`make reference` writes it."""
     assert reference(read_tree()) == {NAME: PAGE}
 
 
-def test_the_first_help_is_what_every_command_says() -> None:
-    """`make reference` writes it, too, so that `leader --help` need not load them all."""
+def test_committed_help_overview_matches_generated_overview() -> None:
+    """`make reference` writes it, so that `leader --help` need not import every command."""
     assert render_overview(read_tree()) == {"help.txt": f"{overview()}\n"}
 
 
-def test_the_reference_has_every_command_option_and_key() -> None:
-    """Each command under a heading, and each option and key in a table."""
+def test_reference_lists_every_command_option_and_key() -> None:
+    """Each command has a heading, and each option and key has a table row."""
     assert set(re.findall(r"^### leader ([\w-]+)$", PAGE, re.MULTILINE)) == set(COMMANDS)
     for command in read_tree().leaves():
         for option in command.options[:-1]:
@@ -32,8 +32,8 @@ def test_the_reference_has_every_command_option_and_key() -> None:
     assert all(f"| `{key.name}` |" in PAGE for section in SECTIONS for key in section.keys)
 
 
-def test_every_metric_is_explained_and_no_other() -> None:
-    """On the guide's page on operating."""
+def test_documented_metrics_match_exported_metrics() -> None:
+    """They are listed in the guide's operating.md."""
     source = "".join(file.read_text() for file in (PROJECT / "leader" / "agent").glob("*metrics.py"))
     exported = set(re.findall(r'"(leader_[a-z_]+)"', source))
     _, _, table = (GUIDE / "operating.md").read_text().partition("## Metrics")

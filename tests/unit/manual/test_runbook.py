@@ -1,4 +1,4 @@
-"""The runbook has every finding of the doctor and every alert, with its meaning and remedy, and no other."""
+"""The runbook lists exactly the doctor's findings and the alerts, each with its meaning and remedy."""
 
 import ast
 import re
@@ -28,20 +28,20 @@ def rows(chapter: str) -> dict[str, str]:
     return {name: text for names, text in cells for name in re.findall(r"`([^`]+)`", names)}
 
 
-def test_every_finding_has_its_meaning_and_remedy() -> None:
-    """Those with a name of their own, those of instances that give no vote, and incidents."""
+def test_runbook_lists_exactly_the_doctor_finding_codes() -> None:
+    """These are the literal codes, the codes of non-voting instances, and incidents."""
     written = {code for file in SOURCES for code in codes_of(file)}
     generated = {f"instance-{kind}" for kind in RedisProblemKind} | INCIDENTS
     assert rows("doctor").keys() == written | generated
 
 
-def test_every_alert_has_its_meaning_and_remedy() -> None:
-    """Those of examples/prometheus/alerts.yml."""
+def test_runbook_lists_exactly_the_prometheus_alerts() -> None:
+    """The alerts are in examples/prometheus/alerts.yml."""
     alerts = (PROJECT / "examples" / "prometheus" / "alerts.yml").read_text()
     assert rows("health").keys() == set(re.findall(r"- alert: (\w+)", alerts))
 
 
-def test_each_says_what_is_wrong_and_what_to_do() -> None:
-    """At least two sentences, or a semicolon between."""
+def test_each_runbook_entry_has_problem_and_remedy() -> None:
+    """An entry has at least two sentences or clauses."""
     for name, text in (rows("doctor") | rows("health")).items():
         assert re.search(r"[.:;] ?\S.*\.", text), name

@@ -1,4 +1,4 @@
-"""Each `--json` has a schema in the manual, which is whole and true."""
+"""Each `--json` output has a complete and accurate schema in the manual."""
 
 import json
 from collections.abc import Iterator
@@ -29,34 +29,34 @@ RUNS = (
 )
 
 
-class Full(FakeSource):
-    """An agent with something to tell of everything."""
+class FullyPopulatedSource(FakeSource):
+    """A fake agent with data in every list."""
 
     shown: ClusterStatusView = CLUSTER
 
     def view(self) -> ClusterStatusView:
-        return replace(self.shown, jobs=(replace(self.ledger[0], runs=RUNS[:1]),))
+        return replace(self.shown, jobs=(replace(self.job_views[0], runs=RUNS[:1]),))
 
 
 @pytest.fixture
-def agent(tmp_path: Path) -> Iterator[Full]:
-    """One that answers at `leader.sock`."""
+def agent(tmp_path: Path) -> Iterator[FullyPopulatedSource]:
+    """Serve a fake agent at `leader.sock`."""
     incidents = (StallOrClockJumpView("clock-jumped", MOMENT, 5, -3000, "the wall clock jumped"),)
-    source = Full(
-        ledger=(JobView("report", "default", 1, 0, RUNS),), past=LeadershipHistoryView(PAST, incidents)
+    source = FullyPopulatedSource(
+        job_views=(JobView("report", "default", 1, 0, RUNS),), past=LeadershipHistoryView(PAST, incidents)
     )
     with thread(tmp_path / "leader.sock", source):
         yield source
 
 
-def printed(capsys: pytest.CaptureFixture[str], directory: Path, *words: str) -> Any:
-    """What a command prints for programs."""
+def json_output(capsys: pytest.CaptureFixture[str], directory: Path, *words: str) -> Any:
+    """Run a command with `--json` and return its parsed output."""
     main([*words, "--json", "--socket", str(directory / "leader.sock")])
     return json.loads(capsys.readouterr().out)
 
 
-def test_each_command_with_json_has_a_schema_and_no_other_one() -> None:
-    """By the command's name."""
+def test_schemas_match_commands_with_json_option() -> None:
+    """A schema is named after its command."""
     commands = read_tree().commands
     with_json = {one.name for one in commands for option in one.options if "--json" in option.names}
     assert with_json == SCHEMAS.keys() - {
@@ -69,10 +69,10 @@ def test_each_command_with_json_has_a_schema_and_no_other_one() -> None:
 
 
 @pytest.mark.parametrize("name", SCHEMAS)
-def test_a_schema_is_whole(name: str) -> None:
-    """Valid itself; no object takes what is not described, and each field is, and must be there."""
+def test_schema_is_valid_closed_and_fully_described(name: str) -> None:
+    """No object allows undescribed fields, and every field is described and required."""
     jsonschema.Draft202012Validator.check_schema(SCHEMAS[name])
-    for part in parts(SCHEMAS[name]):
+    for part in subschemas(SCHEMAS[name]):
         if part.get("type") == "object":
             assert "additionalProperties" in part
             assert part.get("properties", {}).keys() == set(part.get("required", ()))
@@ -80,43 +80,47 @@ def test_a_schema_is_whole(name: str) -> None:
             assert schema.get("description"), field
 
 
-def parts(schema: object) -> Iterator[dict[str, Any]]:
-    """It, and all schemas within it."""
+def subschemas(schema: object) -> Iterator[dict[str, Any]]:
+    """Yield the schema and all nested schemas."""
     if isinstance(schema, dict):
         yield schema
         for inner in schema.values():
-            yield from parts(inner)
+            yield from subschemas(inner)
 
 
 @pytest.mark.parametrize("shown", [CLUSTER, PAUSED])
-def test_what_an_agent_tells_has_the_form(
-    agent: Full, tmp_path: Path, capsys: pytest.CaptureFixture[str], shown: ClusterStatusView
+def test_status_history_and_jobs_output_match_schemas(
+    agent: FullyPopulatedSource, tmp_path: Path, capsys: pytest.CaptureFixture[str], shown: ClusterStatusView
 ) -> None:
-    """With something in every list."""
+    """Every list has an entry."""
     agent.shown = shown
-    check(printed(capsys, tmp_path, "status"), "status")
-    check(printed(capsys, tmp_path, "history"), "history")
-    check(printed(capsys, tmp_path, "jobs"), "jobs")
-    check(printed(capsys, tmp_path, "jobs", "report"), "jobs", "job")
+    check(json_output(capsys, tmp_path, "status"), "status")
+    check(json_output(capsys, tmp_path, "history"), "history")
+    check(json_output(capsys, tmp_path, "jobs"), "jobs")
+    check(json_output(capsys, tmp_path, "jobs", "report"), "jobs", "job")
 
 
-def test_what_the_doctor_finds_has_the_form(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Without a configuration and an agent there is something to find."""
-    document = printed(capsys, tmp_path, "doctor", "--config", str(tmp_path / "none"), "--timeout", "100ms")
+def test_doctor_output_matches_schema(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """The missing configuration and agent guarantee some findings."""
+    document = json_output(
+        capsys, tmp_path, "doctor", "--config", str(tmp_path / "none"), "--timeout", "100ms"
+    )
     assert document["findings"]
     check(document, "doctor")
 
 
-def test_a_job_has_the_same_form_in_both_places() -> None:
-    """`leader status` shows it with its last tick, `leader jobs` with all."""
+def test_status_and_jobs_schemas_share_job_definitions() -> None:
+    """`leader status` shows a job with its last tick, and `leader jobs` with all ticks."""
     for part in ("job", "run", "term"):
         assert SCHEMAS["jobs"]["$defs"][part] == SCHEMAS["status"]["$defs"][part]
 
 
 @pytest.mark.usefixtures("agent")
-def test_a_field_that_is_not_described_is_found(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """So a new one cannot be forgotten."""
-    document = printed(capsys, tmp_path, "jobs")
+def test_undescribed_field_fails_schema_validation(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """A new field therefore cannot be left out of the schema."""
+    document = json_output(capsys, tmp_path, "jobs")
     document["jobs"][0]["runs"][0]["colour"] = "red"
     with pytest.raises(jsonschema.ValidationError, match="colour"):
         check(document, "jobs")

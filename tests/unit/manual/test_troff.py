@@ -1,4 +1,4 @@
-"""Markdown as troff: what is said is printed as it is said, whatever signs it has."""
+"""Converting Markdown to troff, with all special characters printed literally."""
 
 import pytest
 
@@ -17,13 +17,13 @@ from leader.manual.troff import inline, markdown
         ("it's 5 → 2", "it\\(aqs 5 \\[u2192] 2"),
     ],
 )
-def test_a_line_keeps_its_signs(text: str, expected: str) -> None:
-    """Dots, dashes, quotes and what is not ASCII are no commands of troff."""
+def test_inline_converts_markup_and_escapes_special_characters(text: str, expected: str) -> None:
+    """Dots, dashes, quotes and non-ASCII characters must not act as troff commands."""
     assert inline(text) == expected
 
 
-def test_a_chapter_becomes_macros() -> None:
-    """Its title is the page's; code keeps its lines, also empty ones, and a table is a list of terms."""
+def test_markdown_chapter_converts_to_troff_macros() -> None:
+    """The title is dropped, code keeps even its empty lines, and a table becomes a tagged list."""
     chapter = """\
 # title
 

@@ -1,4 +1,4 @@
-"""The agent's socket: reachable by everybody, never half done, never taken from a live agent."""
+"""Binding the agent's socket: open to all users, atomic, and never taken from a running agent."""
 
 import os
 import socket
@@ -20,36 +20,36 @@ def _umask(request: pytest.FixtureRequest) -> Iterator[None]:
 
 
 def mode_of(path: Path) -> int:
-    """The permissions of a file."""
+    """Return a file's permission bits."""
     return stat.S_IMODE(path.lstat().st_mode)
 
 
 @pytest.mark.usefixtures("_umask")
-def test_modes_hold_whatever_the_umask(tmp_path: Path) -> None:
-    """Every crontab may ask, also if a strict root started the agent; missing directories are made 0755."""
+def test_socket_and_directory_modes_ignore_umask(tmp_path: Path) -> None:
+    """Every user's crontab must reach an agent that root started with a strict umask."""
     path = tmp_path / "run" / "leader" / "leader.sock"
     with bind_socket(path):
         assert mode_of(path) == 0o666
         assert [mode_of(parent) for parent in (path.parent, path.parent.parent)] == [0o755, 0o755]
 
 
-def test_the_mode_can_be_chosen_and_a_directory_that_is_there_is_left_alone(tmp_path: Path) -> None:
-    """`[api] socket_mode`; what an administrator set up stays."""
+def test_socket_mode_is_configurable_and_existing_directory_keeps_mode(tmp_path: Path) -> None:
+    """The mode comes from `[api] socket_mode`. An administrator's directory is not changed."""
     (tmp_path / "run").mkdir(mode=0o700)
     with bind_socket(tmp_path / "run" / "leader.sock", mode=0o660):
         assert mode_of(tmp_path / "run" / "leader.sock") == 0o660
         assert mode_of(tmp_path / "run") == 0o700
 
 
-def test_it_listens_when_it_appears_and_leaves_nothing_else(path: Path) -> None:
+def test_bound_socket_accepts_connections_and_leaves_no_temporary_file(path: Path) -> None:
     """A client that finds the file can connect."""
     with bind_socket(path), socket.socket(socket.AF_UNIX) as client:
         client.connect(str(path))
         assert [file.name for file in path.parent.iterdir()] == ["leader.sock"]
 
 
-def test_a_thousand_clients_can_wait(path: Path) -> None:
-    """The backlog holds them although nobody accepts."""
+def test_socket_backlog_holds_1000_clients(path: Path) -> None:
+    """No connection is accepted during the test."""
     with bind_socket(path):
         clients = [socket.socket(socket.AF_UNIX) for _ in range(1000)]
         for client in clients:
@@ -59,16 +59,16 @@ def test_a_thousand_clients_can_wait(path: Path) -> None:
             client.close()
 
 
-def test_a_stale_socket_is_replaced(path: Path) -> None:
-    """A killed agent leaves one behind; what was left half done too."""
+def test_stale_socket_is_replaced(path: Path) -> None:
+    """A killed agent leaves its socket behind, and possibly a temporary file."""
     bind_socket(path).close()
     (path.parent / ".new").write_text("")
     with bind_socket(path), socket.socket(socket.AF_UNIX) as client:
         client.connect(str(path))
 
 
-def test_a_live_agents_socket_is_not_taken(path: Path) -> None:
-    """Not even when it is too busy to accept."""
+def test_socket_of_running_agent_is_not_replaced(path: Path) -> None:
+    """This holds even if the agent is too busy to accept."""
     with bind_socket(path) as live:
         live.listen(0)
         for _ in range(2):
@@ -77,23 +77,23 @@ def test_a_live_agents_socket_is_not_taken(path: Path) -> None:
         assert path.is_socket()
 
 
-def test_what_is_no_socket_is_not_removed(path: Path) -> None:
-    """A mistyped `--socket` costs nobody a file."""
+def test_regular_file_at_socket_path_is_not_removed(path: Path) -> None:
+    """A mistyped `--socket` must not destroy a file."""
     path.write_text("precious")
     with pytest.raises(Refused, match="move it away"):
         bind_socket(path)
     assert path.read_text() == "precious"
 
 
-def test_a_path_that_is_too_long_is_refused_with_the_limit(tmp_path: Path) -> None:
-    """One sentence, before anything is made."""
+def test_too_long_socket_path_error_states_limit(tmp_path: Path) -> None:
+    """Nothing is created before the error."""
     with pytest.raises(ConfigurationError, match=r"may have 107: name a shorter one"):
         bind_socket(tmp_path / ("x" * 108) / "leader.sock")
     assert not list(tmp_path.iterdir())
 
 
-def test_the_longest_path_works(tmp_path: Path) -> None:
-    """The limit is the kernel's, not less."""
+def test_socket_path_of_107_bytes_is_accepted(tmp_path: Path) -> None:
+    """The kernel's limit is the only one."""
     folder = tmp_path / ("x" * (107 - len(str(tmp_path)) - len("/" + "/leader.sock")))
     path = folder / "leader.sock"
     assert len(str(path)) == 107
@@ -101,15 +101,15 @@ def test_the_longest_path_works(tmp_path: Path) -> None:
         client.connect(str(path))
 
 
-def test_a_directory_that_cannot_be_made_is_one_sentence(tmp_path: Path) -> None:
-    """What happened, and what to do."""
+def test_uncreatable_socket_directory_is_reported_with_remedy(tmp_path: Path) -> None:
+    """The message gives the cause too."""
     (tmp_path / "file").write_text("")
     with pytest.raises(Refused, match=r"cannot listen at .*; give this user write access to the directory"):
         bind_socket(tmp_path / "file" / "leader.sock")
 
 
-def test_a_clean_end_leaves_no_socket(path: Path) -> None:
-    """And may be done twice."""
+def test_remove_socket_deletes_file_and_is_idempotent(path: Path) -> None:
+    """A clean shutdown leaves no socket."""
     bind_socket(path).close()
     remove_socket(path)
     remove_socket(path)

@@ -1,4 +1,4 @@
-"""What an operator's requests are answered, whatever they say."""
+"""Responses to valid and invalid control requests."""
 
 import json
 from typing import Any
@@ -18,7 +18,7 @@ STEP_DOWN = "/v1/elections/default/step-down"
 async def ask(
     source: FakeSource, target: str, body: object = None, method: str = "POST"
 ) -> tuple[int, dict[str, Any]]:
-    """Status and document of the answer."""
+    """Send a request, and return the response's status and JSON body."""
     data = b"" if body is None else json.dumps(body).encode()
     response: HttpResponse = respond(source, HttpRequest(method, target, data, OPERATOR))
     if response.produce is not None:
@@ -26,8 +26,8 @@ async def ask(
     return response.status, json.loads(response.body)
 
 
-async def test_a_step_down_is_carried_out_as_it_was_ordered() -> None:
-    """What was not said has a default: the best-ranked, no draining, no force."""
+async def test_step_down_passes_options_to_agent() -> None:
+    """The defaults are the best-ranked successor, no drain and no force."""
     source = FakeSource()
     assert await ask(source, STEP_DOWN) == (
         200,
@@ -39,8 +39,8 @@ async def test_a_step_down_is_carried_out_as_it_was_ordered() -> None:
     assert source.operator.orders[0].to is None
 
 
-async def test_a_pause_is_told_back_and_ended() -> None:
-    """With the time that is left, and whether there was one to end."""
+async def test_pause_and_resume_return_pause_state() -> None:
+    """Pause returns the remaining time, and resume returns whether the node was paused."""
     source = FakeSource()
     status, pause = await ask(source, "/v1/pause", {"reason": "new disk", "for_ms": 60_000})
     assert (status, pause["reason"], pause["remaining_ms"], pause["warning"]) == (200, "new disk", 60_000, "")
@@ -49,8 +49,8 @@ async def test_a_pause_is_told_back_and_ended() -> None:
 
 
 @pytest.mark.parametrize("target", [STEP_DOWN, "/v1/pause", "/v1/resume", "/v1/nodes/web-3/forget"])
-async def test_what_the_agent_refuses_is_a_conflict_with_its_sentence(target: str) -> None:
-    """So that a program can tell it from a mistake of its own."""
+async def test_refused_control_request_gets_409_with_reason(target: str) -> None:
+    """A program can distinguish a refusal from its own mistake."""
     source = FakeSource()
     source.operator.refusal = "web-3 is alive"
     assert await ask(source, target, {}) == (409, {"error": "web-3 is alive"})
@@ -58,8 +58,8 @@ async def test_what_the_agent_refuses_is_a_conflict_with_its_sentence(target: st
 
 
 @pytest.mark.parametrize("target", [STEP_DOWN, "/v1/pause", "/v1/resume", "/v1/nodes/web-3/forget"])
-async def test_who_may_not_is_told_so_and_logged(target: str) -> None:
-    """And nothing is done; a question about it is answered with the method to use."""
+async def test_unauthorized_control_request_gets_403_and_is_logged(target: str) -> None:
+    """Nothing is changed. A GET request gets 405."""
     source = FakeSource(forbidden="not you: adduser you leader")
     assert await ask(source, target, {}) == (403, {"error": "not you: adduser you leader"})
     assert source.operator.denied == [target]
@@ -83,8 +83,8 @@ async def test_who_may_not_is_told_so_and_logged(target: str) -> None:
         ("/v1/nodes/a%20b/forget", {}, "node"),
     ],
 )
-async def test_a_body_that_is_wrong_is_told_what_it_must_be(target: str, body: object, sentence: str) -> None:
-    """Nothing is done."""
+async def test_invalid_control_body_gets_400_with_rule(target: str, body: object, sentence: str) -> None:
+    """Nothing is changed."""
     source = FakeSource()
     status, document = await ask(source, target, body)
     assert status == 400
@@ -92,16 +92,16 @@ async def test_a_body_that_is_wrong_is_told_what_it_must_be(target: str, body: o
     assert not source.operator.orders
 
 
-async def test_an_election_that_is_not_there_names_those_that_are() -> None:
-    """As everywhere."""
+async def test_control_route_404_lists_existing_elections() -> None:
+    """All other routes do the same."""
     source = FakeSource()
     status, document = await ask(source, "/v1/elections/reprots/step-down", {})
     assert (status, document["elections"]) == (404, ["default", "reports"])
     assert (await ask(source, "/v1/elections/reprots/work", method="GET"))[0] == 404
 
 
-async def test_what_runs_is_told_and_a_drain_lets_no_guard_join() -> None:
-    """In words, for whoever waits for it."""
+async def test_work_route_lists_running_jobs_and_drain_rejects_new_guards() -> None:
+    """The list is prose, for an operator who waits for the drain."""
     source = FakeSource()
     path = "/v1/elections/default/work"
     assert await ask(source, path, method="GET") == (200, {"election": "default", "running": ""})

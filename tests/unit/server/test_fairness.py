@@ -1,4 +1,4 @@
-"""One user who takes all there is takes nothing from another; users are made up here: tests run as one."""
+"""One user cannot starve another. The users are simulated, since the tests run as a single user."""
 
 import asyncio
 import socket
@@ -21,7 +21,7 @@ EVENTS = request("/v1/events")
 
 @pytest.fixture
 def users(monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    """The users of the next connections, in this order; the user of any other is `crowd`."""
+    """Return a queue of user names for the next connections. Other connections belong to `crowd`."""
     names: list[str] = []
 
     def next_user(_client: socket.socket, _address: object) -> str:
@@ -31,10 +31,8 @@ def users(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     return names
 
 
-async def test_a_user_with_many_idle_connections_pushes_out_nobody_but_itself(
-    path: Path, users: list[str]
-) -> None:
-    """The one connection of another user, older than all of them, is still there."""
+async def test_idle_connections_of_one_user_evict_only_that_user(path: Path, users: list[str]) -> None:
+    """Another user's single connection survives, although it is the oldest."""
     limits = HttpServerLimits(connections=10, evictable_ms=1)
     async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path, limits=limits), AsyncExitStack() as stack:
         users.append("single")
@@ -45,8 +43,8 @@ async def test_a_user_with_many_idle_connections_pushes_out_nobody_but_itself(
         assert (await single[0].readline()).startswith(b"HTTP/1.1 200")
 
 
-async def test_one_who_was_only_now_let_in_has_time_to_ask(path: Path, users: list[str]) -> None:
-    """Of a hundred that come at once through four places, each with a question, none is lost."""
+async def test_new_connection_is_not_evicted_before_it_can_send(path: Path, users: list[str]) -> None:
+    """A hundred simultaneous clients share four slots, and all get a response."""
     users.clear()
     limits = HttpServerLimits(connections=4, evictable_ms=1000)
     async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path, limits=limits):
@@ -54,8 +52,8 @@ async def test_one_who_was_only_now_let_in_has_time_to_ask(path: Path, users: li
     assert all(answer.startswith(b"HTTP/1.1 200 OK") for answer in answers)
 
 
-async def test_a_question_that_came_while_the_loop_stood_still_is_answered(path: Path) -> None:
-    """As far as the loop knows, who asks has been silent for too long, and others want the place."""
+async def test_request_received_during_loop_stall_is_not_evicted(path: Path) -> None:
+    """To the loop, the client looks idle for too long while another needs its slot."""
     loop = asyncio.get_running_loop()
     with socket.socket(socket.AF_UNIX) as first, socket.socket(socket.AF_UNIX) as second:
         async with (
@@ -64,17 +62,17 @@ async def test_a_question_that_came_while_the_loop_stood_still_is_answered(path:
         ):
             first.connect(str(path))
             for _ in range(3):
-                await asyncio.sleep(0)  # rounds of the loop, in which it is let in
+                await asyncio.sleep(0)  # loop iterations in which the server accepts it
             second.connect(str(path))
             first.sendall(request("/leader"))
-            time.sleep(0.25)  # noqa: ASYNC251 - so long it stands still
+            time.sleep(0.25)  # noqa: ASYNC251 - stalls the event loop
             first.setblocking(False)
             assert (await loop.sock_recv(first, 100)).startswith(b"HTTP/1.1 ")
 
 
 @asynccontextmanager
-async def followers(path: Path, count: int) -> AsyncIterator[list[bytes]]:
-    """So many who ask to follow the changes; the first line of each answer."""
+async def event_subscribers(path: Path, count: int) -> AsyncIterator[list[bytes]]:
+    """Open this many event streams, and yield the status line of each."""
     async with AsyncExitStack() as stack:
         lines = []
         for _ in range(count):
@@ -84,27 +82,25 @@ async def followers(path: Path, count: int) -> AsyncIterator[list[bytes]]:
         yield lines
 
 
-async def test_users_without_rights_leave_places_for_streams_of_those_with_rights(
-    path: Path, users: list[str]
-) -> None:
-    """One of them has an eighth at most, all of them half: jobs always find a guard's place."""
+async def test_unprivileged_users_cannot_fill_all_stream_slots(path: Path, users: list[str]) -> None:
+    """Each gets at most an eighth and all together half, so a job's guard always finds a slot."""
     source = FakeSource(forbidden="user nobody may not do this")
     users += chain(repeat("one", 10), *([f"u{n}"] for n in range(20)))
     async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path, source, HttpServerLimits(streams=32)):
-        async with followers(path, 30) as lines:
+        async with event_subscribers(path, 30) as lines:
             admitted = [line.startswith(b"HTTP/1.1 200") for line in lines]
             assert (sum(admitted[:10]), sum(admitted)) == (4, 16)
             source.forbidden = ""
-            async with followers(path, 17) as more:
+            async with event_subscribers(path, 17) as more:
                 assert [line.startswith(b"HTTP/1.1 200") for line in more] == [True] * 16 + [False]
         source.forbidden = "user nobody may not do this"
         await eventually(lambda: not source.listeners)
-        async with followers(path, 4) as again:
+        async with event_subscribers(path, 4) as again:
             assert all(line.startswith(b"HTTP/1.1 200") for line in again)
 
 
-async def test_what_clients_leave_unread_is_bounded_for_all_together(path: Path, users: list[str]) -> None:
-    """With more than that in all, who has most loses a connection; another user's one is still served."""
+async def test_total_unread_response_bytes_are_limited(path: Path, users: list[str]) -> None:
+    """Above the limit, the user with the most loses a connection. Other users are still served."""
     source = FakeSource(names=[f"e{number}" for number in range(2000)])
     limits = HttpServerLimits(unread_bytes=2_000_000)
     async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path, source, limits), AsyncExitStack() as stack:
@@ -118,13 +114,13 @@ async def test_what_clients_leave_unread_is_bounded_for_all_together(path: Path,
         assert (await get(path, "/leader")).startswith(b"HTTP/1.1 ")
         for reader, _ in [single, *crowd]:
             reader._transport.resume_reading()
-        whole = [await taken(reader) for reader, _ in [single, *crowd]]
+        whole = [await receives_full_response(reader) for reader, _ in [single, *crowd]]
     assert whole[0]
     assert 0 < whole.count(False) < 30
 
 
-async def taken(reader: asyncio.StreamReader) -> bool:
-    """Whether a whole answer comes."""
+async def receives_full_response(reader: asyncio.StreamReader) -> bool:
+    """Return whether a complete response arrives."""
     try:
         head = await reader.readuntil(b"\r\n\r\n")
         length = int(head.lower().partition(b"content-length: ")[2].partition(b"\r\n")[0])
@@ -134,8 +130,8 @@ async def taken(reader: asyncio.StreamReader) -> bool:
     return True
 
 
-async def test_requests_sent_ahead_by_many_leave_the_loop_its_rounds(path: Path, users: list[str]) -> None:
-    """Of a flood from a hundred connections each round works off a little, and another user is next."""
+async def test_pipelined_flood_does_not_starve_other_user(path: Path, users: list[str]) -> None:
+    """Each loop iteration serves only part of the flood, and the other user comes next."""
     source = FakeSource(names=[f"e{number}" for number in range(100)])
     async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path, source), AsyncExitStack() as stack:
         crowd = [await stack.enter_async_context(connected(path)) for _ in range(100)]

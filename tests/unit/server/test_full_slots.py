@@ -23,7 +23,9 @@ from tests.unit.api.fakes import FakeSource
         ("/v1/pause", b"{}", 503),
     ],
 )
-async def test_only_a_valid_request_gets_503(tmp_path: Path, target: str, body: bytes, status: int) -> None:
+async def test_full_server_returns_503_only_for_valid_request(
+    tmp_path: Path, target: str, body: bytes, status: int
+) -> None:
     """Retrying a malformed request would never help."""
     path = str(tmp_path / "s")
     server = ApiServer(FakeSource(), HttpServerLimits(waiting=0))

@@ -1,4 +1,4 @@
-"""The routes about jobs: what they take, what they answer, and who may ask."""
+"""The job routes: their parameters, responses and authorization."""
 
 import asyncio
 import json
@@ -18,24 +18,24 @@ from tests.unit.api.fakes import FakeSource, serving
 NONCE = "f" * 32
 
 
-class SlowLedger(FakeSource):
-    """Reads the ledger only when it is let."""
+class BlockingJobsSource(FakeSource):
+    """Blocks each read of the job list until `unblocked` is set."""
 
     def __init__(self) -> None:
         super().__init__()
         self.reads = 0
-        self.lets_go = asyncio.Event()
+        self.unblocked = asyncio.Event()
 
     async def jobs(self, only: str = "") -> tuple[JobView, ...]:
         self.reads += 1
-        await self.lets_go.wait()
+        await self.unblocked.wait()
         return await super().jobs(only)
 
 
 async def ask(
     path: Path, target: str, body: object = None, method: str = "POST"
 ) -> tuple[int, dict[str, Any]]:
-    """Status and document of the answer to one request."""
+    """Send a request, and return the response's status and JSON body."""
     reader, writer = await asyncio.open_unix_connection(path)
     try:
         return await exchange(reader, writer, target, body, method)
@@ -50,7 +50,7 @@ async def exchange(
     body: object,
     method: str = "POST",
 ) -> tuple[int, dict[str, Any]]:
-    """One request on a connection that stays open."""
+    """Send one request on a connection that stays open."""
     data = body if isinstance(body, bytes) else json.dumps({} if body is None else body).encode()
     head = f"{method} {target} HTTP/1.1\r\nHost: x\r\nContent-Length: {len(data)}\r\n\r\n"
     writer.write(head.encode() + data)
@@ -61,16 +61,14 @@ async def exchange(
 
 @pytest.fixture
 def source() -> FakeSource:
-    """One that decides at once."""
+    """Return a fake agent that decides claims immediately."""
     made = FakeSource()
     made.decides.set()
     return made
 
 
-async def test_a_claim_that_is_won_is_answered_with_all_that_the_job_needs(
-    path: Path, source: FakeSource
-) -> None:
-    """Term, tick, node and cluster; and what was left out has its default."""
+async def test_granted_claim_returns_term_tick_node_and_cluster(path: Path, source: FakeSource) -> None:
+    """Omitted parameters get their defaults."""
     async with serving(path, source):
         status, said = await ask(
             path,
@@ -81,10 +79,10 @@ async def test_a_claim_that_is_won_is_answered_with_all_that_the_job_needs(
     assert said["claim"] == "yours"
     assert (said["term"], said["tick"]) == (4610, "2026-09-21T14:13:20Z")
     assert (said["node"], said["cluster"]) == ("web-1", "prod")
-    (wish,) = source.wishes
-    assert (wish.job, wish.nonce, wish.gap_ms, wish.wait_ms) == ("report", NONCE, 45_000, 20_000)
-    assert 250_000_000 <= now_ns() - wish.called_at < 30_000_000_000
-    assert (wish.overlaps, wish.reruns_interrupted, wish.election) == (True, False, "default")
+    (request,) = source.wishes
+    assert (request.job, request.nonce, request.gap_ms, request.wait_ms) == ("report", NONCE, 45_000, 20_000)
+    assert 250_000_000 <= now_ns() - request.called_at < 30_000_000_000
+    assert (request.overlaps, request.reruns_interrupted, request.election) == (True, False, "default")
 
 
 @pytest.mark.parametrize(
@@ -96,7 +94,7 @@ async def test_a_claim_that_is_won_is_answered_with_all_that_the_job_needs(
         (None, 503, "undecided"),
     ],
 )
-async def test_each_decision_has_an_answer_of_its_own(
+async def test_each_claim_decision_has_distinct_response(
     path: Path, source: FakeSource, decision: JobClaimDecision | None, status: int, claim: str
 ) -> None:
     """Scripts can tell them apart."""
@@ -108,19 +106,17 @@ async def test_each_decision_has_an_answer_of_its_own(
 
 
 @pytest.mark.parametrize(("wait_ms", "waited"), [(1500, "1s500ms"), (1999, "2s"), (40, "40ms")])
-async def test_a_tick_that_nobody_claimed_is_told_with_how_long_it_was_waited_for(
+async def test_missed_claim_error_states_rounded_wait_time(
     path: Path, source: FakeSource, wait_ms: int, waited: str
 ) -> None:
-    """As people write durations, though the command has spent some milliseconds of it before it asked."""
+    """The command spends a few milliseconds of the wait time before it sends the claim."""
     source.decision = JobClaimDecision.MISSED
     async with serving(path, source):
         _, said = await ask(path, "/v1/jobs/report/claim", {"nonce": NONCE, "wait_ms": wait_ms})
     assert str(said["error"]) == f"no node has started this job within {waited}: nobody leads default"
 
 
-async def test_where_a_tick_was_not_waited_for_at_all_it_is_told_what_to_do(
-    path: Path, source: FakeSource
-) -> None:
+async def test_missed_claim_without_wait_time_suggests_wait_or_gap(path: Path, source: FakeSource) -> None:
     """A short --gap leaves no time to wait."""
     source.decision = JobClaimDecision.MISSED
     async with serving(path, source):
@@ -128,8 +124,8 @@ async def test_where_a_tick_was_not_waited_for_at_all_it_is_told_what_to_do(
     assert "; give it time with --wait, or with a --gap of more than 15s" in str(said["error"])
 
 
-async def test_others_are_answered_while_a_claim_waits_and_its_end_is_noticed(path: Path) -> None:
-    """A waiting claim costs nobody anything, and one whose client is gone waits no longer."""
+async def test_pending_claim_does_not_block_others_and_ends_on_disconnect(path: Path) -> None:
+    """The server stops waiting for a claim whose client is gone."""
     async with serving(path) as source:
         reader, writer = await asyncio.open_unix_connection(path)
         task = asyncio.create_task(exchange(reader, writer, "/v1/jobs/report/claim", {"nonce": NONCE}))
@@ -142,8 +138,8 @@ async def test_others_are_answered_while_a_claim_waits_and_its_end_is_noticed(pa
         await eventually(lambda: not any("_decided" in repr(t) and not t.done() for t in waiting))
 
 
-async def test_waiting_claims_are_bounded_so_that_others_are_still_answered(path: Path) -> None:
-    """Who is one too many is told at once; when one leaves, there is room again."""
+async def test_claims_over_waiting_limit_get_503(path: Path) -> None:
+    """Other requests are still served, and a finished claim frees its slot."""
     async with serving(path, limits=HttpServerLimits(waiting=2)) as source:
         waiting = [asyncio.create_task(ask(path, "/v1/jobs/report/claim", {})) for _ in range(2)]
         await eventually(lambda: len(source.wishes) == 2)
@@ -155,8 +151,8 @@ async def test_waiting_claims_are_bounded_so_that_others_are_still_answered(path
         assert (await ask(path, "/v1/jobs/report/claim", {}))[0] == 200
 
 
-async def test_a_connection_goes_on_after_a_claim(path: Path, source: FakeSource) -> None:
-    """Keep-alive, as for every other answer."""
+async def test_connection_is_reusable_after_claim(path: Path, source: FakeSource) -> None:
+    """Keep-alive works as for every other response."""
     async with serving(path, source):
         reader, writer = await asyncio.open_unix_connection(path)
         for _ in range(3):
@@ -183,10 +179,10 @@ async def test_a_connection_goes_on_after_a_claim(path: Path, source: FakeSource
         ("report/end", {"nonce": NONCE, "code": 256}, "code"),
     ],
 )
-async def test_a_body_that_is_wrong_is_refused_in_one_sentence(
+async def test_invalid_job_request_body_gets_400(
     path: Path, source: FakeSource, target: str, body: object, told: str
 ) -> None:
-    """400, and the agent is not bothered."""
+    """The request does not reach the agent."""
     async with serving(path, source):
         status, said = await ask(path, f"/v1/jobs/{target}", body)
     assert status == 400
@@ -195,15 +191,17 @@ async def test_a_body_that_is_wrong_is_refused_in_one_sentence(
     assert not source.ended
 
 
-async def test_an_unknown_election_is_404_with_those_that_exist(path: Path, source: FakeSource) -> None:
-    """As for a question about it."""
+async def test_claim_for_unknown_election_gets_404_with_existing_elections(
+    path: Path, source: FakeSource
+) -> None:
+    """A leadership query gets the same response."""
     async with serving(path, source):
         status, said = await ask(path, "/v1/jobs/report/claim", {"election": "nope"})
     assert (status, said["elections"]) == (404, ["default", "reports"])
 
 
-async def test_who_may_not_change_anything_is_told_what_to_do(path: Path, source: FakeSource) -> None:
-    """403 for every change, while reading goes on."""
+async def test_unauthorized_job_request_gets_403_with_remedy(path: Path, source: FakeSource) -> None:
+    """Reading is still allowed."""
     source.forbidden = "adduser www-data leader"
     async with serving(path, source):
         for what in ("claim", "run", "end"):
@@ -211,16 +209,16 @@ async def test_who_may_not_change_anything_is_told_what_to_do(path: Path, source
         assert (await ask(path, "/v1/jobs", method="GET"))[0] == 200
 
 
-async def test_a_change_is_a_post(path: Path, source: FakeSource) -> None:
-    """405 for a GET, so that no crawler or preview starts anything."""
+async def test_claim_with_get_method_gets_405(path: Path, source: FakeSource) -> None:
+    """A crawler or link preview must not start anything."""
     async with serving(path, source):
         status, said = await ask(path, "/v1/jobs/report/claim", method="GET")
     assert status == 405
     assert "use POST" in said["error"]
 
 
-async def test_a_run_is_connected_as_long_as_its_stream_is_open(path: Path, source: FakeSource) -> None:
-    """The agent knows which run, and since when."""
+async def test_run_is_tracked_while_its_stream_is_open(path: Path, source: FakeSource) -> None:
+    """The agent knows the run and its age."""
     async with serving(path, source):
         reader, writer = await asyncio.open_unix_connection(path)
         body = json.dumps({"nonce": NONCE, "term": 7, "called_at_ns": now_ns() - 12_000_000}).encode()
@@ -235,10 +233,10 @@ async def test_a_run_is_connected_as_long_as_its_stream_is_open(path: Path, sour
 
 
 @pytest.mark.parametrize("writes", [True, False])
-async def test_the_answer_to_an_end_says_whether_a_majority_has_it(
+async def test_run_end_response_says_whether_majority_recorded_it(
     path: Path, source: FakeSource, *, writes: bool
 ) -> None:
-    """200 once it is written, else 202 after a while; the agent goes on trying."""
+    """It is 200 once written, or 202 after a timeout while the agent keeps retrying."""
     source.writes = writes
     async with serving(path, source):
         said = await ask(path, "/v1/jobs/report/end", {"nonce": NONCE, "state": "failed", "code": 3})
@@ -246,10 +244,10 @@ async def test_the_answer_to_an_end_says_whether_a_majority_has_it(
     assert (source.ended[0].state, source.ended[0].code) == (RunState.FAILED, 3)
 
 
-async def test_the_ledger_is_shown_whole_or_job_by_job(path: Path, source: FakeSource) -> None:
-    """An unknown job is 404."""
+async def test_jobs_route_returns_all_jobs_or_one(path: Path, source: FakeSource) -> None:
+    """An unknown job gets 404."""
     run = RunView("2026-09-21T14:13:20Z", "done", "web-1", 7, 5, 6, 0)
-    source.ledger = (JobView("report", "default", 0, 0, (run,)),)
+    source.job_views = (JobView("report", "default", 0, 0, (run,)),)
     async with serving(path, source):
         whole = await ask(path, "/v1/jobs", method="GET")
         one = await ask(path, "/v1/jobs/report", method="GET")
@@ -259,9 +257,9 @@ async def test_the_ledger_is_shown_whole_or_job_by_job(path: Path, source: FakeS
     assert other[0] == 404
 
 
-async def test_however_many_ask_for_the_whole_ledger_it_is_read_few_times(path: Path) -> None:
-    """Instances and the agent have leases to renew meanwhile."""
-    source = SlowLedger()
+async def test_concurrent_job_list_requests_are_coalesced(path: Path) -> None:
+    """The agent and the Redis servers must keep renewing leases meanwhile."""
+    source = BlockingJobsSource()
     async with serving(path, source):
         first = asyncio.create_task(ask(path, "/v1/jobs", method="GET"))
         await eventually(lambda: source.reads == 1)
@@ -269,14 +267,14 @@ async def test_however_many_ask_for_the_whole_ledger_it_is_read_few_times(path: 
         gone = asyncio.create_task(ask(path, "/v1/jobs", method="GET"))
         await ask(path, "/leader", method="GET")
         gone.cancel()
-        source.lets_go.set()
+        source.unblocked.set()
         assert {status for status, _ in await asyncio.gather(first, *more)} == {200}
     assert source.reads < len(more) // 2
 
 
-async def test_a_client_that_sends_on_and_reads_nothing_is_answered_no_further(path: Path) -> None:
-    """Its answers wait in memory, so there are only a few; others are answered meanwhile."""
-    source = CountedLedger()
+async def test_pipelining_client_that_never_reads_gets_backpressure(path: Path) -> None:
+    """Unread responses use memory, so only a few are produced. Other clients are still served."""
+    source = ReadCountingJobsSource()
     async with serving(path, source, HttpServerLimits(stream_bytes=4096)):
         _reader, writer = await asyncio.open_unix_connection(path, limit=1024)
         writer.write(b"GET /v1/jobs HTTP/1.1\r\nHost: x\r\n\r\n" * 2000)
@@ -287,13 +285,13 @@ async def test_a_client_that_sends_on_and_reads_nothing_is_answered_no_further(p
         writer.close()
 
 
-class CountedLedger(FakeSource):
-    """A large ledger that counts how often it is read."""
+class ReadCountingJobsSource(FakeSource):
+    """Has a long job list, and counts how often it is read."""
 
     def __init__(self) -> None:
         super().__init__()
         self.reads = 0
-        self.ledger = tuple(JobView(f"job-{n}", "default", 0, 0, ()) for n in range(100))
+        self.job_views = tuple(JobView(f"job-{n}", "default", 0, 0, ()) for n in range(100))
 
     async def jobs(self, only: str = "") -> tuple[JobView, ...]:
         self.reads += 1

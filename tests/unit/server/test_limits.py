@@ -1,4 +1,4 @@
-"""Who has to make room, and whose turn it is: no party takes another one's place or time."""
+"""Connection eviction and request scheduling: no client takes another's slots or time."""
 
 import asyncio
 import os
@@ -13,77 +13,77 @@ from leader.server.limits import ConnectionSlotsByClient, FairRequestScheduler, 
 NS_PER_MS = 1_000_000
 
 
-def test_who_makes_room_is_the_longest_there_of_the_party_that_has_the_most() -> None:
-    """However long one of a small party has been there."""
-    places: ConnectionSlotsByClient[str] = ConnectionSlotsByClient()
-    places.put("small", "old", 1)
+def test_eviction_picks_oldest_connection_of_client_with_most() -> None:
+    """An older connection of a client with fewer connections is kept."""
+    slots: ConnectionSlotsByClient[str] = ConnectionSlotsByClient()
+    slots.put("small", "old", 1)
     for number in range(3):
-        places.put("large", f"n{number}", 2 + number)
-    assert places.eviction_candidate() == ("n0", 2)
-    places.put("large", "n0", 9)
-    assert places.eviction_candidate() == ("n1", 3)
-    assert (len(places), places.count("large"), places.count("nobody")) == (4, 3, 0)
+        slots.put("large", f"n{number}", 2 + number)
+    assert slots.eviction_candidate() == ("n0", 2)
+    slots.put("large", "n0", 9)
+    assert slots.eviction_candidate() == ("n1", 3)
+    assert (len(slots), slots.count("large"), slots.count("nobody")) == (4, 3, 0)
 
 
-def test_a_place_that_is_given_back_is_nobodys() -> None:
-    """Also twice, also of one who never had any."""
-    places: ConnectionSlotsByClient[str] = ConnectionSlotsByClient()
-    places.put("p", "a", 1)
+def test_discarded_slot_is_freed() -> None:
+    """Discarding it twice, or discarding an unknown connection, does no harm."""
+    slots: ConnectionSlotsByClient[str] = ConnectionSlotsByClient()
+    slots.put("p", "a", 1)
     for member in ("a", "a", "b"):
-        places.discard("p", member)
-    assert (len(places), places.eviction_candidate(), places.oldest_per_client()) == (0, None, [])
+        slots.discard("p", member)
+    assert (len(slots), slots.eviction_candidate(), slots.oldest_per_client()) == (0, None, [])
 
 
 @pytest.mark.parametrize(
-    ("address", "party"),
+    ("address", "client_id"),
     [
         (("10.0.0.1", 5), "10.0.0.1"),
         (("2001:db8:1:2:3::4", 5, 0, 0), 0x2001_0DB8_0001_0002),
         (("fe80::1%eth0", 5, 0, 2), 0xFE80_0000_0000_0000),
     ],
 )
-def test_over_the_network_a_party_is_an_address_or_the_network_of_one(address: object, party: object) -> None:
-    """Whoever has an IPv6 network has all of its addresses."""
+def test_tcp_client_is_identified_by_ipv4_address_or_ipv6_network(address: object, client_id: object) -> None:
+    """The owner of an IPv6 network controls all of its addresses."""
     with socket.socket() as client:
-        assert identify_client(client, address) == party
+        assert identify_client(client, address) == client_id
 
 
-def test_on_this_machine_a_party_is_a_user() -> None:
-    """As the kernel says, whatever the client claims."""
+def test_unix_socket_client_is_identified_by_uid() -> None:
+    """The uid comes from the kernel, not from the client."""
     here, there = socket.socketpair()
     with here, there:
         assert identify_client(here, "") == os.geteuid()
 
 
-def busy(turns: FairRequestScheduler, party: str, done: list[str], left: int) -> Callable[[], None]:
-    """Work that takes a whole round each time, so often."""
+def busy(scheduler: FairRequestScheduler, client_id: str, done: list[str], left: int) -> Callable[[], None]:
+    """Return work that uses a whole iteration's time budget, and runs `left` times."""
 
     def work() -> None:
-        done.append(party)
+        done.append(client_id)
         until = clock.now_ns() + 2 * NS_PER_MS
         while clock.now_ns() < until:
             pass
         if left > 1:
-            turns.enqueue(party, busy(turns, party, done, left - 1))
+            scheduler.enqueue(client_id, busy(scheduler, client_id, done, left - 1))
 
     return work
 
 
-async def test_parties_take_turns_however_much_one_of_them_wants() -> None:
-    """A hundred of one user's that wait delay the one of another by no more than one."""
-    turns, done = FairRequestScheduler(1), list[str]()
+async def test_scheduler_alternates_between_clients() -> None:
+    """One client's long queue barely delays another client's request."""
+    scheduler, done = FairRequestScheduler(1), list[str]()
     for _ in range(20):
-        turns.enqueue("many", busy(turns, "many", done, 1))
-    turns.enqueue("one", busy(turns, "one", done, 1))
-    while len(done) < 21:  # noqa: ASYNC110 - each look is a round of the loop
+        scheduler.enqueue("many", busy(scheduler, "many", done, 1))
+    scheduler.enqueue("one", busy(scheduler, "one", done, 1))
+    while len(done) < 21:  # noqa: ASYNC110 - each check is one loop iteration
         await asyncio.sleep(0)
     assert done.index("one") <= 2
 
 
-async def test_a_round_of_the_loop_has_little_time_for_all_of_it() -> None:
-    """The agent's own work comes in between: as many rounds as pieces that each take a whole one."""
-    turns, done, rounds = FairRequestScheduler(1), list[str](), 0
-    turns.enqueue("p", busy(turns, "p", done, 10))
+async def test_scheduler_yields_to_event_loop_when_budget_is_spent() -> None:
+    """The agent's own work runs between requests that each use a whole budget."""
+    scheduler, done, rounds = FairRequestScheduler(1), list[str](), 0
+    scheduler.enqueue("p", busy(scheduler, "p", done, 10))
     while len(done) < 10:
         rounds += 1
         await asyncio.sleep(0)

@@ -1,4 +1,4 @@
-"""The kernel says who is at the other end of a Unix socket."""
+"""Peer credentials of a Unix socket, and the authorization based on them."""
 
 import os
 import pwd
@@ -28,8 +28,8 @@ sock.recv(1)
 """
 
 
-def test_this_process_is_its_own_peer() -> None:
-    """Its process id, user, group and groups."""
+def test_socketpair_peer_credentials_are_those_of_this_process() -> None:
+    """They include the pid, user, group and supplementary groups."""
     ours, theirs = socket.socketpair()
     with ours, theirs:
         groups = frozenset(os.getgroups()) | {os.getgid()}
@@ -45,8 +45,8 @@ def test_this_process_is_its_own_peer() -> None:
         (list(range(1, 400)), {1234}),
     ],
 )
-def test_supplementary_groups_count_up_to_256(groups: list[int], seen: set[int]) -> None:
-    """`adduser www-data leader` lets www-data ask; who has more groups than fit has none of them."""
+def test_up_to_256_supplementary_groups_are_read(groups: list[int], seen: set[int]) -> None:
+    """`adduser www-data leader` authorizes www-data. With more groups than fit, none count."""
     with tempfile.TemporaryDirectory() as folder, socket.socket(socket.AF_UNIX) as listening:
         path = Path(folder) / "leader.sock"
         path.parent.chmod(0o755)
@@ -64,8 +64,8 @@ def test_supplementary_groups_count_up_to_256(groups: list[int], seen: set[int])
                 )
 
 
-def test_what_is_no_socket_of_this_machine_is_an_error() -> None:
-    """Nobody is taken for user 0 by accident."""
+def test_peer_credentials_of_tcp_socket_raise_oserror() -> None:
+    """A peer must never be mistaken for uid 0."""
     with socket.socket(socket.AF_INET) as sock, pytest.raises(OSError, match=r"."):
         read_peer_credentials(sock)
 
@@ -73,8 +73,8 @@ def test_what_is_no_socket_of_this_machine_is_an_error() -> None:
 NOBODY = PeerCredentials(1, pwd.getpwnam("nobody").pw_uid, 65534, frozenset({65534}))
 
 
-def test_a_user_of_jobs_may_claim_and_change_nothing_else() -> None:
-    """By name; others are told of the key first, and then of the group."""
+def test_jobs_user_may_claim_but_not_control() -> None:
+    """Users match by name. The denial suggests the key first, then the group."""
     assert claim_denial_reason(NOBODY, "games", ("www-data", "nobody")) == ""
     assert control_denial_reason(NOBODY, "games") == (
         "user nobody may not do this: put it in the group games: adduser nobody games"
@@ -84,7 +84,7 @@ def test_a_user_of_jobs_may_claim_and_change_nothing_else() -> None:
     assert claim_denial_reason(None, "games", ("nobody",)), "who is not known is nobody's user"
 
 
-def test_a_group_that_this_machine_lacks_is_to_be_made_first() -> None:
-    """The advice can be typed as it stands."""
+def test_denial_suggests_groupadd_for_missing_group() -> None:
+    """The suggested command works as printed."""
     told = control_denial_reason(NOBODY, "no-such-group")
     assert told.endswith("groupadd no-such-group && adduser nobody no-such-group")

@@ -1,4 +1,4 @@
-"""Each route answers what the interface promises."""
+"""Each route responds as the API documents."""
 
 import json
 from pathlib import Path
@@ -15,15 +15,15 @@ LEADER_ROUTES = ("/leader", "/v1/elections/default/leader", "/v1/elections/repor
 
 
 def ask(source: FakeSource, target: str, method: str = "GET") -> tuple[int, dict[str, str], dict[str, Any]]:
-    """Status, headers and document of one answer."""
+    """Send a request, and return the response's status, headers and JSON body."""
     response = respond(source, HttpRequest(method, target))
     return response.status, dict(response.headers), json.loads(response.body)
 
 
 @pytest.mark.parametrize("target", LEADER_ROUTES)
 @pytest.mark.parametrize("method", ["GET", "HEAD", "OPTIONS"])
-def test_a_leader_is_200_whatever_the_load_balancer_checks_with(target: str, method: str) -> None:
-    """The body and the headers say for how long, and with which term."""
+def test_leader_route_returns_200_on_leader_for_get_head_and_options(target: str, method: str) -> None:
+    """The body and headers give the remaining lease and the term."""
     status, headers, content = ask(FakeSource(), target, method)
     assert status == 200
     assert headers["Leader-Remaining-Ms"] == "8000"
@@ -33,8 +33,8 @@ def test_a_leader_is_200_whatever_the_load_balancer_checks_with(target: str, met
 
 
 @pytest.mark.parametrize("target", LEADER_ROUTES)
-def test_who_does_not_lead_is_503_and_names_the_holder(target: str) -> None:
-    """A load balancer takes the node out; a person reads who leads instead."""
+def test_leader_route_returns_503_with_holder_on_follower(target: str) -> None:
+    """A load balancer removes the node, and a person can see which node leads."""
     status, headers, content = ask(FakeSource(leads=False), target)
     assert (status, headers["Leader-Remaining-Ms"]) == (503, "0")
     assert (content["leader"], content["holder"], content["remaining_ms"]) == (False, "web-2", 0)
@@ -43,43 +43,43 @@ def test_who_does_not_lead_is_503_and_names_the_holder(target: str) -> None:
 @pytest.mark.parametrize(
     "target", ["/v1/elections/nope/leader", "/v1/elections/nope", "/v1/elections//leader"]
 )
-def test_an_unknown_election_is_404_and_names_those_that_exist(target: str) -> None:
-    """In the body for people, in a header for callers without JSON."""
+def test_unknown_election_gets_404_with_existing_elections(target: str) -> None:
+    """They are in the body for people, and in a header for clients without a JSON parser."""
     status, headers, content = ask(FakeSource(), target)
     assert status == 404
     assert headers["Leader-Elections"] == "default, reports"
     assert content["elections"] == ["default", "reports"]
 
 
-def test_the_short_route_is_404_where_no_election_is_called_default() -> None:
+def test_short_leader_route_gets_404_without_default_election() -> None:
     """`/leader` means the election `default`, as the command does."""
     status, headers, _ = ask(FakeSource(names=["reports"]), "/leader")
     assert (status, headers["Leader-Elections"]) == (404, "reports")
 
 
-def test_names_are_percent_decoded_and_a_query_is_ignored() -> None:
-    """As any HTTP client sends them; a slash in a name does not make a route of it."""
+def test_election_name_is_percent_decoded_and_query_is_ignored() -> None:
+    """An encoded slash in a name is not a path separator."""
     source = FakeSource(names=["a/b c"])
     assert ask(source, "/v1/elections/a%2Fb%20c/leader?now=1")[0] == 200
     assert ask(source, "/v1/elections/a/b%20c/leader")[0] == 404
 
 
-def test_a_proxy_may_leave_the_origin_in_the_target() -> None:
-    """HTTP/1.1 servers must take the absolute form."""
+def test_absolute_form_request_target_is_accepted() -> None:
+    """HTTP/1.1 requires this, and proxies use it."""
     assert ask(FakeSource(), "http://agent/livez")[0] == 200
 
 
-def test_alive_and_ready_say_why_they_are_not() -> None:
-    """503 with the reasons, 200 without."""
-    well, ill = FakeSource(), FakeSource(turns=False, reasons=["only 1 of 3 instances answers"])
+def test_livez_and_readyz_return_503_when_failing() -> None:
+    """`/readyz` also lists the reasons."""
+    well, ill = FakeSource(), FakeSource(is_alive=False, reasons=["only 1 of 3 instances answers"])
     assert ask(well, "/livez") == (200, {}, {"alive": True})
     assert ask(ill, "/livez") == (503, {}, {"alive": False})
     assert ask(well, "/readyz") == (200, {}, {"ready": True, "reasons": []})
     assert ask(ill, "/readyz") == (503, {}, {"ready": False, "reasons": ["only 1 of 3 instances answers"]})
 
 
-def test_status_is_the_whole_view_and_an_election_its_part() -> None:
-    """What `leader status` shows."""
+def test_election_route_returns_its_part_of_status() -> None:
+    """`leader status` shows this data."""
     _, _, status = ask(FakeSource(), "/v1/status")
     assert (status["cluster"], status["lease_ms"]) == ("prod", 10_000)
     _, _, election = ask(FakeSource(), "/v1/elections/reports")
@@ -90,30 +90,30 @@ def test_status_is_the_whole_view_and_an_election_its_part() -> None:
 @pytest.mark.parametrize(
     "target", ["/nope", "/v1", "/v1/elections", "/leader/", "*", "", "//leader", "/v1/%ff"]
 )
-def test_anything_else_is_404_and_no_answer_about_an_election(target: str) -> None:
-    """`is-leader` must not take it for one."""
+def test_unknown_path_gets_404_without_leadership_headers(target: str) -> None:
+    """`is-leader` must not mistake it for a response about an election."""
     status, headers, content = ask(FakeSource(), target)
     assert (status, headers) == (404, {})
     assert "/v1/status" in content["error"]
 
 
 @pytest.mark.parametrize("method", ["POST", "PUT", "DELETE", "CONNECT", "PATCH"])
-def test_what_is_only_read_refuses_other_methods(method: str) -> None:
-    """405, with the methods that are allowed."""
+def test_read_only_route_rejects_other_methods_with_405(method: str) -> None:
+    """The response lists the allowed methods."""
     status, headers, _ = ask(FakeSource(), "/leader", method)
     assert (status, headers) == (405, {"Allow": "GET, HEAD, OPTIONS"})
 
 
-async def test_what_other_agents_wrote_cannot_break_an_answer(path: Path) -> None:
-    """A holder's name comes from a record; line breaks in it do not become headers."""
+async def test_node_name_cannot_inject_response_headers(path: Path) -> None:
+    """A holder's name comes from a lease record, and may contain line breaks."""
     async with serving(path, FakeSource(node="näme\r\nLeader-Term: 9 ")):
         answer = await get(path, "/leader")
     assert answer.startswith(b"HTTP/1.1 200 OK\r\n")
     assert b"\r\nLeader-Node: n?me??Leader-Term: 9\r\n" in answer
 
 
-def test_the_page_renews_itself_only_if_asked_to() -> None:
-    """By a header; nothing is stored, and a page that nobody meant is refused."""
+def test_status_page_refreshes_only_with_valid_every_parameter() -> None:
+    """It uses the Refresh header and is not cached. Any other query gets 400."""
     source = FakeSource()
     response = respond(source, HttpRequest("GET", "/"))
     assert response.body.startswith(b"<!doctype html>")

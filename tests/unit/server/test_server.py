@@ -1,4 +1,4 @@
-"""The server on a real socket: HTTP as clients speak it, and clients that do not."""
+"""The HTTP server on a real socket, with well-behaved and misbehaving clients."""
 
 import asyncio
 import json
@@ -23,8 +23,8 @@ from tests.unit.api.talking import REQUEST_TIMEOUT_S, connected, get, request, s
 CLOSE = "Connection: close\r\n"
 
 
-async def test_one_connection_carries_many_requests(path: Path) -> None:
-    """Keep-alive is the rule of HTTP/1.1; requests sent ahead are answered in order."""
+async def test_pipelined_requests_are_answered_in_order(path: Path) -> None:
+    """Keep-alive is the default in HTTP/1.1."""
     async with serving(path):
         three = request("/leader") + request("/livez") + request("/v1/elections/nope", headers=CLOSE)
         answers = await send_raw(path, three)
@@ -32,8 +32,8 @@ async def test_one_connection_carries_many_requests(path: Path) -> None:
     assert statuses == [b"HTTP/1.1 200 OK", b"HTTP/1.1 200 OK", b"HTTP/1.1 404 Not Found"]
 
 
-async def test_a_flood_of_requests_on_one_connection_is_all_answered_but_not_at_once(path: Path) -> None:
-    """Another client has its turn in between: it is answered long before the flood is."""
+async def test_pipelined_flood_is_fully_served_without_blocking_others(path: Path) -> None:
+    """Another client gets its response long before the flood is finished."""
     async with serving(path):
         flood = asyncio.ensure_future(
             send_raw(path, request("/livez") * 5000 + request("/livez", headers=CLOSE))
@@ -43,8 +43,8 @@ async def test_a_flood_of_requests_on_one_connection_is_all_answered_but_not_at_
         assert (await flood).count(b"HTTP/1.1 200 OK") == 5001
 
 
-async def test_head_has_the_headers_and_no_body(path: Path) -> None:
-    """Its length is that of the body which GET has."""
+async def test_head_response_has_get_headers_and_no_body(path: Path) -> None:
+    """Content-Length is that of the GET body."""
     async with serving(path):
         head, whole = await get(path, "/leader", "HEAD"), await get(path, "/leader")
     assert whole.startswith(head)
@@ -53,8 +53,8 @@ async def test_head_has_the_headers_and_no_body(path: Path) -> None:
 
 
 @pytest.mark.parametrize("headers", ["", CLOSE, "X-Not: plain\r\n"])
-async def test_who_asks_before_the_leadership_is_decided_waits_for_it(path: Path, headers: str) -> None:
-    """A restarted agent may go on leading: until it knows, it says neither yes nor no, and answers others."""
+async def test_leader_request_waits_until_restarted_agent_has_resumed(path: Path, headers: str) -> None:
+    """The agent may still lead, so it answers neither yes nor no. Other routes respond meanwhile."""
     async with serving(path, FakeSource(resumed=asyncio.Event())) as source:
         follows = b"" if headers == CLOSE else request("/leader", headers=CLOSE)
         asked = asyncio.ensure_future(send_raw(path, request("/leader", headers=headers) + follows))
@@ -65,22 +65,22 @@ async def test_who_asks_before_the_leadership_is_decided_waits_for_it(path: Path
 
 
 async def test_http_1_0_is_answered_and_closed(path: Path) -> None:
-    """Load balancers still speak it."""
+    """Load balancers still use it."""
     async with serving(path):
         answer = await send_raw(path, b"OPTIONS /leader HTTP/1.0\r\n\r\n")
     assert answer.startswith(b"HTTP/1.1 200 OK\r\n")
 
 
-async def test_a_client_that_closes_its_side_first_is_still_answered(path: Path) -> None:
-    """As `nc -N` does."""
+async def test_half_closed_client_still_gets_response(path: Path) -> None:
+    """`nc -N` closes its side first."""
     async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path), connected(path) as (reader, writer):
         writer.write(request("/leader"))
         writer.write_eof()
         assert (await reader.read()).startswith(b"HTTP/1.1 200 OK")
 
 
-async def test_a_request_in_pieces_is_a_request(path: Path) -> None:
-    """Bytes come as they like."""
+async def test_request_sent_byte_by_byte_is_served(path: Path) -> None:
+    """A byte stream may be split anywhere."""
     async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path), connected(path) as (reader, writer):
         for byte in request("/leader", headers=CLOSE):
             writer.write(bytes([byte]))
@@ -89,8 +89,8 @@ async def test_a_request_in_pieces_is_a_request(path: Path) -> None:
 
 
 @pytest.mark.parametrize("target", ["/v1/pause", "/v1/elections/default/step-down", "/v1/jobs/report/claim"])
-async def test_a_web_page_may_change_nothing(path: Path, target: str) -> None:
-    """Behind a socket that was forwarded, its requests come from the administrator's own browser."""
+async def test_post_with_origin_header_gets_403(path: Path, target: str) -> None:
+    """If the socket is forwarded, a web page can send requests from the administrator's browser."""
     async with serving(path):
         for origin in ("https://example.com", "null"):
             headers = f"Origin: {origin}\r\nContent-Length: 2\r\n{CLOSE}"
@@ -123,8 +123,10 @@ async def test_a_web_page_may_change_nothing(path: Path, target: str) -> None:
         (request("/leader", "GET", f"Upgrade: websocket\r\n{CLOSE}"), 200),
     ],
 )
-async def test_what_is_no_request_is_told_so_and_ended(path: Path, sent: bytes, status: int) -> None:
-    """One sentence in JSON, the connection closed, and the next client unharmed."""
+async def test_malformed_or_unusual_request_gets_status_and_is_closed(
+    path: Path, sent: bytes, status: int
+) -> None:
+    """An error is one message in JSON, and the next client is unaffected."""
     async with serving(path):
         answer = await send_raw(path, sent)
         assert answer.startswith(f"HTTP/1.1 {status} ".encode()), answer
@@ -132,8 +134,8 @@ async def test_what_is_no_request_is_told_so_and_ended(path: Path, sent: bytes, 
         assert (await get(path, "/leader")).startswith(b"HTTP/1.1 200 OK")
 
 
-async def test_a_client_that_goes_on_sending_after_a_refusal_is_cut_off(path: Path) -> None:
-    """What nobody reads any more is bounded too."""
+async def test_client_that_keeps_sending_after_error_is_disconnected(path: Path) -> None:
+    """Discarded input has a limit too."""
     limits = HttpServerLimits(discard_bytes=100_000)
     async with (
         asyncio.timeout(REQUEST_TIMEOUT_S),
@@ -153,10 +155,10 @@ async def test_a_client_that_goes_on_sending_after_a_refusal_is_cut_off(path: Pa
     )
 )
 @settings(max_examples=40, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
-def test_no_bytes_stop_the_next_client(path: Path, sent: list[bytes]) -> None:
-    """Whatever comes in, in whatever pieces: it is answered as HTTP or not at all, and the server goes on."""
+def test_arbitrary_bytes_do_not_break_server(path: Path, sent: list[bytes]) -> None:
+    """They get an HTTP response or none, however they are split, and the next client is served."""
 
-    async def scene() -> None:
+    async def scenario() -> None:
         received = b""
         async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path):
             async with connected(path) as (reader, writer):
@@ -169,11 +171,11 @@ def test_no_bytes_stop_the_next_client(path: Path, sent: list[bytes]) -> None:
             assert not received or received.startswith(b"HTTP/1.1 ")
             assert (await get(path, "/leader")).startswith(b"HTTP/1.1 200 OK")
 
-    asyncio.run(scene())
+    asyncio.run(scenario())
 
 
-async def test_a_silent_connection_is_closed_in_time(path: Path) -> None:
-    """It does not keep a place for ever."""
+async def test_idle_connection_is_closed_after_timeout(path: Path) -> None:
+    """It must not hold a slot forever."""
     limits = HttpServerLimits(idle_ms=100)
     async with (
         asyncio.timeout(REQUEST_TIMEOUT_S),
@@ -183,8 +185,8 @@ async def test_a_silent_connection_is_closed_in_time(path: Path) -> None:
         assert await reader.read() == b""
 
 
-async def test_a_slow_sender_is_closed_in_time(path: Path) -> None:
-    """What counts is the last whole request, not the last byte."""
+async def test_slow_sender_is_closed_after_idle_timeout(path: Path) -> None:
+    """The timeout runs from the last complete request, not from the last byte."""
     limits = HttpServerLimits(idle_ms=100)
     async with (
         asyncio.timeout(REQUEST_TIMEOUT_S),
@@ -197,8 +199,8 @@ async def test_a_slow_sender_is_closed_in_time(path: Path) -> None:
                 await asyncio.wait_for(reader.read(1), 0.01)
 
 
-async def test_when_there_is_no_room_clients_wait_and_the_longest_idle_make_room(path: Path) -> None:
-    """Nobody is turned away: with room for four, twenty idle ones and forty that ask are all served."""
+async def test_full_server_queues_new_clients_and_evicts_longest_idle(path: Path) -> None:
+    """With four slots and twenty idle clients, all forty requests are served."""
     limits = HttpServerLimits(connections=4, evictable_ms=20)
     async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path, limits=limits), AsyncExitStack() as idle:
         for _ in range(20):
@@ -207,8 +209,8 @@ async def test_when_there_is_no_room_clients_wait_and_the_longest_idle_make_room
         assert all(answer.startswith(b"HTTP/1.1 200 OK") for answer in answers)
 
 
-async def test_a_client_that_never_reads_its_answers_is_cut_off_in_time(path: Path) -> None:
-    """Its requests stay where they are until it takes the answers; others are served meanwhile."""
+async def test_client_that_never_reads_is_closed_after_timeout(path: Path) -> None:
+    """Its requests stay unread until it reads the responses. Other clients are served meanwhile."""
     limits = HttpServerLimits(idle_ms=300, stream_bytes=4096)
     async with (
         asyncio.timeout(REQUEST_TIMEOUT_S),
@@ -221,8 +223,8 @@ async def test_a_client_that_never_reads_its_answers_is_cut_off_in_time(path: Pa
             assert (await get(path, "/leader")).startswith(b"HTTP/1.1 200 OK")
 
 
-class Follower:
-    """A client that follows the changes."""
+class EventSubscriber:
+    """A client that reads an event stream."""
 
     def __init__(self, reader: asyncio.StreamReader) -> None:
         self.reader = reader
@@ -230,7 +232,7 @@ class Follower:
         self.text = b""
 
     async def next(self) -> dict[str, Any]:
-        """The next line; at the end of the answer, an event called `end`."""
+        """Return the next event, or one called `end` at the end of the response."""
         while b"\n" not in self.text:
             match self.http.next_event():
                 case h11.NEED_DATA:
@@ -245,48 +247,48 @@ class Follower:
 
 
 @asynccontextmanager
-async def following(path: Path, target: str = "/v1/events") -> AsyncIterator[Follower]:
-    """A client that has begun to follow the changes, or another stream."""
+async def subscribed(path: Path, target: str = "/v1/events") -> AsyncIterator[EventSubscriber]:
+    """Yield a client that has requested the event stream, or another stream."""
     async with connected(path) as (reader, writer):
-        follower = Follower(reader)
-        head = follower.http.send(h11.Request(method="GET", target=target, headers=[("Host", "leader")]))
-        follower.http.send(h11.EndOfMessage())
+        subscriber = EventSubscriber(reader)
+        head = subscriber.http.send(h11.Request(method="GET", target=target, headers=[("Host", "leader")]))
+        subscriber.http.send(h11.EndOfMessage())
         assert head is not None
         writer.write(head)
-        yield follower
+        yield subscriber
 
 
-async def test_events_are_a_snapshot_then_each_change(path: Path) -> None:
-    """Every follower gets them all, in order."""
+async def test_event_stream_sends_snapshot_then_each_change(path: Path) -> None:
+    """Every subscriber gets all events in order."""
     source = FakeSource()
     async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path, source), AsyncExitStack() as stack:
-        followers = [await stack.enter_async_context(following(path)) for _ in range(3)]
-        for follower in followers:
-            first = await follower.next()
+        subscribers = [await stack.enter_async_context(subscribed(path)) for _ in range(3)]
+        for subscriber in subscribers:
+            first = await subscriber.next()
             assert (first["event"], first["status"]["node"]) == ("snapshot", "web-1")
         for term in (1, 2):
             source.publish({"event": "gained", "election": "default", "term": term})
-        for follower in followers:
-            assert [(await follower.next())["term"] for _ in range(2)] == [1, 2]
+        for subscriber in subscribers:
+            assert [(await subscriber.next())["term"] for _ in range(2)] == [1, 2]
 
 
-async def test_followers_are_told_that_the_server_ends(path: Path) -> None:
-    """The answer is whole, so that it cannot be taken for a lost connection."""
+async def test_subscribers_get_ended_event_on_shutdown(path: Path) -> None:
+    """The response is complete, so it cannot be mistaken for a lost connection."""
     source = FakeSource()
     async with asyncio.timeout(REQUEST_TIMEOUT_S), AsyncExitStack() as stack:
         async with serving(path, source):
-            follower = await stack.enter_async_context(following(path))
-            await follower.next()
-        assert [(await follower.next())["event"] for _ in range(2)] == ["ended", "end"]
+            subscriber = await stack.enter_async_context(subscribed(path))
+            await subscriber.next()
+        assert [(await subscriber.next())["event"] for _ in range(2)] == ["ended", "end"]
     assert not source.listeners
 
 
-async def test_a_follower_that_does_not_read_is_dropped_with_a_word(path: Path) -> None:
-    """The agent keeps a bounded amount for it; a good follower beside it misses nothing."""
+async def test_slow_subscriber_is_disconnected_with_dropped_event(path: Path) -> None:
+    """Its buffer is limited, and another subscriber misses nothing."""
     source, limits = FakeSource(), HttpServerLimits(stream_bytes=50_000)
-    async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path, source, limits), following(path) as slow:
+    async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path, source, limits), subscribed(path) as slow:
         assert (await slow.next())["event"] == "snapshot"
-        async with following(path) as good:
+        async with subscribed(path) as good:
             await good.next()
             for number in range(300):
                 source.publish({"event": "gained", "number": number, "filler": "x" * 5_000})
@@ -298,26 +300,26 @@ async def test_a_follower_that_does_not_read_is_dropped_with_a_word(path: Path) 
         assert events[-2]["event"] == "dropped"
 
 
-async def test_followers_are_bounded_and_one_that_left_makes_room(path: Path) -> None:
-    """One too many is told so; it is not an answer about leadership."""
+async def test_subscriber_over_limit_gets_503_until_slot_is_free(path: Path) -> None:
+    """The 503 has no leadership headers."""
     limits = HttpServerLimits(streams=1)
     async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path, limits=limits):
-        async with following(path) as first:
+        async with subscribed(path) as first:
             await first.next()
             refused = await get(path, "/v1/events")
             assert refused.startswith(b"HTTP/1.1 503")
             assert b"Leader-" not in refused
         accepted = False
         while not accepted:
-            async with following(path) as second:
+            async with subscribed(path) as second:
                 accepted = (await second.next()).get("event") == "snapshot"
 
 
-async def test_a_guard_is_told_when_its_jobs_must_end_and_leaves_with_its_connection(path: Path) -> None:
-    """`leader run` holds one open; that it is gone is seen at once."""
+async def test_guard_stream_gets_stop_event_and_unregisters_on_close(path: Path) -> None:
+    """`leader run` keeps such a stream open. The server notices the close immediately."""
     source = FakeSource()
     async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path, source):
-        async with following(path, "/v1/elections/reports/guard") as guard:
+        async with subscribed(path, "/v1/elections/reports/guard") as guard:
             assert await guard.next() == {
                 "event": "guarding",
                 "cluster": "prod",
@@ -327,19 +329,19 @@ async def test_a_guard_is_told_when_its_jobs_must_end_and_leaves_with_its_connec
             (listener,) = source.guards["reports"]
             listener({"event": "ends", "term": 7})
             assert await guard.next() == {"event": "ends", "term": 7}
-        while source.guards["reports"]:  # noqa: ASYNC110 - the server hears of it at once, but not in this turn
+        while source.guards["reports"]:  # noqa: ASYNC110 - the server notices in a later loop iteration
             await asyncio.sleep(0)
         assert (await get(path, "/v1/elections/nope/guard")).startswith(b"HTTP/1.1 404")
 
 
-async def test_head_of_the_events_ends_at_once(path: Path) -> None:
-    """A check does not become a follower."""
+async def test_head_request_for_events_returns_immediately(path: Path) -> None:
+    """A health check does not become a subscriber."""
     async with serving(path):
         assert (await get(path, "/v1/events", "HEAD")).endswith(b"\r\n\r\n")
 
 
-async def test_at_the_end_the_socket_still_listens_for_a_successor(path: Path) -> None:
-    """A client that comes between two processes waits in the backlog and is answered by the next."""
+async def test_closed_server_leaves_socket_listening_for_successor(path: Path) -> None:
+    """A client that connects between two processes waits in the backlog for the next one."""
     listening = bind_socket(path)
     first = ApiServer(FakeSource(leads=False))
     first.serve(listening)
@@ -353,17 +355,17 @@ async def test_at_the_end_the_socket_still_listens_for_a_successor(path: Path) -
     listening.close()
 
 
-async def test_who_has_been_silent_for_long_does_not_hold_up_the_end(
+async def test_long_idle_connection_does_not_delay_shutdown(
     path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Its time for a last question is over already, and others wait for the next process meanwhile."""
+    """Its time for a last request is already over, and other clients wait for the next process."""
     loop = asyncio.get_running_loop()
     monkeypatch.setattr(listener, "LAST_REQUEST_TIMEOUT_S", 1000.0)
     listening = bind_socket(path)
     server = ApiServer(FakeSource(), HttpServerLimits(idle_ms=10**9))
     server.serve(listening)
     async with connected(path) as (reader, _):
-        await get(path, "/livez")  # who came before is let in by now
+        await get(path, "/livez")  # earlier connections are accepted by now
         monkeypatch.setattr(loop, "time", lambda now=loop.time: now() + 2000)
         async with asyncio.timeout(REQUEST_TIMEOUT_S):
             await server.close()
@@ -371,34 +373,30 @@ async def test_who_has_been_silent_for_long_does_not_hold_up_the_end(
     listening.close()
 
 
-async def test_who_follows_the_changes_stays_until_the_very_end(
-    path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """A guard among them: a hand-over that begins while others are seen off still waits for its job."""
+async def test_subscribers_stay_connected_during_drain(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """This includes guards: a handover that begins during the drain still waits for their jobs."""
     monkeypatch.setattr(listener, "LAST_REQUEST_TIMEOUT_S", 0.1)
     listening, source = bind_socket(path), FakeSource()
     server = ApiServer(source)
     server.serve(listening)
     async with (
         asyncio.timeout(REQUEST_TIMEOUT_S),
-        following(path) as follower,
+        subscribed(path) as subscriber,
         connected(path) as (reader, _),
     ):
-        await follower.next()
-        await get(path, "/livez")  # who came before is let in by now
+        await subscriber.next()
+        await get(path, "/livez")  # earlier connections are accepted by now
         await server.drain()
         assert await reader.read() == b""
         source.publish({"event": "gained"})
-        assert (await follower.next())["event"] == "gained"
+        assert (await subscriber.next())["event"] == "gained"
         await server.close()
-        assert (await follower.next())["event"] == "ended"
+        assert (await subscriber.next())["event"] == "ended"
     listening.close()
 
 
-async def test_a_follower_that_does_not_read_does_not_hold_up_the_end(
-    path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Nothing is renewed any more while the last word is sent."""
+async def test_stuck_subscriber_does_not_delay_shutdown(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """No lease is renewed while the final event is sent."""
     listening, source = bind_socket(path), FakeSource()
     server = ApiServer(source)
     server.serve(listening)
@@ -406,7 +404,7 @@ async def test_a_follower_that_does_not_read_does_not_hold_up_the_end(
         with socket.socket(socket.AF_UNIX) as stuck:
             stuck.connect(str(path))
             stuck.sendall(request("/v1/events"))
-            while not source.listeners:  # noqa: ASYNC110 - the server hears of it at once, but not in this turn
+            while not source.listeners:  # noqa: ASYNC110 - the server notices in a later loop iteration
                 await asyncio.sleep(0)
             await server.drain()
             monkeypatch.setattr(listener, "LAST_REQUEST_TIMEOUT_S", 1000.0)

@@ -34,29 +34,29 @@ LEADING = replace(CLUSTER, elections=(LED, *CLUSTER.elections[1:]))
 
 
 class FakeAgent:
-    """Responds from `view`, is offline while `is_away`, and rejects actions if `sentence` holds a message."""
+    """Responds from `view` unless `is_offline`, and rejects actions if `refusal` holds a message."""
 
     def __init__(self, view: ClusterStatusView = CLUSTER) -> None:
         self.view = view
-        self.is_away = False
-        self.sentence = ""
+        self.is_offline = False
+        self.refusal = ""
         self.job_report: JobStatusReport | None = None
         self.calls: list[str] = []
         self.past = LeadershipHistoryView((), ())
         self._queue: asyncio.Queue[Mapping[str, Any] | None] = asyncio.Queue()
 
     async def status(self) -> Mapping[str, Any]:
-        if self.is_away:
+        if self.is_offline:
             raise AgentOfflineError("nobody")
         return asdict(self.view)
 
     async def history(self) -> Mapping[str, Any]:
-        if self.is_away:
+        if self.is_offline:
             raise AgentOfflineError("nobody")
         return asdict(self.past)
 
     async def jobs(self) -> Mapping[str, Any]:
-        if self.is_away:
+        if self.is_offline:
             raise AgentOfflineError("nobody")
         return {"jobs": [asdict(job) for job in self.view.jobs]}
 
@@ -89,19 +89,19 @@ class FakeAgent:
     async def resume(self) -> Mapping[str, Any]:
         return self._done("resume", {"resumed": True})
 
-    def tell(self, change: Mapping[str, Any]) -> None:
+    def publish(self, change: Mapping[str, Any]) -> None:
         """Publish one change event."""
         self._queue.put_nowait(change)
 
-    def go_away(self) -> None:
+    def go_offline(self) -> None:
         """End the event stream and go offline."""
-        self.is_away = True
+        self.is_offline = True
         self._queue.put_nowait(None)
 
     def _done(self, call: str, answer: Mapping[str, Any]) -> Mapping[str, Any]:
         self.calls.append(call)
-        if self.sentence:
-            raise AgentRejectedRequestError(self.sentence)
+        if self.refusal:
+            raise AgentRejectedRequestError(self.refusal)
         return answer
 
 

@@ -1,4 +1,4 @@
-"""What the demo draws."""
+"""The demo's display."""
 
 from dataclasses import replace
 
@@ -26,44 +26,44 @@ VIEW = DemoDisplayFrame(
 )
 
 
-def drawn(view: DemoDisplayFrame = VIEW) -> list[str]:
-    """The lines of the display."""
+def rendered_lines(view: DemoDisplayFrame = VIEW) -> list[str]:
+    """Render a frame and return its lines."""
     console = Console(width=1000, color_system=None, force_terminal=False)
     with console.capture() as capture:
         console.print(render_frame(view))
     return [line.rstrip() for line in capture.get().splitlines()]
 
 
-def test_the_leader_is_shown_with_its_term_and_what_is_left_of_its_lease() -> None:
-    """As a number and as a bar."""
-    (line,) = (line for line in drawn() if line.startswith("node-2"))
+def test_demo_shows_leader_with_term_and_remaining_lease() -> None:
+    """The lease is shown as a number and as a bar."""
+    (line,) = (line for line in rendered_lines() if line.startswith("node-2"))
     assert line.split() == ["node-2", "leads", "42", "1.0s", "##########", "5"]
 
 
-def test_a_node_whose_agent_is_down_is_shown_as_such() -> None:
-    """It has no role."""
+def test_demo_shows_node_without_agent_as_down() -> None:
+    """Such a node has no role."""
     down = replace(VIEW, nodes=[DemoNodeRow("node-1", "", 0, 0, 3)])
-    (line,) = (line for line in drawn(down) if line.startswith("node-1"))
+    (line,) = (line for line in rendered_lines(down) if line.startswith("node-1"))
     assert line.split()[:2] == ["node-1", "down"]
 
 
-def test_each_tick_is_a_character() -> None:
-    """The number of the node that ran it, a dot for none, an exclamation mark for several."""
-    assert "         1.2!" in drawn()
+def test_demo_shows_one_character_per_tick() -> None:
+    """It is the node's number, a dot for no run, or an exclamation mark for several."""
+    assert "         1.2!" in rendered_lines()
 
 
-def test_instances_stand_side_by_side_with_state_and_record() -> None:
-    """One column each."""
-    start = next(number for number, line in enumerate(drawn()) if line.startswith("REDIS SERVER"))
-    assert [line.split() for line in drawn()[start : start + 3]] == [
+def test_demo_shows_redis_servers_with_state_and_record() -> None:
+    """Each server has one column."""
+    start = next(number for number, line in enumerate(rendered_lines()) if line.startswith("REDIS SERVER"))
+    assert [line.split() for line in rendered_lines()[start : start + 3]] == [
         ["REDIS", "SERVER", "a", "b"],
         ["STATE", "up", "killed"],
         ["RECORD", "node-2", "-"],
     ]
 
 
-def test_it_fits_a_small_terminal() -> None:
-    """24 lines of 80 columns, with three nodes; events are cut, not wrapped, and the latest are shown."""
+def test_demo_fits_80x24_terminal() -> None:
+    """With three nodes, the latest events are shown, truncated rather than wrapped."""
     long = replace(VIEW, nodes=[VIEW.nodes[0], *VIEW.nodes], events=["x" * 200] * 19 + ["the end"])
     console = Console(width=80, force_terminal=True, color_system=None)
     with console.capture() as capture:
@@ -73,16 +73,16 @@ def test_it_fits_a_small_terminal() -> None:
     assert lines[-1].startswith("the end")
 
 
-def test_an_event_has_the_whole_width_of_the_terminal() -> None:
-    """None is cut where there is room."""
+def test_demo_event_uses_full_terminal_width() -> None:
+    """An event that fits is not truncated."""
     console = Console(width=120, force_terminal=True, color_system=None)
     with console.capture() as capture:
         console.print(render_frame(replace(VIEW, events=["x" * 119])))
     assert capture.get().splitlines()[-1].rstrip() == "x" * 119
 
 
-def test_the_closing_table_says_what_failed() -> None:
-    """Each promise with what was measured and allowed."""
+def test_demo_result_table_marks_failed_checks() -> None:
+    """Each check has its measured and allowed value."""
     lines = [DemoResultRow("a", "1 ms", "2 ms", passed=True), DemoResultRow("b", "", "", passed=False)]
     assert [line.split() for line in format_plain(result_table(lines)).splitlines()[1:]] == [
         ["a", "1", "ms", "2", "ms", "ok"],

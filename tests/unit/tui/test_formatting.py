@@ -1,4 +1,4 @@
-"""How single values are shown."""
+"""Formatting single values."""
 
 import pytest
 
@@ -25,23 +25,21 @@ from leader.tui.formatting import cell, short_duration
         (10**12, "11574d1h"),
     ],
 )
-def test_a_duration_is_shown_briefly_and_never_longer_than_it_is(
-    milliseconds: int | None, shown: str
-) -> None:
-    """Rounded down: what is left of a lease must not look longer."""
+def test_short_duration_is_compact_and_rounds_down(milliseconds: int | None, shown: str) -> None:
+    """A remaining lease must not look longer than it is."""
     assert short_duration(milliseconds) == shown
 
 
-def test_text_of_other_machines_cannot_steer_the_terminal() -> None:
-    """Escape sequences and line breaks come out as question marks."""
+def test_printable_replaces_control_characters() -> None:
+    """Escape sequences and line breaks from other machines become question marks."""
     assert printable("web\x1b[31m-1\r\n") == "web?[31m-1??"
 
 
-def test_text_is_no_markup() -> None:
-    """A node called [red] is shown as it is called."""
+def test_cell_text_is_not_parsed_as_markup() -> None:
+    """A node called [red] is shown literally."""
     assert cell("[red]x[/red]").text == "[red]x[/red]"
 
 
-def test_an_empty_value_is_shown_as_a_dash() -> None:
-    """So that columns stay countable for awk."""
+def test_empty_cell_is_shown_as_dash() -> None:
+    """This keeps the columns countable for awk."""
     assert cell("").text == "-"

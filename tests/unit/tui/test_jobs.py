@@ -57,7 +57,7 @@ def test_80_columns_show_result_next_run_schedule_and_line() -> None:
         ({"failure": FAILED, "cleared_ms": 1, "recent": ("failed",)}, "", "failed (75)", "failed"),
     ],
 )
-def test_the_result_follows_the_problem(fields, kind, result, last_state) -> None:
+def test_job_result_column_reflects_current_problem(fields, kind, result, last_state) -> None:
     """Scripts still get the state of the last run, and a clock that is ahead gives no negative age."""
     job = JobStatusPresenter(JobStatus("job", **fields), Problem(kind, "") if kind else None, WALL_MS)
     assert (job.result().text, job.last_run.state) == (result, last_state)

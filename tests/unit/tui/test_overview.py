@@ -1,4 +1,4 @@
-"""What the first screen of `leader top` says, without a key."""
+"""The overview, which is the first screen of `leader top`."""
 
 from dataclasses import replace
 
@@ -28,7 +28,7 @@ from tests.unit.tui.examples import (
 from tests.unit.tui.fakes import WALL_MS, FakeAgent, screen, shows, top
 from tests.unit.tui.job_examples import JOBS
 
-WELL = replace(HEALTHY, jobs=HEALTHY.jobs[:1])
+ALL_HEALTHY = replace(HEALTHY, jobs=HEALTHY.jobs[:1])
 
 
 def overview_data(view, past=PAST, offline_message=""):
@@ -40,20 +40,20 @@ def overview_data(view, past=PAST, offline_message=""):
     )
 
 
-def drawn(view, size=(150, 41), past=PAST, away=""):
-    """The lines of the overview."""
+def rendered_lines(view, size=(150, 41), past=PAST, away=""):
+    """Render the overview and return its lines."""
     known = overview_data(view, past, away)
     return ["".join(cell.text for cell in line).rstrip() for line in render_overview(known, size, 1)]
 
 
 def row(lines, name):
-    """The first line with that word at its beginning or beside another block."""
+    """Return the first line in which a block's row starts with this name."""
     return next(line for line in lines if line.startswith(f"{name} ") or f"   {name} " in line)
 
 
-def test_a_healthy_cluster_says_so_in_its_first_line() -> None:
-    """With how many servers may fail, the node that says it, and the time."""
-    first = drawn(WELL)[0]
+def test_overview_header_shows_healthy_cluster() -> None:
+    """It also shows how many servers may fail, the reporting node and the time."""
+    first = rendered_lines(ALL_HEALTHY)[0]
     assert first.startswith(" healthy   5 of 5 instances answer; 2 more may fail ")
     assert first.endswith("  prod  web-2  07:52:10")
 
@@ -71,29 +71,29 @@ def test_a_healthy_cluster_says_so_in_its_first_line() -> None:
         ),
     ],
 )
-def test_what_is_wrong_stands_first_in_the_words_of_health(view, said) -> None:
-    """The worst of it."""
-    assert drawn(view)[0].startswith(said)
+def test_overview_header_shows_most_severe_problem(view, said) -> None:
+    """The wording is that of `leader health`."""
+    assert rendered_lines(view)[0].startswith(said)
 
 
-def test_an_agent_that_is_away_does_not_say_that_all_is_well() -> None:
-    """What it said last may be wrong."""
-    assert drawn(WELL, away="no answer")[0].startswith(" CRITICAL  no answer")
+def test_overview_is_critical_while_agent_is_offline() -> None:
+    """Its last status may be out of date."""
+    assert rendered_lines(ALL_HEALTHY, away="no answer")[0].startswith(" CRITICAL  no answer")
 
 
-def test_what_the_heading_has_no_room_for_is_counted() -> None:
-    """In a small terminal."""
-    lines = drawn(NO_MAJORITY, (80, 14))
+def test_overview_header_counts_problems_that_do_not_fit() -> None:
+    """This happens in a small terminal."""
+    lines = rendered_lines(NO_MAJORITY, (80, 14))
     assert lines[1].endswith("; 4 more")
     assert lines[2].startswith("ELECTIONS")
 
 
-def test_in_each_block_the_worst_stands_first() -> None:
-    """Also where it was the last."""
+def test_overview_blocks_list_most_severe_row_first() -> None:
+    """The input has those rows last."""
     vacant = replace(DEFAULT, election="z", leader="", takeover_in_ms=5800)
     late = replace(DEFAULT, election="y", votes=tuple(replace(vote(n), standing_ms=9000) for n in "abcde"))
     nodes = (*CLUSTER.nodes[:2], replace(CLUSTER.nodes[2], paused=True, reason="new disk"))
-    lines = drawn(
+    lines = rendered_lines(
         replace(CLUSTER, elections=(DEFAULT, late, vacant), nodes=nodes, jobs=HEALTHY.jobs), (80, 60)
     )
     titles = {line.split()[0]: place for place, line in enumerate(lines) if "─ press" in line}
@@ -106,18 +106,18 @@ def test_in_each_block_the_worst_stands_first() -> None:
     assert lines[titles["JOBS"] + 1].startswith("send-mails")
 
 
-def test_an_election_without_a_leader_says_for_how_long() -> None:
-    """By the history."""
+def test_overview_shows_how_long_election_has_been_leaderless() -> None:
+    """The duration comes from the history."""
     ended = replace(PAST[2], ended="2026-11-25T07:52:06Z")
     view = replace(CLUSTER, elections=(replace(DEFAULT, leader=""),))
-    assert "nobody" in row(drawn(view, past=(ended,)), "default")
-    assert "for 4.0s; this node may take over in 8.1s" in row(drawn(view, past=(ended,)), "default")
+    assert "nobody" in row(rendered_lines(view, past=(ended,)), "default")
+    assert "for 4.0s; this node may take over in 8.1s" in row(rendered_lines(view, past=(ended,)), "default")
 
 
 @pytest.mark.parametrize("size", [(40, 8), (60, 14), (80, 23), (119, 30), (120, 30), (150, 41), (220, 59)])
 @pytest.mark.parametrize("view", [HEALTHY, NO_MAJORITY, large(50, 200)], ids=["healthy", "cut off", "large"])
-def test_it_fits(view, size) -> None:
-    """No line is too long, and no more of them than there is room for."""
+def test_overview_fits_terminal_size(view, size) -> None:
+    """It exceeds neither the width nor the height."""
     known = overview_data(view)
     lines = render_overview(known, size, 1)
     assert len(lines) <= size[1]
@@ -126,15 +126,15 @@ def test_it_fits(view, size) -> None:
 
 @pytest.mark.parametrize("size", [(80, 23), (80, 60), (120, 50), (150, 41)])
 @pytest.mark.parametrize("view", [HEALTHY, NO_MAJORITY, VACANT], ids=["healthy", "cut off", "vacant"])
-def test_nothing_is_truncated_while_lines_are_empty(view, size) -> None:
+def test_overview_truncates_nothing_while_lines_are_spare(view, size) -> None:
     """Long text wraps into the spare lines."""
-    lines = [line for line in drawn(view, size) if line]
+    lines = [line for line in rendered_lines(view, size) if line]
     assert len(lines) == size[1] or not any("…" in line for line in lines)
 
 
-def test_a_block_says_how_many_more_there_are() -> None:
-    """And a large one leaves the others their room."""
-    lines = drawn(large(50, 200), (80, 23))
+def test_overview_block_title_counts_hidden_rows() -> None:
+    """A large block leaves room for the others."""
+    lines = rendered_lines(large(50, 200), (80, 23))
     assert [line.split("─")[0].rstrip() for line in lines if "─ press" in line] == [
         "ELECTIONS  45 more",
         "JOBS  none yet",
@@ -144,14 +144,14 @@ def test_a_block_says_how_many_more_there_are() -> None:
     ]
 
 
-def test_many_short_rows_stand_side_by_side() -> None:
+def test_overview_puts_short_rows_in_columns() -> None:
     """A wide terminal shows twice as many nodes."""
-    lines = drawn(large(50, 200), (220, 59))
+    lines = rendered_lines(large(50, 200), (220, 59))
     assert max(line.count("ready") for line in lines) >= 2
 
 
-def test_what_others_wrote_steers_no_terminal() -> None:
-    """Names, reasons and sentences stay text."""
+def test_overview_sanitizes_control_characters() -> None:
+    """Names, reasons and messages from other nodes cannot control the terminal."""
     bad = "a\x1b[31m\n"
     view = replace(
         CLUSTER,
@@ -164,25 +164,25 @@ def test_what_others_wrote_steers_no_terminal() -> None:
         jobs=(replace(HEALTHY.jobs[0], job=bad, runs=(RunView("", bad, bad, 1, 0, 0, 0),)),),
     )
     past = (replace(PAST[2], election=bad, node=bad, reason=bad),)
-    assert all(line.isprintable() for line in drawn(view, past=past))
+    assert all(line.isprintable() for line in rendered_lines(view, past=past))
 
 
-def test_room_is_shared_by_what_is_wanted() -> None:
-    """Who wants little gets all of it."""
+def test_fair_shares_satisfies_small_requests_first() -> None:
+    """The larger requests share the rest equally."""
     assert fair_shares([2, 50, 200], 32) == [2, 15, 15]
     assert fair_shares([2, 3], 10) == [2, 3]
 
 
-def test_figures_are_seen() -> None:
-    """A lease that runs down, answers that take longer, runs that end badly."""
+def test_progress_bar_and_sparkline_scale_with_values() -> None:
+    """They show the remaining lease and the response times."""
     assert [progress_bar(left, 10_000) for left in (0, 1, 5000, 10_000)] == [
         "▁" * 10, "▇" + "▁" * 9, "▇" * 5 + "▁" * 5, "▇" * 10,
     ]  # fmt: skip
     assert sparkline((0.1, 0.5, 1, 4, 1000)) == "▁▁▂▄█"
 
 
-def test_the_past_is_told_in_sentences() -> None:
-    """Who led no more, who did then, and why; when a job began to fail, and when it ran well again."""
+def test_timeline_describes_leader_changes_incidents_and_job_failures() -> None:
+    """It gives the old and new leader with the reason, and when a job failed and recovered."""
     runs = [
         RunView(f"2026-11-25T07:1{place}:00Z", state, "web-1", 1, 0, 0, code)
         for place, state, code in ((4, "running", None), (3, "done", 0), (2, "failed", 3), (1, "failed", 3))
@@ -214,13 +214,13 @@ def test_the_past_is_told_in_sentences() -> None:
         ({}, False),
     ],
 )
-def test_the_locale_says_whether_there_are_more_signs_than_ascii(environment, said) -> None:
-    """The console of Linux has few of them whatever it says."""
+def test_is_utf8_follows_locale_except_on_linux_console(environment, said) -> None:
+    """The Linux console has few glyphs, whatever the locale."""
     assert is_utf8(environment) is said
 
 
 async def test_without_utf_8_every_screen_is_in_ascii() -> None:
-    """Also dialogs; each sign takes as much room as before."""
+    """This includes dialogs. Each replacement character keeps the original width."""
     agent = FakeAgent(HEALTHY)
     agent.past = LeadershipHistoryView(PAST, ())
     app = top(agent, in_ascii=True)
@@ -233,8 +233,8 @@ async def test_without_utf_8_every_screen_is_in_ascii() -> None:
         await shows(pilot, app, "+ done  x failed")
 
 
-async def test_a_block_opens_by_enter_and_escape_leads_back() -> None:
-    """The marked one, which the arrows choose; with a filter, escape drops that first."""
+async def test_enter_opens_selected_block_and_escape_returns() -> None:
+    """The arrow keys select the block. Escape first clears a filter, if there is one."""
     app = top(FakeAgent(HEALTHY))
     async with app.run_test(size=(80, 24)) as pilot:
         await shows(pilot, app, "ELECTIONS")
@@ -248,8 +248,8 @@ async def test_a_block_opens_by_enter_and_escape_leads_back() -> None:
         await shows(pilot, app, "LEASE LEFT", "/bill")
 
 
-async def test_the_only_election_is_stepped_down_from_without_choosing_it() -> None:
-    """With several, one is chosen first."""
+async def test_step_down_needs_no_selection_with_single_election() -> None:
+    """With several elections, one must be selected first."""
     agent = FakeAgent(replace(HEALTHY, elections=HEALTHY.elections[2:]))
     app = top(agent)
     async with app.run_test(size=(80, 24)) as pilot:
@@ -259,15 +259,15 @@ async def test_the_only_election_is_stepped_down_from_without_choosing_it() -> N
         await pilot.press("y")
         await shows(pilot, app, "web-3 may lead reports now")
         agent.view = HEALTHY
-        agent.tell({"event": "gained", "at": "2026-11-25T07:52:10Z"})
+        agent.publish({"event": "gained", "at": "2026-11-25T07:52:10Z"})
         await shows(pilot, app, "billing-export")
         await pilot.press("d")
         await shows(pilot, app, "choose an election in pane 1 first")
     assert agent.calls == ["step-down reports"]
 
 
-async def test_what_happened_before_top_was_started_is_among_the_events() -> None:
-    """Out of the history; each once."""
+async def test_events_pane_includes_history_from_before_start() -> None:
+    """Each event appears once."""
     agent = FakeAgent()
     agent.past = LeadershipHistoryView(PAST, ())
     app = top(agent)
@@ -278,7 +278,7 @@ async def test_what_happened_before_top_was_started_is_among_the_events() -> Non
         assert screen(app).count("06:59:49") == 1
 
 
-def test_a_paused_or_unhealthy_node_announces_no_takeover() -> None:
+def test_paused_or_unhealthy_node_announces_no_takeover() -> None:
     """It will not claim the vacant election."""
     vacant = examples.VACANT
     for agent in (vacant, replace(vacant, pause=examples.PAUSED.pause), replace(vacant, unfit="disk full")):

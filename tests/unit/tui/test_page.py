@@ -1,4 +1,4 @@
-"""The page for people: everything that it shows is text, whoever wrote it."""
+"""The HTML status page, which escapes all text from any source."""
 
 from base64 import b64encode
 from dataclasses import replace
@@ -19,8 +19,8 @@ HOSTILE = """</td></table><script src="//x.example">&lt;'"""
 AT = "2026-11-25T08:00:00Z"
 
 
-class Read(HTMLParser):
-    """What a browser makes of it: the elements, what stands in tables, and all other text."""
+class ParsedPage(HTMLParser):
+    """Collects a page's elements, table cells and other text."""
 
     def __init__(self, text: str) -> None:
         super().__init__()
@@ -53,8 +53,8 @@ class Read(HTMLParser):
             self.texts.append(data)
 
 
-def test_hostile_names_and_reasons_stay_text() -> None:
-    """In each table, above them, and in the title."""
+def test_status_page_escapes_html_in_names_and_reasons() -> None:
+    """This covers each table, the text above them, and the title."""
     run, line = replace(FAILED, state=HOSTILE, node=HOSTILE), replace(LINE, file=HOSTILE, schedule=HOSTILE)
     disable = JobDisableRecord(0, None, HOSTILE, HOSTILE, HOSTILE)
     job = JobStatus(HOSTILE, HOSTILE, (line,), disabled=disable, last_result=run, recent=(HOSTILE,))
@@ -69,7 +69,7 @@ def test_hostile_names_and_reasons_stay_text() -> None:
         nodes=(replace(node("a", ""), name=HOSTILE, version=HOSTILE, reason=HOSTILE),),
     )
     past = replace(PAST[0], election=HOSTILE, node=HOSTILE, reason=HOSTILE)
-    read = Read(
+    page = ParsedPage(
         write_page(
             view,
             LeadershipHistoryView((past,), (StallOrClockJumpView(HOSTILE, AT, 5, 5, HOSTILE),)),
@@ -77,7 +77,7 @@ def test_hostile_names_and_reasons_stay_text() -> None:
             problems,
         )
     )
-    assert read.elements == {
+    assert page.elements == {
         "html",
         "meta",
         "title",
@@ -93,16 +93,16 @@ def test_hostile_names_and_reasons_stay_text() -> None:
         "th",
         "td",
     }
-    assert read.addresses == []
-    assert [sum(cell == HOSTILE for cell in table[1]) for table in read.tables] == [4, 3, 3, 3, 3, 2]
-    assert {len(row) == len(table[0]) for table in read.tables for row in table} == {True}
-    assert sum(HOSTILE in text for text in read.texts) == 7
+    assert page.addresses == []
+    assert [sum(cell == HOSTILE for cell in table[1]) for table in page.tables] == [4, 3, 3, 3, 3, 2]
+    assert {len(row) == len(table[0]) for table in page.tables for row in table} == {True}
+    assert sum(HOSTILE in text for text in page.texts) == 7
 
 
-def test_it_has_what_the_commands_show_in_tables_with_headings() -> None:
-    """Results in words; what is not there has no table."""
-    read = Read(write_page(HEALTHY, LeadershipHistoryView(PAST, ()), JOBS, PROBLEMS))
-    jobs, elections, servers, nodes, history = read.tables
+def test_status_page_has_tables_of_jobs_elections_servers_nodes_and_history() -> None:
+    """Results are given in words, and an empty section has no table."""
+    page = ParsedPage(write_page(HEALTHY, LeadershipHistoryView(PAST, ()), JOBS, PROBLEMS))
+    jobs, elections, servers, nodes, history = page.tables
     assert jobs[1][:7] == [
         "send-mails",
         "✔○✘",
@@ -115,20 +115,22 @@ def test_it_has_what_the_commands_show_in_tables_with_headings() -> None:
     assert jobs[2][5] == "disabled"
     assert [row[0] for row in elections] == ["Election", "default", "billing-export", "reports"]
     assert (len(servers), len(nodes), len(history)) == (6, 4, 5)
-    assert "as of 2026-11-25T07:52:10Z on web-2" in read.texts
+    assert "as of 2026-11-25T07:52:10Z on web-2" in page.texts
 
 
 @pytest.mark.parametrize("problems", [(), PROBLEMS.problems, (Problem("no-leader", "vacant", "critical"),)])
-def test_the_page_opens_with_the_verdict_of_health(problems) -> None:
-    """The title has it too, for a browser's tab."""
+def test_status_page_starts_with_health_verdict(problems) -> None:
+    """The title has it too, for the browser tab."""
     report = replace(PROBLEMS, problems=problems)
-    title, heading, first, *_ = Read(write_page(HEALTHY, LeadershipHistoryView((), ()), JOBS, report)).texts
+    title, heading, first, *_ = ParsedPage(
+        write_page(HEALTHY, LeadershipHistoryView((), ()), JOBS, report)
+    ).texts
     assert evaluate_health(HEALTHY, report)[1].startswith(f"LEADER {title.split()[0]} - {first}")
     assert heading.startswith(title.split()[0])
 
 
-def test_the_policy_allows_this_style_and_nothing_else() -> None:
-    """By its hash."""
-    style = Read(write_page(HEALTHY, LeadershipHistoryView((), ()), JOBS, PROBLEMS)).style
+def test_content_security_policy_allows_only_page_style() -> None:
+    """The style is identified by its hash."""
+    style = ParsedPage(write_page(HEALTHY, LeadershipHistoryView((), ()), JOBS, PROBLEMS)).style
     digest = b64encode(sha256(style.encode()).digest()).decode()
     assert POLICY.startswith(f"default-src 'none'; style-src 'sha256-{digest}'; ")

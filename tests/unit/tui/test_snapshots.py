@@ -1,6 +1,6 @@
-"""What `leader status` prints in every situation, at three widths and piped, as it was recorded.
+"""Snapshots of `leader status` in each situation, at three widths and piped.
 
-`LEADER_TEST_REWRITE=1` records it anew; read the difference before you keep it.
+`LEADER_TEST_REWRITE=1` records them again; review the diff before you commit it.
 """
 
 import os
@@ -36,8 +36,8 @@ PAGES: dict[str, Callable[[], list[OutputPart]]] = {
 
 
 @pytest.mark.parametrize("name", PAGES)
-def test_a_page_looks_as_it_was_recorded(name: str) -> None:
-    """At each width, and no line is longer than that."""
+def test_status_output_matches_snapshot(name: str) -> None:
+    """No line exceeds the width."""
     path, parts = SNAPSHOTS / f"{name}.txt", PAGES[name]()
     text = ""
     for width in WIDTHS:
@@ -49,6 +49,6 @@ def test_a_page_looks_as_it_was_recorded(name: str) -> None:
     assert text == path.read_text()
 
 
-def test_no_snapshot_is_of_a_page_that_is_gone() -> None:
-    """Each file belongs to a page."""
+def test_every_snapshot_file_belongs_to_a_page() -> None:
+    """A removed page must not leave its snapshot behind."""
     assert {path.stem for path in SNAPSHOTS.glob("*.txt")} == set(PAGES)

@@ -1,4 +1,4 @@
-"""How a table gives way where there is little room."""
+"""How tables adapt to narrow terminals."""
 
 import subprocess
 import sys
@@ -12,7 +12,7 @@ from tests.unit.tui.rendering import render
 
 
 def table(*notes: str) -> TableData:
-    """Names that may be cut, numbers that may be left out, notes that may go below."""
+    """Build a table with truncatable names, optional columns and foldable notes."""
     shown = TableData(
         TableColumn("NAME", min_width=6),
         TableColumn("KEPT"),
@@ -27,22 +27,22 @@ def table(*notes: str) -> TableData:
     return shown
 
 
-def drawn(shown: TableData, width: int | None) -> list[str]:
-    """Its lines."""
+def rendered_lines(shown: TableData, width: int | None) -> list[str]:
+    """Render a table and return its lines."""
     return render(shown, width=width).splitlines()
 
 
-def test_where_there_is_room_all_stands_in_one_row() -> None:
-    """The note as well."""
-    assert drawn(table("why"), 80) == drawn(table("why"), None) == [
+def test_wide_table_shows_all_columns_on_one_line() -> None:
+    """This includes the note."""
+    assert rendered_lines(table("why"), 80) == rendered_lines(table("why"), None) == [
         "NAME         KEPT  FIRST  LAST  NOTE",
         "a-long-name  k     f      l     why",
     ]  # fmt: skip
 
 
-def test_a_note_that_does_not_fit_is_folded_under_its_row() -> None:
-    """Between words, behind a margin; a row without one has none."""
-    assert drawn(table("why and where and when", "-"), 32) == [
+def test_long_note_is_folded_under_its_row() -> None:
+    """It is indented and wraps between words. A row without a note gets no extra line."""
+    assert rendered_lines(table("why and where and when", "-"), 32) == [
         "NAME         KEPT  FIRST  LAST",
         "a-long-name  k     f      l",
         "  why and where and when",
@@ -50,49 +50,53 @@ def test_a_note_that_does_not_fit_is_folded_under_its_row() -> None:
     ]
 
 
-def test_one_note_of_all_rows_is_told_once() -> None:
-    """A pause that keeps a node from leading fifty elections is no fifty lines."""
-    assert drawn(table(*["why and where and when"] * 3), 32)[1:] == [
+def test_note_shared_by_all_rows_is_printed_once() -> None:
+    """A pause that affects fifty elections must not take fifty lines."""
+    assert rendered_lines(table(*["why and where and when"] * 3), 32)[1:] == [
         *["a-long-name  k     f      l"] * 3,
         "each: why and where and when",
     ]
 
 
-def test_names_are_cut_before_a_column_is_left_out() -> None:
-    """With a mark that there is more."""
-    assert drawn(table("-"), 26) == ["NAME     KEPT  FIRST  LAST", "a-long…  k     f      l"]
+def test_names_are_truncated_before_columns_are_dropped() -> None:
+    """An ellipsis marks the truncation."""
+    assert rendered_lines(table("-"), 26) == ["NAME     KEPT  FIRST  LAST", "a-long…  k     f      l"]
 
 
-def test_columns_of_the_highest_rank_are_left_out_first() -> None:
-    """What is left has its room."""
-    assert drawn(table("-"), 23) == ["NAME         KEPT  LAST", "a-long-name  k     l"]
-    assert drawn(table("-"), 12) == ["NAME    KEPT", "a-lon…  k"]
+def test_highest_rank_columns_are_dropped_first() -> None:
+    """The remaining columns get the space."""
+    assert rendered_lines(table("-"), 23) == ["NAME         KEPT  LAST", "a-long-name  k     l"]
+    assert rendered_lines(table("-"), 12) == ["NAME    KEPT", "a-lon…  k"]
 
 
 @pytest.mark.parametrize("width", range(12, 60))
-def test_no_line_is_longer_than_the_terminal_is_wide(width: int) -> None:
-    """Whatever the width, down to what cannot be left out."""
-    assert all(len(line) <= width for line in drawn(table("why and where and when", "why"), width))
+def test_table_lines_never_exceed_terminal_width(width: int) -> None:
+    """This holds down to the width of the required columns."""
+    assert all(len(line) <= width for line in rendered_lines(table("why and where and when", "why"), width))
 
 
-def test_a_column_that_tells_nothing_takes_no_room_on_a_terminal() -> None:
-    """Piped it stays, so that columns can be counted."""
+def test_empty_column_is_hidden_on_terminal() -> None:
+    """Piped output keeps it, so that columns can be counted."""
     empty = TableData(TableColumn("A"), TableColumn("B", rank=1))
     empty.add_row(StyledText("1"), StyledText("-"))
-    assert drawn(empty, 80) == ["A", "1"]
-    assert drawn(empty, None) == ["A  B", "1  -"]
+    assert rendered_lines(empty, 80) == ["A", "1"]
+    assert rendered_lines(empty, None) == ["A  B", "1  -"]
 
 
-def test_wide_and_combined_characters_are_counted_as_they_stand() -> None:
-    """Two columns for one, and none for an accent of its own."""
+def test_wide_and_combining_characters_use_display_width() -> None:
+    """A wide character takes two cells, and a combining accent takes none."""
     wide = TableData(TableColumn("A", min_width=3), TableColumn("B"))
     for name in ("日本語", "e\u0301"):
         wide.add_row(StyledText(name), StyledText("x"))
-    assert drawn(wide, None) == drawn(wide, 80) == ["A       B", "日本語  x", "e\u0301       x"]
-    assert drawn(wide, 8)[1] == "日本…  x"
+    assert (
+        rendered_lines(wide, None)
+        == rendered_lines(wide, 80)
+        == ["A       B", "日本語  x", "e\u0301       x"]
+    )
+    assert rendered_lines(wide, 8)[1] == "日本…  x"
 
 
-def test_a_word_longer_than_the_line_is_broken() -> None:
+def test_word_longer_than_line_is_split() -> None:
     """A path has no spaces."""
     assert render(StyledText("see /a/very/long/path"), width=8).splitlines() == [
         "see",
@@ -103,7 +107,7 @@ def test_a_word_longer_than_the_line_is_broken() -> None:
 
 
 @pytest.mark.parametrize("width", [32, 200])
-def test_text_is_never_markup(width: int, capsys: pytest.CaptureFixture[str]) -> None:
+def test_table_text_is_not_parsed_as_markup(width: int, capsys: pytest.CaptureFixture[str]) -> None:
     """Tags, emoji codes and numbers stay literal in paragraphs, headers, cells and notes."""
     text = "[red]a[/b] :smile: 42 \\[x]"
     literal = TableData(TableColumn(text), TableColumn("NOTE", is_note=True))
@@ -114,7 +118,7 @@ def test_text_is_never_markup(width: int, capsys: pytest.CaptureFixture[str]) ->
 
 @pytest.mark.parametrize("name", ["a\nb", "a\u2028b", "a\x85b", "a\tb", " ", "\u0301"])
 @pytest.mark.parametrize("width", [1, 5, 80])
-def test_a_row_is_one_line_whatever_its_text(name: str, width: int) -> None:
+def test_table_row_is_one_line_for_any_text(name: str, width: int) -> None:
     """Notes are matched to their rows by line."""
     odd = TableData(TableColumn("NAME"), TableColumn("NOTE", is_note=True))
     odd.add_row(cell(name), cell(""))

@@ -1,4 +1,4 @@
-"""What `leader top` shows, and what its keys do, on a screen in memory."""
+"""The screens and keys of `leader top`, on an in-memory terminal."""
 
 import os
 import subprocess
@@ -20,45 +20,45 @@ GAINED = {"event": "gained", "election": "default", "node": "web-2", "at": "2026
 
 
 @pytest.mark.parametrize("size", [(60, 15), (80, 24), (160, 50)], ids=lambda size: f"{size[0]}x{size[1]}")
-async def test_the_screen_is_as_recorded(size: tuple[int, int]) -> None:
+async def test_top_screens_match_snapshot(size: tuple[int, int]) -> None:
     """LEADER_TEST_REWRITE=1 records it again."""
     agent = FakeAgent(replace(LEADING, jobs=HEALTHY.jobs))
     agent.past = LeadershipHistoryView(PAST, ())
     agent.job_report = JOBS
-    app, told = top(agent), []
+    app, screens = top(agent), []
     async with app.run_test(size=size) as pilot:
         await eventually(lambda: app.state.history == agent.past)
-        agent.tell(GAINED)
+        agent.publish(GAINED)
         await eventually(lambda: app.state.events[0] == GAINED)
         for key in "012345":
             await pilot.press(key)
             await pilot.pause()
-            told.append(screen(app))
+            screens.append(screen(app))
         await pilot.press("1", "enter")
         await shows(pilot, app, "this node, web-2, has led it")
-        told.append(screen(app))
-    text = "\n".join(told)
+        screens.append(screen(app))
+    text = "\n".join(screens)
     file = SNAPSHOTS / f"top-{size[0]}x{size[1]}.txt"
     if os.environ.get("LEADER_TEST_REWRITE"):
         file.write_text(text)
     assert text == file.read_text()
 
 
-async def test_a_change_shows_at_once() -> None:
-    """The event is what top asks again for; it does not wait for its next turn."""
+async def test_top_refreshes_immediately_on_event() -> None:
+    """An event triggers a status request before the next poll is due."""
     agent = FakeAgent()
     app = top(agent)
     async with app.run_test(size=(80, 24)) as pilot:
         await shows(pilot, app, "web-1")
         agent.view = LEADING
-        agent.tell(GAINED)
+        agent.publish(GAINED)
         await shows(pilot, app, "8.2s")
         await pilot.press("4")
         await shows(pilot, app, "03:04:05", "gained")
 
 
-async def test_where_nothing_has_happened_yet_it_is_said_where_to_look() -> None:
-    """Events are those since top was started."""
+async def test_empty_events_pane_points_to_history_command() -> None:
+    """No event has arrived since top started."""
     app = top(FakeAgent())
     async with app.run_test(size=(80, 24)) as pilot:
         await shows(pilot, app, "web-1")
@@ -66,8 +66,8 @@ async def test_where_nothing_has_happened_yet_it_is_said_where_to_look() -> None
         await shows(pilot, app, "none yet", "leader history")
 
 
-async def test_an_explanation_is_live() -> None:
-    """It says what is so now, and not what was when it was opened."""
+async def test_open_election_details_update_live() -> None:
+    """They show the current state, not the state when they were opened."""
     agent = FakeAgent()
     app = top(agent)
     async with app.run_test(size=(80, 24)) as pilot:
@@ -75,12 +75,12 @@ async def test_an_explanation_is_live() -> None:
         await pilot.press("1", "enter")
         await shows(pilot, app, "this node, web-2, does not lead it")
         agent.view = LEADING
-        agent.tell(GAINED)
+        agent.publish(GAINED)
         await shows(pilot, app, "this node, web-2, has led it")
 
 
-async def test_a_filter_leaves_what_contains_it_and_escape_shows_all() -> None:
-    """While it is typed; each pane has its own."""
+async def test_filter_hides_non_matching_rows_and_escape_clears_it() -> None:
+    """A filter applies while it is typed, and each pane has its own."""
     app = top(FakeAgent())
     async with app.run_test(size=(80, 24)) as pilot:
         await shows(pilot, app, "default", "reports")
@@ -91,8 +91,8 @@ async def test_a_filter_leaves_what_contains_it_and_escape_shows_all() -> None:
         await shows(pilot, app, "default ", "reports ")
 
 
-async def test_rows_are_sorted_by_a_column_and_turned_round() -> None:
-    """The column says so."""
+async def test_sort_and_reverse_keys_reorder_rows() -> None:
+    """The column title shows the direction."""
     app = top(FakeAgent())
     async with app.run_test(size=(80, 24)) as pilot:
         await shows(pilot, app, "default")
@@ -104,8 +104,8 @@ async def test_rows_are_sorted_by_a_column_and_turned_round() -> None:
         assert screen(app).index("web-3 ") < screen(app).index("web-1 ")
 
 
-async def test_a_step_down_says_what_will_happen_and_needs_a_yes() -> None:
-    """A no does nothing."""
+async def test_step_down_describes_effect_and_needs_confirmation() -> None:
+    """Declining does nothing."""
     agent = FakeAgent(LEADING)
     app = top(agent)
     async with app.run_test(size=(60, 15)) as pilot:
@@ -122,16 +122,16 @@ async def test_a_step_down_says_what_will_happen_and_needs_a_yes() -> None:
         assert agent.calls == ["step-down default"]
 
 
-async def test_what_comes_while_it_ends_is_drawn_nowhere() -> None:
-    """Its timer and the agent's events outlive the screen for a moment."""
+async def test_draw_after_exit_does_not_raise() -> None:
+    """The timer and the agent's events briefly outlive the screen."""
     app = top(FakeAgent(LEADING))
     async with app.run_test(size=(60, 15)) as pilot:
         await shows(pilot, app, "8.2s")
     app.draw()
 
 
-async def test_who_does_not_lead_is_told_where_to_step_down() -> None:
-    """Nothing is asked."""
+async def test_step_down_on_follower_names_leader_to_run_it_on() -> None:
+    """No request is sent."""
     agent = FakeAgent()
     app = top(agent)
     async with app.run_test(size=(100, 24)) as pilot:
@@ -141,8 +141,8 @@ async def test_who_does_not_lead_is_told_where_to_step_down() -> None:
         assert agent.calls == []
 
 
-async def test_a_node_that_is_cut_off_says_that_the_leader_is_unknown() -> None:
-    """Above all panes, and in the line of the election."""
+async def test_top_shows_leader_as_unknown_without_majority() -> None:
+    """It appears above all panes and in the election's row."""
     app = top(FakeAgent(NO_MAJORITY))
     async with app.run_test(size=(160, 24)) as pilot:
         await shows(pilot, app, "default  unknown")
@@ -152,10 +152,10 @@ async def test_a_node_that_is_cut_off_says_that_the_leader_is_unknown() -> None:
         assert "nobody" not in screen(app)
 
 
-async def test_denied_output_is_requested_once_and_the_runs_still_show() -> None:
+async def test_denied_job_output_is_requested_once_and_runs_are_still_shown() -> None:
     """The agent logs each denial. A job that disappears leaves the dialog usable."""
     agent = FakeAgent(HEALTHY)
-    agent.job_report, agent.sentence = JOBS, "permission denied"
+    agent.job_report, agent.refusal = JOBS, "permission denied"
     app = top(agent)
     async with app.run_test(size=(80, 24)) as pilot:
         await shows(pilot, app, "archive")
@@ -171,10 +171,10 @@ async def test_denied_output_is_requested_once_and_the_runs_still_show() -> None
     assert agent.calls == ["logs send-mails default"]
 
 
-async def test_a_refusal_is_shown_in_the_agents_words() -> None:
-    """Not allowed, no candidate: it is the agent that knows."""
+async def test_top_shows_refusal_message_from_agent() -> None:
+    """Only the agent knows the reason, such as a missing permission or candidate."""
     agent = FakeAgent(LEADING)
-    agent.sentence = "user 1000 may not change anything here"
+    agent.refusal = "user 1000 may not change anything here"
     app = top(agent)
     async with app.run_test(size=(80, 24)) as pilot:
         await shows(pilot, app, "8.2s")
@@ -183,43 +183,43 @@ async def test_a_refusal_is_shown_in_the_agents_words() -> None:
             await pilot.press(key)
             await shows(pilot, app, "y: confirm")
             await pilot.press("y")
-            await shows(pilot, app, agent.sentence)
+            await shows(pilot, app, agent.refusal)
             await pilot.press("1")
     assert agent.calls == ["step-down default", "pause", "resume"]
 
 
-async def test_an_agent_that_is_away_leaves_the_last_state_dimmed_and_comes_back() -> None:
-    """Top goes on."""
+async def test_top_dims_last_state_while_agent_is_offline_and_recovers() -> None:
+    """Top keeps running."""
     agent = FakeAgent()
     app = top(agent)
     async with app.run_test(size=(80, 24)) as pilot:
         await shows(pilot, app, "default")
-        agent.go_away()
+        agent.go_offline()
         await shows(pilot, app, OFFLINE_MESSAGE, "default ")
         assert app.query_one("#overview").dimmed
         assert "healthy" not in screen(app)
         await pilot.press("1")
         await shows(pilot, app, OFFLINE_MESSAGE, "default ")
         assert app.query_one("#pane").dimmed
-        agent.view, agent.is_away = replace(CLUSTER, elections=(replace(DEFAULT, leader="web-9"),)), False
+        agent.view, agent.is_offline = replace(CLUSTER, elections=(replace(DEFAULT, leader="web-9"),)), False
         await shows(pilot, app, "web-9")
         assert OFFLINE_MESSAGE not in screen(app)
 
 
-async def test_an_agent_that_stands_still_is_away() -> None:
-    """Its stream stays open."""
+async def test_top_shows_stalled_agent_as_offline() -> None:
+    """The event stream stays open."""
     agent = FakeAgent()
     app = top(agent)
     async with app.run_test(size=(80, 24)) as pilot:
         await shows(pilot, app, "default")
-        agent.is_away = True
+        agent.is_offline = True
         await shows(pilot, app, OFFLINE_MESSAGE)
-        agent.is_away = False
+        agent.is_offline = False
         await eventually(lambda: OFFLINE_MESSAGE not in screen(app))
 
 
 async def test_fifty_elections_and_two_hundred_nodes_scroll_in_60x15() -> None:
-    """The cursor stays in sight, and on its row when the terminal changes its size."""
+    """The cursor stays visible, and stays on its row when the terminal is resized."""
     app = top(FakeAgent(LARGE))
     async with app.run_test(size=(60, 15)) as pilot:
         await shows(pilot, app, "election-00")
@@ -231,22 +231,22 @@ async def test_fifty_elections_and_two_hundred_nodes_scroll_in_60x15() -> None:
         await shows(pilot, app, "web-199", "web-180", "UTC")
 
 
-async def test_a_size_that_comes_before_the_first_answer_is_no_trouble() -> None:
+async def test_top_handles_resize_and_keys_before_first_response() -> None:
     """The agent may be down when top starts."""
     agent = FakeAgent()
-    agent.is_away = True
+    agent.is_offline = True
     app = top(agent)
     async with app.run_test(size=(60, 15)) as pilot:
         await shows(pilot, app, OFFLINE_MESSAGE)
         await pilot.resize_terminal(80, 24)
         await pilot.press("down", "enter", "d", "p", "tab")
         await shows(pilot, app, OFFLINE_MESSAGE)
-        agent.is_away = False
+        agent.is_offline = False
         await shows(pilot, app, "web-1")
 
 
 async def test_help_names_the_keys_and_q_quits() -> None:
-    """In help, q closes it; outside, it ends top."""
+    """In the help screen, q closes it; elsewhere, q quits top."""
     app = top(FakeAgent())
     async with app.run_test(size=(60, 15)) as pilot:
         await shows(pilot, app, "default")
@@ -258,8 +258,8 @@ async def test_help_names_the_keys_and_q_quits() -> None:
         await eventually(lambda: not app.is_running)
 
 
-def test_no_command_loads_what_draws_top_before_top_is_shown() -> None:
-    """Not even that of all commands that `--help` lists."""
+def test_loading_all_commands_does_not_import_textual() -> None:
+    """Only running `leader top` needs it."""
     load = "leader.cli.app.build(leader.cli.main.COMMANDS)"
     program = f"import sys, leader.cli.main, leader.cli.app; {load}; print('textual' in sys.modules)"
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)

@@ -40,14 +40,14 @@ def observe(decorator):
     return comparisons, repr(values), list(map(asdict, values)), Name("a").upper
 
 
-def test_it_agrees_with_a_frozen_dataclass():
+def test_immutable_behaves_like_frozen_dataclass():
     """This includes hidden fields, and classes without fields."""
     assert observe(immutable) == observe(dataclass(frozen=True))
     holder = LeaseHolder("a", "0", 1)
     assert pickle.loads(pickle.dumps(holder)) == holder  # noqa: S301 - written above
 
 
-def test_mypy_rejects_an_assignment(tmp_path):
+def test_mypy_rejects_assignment_to_immutable_field(tmp_path):
     """Nothing else keeps the fields read-only."""
     code = "from leader.base.immutable import immutable\n@immutable\nclass A:\n    x: int\nA(1).x = 2"
     (tmp_path / "leader/base").mkdir(parents=True)
@@ -59,8 +59,8 @@ def test_mypy_rejects_an_assignment(tmp_path):
     assert 'Property "x" defined in "A" is read-only' in result.stdout
 
 
-def test_the_librarys_result_stays_frozen():
-    """Its callers may use no type checker."""
+def test_leadership_status_is_frozen_at_runtime():
+    """Users of the library may have no type checker."""
     status = LeadershipStatus(*(None for _ in fields(LeadershipStatus)))
     with pytest.raises(FrozenInstanceError):
         status.leader = True

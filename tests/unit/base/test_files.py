@@ -1,4 +1,4 @@
-"""One agent per directory and per socket, for as long as its process lives."""
+"""`FileLock` allows one agent per directory and per socket, for the lifetime of its process."""
 
 import os
 import signal
@@ -27,30 +27,30 @@ signal.pause()
 
 @contextmanager
 def hold_elsewhere(directory: Path) -> "Iterator[subprocess.Popen[str]]":
-    """Another process that holds the lock."""
+    """Yield another process that holds the lock."""
     with running([sys.executable, "-c", HOLDS, directory], stdout=subprocess.PIPE) as other:
         assert other.stdout is not None
         assert other.stdout.readline() == "held\n"
         yield other
 
 
-def test_a_second_process_is_refused_and_told_who_has_it(tmp_path: Path) -> None:
-    """At once, without waiting; exit code 75."""
+def test_held_lock_is_refused_with_pid_of_holder(tmp_path: Path) -> None:
+    """There is no waiting, and the exit code is 75."""
     with hold_elsewhere(tmp_path) as other:
         with pytest.raises(AgentAlreadyRunningError, match=f"process {other.pid}") as refused:
             FileLock(tmp_path)
     assert refused.value.exit_code == 75
 
 
-def test_the_lock_ends_with_its_process_however_that_ends(tmp_path: Path) -> None:
-    """`kill -9` leaves a file, and no lock."""
+def test_lock_is_released_when_holder_is_killed(tmp_path: Path) -> None:
+    """`kill -9` leaves the file, but not the lock."""
     with hold_elsewhere(tmp_path) as other:
         other.send_signal(signal.SIGKILL)
     FileLock(tmp_path).release()
 
 
-def test_a_released_lock_can_be_taken_again(tmp_path: Path) -> None:
-    """Its file stays."""
+def test_released_lock_can_be_acquired_again(tmp_path: Path) -> None:
+    """The lock file is not removed."""
     FileLock(tmp_path).release()
     lock = FileLock(tmp_path)
     with pytest.raises(AgentAlreadyRunningError, match=f"process {os.getpid()}"):
@@ -58,15 +58,15 @@ def test_a_released_lock_can_be_taken_again(tmp_path: Path) -> None:
     lock.release()
 
 
-def test_nobody_else_may_open_the_file(tmp_path: Path) -> None:
-    """Who can read it could lock it, and keep the agent from starting."""
+def test_lock_file_is_private_to_its_owner(tmp_path: Path) -> None:
+    """Any reader could lock it and keep the agent from starting."""
     lock = FileLock(tmp_path)
     assert stat.S_IMODE(lock.path.stat().st_mode) == 0o600
     lock.release()
 
 
-def test_it_lasts_over_an_exec_that_hands_it_on(tmp_path: Path) -> None:
-    """SIGHUP re-executes the agent; in between nobody else can take the directory."""
+def test_inherited_lock_stays_held_across_exec(tmp_path: Path) -> None:
+    """SIGHUP re-executes the agent, and no other process may take the directory meanwhile."""
     adopts = (
         "import sys; from pathlib import Path\n"
         "from leader.errors import AgentAlreadyRunningError; from leader.base.files import FileLock\n"
@@ -84,14 +84,14 @@ def test_it_lasts_over_an_exec_that_hands_it_on(tmp_path: Path) -> None:
     assert done.stdout == "still held\n"
 
 
-def test_a_directory_that_is_not_there_is_one_sentence(tmp_path: Path) -> None:
-    """What happened, and what to do."""
+def test_lock_in_missing_directory_is_refused_with_cause(tmp_path: Path) -> None:
+    """The message continues with a remedy."""
     with pytest.raises(Refused, match=r"cannot be opened: No such file or directory; "):
         FileLock(tmp_path / "nowhere" / "leader.sock")
 
 
-def test_two_sockets_of_one_directory_have_a_lock_each(tmp_path: Path) -> None:
-    """And one socket has one, whether it is there yet or not."""
+def test_sockets_in_one_directory_have_separate_locks(tmp_path: Path) -> None:
+    """A socket has one lock, whether or not it exists yet."""
     lock, other = FileLock(tmp_path / "a.sock"), FileLock(tmp_path / "b.sock")
     with pytest.raises(AgentAlreadyRunningError, match=r"a\.sock: stop it, or give this one another socket"):
         FileLock(tmp_path / "a.sock")

@@ -1,4 +1,4 @@
-"""Chapters and the closing table: what fails is told, and fails the demo."""
+"""The demo's chapters and result table: a failure is reported, and fails the demo."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -15,15 +15,15 @@ NO_TICKS = DemoRunTotals(ticks=0, runs=0, duplicates=0, missed=0)
 
 
 @contextmanager
-def bare_stage() -> Iterator[tuple[DemoCluster, list[str]]]:
-    """A stage on which nothing was started, and what is told on it."""
-    told: list[str] = []
+def unstarted_cluster() -> Iterator[tuple[DemoCluster, list[str]]]:
+    """Yield a demo cluster without processes, and the list of its log messages."""
+    messages: list[str] = []
     with short_directory() as directory:
-        yield DemoCluster(directory, told.append), told
+        yield DemoCluster(directory, messages.append), messages
 
 
 def chapter_that_measures(took_ms: int) -> DemoChapter:
-    """Takes so long, of one second that it may."""
+    """Return a chapter that reports this duration against a limit of one second."""
 
     def play(_stage: DemoCluster) -> Sequence[DemoMeasurement]:
         return [DemoMeasurement("something", took_ms, 1000)]
@@ -31,14 +31,14 @@ def chapter_that_measures(took_ms: int) -> DemoChapter:
     return DemoChapter("measured", play)
 
 
-def fails(_stage: DemoCluster) -> Sequence[DemoMeasurement]:
-    """Never comes true."""
+def fail_check(_stage: DemoCluster) -> Sequence[DemoMeasurement]:
+    """Play a chapter whose check fails."""
     raise DemoCheckError("the sky fell")
 
 
-def test_a_chapter_that_comes_true_adds_its_measures() -> None:
-    """And the table says ok."""
-    with bare_stage() as (stage, _):
+def test_successful_chapter_adds_measurements_to_results() -> None:
+    """The table marks them as passed."""
+    with unstarted_cluster() as (stage, _):
         outcome = DemoResults()
         assert run_chapter(stage, chapter_that_measures(12), outcome)
         first, *_ = result_rows(outcome, NO_TICKS)
@@ -50,9 +50,9 @@ def test_a_chapter_that_comes_true_adds_its_measures() -> None:
     )
 
 
-def test_a_time_that_is_too_long_fails() -> None:
-    """Also when the chapter itself had more patience; of several times the longest counts."""
-    with bare_stage() as (stage, _):
+def test_measurement_over_limit_fails() -> None:
+    """This holds even if the chapter's own timeout was longer. The longest measurement counts."""
+    with unstarted_cluster() as (stage, _):
         outcome = DemoResults()
         run_chapter(stage, chapter_that_measures(1001), outcome)
         run_chapter(stage, chapter_that_measures(10), outcome)
@@ -60,18 +60,18 @@ def test_a_time_that_is_too_long_fails() -> None:
     assert (first.label, first.measured, first.passed) == ("something (longest of 2)", "1.00 s", False)
 
 
-def test_a_chapter_that_fails_is_told_and_fails_the_demo() -> None:
-    """With the reason, and the last words of each agent."""
-    with bare_stage() as (stage, told):
+def test_failed_chapter_is_logged_and_fails_demo() -> None:
+    """The log has the reason, and the end of each agent's log."""
+    with unstarted_cluster() as (stage, messages):
         outcome = DemoResults()
-        assert not run_chapter(stage, DemoChapter("the sky", fails), outcome)
+        assert not run_chapter(stage, DemoChapter("the sky", fail_check), outcome)
         first, *_ = result_rows(outcome, NO_TICKS)
-    assert told[0] == "failed: the sky fell"
-    assert told[1] == "the log of node-1 ends: nothing"
+    assert messages[0] == "failed: the sky fell"
+    assert messages[1] == "the log of node-1 ends: nothing"
     assert (first.label, first.passed) == ("the sky", False)
 
 
-def test_double_runs_fail_the_demo() -> None:
+def test_duplicate_run_fails_demo() -> None:
     """A single one is enough."""
     ticks, doubles, idle = result_rows(
         DemoResults(), DemoRunTotals(ticks=40, runs=39, duplicates=1, missed=2)
@@ -81,21 +81,24 @@ def test_double_runs_fail_the_demo() -> None:
     assert (idle.measured, idle.passed) == ("2", True)
 
 
-def test_waiting_ends_with_the_demo() -> None:
-    """A thread that waits is told to stop instead of waiting out its time."""
-    with bare_stage() as (stage, _):
+def test_cancel_waits_interrupts_wait_until() -> None:
+    """A waiting thread stops instead of running into its timeout."""
+    with unstarted_cluster() as (stage, _):
         stage.cancel_waits()
         with pytest.raises(DemoStoppedError):
             stage.wait_until("nothing", lambda: None, 60_000)
 
 
-def test_waiting_is_bounded() -> None:
-    """And says what did not come."""
-    with bare_stage() as (stage, _), pytest.raises(DemoCheckError, match=r"the tide: not within 0\.01 s"):
+def test_wait_until_raises_after_timeout() -> None:
+    """The error names the awaited condition."""
+    with (
+        unstarted_cluster() as (stage, _),
+        pytest.raises(DemoCheckError, match=r"the tide: not within 0\.01 s"),
+    ):
         stage.wait_until("the tide", lambda: None, 10)
 
 
 @pytest.mark.parametrize(("milliseconds", "shown"), [(0, "0 ms"), (999, "999 ms"), (1789, "1.79 s")])
-def test_a_measured_time_is_shown_as_exactly_as_it_deserves(milliseconds: int, shown: str) -> None:
-    """Hand-overs in milliseconds, fail-overs in seconds."""
+def test_format_elapsed_switches_to_seconds_at_one_second(milliseconds: int, shown: str) -> None:
+    """Handovers take milliseconds, and failovers take seconds."""
     assert format_elapsed(milliseconds) == shown

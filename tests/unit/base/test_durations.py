@@ -1,4 +1,4 @@
-"""Durations as people write them."""
+"""Parsing and formatting human-readable durations."""
 
 import pytest
 from hypothesis import given
@@ -21,7 +21,7 @@ from leader.base.durations import format_duration, parse_duration_ms
         ("0.25h", 900_000),
     ],
 )
-def test_a_duration_is_read_as_milliseconds(text: str, milliseconds: int) -> None:
+def test_duration_is_parsed_to_milliseconds(text: str, milliseconds: int) -> None:
     """Every form that the documentation shows is understood."""
     assert parse_duration_ms(text) == milliseconds
 
@@ -47,14 +47,14 @@ def test_a_duration_is_read_as_milliseconds(text: str, milliseconds: int) -> Non
         "1S",
     ],
 )
-def test_what_is_no_duration_is_refused_with_an_example(text: str) -> None:
-    """The message quotes the text and shows how one looks."""
+def test_invalid_duration_error_shows_example(text: str) -> None:
+    """The message also quotes the input."""
     with pytest.raises(ValueError, match="is not a duration such as 500ms") as refusal:
         parse_duration_ms(text)
     assert repr(text) in str(refusal.value)
 
 
-def test_an_endless_text_is_refused_without_quoting_it_all() -> None:
+def test_very_long_duration_is_rejected_with_short_message() -> None:
     """A number of ten thousand digits neither blocks nor fills the screen."""
     with pytest.raises(ValueError, match="is not a duration") as refusal:
         parse_duration_ms("9" * 10_000 + "s")
@@ -62,14 +62,14 @@ def test_an_endless_text_is_refused_without_quoting_it_all() -> None:
 
 
 @given(st.integers(min_value=0, max_value=10**12))
-def test_what_is_written_can_be_read_back(milliseconds: int) -> None:
+def test_formatted_duration_round_trips(milliseconds: int) -> None:
     """Formatting loses nothing."""
     assert parse_duration_ms(format_duration(milliseconds)) == milliseconds
 
 
 @given(st.text(alphabet="0123456789.dhms -", max_size=40))
-def test_any_text_is_a_duration_or_a_value_error(text: str) -> None:
-    """Nothing else can come out of the parser."""
+def test_any_text_parses_as_duration_or_raises_value_error(text: str) -> None:
+    """The parser raises no other exception."""
     try:
         milliseconds = parse_duration_ms(text)
     except ValueError:

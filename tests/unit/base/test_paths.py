@@ -1,4 +1,4 @@
-"""Where socket and directories are, for an agent and for a client."""
+"""The locations of the socket and directories, for an agent and for a client."""
 
 from pathlib import Path
 
@@ -16,12 +16,12 @@ EVERYTHING = {
 
 
 def without(*variables: str) -> dict[str, str]:
-    """An environment with everything but some variables, which are set but empty."""
+    """Return the full environment with these variables set to empty strings."""
     return EVERYTHING | dict.fromkeys(variables, "")
 
 
-def test_an_agent_listens_at_the_first_place_that_is_named() -> None:
-    """Option, variable, runtime directory, systemd's, root's, the user's: in this order."""
+def test_agent_socket_path_follows_precedence_order() -> None:
+    """The order is option, variable, runtime directory, then systemd's, root's and the user's."""
     assert paths.agent_socket(EVERYTHING, root=True, option="/x.sock") == "/x.sock"
     assert paths.agent_socket(EVERYTHING, root=True) == "/a/s.sock"
     rest = without("LEADER_SOCKET")
@@ -33,16 +33,16 @@ def test_an_agent_listens_at_the_first_place_that_is_named() -> None:
     assert paths.agent_socket(rest, root=False) == "/e/leader/leader.sock"
 
 
-def test_an_agent_without_any_place_says_which_variable_to_set() -> None:
+def test_missing_runtime_directory_error_names_variable_to_set() -> None:
     """An ordinary user without a session has no runtime directory."""
     with pytest.raises(ConfigurationError, match="LEADER_RUNTIME_DIR"):
         paths.agent_runtime_directory({}, root=False)
 
 
-def test_a_client_never_looks_where_systemd_put_another_unit(
+def test_client_socket_ignores_systemd_runtime_directory(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """`RUNTIME_DIRECTORY` is passed over."""
+    """In a client, `RUNTIME_DIRECTORY` belongs to another unit."""
     monkeypatch.setattr(paths, "SYSTEM_RUNTIME_DIR", str(tmp_path))
     assert paths.client_socket(EVERYTHING, "/x.sock") == "/x.sock"
     assert paths.client_socket(EVERYTHING) == "/a/s.sock"
@@ -54,8 +54,8 @@ def test_a_client_never_looks_where_systemd_put_another_unit(
     assert paths.client_socket(rest) == f"{tmp_path}/leader.sock"
 
 
-def test_state_is_kept_where_the_system_keeps_state() -> None:
-    """Variable, systemd's, root's, the user's: in this order."""
+def test_state_directory_follows_precedence_order() -> None:
+    """The order is the variable, then systemd's, root's and the user's directory."""
     assert paths.agent_state_directory({"LEADER_STATE_DIR": "/a", "STATE_DIRECTORY": "/b"}, root=True) == "/a"
     assert paths.agent_state_directory({"STATE_DIRECTORY": "/b:/c"}, root=True) == "/b"
     assert paths.agent_state_directory({"XDG_STATE_HOME": "/d"}, root=True) == "/var/lib/leader"
@@ -63,8 +63,8 @@ def test_state_is_kept_where_the_system_keeps_state() -> None:
     assert paths.agent_state_directory({}, root=False).endswith("/.local/state/leader")
 
 
-def test_a_socket_path_that_the_kernel_does_not_take_is_refused_beforehand() -> None:
-    """107 bytes are the limit, counted as bytes; the message says what to do."""
+def test_socket_path_over_107_bytes_is_rejected() -> None:
+    """The limit counts bytes, not characters. The message names a remedy."""
     assert paths.client_socket({}, "/" + "s" * 106)
     for option in ("/" + "s" * 107, "/" + "ü" * 54):
         with pytest.raises(ConfigurationError, match=r"has 10[89] bytes, but the limit is 107: choose"):

@@ -1,4 +1,4 @@
-"""The asynchronous client steers an agent, and shows all, as the other one does."""
+"""The control and status requests of `AsyncClient` behave like those of `Client`."""
 
 import asyncio
 from pathlib import Path
@@ -13,8 +13,8 @@ from leader.server.source import StepDownRequest
 from tests.unit.api.fakes import FakeControl, FakeSource, serving, thread
 
 
-async def test_an_operators_program_steers_an_agent(tmp_path: Path) -> None:
-    """Each order arrives with what was said, and its outcome comes back."""
+async def test_async_client_sends_control_requests_and_returns_results(tmp_path: Path) -> None:
+    """Each request reaches the agent with its arguments."""
     async with serving(tmp_path / "s") as source:
         client = AsyncClient(tmp_path / "s")
         done = await client.step_down("reports", to="web-9", drain=True, force=True, timeout=7)
@@ -29,8 +29,8 @@ async def test_an_operators_program_steers_an_agent(tmp_path: Path) -> None:
         assert source.operator.orders[1:] == [("upgrade", 60_000), "resume", "resume", "web-9"]
 
 
-async def test_a_refusal_and_a_mistake_are_told_apart(tmp_path: Path) -> None:
-    """With the agent's own sentence."""
+async def test_async_control_errors_raise_distinct_exceptions(tmp_path: Path) -> None:
+    """Each carries the agent's own message."""
     source = FakeSource(operator=FakeControl(refusal="web-1 does not lead"))
     async with serving(tmp_path / "s", source):
         client = AsyncClient(tmp_path / "s")
@@ -44,8 +44,8 @@ async def test_a_refusal_and_a_mistake_are_told_apart(tmp_path: Path) -> None:
         await client.resume()
 
 
-def test_all_that_is_shown_is_the_same_for_both_however_long(tmp_path: Path) -> None:
-    """A history of a thousand leaderships is longer than any answer about one election."""
+def test_async_and_sync_clients_return_same_status_and_long_history(tmp_path: Path) -> None:
+    """A history of a thousand leaderships is larger than any response about one election."""
     one = LeadershipPeriodView(
         "default", 7, "web-1", "2026-01-31T12:00:00Z", "", 1, "frozen", "x" * 100, None
     )

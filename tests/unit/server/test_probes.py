@@ -1,4 +1,4 @@
-"""The short cut around h11 changes no answer: what it takes is answered as h11 would, the rest is h11's."""
+"""The fast path for leadership probes responds exactly like h11, and leaves other requests to h11."""
 
 import asyncio
 import socket
@@ -54,7 +54,7 @@ ENDS = st.sampled_from(["\r\n", "\n", "\r\n "])
 
 @st.composite
 def requests(draw: st.DrawFn) -> bytes:
-    """Bytes that are a plain request, or nearly one."""
+    """Generate a simple probe request, or a near miss."""
     headers = ["Host: leader\r\n"] if draw(st.booleans()) else []
     headers += [
         "".join(header) for header in draw(st.lists(st.tuples(NAMES, COLONS, VALUES, ENDS), max_size=4))
@@ -64,10 +64,10 @@ def requests(draw: st.DrawFn) -> bytes:
 
 
 async def in_pieces(path: Path, *pieces: bytes) -> bytes:
-    """The answer to what comes in these pieces, after the connection stands."""
+    """Connect, send these pieces separately, and return the response."""
     async with connected(path) as (reader, writer):
         for piece in pieces:
-            await asyncio.sleep(0.0)  # the server takes the connection, and then each piece by itself
+            await asyncio.sleep(0.0)  # lets the server accept, then read each piece separately
             await asyncio.sleep(0.0)
             writer.write(piece)
             await asyncio.sleep(0.0)
@@ -77,7 +77,7 @@ async def in_pieces(path: Path, *pieces: bytes) -> bytes:
 
 
 async def at_once(path: Path, sent: bytes) -> bytes:
-    """The answer to what is there before the server has so much as accepted the connection."""
+    """Send the request before the server accepts the connection, and return the response."""
     with socket.socket(socket.AF_UNIX) as client:
         client.connect(str(path))
         client.sendall(sent)
@@ -89,8 +89,8 @@ async def at_once(path: Path, sent: bytes) -> bytes:
         return answer
 
 
-async def answers(path: Path, sent: bytes, source: FakeSource) -> set[bytes]:
-    """All different answers to the same bytes: by h11, which gets two pieces, and by the short cuts."""
+async def distinct_responses(path: Path, sent: bytes, source: FakeSource) -> set[bytes]:
+    """Return the distinct responses from h11, which gets two pieces, and from both fast paths."""
     async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path, source):
         return {
             await in_pieces(path, sent[:3], sent[3:]),
@@ -101,9 +101,9 @@ async def answers(path: Path, sent: bytes, source: FakeSource) -> set[bytes]:
 
 @given(sent=requests(), leads=st.booleans())
 @settings(max_examples=300, suppress_health_check=[HealthCheck.function_scoped_fixture])
-def test_plain_requests_are_answered_as_h11_answers_them(path: Path, sent: bytes, leads: bool) -> None:  # noqa: FBT001
-    """Byte by byte, whether the connection stays or not, for plain ones and for those that are nearly so."""
-    assert len(asyncio.run(answers(path, sent, FakeSource(leads=leads)))) == 1
+def test_probe_fast_path_responds_exactly_like_h11(path: Path, sent: bytes, leads: bool) -> None:  # noqa: FBT001
+    """The bytes are equal with and without keep-alive, for simple probes and near misses."""
+    assert len(asyncio.run(distinct_responses(path, sent, FakeSource(leads=leads)))) == 1
 
 
 @pytest.mark.parametrize(
@@ -128,8 +128,10 @@ def test_plain_requests_are_answered_as_h11_answers_them(path: Path, sent: bytes
         ),
     ],
 )
-def test_what_load_balancers_and_is_leader_ask_is_plain(sent: bytes, read: LeadershipProbeRequest) -> None:
-    """The short cut is taken: HAProxy's checks, ab, curl, and the command's own question."""
+def test_parse_probe_accepts_load_balancer_and_is_leader_requests(
+    sent: bytes, read: LeadershipProbeRequest
+) -> None:
+    """HAProxy checks, ab, curl and `leader is-leader` all take the fast path."""
     assert probes.parse_probe(sent) == read
 
 
@@ -145,6 +147,6 @@ def test_what_load_balancers_and_is_leader_ask_is_plain(sent: bytes, read: Leade
         b"GET /leader HTTP/1.0\r\nAccept: " + b"x" * probes.MAX_PROBE_BYTES + b"\r\n\r\n",
     ],
 )
-def test_anything_else_is_left_to_h11(sent: bytes) -> None:
-    """What is half there, two at once, with a body, escaped, too long or wrong."""
+def test_parse_probe_leaves_other_requests_to_h11(sent: bytes) -> None:
+    """These are incomplete, pipelined, escaped, too long, invalid, or have a body."""
     assert probes.parse_probe(sent) is None
