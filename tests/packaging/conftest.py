@@ -1,5 +1,6 @@
 """Fixtures for the package tests. Each package is built once."""
 
+import os
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -8,6 +9,7 @@ import pytest
 from tests.packaging.built import package_to_test
 from tests.packaging.installed import installed
 from tests.packaging.machine import Machine
+from tests.support.node import PROJECT
 
 
 @pytest.fixture(scope="session")
@@ -20,6 +22,15 @@ def deb(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def rpm(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Return the RPM package."""
     return package_to_test("rpm", tmp_path_factory)
+
+
+@pytest.fixture(scope="session")
+def debian13_root() -> Path:
+    """Return the Debian 13 root directory, which tests must not modify."""
+    root = Path(os.environ.get("LEADER_TEST_DEBIAN13_DIR") or PROJECT / "build/debian13")
+    if not (root / "etc/debian_version").exists():
+        pytest.skip(f"needs a Debian 13 root directory in {root}; create it with .ci/debian13")
+    return root
 
 
 @pytest.fixture(scope="module")

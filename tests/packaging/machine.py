@@ -1,8 +1,8 @@
 """A container with systemd as PID 1, on which tests can install packages. Needs root.
 
-It sees the host's files through an in-memory overlay, and has its own processes, mounts, network, hostname
-and cgroups. The host stays unchanged, and everything ends with PID 1. The container has no kernel, devices or
-hardware clocks of its own, and no udev, logind or journal.
+It sees a root directory, by default the host's, through an in-memory overlay. It has its own processes,
+mounts, network, hostname and cgroups. The root directory stays unchanged, and everything ends with PID 1.
+The container has no kernel, devices or hardware clocks of its own, and no udev, logind or journal.
 """
 
 import shlex
@@ -18,6 +18,8 @@ from tests.support.polling import until
 
 SHARED = "/srv/shared"
 """The mount point of the directory shared with the test."""
+
+HOST_ROOT = Path("/")
 
 CGROUPS = """
 set -e
@@ -36,7 +38,7 @@ set -e
 root=$1/root
 mount -t tmpfs tmpfs "$1/upper"
 mkdir "$1/upper/files" "$1/upper/work"
-mount -t overlay -o "lowerdir=/,upperdir=$1/upper/files,workdir=$1/upper/work" overlay "$root"
+mount -t overlay -o "lowerdir=$2,upperdir=$1/upper/files,workdir=$1/upper/work" overlay "$root"
 cd "$root"
 mount -t proc proc proc
 mount --bind proc/sys proc/sys
@@ -57,8 +59,11 @@ ln -s pts/ptmx dev/ptmx
 mount --bind "$1/shared" .{SHARED}
 : > etc/fstab
 rm -rf etc/systemd/system usr/lib/systemd/system/*.wants usr/sbin/policy-rc.d var/lib/systemd
-rm -rf etc/apt/sources.list* var/lib/apt/lists/* var/lib/man-db/auto-update
-touch etc/apt/sources.list
+rm -f var/lib/man-db/auto-update
+if [ "$2" = {HOST_ROOT} ]; then
+    rm -rf etc/apt/sources.list* var/lib/apt/lists/*
+    touch etc/apt/sources.list
+fi
 mkdir -p etc/systemd/system/service.d
 printf '[Unit]\\n' > etc/systemd/system/machine.target
 printf '[Service]\\nStandardOutput=append:/var/log/%%N.log\\nStandardError=inherit\\n' \
@@ -70,16 +75,19 @@ exec env -i container=test PATH=/usr/sbin:/usr/bin:/sbin:/bin chroot . \
 """
 """The host's services do not start, since no unit wants them. /proc/sys is shared, and therefore read-only.
 
-Package sources are removed because there is no network. The man page index is disabled because each
-installation would rebuild it.
+The host's package sources are removed because there is no network. Another root directory keeps its sources,
+which apt needs to install downloaded packages from its cache.
+
+The man page index is disabled because each installation would rebuild it.
 """
 
 
 class Machine:
     """A context manager that boots one machine and shuts it down."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, root: Path = HOST_ROOT) -> None:
         self.shared = directory / "shared"
+        self._root = root
         self._directory = directory
         self._cgroup = f"machine-{directory.name}"
         self._process: subprocess.Popen[bytes] | None = None
@@ -89,7 +97,7 @@ class Machine:
         for name in ("root", "upper", "shared"):
             (self._directory / name).mkdir()
         self._directory.chmod(0o755)
-        entering = [str(self._directory), self._cgroup, BOOT, "sh", str(self._directory)]
+        entering = [str(self._directory), self._cgroup, BOOT, "sh", str(self._directory), str(self._root)]
         with self._console.open("wb") as console:
             self._process = subprocess.Popen(
                 ["setpriv", "--pdeathsig", "KILL", "unshare", "--mount", "sh", "-c", ENTER, "sh", *entering],
@@ -179,7 +187,7 @@ class Machine:
 
 
 @contextmanager
-def machine() -> Iterator[Machine]:
-    """Yield a booted machine."""
-    with short_directory() as directory, Machine(directory) as booted:
+def machine(root: Path = HOST_ROOT) -> Iterator[Machine]:
+    """Yield a machine booted from that root directory."""
+    with short_directory() as directory, Machine(directory, root) as booted:
         yield booted
