@@ -12,6 +12,8 @@ PYTEST := $(BIN)/python -m pytest -n 7 --dist loadgroup --no-loadscope-reorder \
   $(if $(SHUFFLE),--random-order-seed $(SHUFFLE) --random-order-bucket module) $(if $(FIGURES),--figures)
 # Saturates the machine on purpose, so it runs alone.
 BURST_TEST := tests/packaging/test_job_burst.py
+# These need the root directory that .ci/debian13 creates.
+DEBIAN13_TESTS := tests/packaging/test_debian13.py
 PACKAGE_OPTIONS = $(if $(ARCH),--arch $(ARCH)) $(if $(PYTHON),--python $(PYTHON))
 # Resolves for the oldest supported Python, which needs the most backports. The header would record local options.
 LOCK = uv pip compile --quiet --generate-hashes --no-header --no-annotate --python-version 3.11.0 --python-platform linux \
@@ -20,10 +22,10 @@ LOCK = uv pip compile --quiet --generate-hashes --no-header --no-annotate --pyth
 # Tests start thousands of processes; cached bytecode saves each from compiling the modules.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help venv demo test cron-test simulation-test check lint format soak chaos peers fuzz compare bench man reference completions pictures deb rpm lock packages-test clean
+.PHONY: help venv demo test cron-test simulation-test check lint format soak chaos peers fuzz compare bench man reference completions pictures deb rpm lock packages-test debian13-test clean
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' Makefile
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' Makefile
 
 venv: $(STAMP) ## set up .venv with the development dependencies
 
@@ -101,8 +103,11 @@ lock: ## update packaging/lock from pyproject.toml (UPGRADE=1 takes the newest v
 	@echo hatchling | $(LOCK) - --constraint packaging/lock/runtime.txt --output-file packaging/lock/build.txt
 
 packages-test: $(STAMP) ## the slow package and browser tests; as root
-	@$(PYTEST) -n 6 -m slow tests/packaging tests/e2e/test_browser.py --ignore $(BURST_TEST)
+	@$(PYTEST) -n 6 -m slow tests/packaging tests/e2e/test_browser.py $(addprefix --ignore ,$(BURST_TEST) $(DEBIAN13_TESTS))
 	@$(PYTEST) -n 0 -m slow $(BURST_TEST)
+
+debian13-test: $(STAMP) ## the package tests on Debian 13; as root, after .ci/debian13
+	@$(PYTEST) -n 3 -m slow $(DEBIAN13_TESTS)
 
 clean: ## remove .venv, build output and caches
 	rm -rf .venv build dist .mypy_cache .pytest_cache .ruff_cache .hypothesis

@@ -6,7 +6,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from tests.examples.street import connected
-from tests.packaging.machine import SHARED, Machine, machine
+from tests.packaging.machine import HOST_ROOT, SHARED, Machine, machine
 
 ADDRESSES = ("10.0.0.11", "10.0.1.11", "10.0.2.11", "10.0.3.11", "10.0.4.11")
 PACKAGE = "leader_test_amd64.deb"
@@ -20,10 +20,12 @@ rm -f /usr/bin/redis-server /usr/bin/redis-cli /etc/cron.d/*
 
 
 @contextmanager
-def bare_machines(package: Path, addresses: Sequence[str] = ADDRESSES[:3]) -> Iterator[list[Machine]]:
+def bare_machines(
+    package: Path, addresses: Sequence[str] = ADDRESSES[:3], root: Path = HOST_ROOT
+) -> Iterator[list[Machine]]:
     """Boot one machine per address, named web1, web2 and so on."""
     with ExitStack() as stack:
-        machines = [stack.enter_context(machine()) for _ in addresses]
+        machines = [stack.enter_context(machine(root)) for _ in addresses]
         places = [f"{address}/16" for address in addresses]
         stack.enter_context(connected([booted.first for booted in machines], places))
         for number, booted in enumerate(machines, start=1):

@@ -30,8 +30,12 @@ def build(kind: str, directory: Path, *options: str) -> Path:
     return Path(done.stdout.strip().splitlines()[-1])
 
 
-def download_locked_wheels(directory: Path) -> None:
-    """Download the locked wheels for the system's Python, since test machines have no package index."""
+def download_locked_wheels(directory: Path, python_version: str | None = None) -> None:
+    """Download the locked wheels, since test machines have no package index.
+
+    They are for the system's Python, unless `python_version` is given.
+    """
     locks = [f"--requirement=packaging/lock/{name}.txt" for name in ("build", "runtime")]
     pip = [sys.executable, "-m", "pip", "--python", "/usr/bin/python3"]
-    run([*pip, "download", "--quiet", "--no-deps", "--dest", str(directory), *locks])
+    target = [f"--python-version={python_version}"] if python_version else []
+    run([*pip, "download", "--quiet", "--no-deps", "--dest", str(directory), *target, *locks])

@@ -1,0 +1,289 @@
+"""The package on Debian 13: with Debian's cron and Redis, and with cronie and Valkey."""
+
+import json
+import re
+import shlex
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from leader.clock import wall_ms
+from tests.packaging.bare import ADDRESSES, PACKAGE, readme_script
+from tests.packaging.debian13 import PYTHON_VERSION, debian13_machines
+from tests.packaging.machine import SHARED, Machine
+from tests.packaging.test_five_minutes import (
+    EXAMPLE_SERVER,
+    LOCAL_SERVER,
+    RECEIVER,
+    RUN_TIMEOUT_S,
+    SECTION,
+    pasted,
+)
+from tests.packaging.test_setup import leader_of
+from tests.support.pages import blocks
+from tests.support.polling import until
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.needs("root", "ip", "nsenter", "unshare"),
+    pytest.mark.timeout(900),
+]
+MINUTE_MS = 60_000
+POLL_S = 0.5
+"""Each poll starts processes on up to three machines."""
+INSTALL_TIMEOUT_S = 200
+
+DOTTED_CRONTAB = "/etc/cron.d/dotted.name"
+"""cronie loads a file with a dot in its name, and Debian's cron ignores it."""
+DOTTED_JOB = "* * * * * root leader once dotted -- touch /var/tmp/dotted\n"
+
+API_REQUEST = """
+import http.client, socket, sys
+connection = http.client.HTTPConnection("localhost")
+connection.sock = socket.socket(socket.AF_UNIX)
+connection.sock.connect("/run/leader/leader.sock")
+connection.request("GET", sys.argv[1])
+print(connection.getresponse().read().decode())
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Variant:
+    """A cron and a server. The cron's package and systemd unit have the same name."""
+
+    cron: str
+    server_package: str
+    server_version: str
+    extra_packages: str
+    """Installed before leader, so that apt does not choose the default dependencies."""
+
+
+VARIANTS = [
+    pytest.param(Variant("cron", "redis-tools", "Redis 8.0.", ""), id="cron-redis"),
+    pytest.param(Variant("cronie", "valkey-tools", "Valkey 8.1.", "cronie valkey-tools"), id="cronie-valkey"),
+]
+
+
+@pytest.mark.parametrize("variant", VARIANTS)
+def test_quick_start_cluster_starts_each_run_once_and_survives_a_stopped_cron(
+    debian13_root: Path, debian13_deb: Path, variant: Variant
+) -> None:
+    """The steps share one cluster, because each scheduled run takes a minute."""
+    with debian13_machines(debian13_root, debian13_deb, *ADDRESSES[:3]) as nodes:
+        for node in nodes:
+            install_extra_packages(node, variant)
+        follow_quick_start(nodes)
+        for node in nodes:
+            assert_running_programs(node, variant)
+
+        until(lambda: started_runs(nodes), "cron starts the job", RUN_TIMEOUT_S, poll_s=POLL_S)
+        assert_runs_are_unique_and_recorded(nodes)
+        assert_quick_start_check_passes(nodes[-1])
+        for node in nodes:
+            inventory = wait_for_scan_of(node, "/etc/cron.d/report")
+            assert inventory["complete"]
+            assert [line["job"] for line in inventory["lines"]] == ["report"]
+            assert critical_findings(node) == []
+
+        loads_dotted_names = variant.cron == "cronie"
+        for node in nodes:
+            node.write(DOTTED_CRONTAB, DOTTED_JOB)
+        for node in nodes:
+            inventory = wait_for_scan_of(node, DOTTED_CRONTAB)
+            assert inventory["complete"]
+            assert ("dotted" in [line["job"] for line in inventory["lines"]]) == loads_dotted_names
+
+        assert_failover_saves_next_run(nodes, variant)
+        assert_runs_are_unique_and_recorded(nodes)
+        # The real cron agrees with the inventory about the dialect.
+        assert any(node.says("test -e /var/tmp/dotted") for node in nodes) == loads_dotted_names
+
+
+@pytest.mark.parametrize("variant", VARIANTS)
+def test_removal_keeps_the_configuration_and_purge_deletes_it(
+    debian13_root: Path, debian13_deb: Path, variant: Variant
+) -> None:
+    """Reinstalling after the removal restarts both services."""
+    install = f"apt-get install {SHARED}/{PACKAGE}"
+    list_files = "find /etc /run /usr/bin /usr/lib /usr/share /var/lib -name 'leader*'"
+    with debian13_machines(debian13_root, debian13_deb, ADDRESSES[0]) as (node,):
+        install_extra_packages(node, variant)
+        files_before = node.do(list_files)
+        node.do(install, within_s=INSTALL_TIMEOUT_S)
+        node.do(f"leader setup {ADDRESSES[0]}")
+        until(lambda: node.says("leader is-leader"), "the node leads", poll_s=POLL_S)
+        configuration = node.do("cat /etc/leader/leader.toml")
+
+        node.do("apt-get remove leader")
+        assert not node.says("command -v leader")
+        assert not node.says("systemctl is-active leader leader-redis leader-scan.socket")
+        assert node.do("cat /etc/leader/leader.toml") == configuration
+
+        node.do(install, within_s=INSTALL_TIMEOUT_S)
+        until(lambda: node.says("leader is-leader"), "the node leads again", poll_s=POLL_S)
+
+        node.do("apt-get purge leader")
+        assert node.do(list_files) == files_before
+        assert not node.says("getent passwd leader")
+        assert not node.says("getent group leader")
+        assert node.shown(variant.cron, "ActiveState") == "active"
+
+
+# Steps.
+
+
+def install_extra_packages(node: Machine, variant: Variant) -> None:
+    """Install the variant's alternatives to the default cron and server."""
+    if variant.extra_packages:
+        node.do(f"apt-get install {variant.extra_packages}", within_s=INSTALL_TIMEOUT_S)
+
+
+def follow_quick_start(nodes: list[Machine]) -> None:
+    """Run the README's steps up to the final check, with alerts going to a local receiver."""
+    install, set_up, join, guard, configure_alerts, _ = blocks("sh", SECTION)
+    assert EXAMPLE_SERVER in configure_alerts
+    for node in nodes:
+        node.do(readme_script(install), within_s=INSTALL_TIMEOUT_S)
+    token = nodes[0].do(readme_script(set_up)).splitlines()[-1]
+    for count, node in enumerate(nodes[1:], start=2):
+        assert f"{count} of 3 Redis servers" in pasted(node, join, token)
+    for node in nodes:
+        node.do(readme_script(guard))
+    for node in nodes:
+        node.do(readme_script(configure_alerts.replace(EXAMPLE_SERVER, LOCAL_SERVER)))
+
+
+def assert_running_programs(node: Machine, variant: Variant) -> None:
+    """Assert that the node is Debian 13, and runs its Python and the variant's cron and server."""
+    assert node.do(". /etc/os-release; echo $ID $VERSION_ID") == "debian 13"
+    assert package_of_service(node, "leader") == f"python{PYTHON_VERSION}-minimal"
+    assert package_of_service(node, variant.cron) == variant.cron
+    assert node.do("pgrep --count --parent 1 --exact 'crond?'") == "1"
+    assert package_of_service(node, "leader-redis") == variant.server_package
+    # The package of the other server is not installed.
+    server_packages = node.do("dpkg-query --search '/usr/bin/*-check-rdb' | cut -d: -f1")
+    assert server_packages == variant.server_package
+
+    def sees_three_servers() -> bool:
+        # The request fails while the agent restarts after a reload.
+        status = node.run("leader status --json").output
+        instances = json.loads(status).get("instances", []) if status else []
+        return [each["server"].startswith(variant.server_version) for each in instances] == [True] * 3
+
+    until(sees_three_servers, f"three servers report {variant.server_version}", poll_s=POLL_S)
+
+
+def assert_quick_start_check_passes(node: Machine) -> None:
+    """Assert that the README's last step lists the job, and that apprise delivers the test alert."""
+    *_, check = blocks("sh", SECTION)
+    node.write("/run/receiver.py", RECEIVER)
+    node.do("systemd-run --unit=receiver python3 -u /run/receiver.py")
+    until(lambda: "listening" in node.log("receiver"), "the receiver listens", poll_s=POLL_S)
+    assert "report" in node.do(readme_script(check))
+    assert "test" in node.log("receiver").lower()
+
+
+def assert_failover_saves_next_run(nodes: list[Machine], variant: Variant) -> None:
+    """Stop the leader's cron, and assert that a new leader starts the next scheduled run."""
+    old_leader = until(lambda: leader_of(nodes), "a node leads", poll_s=POLL_S)
+    others = [node for node in nodes if node is not old_leader]
+    old_leader.do(f"systemctl stop {variant.cron}")
+    next_minute = hour_and_minute(wall_ms() + MINUTE_MS)
+
+    def starters() -> list[str]:
+        return [name for minute, name in started_runs(nodes) if minute == next_minute]
+
+    names = until(starters, "the next run starts", RUN_TIMEOUT_S, poll_s=POLL_S)
+    new_leader = until(lambda: leader_of(others), "another node leads", poll_s=POLL_S)
+    assert names == [new_leader.do("hostname")]
+
+
+def assert_runs_are_unique_and_recorded(nodes: list[Machine]) -> None:
+    """Assert that the job started once in each minute since its first run, and that all nodes recorded it."""
+
+    def calls_have_ended() -> bool:
+        # The brackets keep the pattern from matching this command's own shell.
+        return not any(node.says("pgrep --full '[l]eader[- ]once'") for node in nodes)
+
+    def all_recorded() -> bool:
+        started = started_runs(nodes)
+        return all(successful_runs(node) == started for node in nodes)
+
+    # A follower's call that is still waiting could start the job a second time.
+    until(calls_have_ended, "no guarded call is active", RUN_TIMEOUT_S, poll_s=POLL_S)
+    minutes = [minute for minute, _ in started_runs(nodes)]
+    assert len(minutes) == len(set(minutes))
+    until(all_recorded, "every node has recorded every run", RUN_TIMEOUT_S, poll_s=POLL_S)
+    recorded = sorted(run["started_ms"] // MINUTE_MS for run in recorded_runs(nodes[0]))
+    assert recorded == list(range(recorded[0], recorded[-1] + 1))
+
+
+def wait_for_scan_of(node: Machine, crontab: str) -> dict[str, Any]:
+    """Return the node's inventory once a line or a finding in it names the crontab."""
+
+    def scanned() -> dict[str, Any] | None:
+        inventory = inventory_of(node)
+        if inventory is None:
+            return None
+        files = [entry["file"] for entry in inventory["lines"] + inventory["findings"]]
+        return inventory if crontab in files else None
+
+    return until(scanned, f"the agent scans {crontab}", RUN_TIMEOUT_S, poll_s=POLL_S)
+
+
+# Observations.
+
+
+def package_of_service(node: Machine, unit: str) -> str:
+    """Return the Debian package that owns the executable of a running service."""
+    # The link's target starts with the machine's directory on the host, which dpkg does not know.
+    target = node.do(f"readlink /proc/{node.shown(unit, 'MainPID')}/exe")
+    executable = target[target.rindex("/usr/") :]
+    return node.do(f"dpkg-query --search {executable}").partition(":")[0]
+
+
+def api_document(node: Machine, path: str) -> dict[str, Any]:
+    """Return a JSON document from the agent's socket."""
+    return dict(json.loads(node.do(f"python3 -c {shlex.quote(API_REQUEST)} {path}")))
+
+
+def inventory_of(node: Machine) -> dict[str, Any] | None:
+    """Return the node's own inventory, or None before its first scan."""
+    document = api_document(node, "/v1/inventory")
+    (digest,) = [entry["inventory"] for entry in document["nodes"] if entry["name"] == document["node"]]
+    return document["inventories"].get(digest)
+
+
+def critical_findings(node: Machine) -> list[dict[str, str]]:
+    """Return the critical findings of `leader doctor`."""
+    findings = json.loads(node.run("leader doctor --json").output)["findings"]
+    return [finding for finding in findings if finding["severity"] == "critical"]
+
+
+def hour_and_minute(time_ms: int) -> str:
+    """Format a Unix time as `date` does on the machines, which use UTC."""
+    return f"{datetime.fromtimestamp(time_ms / 1000, UTC):%H:%M}"
+
+
+def started_runs(nodes: list[Machine]) -> list[tuple[str, str]]:
+    """Return the minute and node of each run, according to the job's own output."""
+    runs = []
+    for node in nodes:
+        name, _, dates = node.run("hostname; cat /var/tmp/report").output.partition("\n")
+        runs += [(minute, name) for minute in re.findall(r"(\d\d:\d\d):\d\d", dates)]
+    return sorted(runs)
+
+
+def recorded_runs(node: Machine) -> list[dict[str, Any]]:
+    """Return the job's runs in the node's history."""
+    (job,) = api_document(node, "/v1/job-status/report")["jobs"]
+    return list(job["runs"])
+
+
+def successful_runs(node: Machine) -> list[tuple[str, str]]:
+    """Return the minute and node of each successful run, according to the node's history."""
+    done = [run for run in recorded_runs(node) if run["state"] == "done"]
+    return sorted((hour_and_minute(run["started_ms"]), run["node"]) for run in done)
