@@ -1,129 +1,144 @@
-"""An emulation of the Dockerfile and the compose file without a container engine.
+"""Builds the container image with Podman, on a machine that has no network.
 
-The Dockerfile's steps run on a test machine, whose Python replaces that of the base image. Each service
-becomes a systemd unit with the same user, environment, volumes and restrictions.
+Local stand-ins replace the two base images: Debian 13 with Python, and the host's Redis server.
 """
 
-import json
 import re
 import shutil
-from dataclasses import dataclass, field
+import subprocess
+import sys
+import tarfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
 from typing import Any
 
 import yaml
 
-from tests.packaging.built import download_locked_wheels
-from tests.packaging.machine import SHARED, Machine
+from tests.e2e.installed import run
+from tests.packaging.machine import SHARED, Machine, machine
 from tests.support.node import PROJECT
 
-FOLDER = PROJECT / "packaging/container"
-NODE = """\
-[Service]
-User={user}
-Environment={environment}
-BindPaths={volumes}
-ProtectSystem=strict
-NoNewPrivileges=yes
-CapabilityBoundingSet=
-ExecStart={command}
+DOCKERFILE = "packaging/container/Dockerfile"
+COMPOSE_FILE = "packaging/container/compose.yaml"
+COMPOSE = f"podman-compose --file {SHARED}/project/{COMPOSE_FILE}"
+PYTHON_ARCHIVE = "/srv/python.tar"
+"""The files of the Python base image, from `.ci/podman`."""
+
+PREPARE_MACHINE = """
+set -e
+# Podman's overlay driver cannot store layers on the machine's root, which is an overlay itself.
+mkdir -p /var/lib/containers
+mount -t tmpfs tmpfs /var/lib/containers
+# Podman configures its bridge here. These settings apply only to the machine's network namespace.
+mount --bind /proc/sys/net /proc/sys/net
+mount -o remount,rw,bind /proc/sys/net
+# Podman forwards queries for the names of stopped containers. The host's DNS server is unreachable here.
+echo nameserver 127.0.0.1 > /etc/resolv.conf
 """
-INSTANCE = """\
-[Service]
-ExecStart=/usr/bin/{command} --bind {address}
+
+CONTAINERS_CONF = """\
+[containers]
+# The host may not delegate the pids controller, or allow Podman's high default limits.
+pids_limit = 0
+default_ulimits = ["nofile=4096:4096", "nproc=4096:4096"]
+# The machine has no journal.
+log_driver = "k8s-file"
+
+[engine]
+# The machine has no D-Bus, through which Podman would ask systemd for cgroups.
+cgroup_manager = "cgroupfs"
+events_logger = "file"
+pull_policy = "never"
 """
 
+PIP_CONF = """\
+[global]
+no-index = true
+find-links = /wheels
+"""
 
-@dataclass
-class Image:
-    """The settings of the Dockerfile's last stage."""
-
-    user: str = "root"
-    environment: dict[str, str] = field(default_factory=dict)
-    command: list[str] = field(default_factory=list)
-    health: list[str] = field(default_factory=list)
+REDIS_ENTRYPOINT = """\
+#!/bin/sh
+# Like the official image, accept clients from other containers.
+exec "$@" --protected-mode no
+"""
 
 
 def compose_services() -> dict[str, Any]:
     """Return the services of the compose file."""
-    return yaml.safe_load((FOLDER / "compose.yaml").read_text())["services"]
+    return yaml.safe_load((PROJECT / COMPOSE_FILE).read_text())["services"]
 
 
-def instructions() -> list[tuple[str, str]]:
-    """Return the Dockerfile's instructions and their arguments."""
-    text = re.sub(r"^#.*\n", "", (FOLDER / "Dockerfile").read_text(), flags=re.MULTILINE)
-    lines = re.sub(r"\\\n", "", text).splitlines()
-    return [(line.split()[0], line.split(maxsplit=1)[1]) for line in lines if line]
+@contextmanager
+def podman_machine(root: Path) -> Iterator[Machine]:
+    """Boot a machine from the root directory of `.ci/podman`, and configure Podman on it."""
+    with machine(root) as booted:
+        replace_namespace_root(booted)
+        booted.do(PREPARE_MACHINE)
+        booted.write("/etc/containers/containers.conf", CONTAINERS_CONF)
+        yield booted
 
 
-def build(booted: Machine) -> Image:
-    """Run the Dockerfile's instructions on the machine."""
-    copy_context(booted)
-    download_locked_wheels(booted.shared / "wheels")
-    booted.do("mkdir -p /usr/local/bin; ln -sf /usr/bin/python3 /usr/local/bin/python")
-    image = Image()
-    for step, rest in instructions():
-        run_step(booted, image, step, rest)
-    return image
+def replace_namespace_root(booted: Machine) -> None:
+    """Make the machine's root directory the root of its mount namespace.
+
+    The machine boots in a chroot. `podman exec` joins a mount namespace and starts at its root, so it would
+    otherwise run on the host's files.
+    """
+    in_namespace = ["nsenter", "--target", str(booted.first), "--mount", "--pid"]
+    run([*in_namespace, "mount", "--no-mtab", "--move", str(booted.shared.parent / "root"), "/"])
+    run([*in_namespace, "test", "-f", PYTHON_ARCHIVE])
 
 
-def copy_context(booted: Machine) -> None:
-    """Copy the build context, as selected by the ignore file."""
-    for line in (FOLDER / "Dockerfile.dockerignore").read_text().splitlines():
-        if line.startswith("!"):
-            source, target = PROJECT / line[1:], booted.shared / "context" / line[1:]
-            target.parent.mkdir(parents=True, exist_ok=True)
-            (shutil.copytree if source.is_dir() else shutil.copy)(source, target)
+def build_image(booted: Machine) -> None:
+    """Build the image from the working tree, as the compose file specifies."""
+    (python_image,) = set(re.findall(r"^FROM (\S+)", (PROJECT / DOCKERFILE).read_text(), re.MULTILINE))
+    path = "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+    booted.do(f"podman import --change 'ENV PATH={path}' {PYTHON_ARCHIVE} {python_image}", within_s=120)
+
+    copy_working_tree(booted.shared / "project")
+    download_wheels(booted.shared / "wheels", python_version(booted, python_image))
+    (booted.shared / "pip.conf").write_text(PIP_CONF)
+    options = [
+        "--pull=never",
+        "--format=docker",  # Podman's default format drops HEALTHCHECK
+        f"--volume={SHARED}/wheels:/wheels:ro",
+        f"--volume={SHARED}/pip.conf:/etc/pip.conf:ro",
+    ]
+    # All nodes use the same image.
+    booted.do(f"{COMPOSE} --podman-build-args='{' '.join(options)}' build a", within_s=400)
 
 
-def run_step(booted: Machine, image: Image, step: str, rest: str) -> None:
-    """Run one Dockerfile instruction."""
-    match step:
-        case "RUN":
-            booted.do(
-                f"export PATH=/usr/local/bin:$PATH PIP_NO_INDEX=1 PIP_FIND_LINKS={SHARED}/wheels; {rest}",
-                "root",
-                300,
-            )
-        case "COPY" if not rest.startswith("--from"):
-            booted.do(f"cp -r {SHARED}/context {rest.split()[1]}")
-        case "ENV":
-            image.environment |= dict(pair.split("=", 1) for pair in rest.split())
-        case "USER":
-            image.user = rest
-        case "ENTRYPOINT" | "CMD":
-            image.command += json.loads(rest)
-        case "HEALTHCHECK":
-            image.health = json.loads(rest.partition("CMD ")[2])
+def copy_working_tree(target: Path) -> None:
+    """Copy all source files, so that only the Dockerfile's ignore file selects the build context."""
+    ignored = shutil.ignore_patterns(".*", "build", "dist", "__pycache__")
+    shutil.copytree(PROJECT, target, symlinks=True, ignore=ignored)
 
 
-def start(booted: Machine, image: Image) -> None:
-    """Start all services of the compose file, and add the Redis servers to /etc/hosts."""
-    services = compose_services()
-    for number, (name, service) in enumerate(services.items(), start=1):
-        if "build" in service:
-            booted.write(unit(name), node_unit(booted, image, service))
-        else:
-            words = " ".join(word or "''" for word in service["command"])
-            booted.do(f"echo 127.0.0.{number} {name} >> /etc/hosts")
-            booted.write(unit(name), INSTANCE.format(command=words, address=f"127.0.0.{number}"))
-    booted.do(f"systemctl daemon-reload; systemctl start {' '.join(services)}")
+def python_version(booted: Machine, image: str) -> str:
+    """Return the version of an image's Python."""
+    return booted.do(f"podman run --rm --network=none {image} python --version").removeprefix("Python ")
 
 
-def node_unit(booted: Machine, image: Image, service: dict[str, Any]) -> str:
-    """Create the volumes of a service that runs the image, and return its systemd unit."""
-    environment = {**image.environment, **service["environment"]}
-    environment["PATH"] = environment["PATH"].replace("$PATH", "/usr/bin:/bin")
-    places = [volume.split(":") for volume in service["volumes"]]
-    for kept, _ in places:
-        booted.do(f"install --directory --owner={image.user} /volumes/{kept}")
-    return NODE.format(
-        user=image.user,
-        environment=" ".join(f'"{name}={value}"' for name, value in environment.items()),
-        volumes=" ".join(f"/volumes/{kept}:{place}" for kept, place in places),
-        command=" ".join(["/opt/leader/bin/" + image.command[0], *image.command[1:]]),
-    )
+def download_wheels(directory: Path, version: str) -> None:
+    """Download the locked wheels for a Python version, using the host's pip settings."""
+    locks = [f"--requirement=packaging/lock/{name}.txt" for name in ("build", "runtime")]
+    options = ["--quiet", "--no-deps", f"--python-version={version}", f"--dest={directory}"]
+    run([sys.executable, "-m", "pip", "download", *options, *locks])
 
 
-def unit(name: str) -> str:
-    """Return the path of a unit file."""
-    return f"/etc/systemd/system/{name}.service"
+def import_redis_image(booted: Machine) -> None:
+    """Create the compose file's Redis image from the host's server, a shell and their libraries."""
+    (image,) = {service["image"] for service in compose_services().values() if "build" not in service}
+    programs = {"/bin/redis-server": shutil.which("redis-server"), "/bin/sh": "/bin/sh"}
+    linked = subprocess.check_output(["ldd", *programs.values()], text=True)
+    libraries = {path: path for path in re.findall(r"(/\S+) \(0x", linked)}
+    entrypoint = booted.shared / "entrypoint"
+    entrypoint.write_text(REDIS_ENTRYPOINT)
+    entrypoint.chmod(0o755)
+    with tarfile.open(booted.shared / "redis.tar", "w", dereference=True) as archive:
+        for name, source in {**programs, **libraries, "/entrypoint": entrypoint}.items():
+            archive.add(source, name)
+    settings = """--change 'ENV PATH=/bin' --change 'ENTRYPOINT ["/entrypoint"]'"""
+    booted.do(f"podman import {settings} {SHARED}/redis.tar {image}")
