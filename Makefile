@@ -12,8 +12,8 @@ PYTEST := $(BIN)/python -m pytest -n 7 --dist loadgroup --no-loadscope-reorder \
   $(if $(SHUFFLE),--random-order-seed $(SHUFFLE) --random-order-bucket module) $(if $(FIGURES),--figures)
 # Saturates the machine on purpose, so it runs alone.
 BURST_TEST := tests/packaging/test_job_burst.py
-# These need the root directory that .ci/debian13 creates.
-DEBIAN13_TESTS := tests/packaging/test_debian13.py
+# These need the root directories that .ci/debian13 and .ci/podman create.
+DEBIAN13_TESTS := tests/packaging/test_debian13.py tests/packaging/test_container_cluster.py
 PACKAGE_OPTIONS = $(if $(ARCH),--arch $(ARCH)) $(if $(PYTHON),--python $(PYTHON))
 # Resolves for the oldest supported Python, which needs the most backports. The header would record local options.
 LOCK = uv pip compile --quiet --generate-hashes --no-header --no-annotate --python-version 3.11.0 --python-platform linux \
@@ -106,7 +106,7 @@ packages-test: $(STAMP) ## the slow package and browser tests; as root
 	@$(PYTEST) -n 6 -m slow tests/packaging tests/e2e/test_browser.py $(addprefix --ignore ,$(BURST_TEST) $(DEBIAN13_TESTS))
 	@$(PYTEST) -n 0 -m slow $(BURST_TEST)
 
-debian13-test: $(STAMP) ## the package tests on Debian 13; as root, after .ci/debian13
+debian13-test: $(STAMP) ## the package and the container image on Debian 13; as root, after .ci/debian13 and .ci/podman
 	@$(PYTEST) -n 3 -m slow $(DEBIAN13_TESTS)
 
 clean: ## remove .venv, build output and caches

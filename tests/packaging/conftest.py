@@ -13,6 +13,7 @@ from tests.packaging.debian13 import build_on_debian13
 from tests.packaging.installed import installed
 from tests.packaging.machine import Machine
 from tests.support.node import PROJECT
+from tests.support.requirements import skip_for
 
 
 @pytest.fixture(scope="session")
@@ -32,7 +33,7 @@ def debian13_root() -> Path:
     """Return the Debian 13 root directory, which tests must not modify."""
     root = Path(os.environ.get("LEADER_TEST_DEBIAN13_DIR") or PROJECT / "build/debian13")
     if not (root / "etc/debian_version").exists():
-        pytest.skip(f"needs a Debian 13 root directory in {root}; create it with .ci/debian13")
+        skip_for(".ci/debian13")
     return root
 
 

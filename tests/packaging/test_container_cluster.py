@@ -14,6 +14,7 @@ from tests.packaging.compose import ELECTION_TIMEOUT_S, NODES, POLL_S, SERVERS, 
 from tests.packaging.image import build_image, import_redis_image, podman_machine
 from tests.support.node import PROJECT
 from tests.support.polling import always, until
+from tests.support.requirements import skip_for
 
 pytestmark = [
     pytest.mark.slow,
@@ -32,7 +33,7 @@ def cluster() -> Iterator[ComposeCluster]:
     """Build the image and start all services, shared by the module's tests."""
     root = Path(os.environ.get("LEADER_TEST_PODMAN_DIR") or PROJECT / "build/podman")
     if not (root / "usr/bin/podman").exists():
-        pytest.skip(f"needs a root directory with Podman in {root}; create it with .ci/podman")
+        skip_for(".ci/podman")
     with podman_machine(root) as booted:
         build_image(booted)
         import_redis_image(booted)

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from leader.clock import wall_ms
+from leader.base.clock import wall_ms
 from tests.packaging.bare import ADDRESSES, PACKAGE, readme_script
 from tests.packaging.debian13 import PYTHON_VERSION, debian13_machines
 from tests.packaging.machine import SHARED, Machine
