@@ -1,4 +1,4 @@
-"""Files and environments that nobody would write: a configuration comes out, or sentences."""
+"""Fuzz configuration files and environments: loading returns a configuration or readable errors."""
 
 import tomllib
 
@@ -40,40 +40,40 @@ VARIABLES = ["LEADER_CLUSTER", "LEADER_NODE", "LEADER_QUORUM", "LEADER_LEASE", "
 
 @pytest.fixture(scope="module")
 def file(tmp_path_factory: pytest.TempPathFactory) -> str:
-    """Where the configuration of each example stands."""
+    """The configuration path that each generated example overwrites."""
     return str(tmp_path_factory.mktemp("fuzz") / "leader.toml")
 
 
 @given(
     st.lists(LINES | st.text(max_size=12), max_size=9), st.dictionaries(st.sampled_from(VARIABLES), VALUES)
 )
-def test_any_file_and_any_environment_are_a_configuration_or_sentences(
+def test_arbitrary_file_and_environment_load_or_raise_configuration_error(
     file: str, lines: list[str], environ: dict[str, str]
 ) -> None:
-    """Never another error; what is effective can be shown; a sentence of what is wrong fits on a line."""
-    with open(file, "w", encoding="utf-8", errors="surrogateescape") as written:  # noqa: PTH123 - the fixture's
+    """A loaded configuration renders as TOML, and each error message is one printable line."""
+    with open(file, "w", encoding="utf-8", errors="surrogateescape") as written:  # noqa: PTH123 - a str path
         written.write("\n".join(line.encode("utf-8", "replace").decode() for line in lines))
     try:
         config = load(file, environ)
-    except ConfigurationError as refusal:
-        told = refusal.problems
+    except ConfigurationError as error:
+        messages = error.problems
     else:
-        told = (tomllib.loads(render(config))["cluster"],)
-    assert told
-    assert all(sentence.isprintable() for sentence in told)
+        messages = (tomllib.loads(render(config))["cluster"],)
+    assert messages
+    assert all(message.isprintable() for message in messages)
 
 
 @given(st.binary(max_size=60))
-def test_any_bytes_are_a_configuration_or_one_sentence(file: str, data: bytes) -> None:
-    """A file that is no text, or no TOML."""
-    with open(file, "wb") as written:  # noqa: PTH123 - the fixture's
+def test_arbitrary_bytes_raise_configuration_error(file: str, data: bytes) -> None:
+    """This covers files that are not text or not TOML."""
+    with open(file, "wb") as written:  # noqa: PTH123 - a str path
         written.write(data)
     with pytest.raises(ConfigurationError):
         load(file, {})
 
 
 @pytest.mark.parametrize(("char", "escape"), [("\xa0", r"\u00a0"), ("\u200d", r"\u200d"), ("\r", r"\r")])
-def test_an_error_shows_the_invisible_character_that_caused_it(tmp_path, char, escape):
+def test_configuration_error_escapes_invisible_characters(tmp_path, char, escape):
     """Otherwise a name that was pasted from a web page would look correct."""
     (path := tmp_path / "leader.toml").touch()
     with pytest.raises(ConfigurationError) as caught:

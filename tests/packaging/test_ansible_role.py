@@ -1,4 +1,4 @@
-"""The example of an Ansible role, applied to a machine: it installs, configures and starts a node."""
+"""Apply the example Ansible role to a machine: it installs, configures and starts a node."""
 
 import json
 import re
@@ -16,7 +16,7 @@ from tests.support.node import PROJECT
 from tests.support.polling import until
 
 LONG_S = 240
-"""A run of a playbook is some seconds of computing, which a busy machine may take minutes for."""
+"""A playbook run needs seconds of CPU time, which can take minutes on a busy machine."""
 pytestmark = [
     pytest.mark.needs("root", "ansible-playbook", "ansible-lint", "nsenter", "redis-server", "systemctl"),
     pytest.mark.timeout(3 * LONG_S),
@@ -31,7 +31,7 @@ FILES = [
     "ansible/roles/leader/templates/leader.toml.j2",
 ]
 HOST = "web-1"
-SAID = {
+VARIABLES = {
     "leader_package": f"{SHARED}/leader.deb",
     "leader_instances": [f"redis://127.0.0.1:{port}" for port in PORTS],
     "leader_lease": "5s",
@@ -45,9 +45,9 @@ class Target:
 
     machine: Machine
 
-    def play(self, **said: object) -> int:
-        """How many things it has changed, as its last line says."""
-        self.machine.write("/root/said.json", json.dumps(SAID | said))
+    def play(self, **overrides: object) -> int:
+        """Run the playbook, and return the number of changed tasks from its recap."""
+        self.machine.write("/root/said.json", json.dumps(VARIABLES | overrides))
         line = f"HOME=/root ansible-playbook -i hosts.yml -l {HOST} -c local -e @/root/said.json site.yml"
         output = self.machine.do(f"cd {SHARED}/ansible; {line}", within_s=LONG_S)
         (changed,) = re.findall(rf"^{HOST} .* changed=(\d+) ", output, re.MULTILINE)
@@ -66,26 +66,26 @@ def target(deb: Path) -> Iterator[Target]:
 
 
 @pytest.mark.slow
-def test_the_role_makes_a_node_and_a_change_keeps_its_leadership(target: Target) -> None:
-    """Another run does nothing but what was changed: it writes the configuration, and has it read."""
+def test_role_installs_node_and_keeps_leadership_on_config_change(target: Target) -> None:
+    """A second run only writes the changed configuration and reloads the agent."""
     assert target.play() >= 4
     assert target.machine.do("leader is-leader --verbose").startswith(f"{HOST} leads")
     before = term(target.machine)
     assert target.play(leader_elections={"default": 50, "reports": 100}) == 2
-    until(lambda: target.machine.says("leader is-leader reports"), "the agent has read the change")
+    until(lambda: target.machine.says("leader is-leader reports"), "the agent has reloaded its configuration")
     assert term(target.machine) == before
     assert target.machine.do("systemctl is-enabled leader") == "enabled"
 
 
-def test_ansible_lint_has_nothing_to_say() -> None:
-    """With all its rules."""
+def test_role_passes_ansible_lint() -> None:
+    """The production profile enables the strictest rules."""
     command = ["ansible-lint", "--offline", "--profile", "production"]
     done = subprocess.run(command, cwd=ROLE, check=False, timeout=LONG_S, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
 
 
 @pytest.mark.parametrize("path", FILES)
-def test_each_file_of_the_role_is_known_here(path: str) -> None:
-    """The list is complete, and no file in it is gone."""
+def test_role_contains_exactly_the_listed_files(path: str) -> None:
+    """Every listed file exists, and the role has no others."""
     assert (PROJECT / "examples" / path).is_file()
     assert len(FILES) == sum(1 for file in ROLE.rglob("*") if file.is_file())

@@ -1,4 +1,4 @@
-"""The packages for the other kind of processor, as far as this machine can look into them."""
+"""Inspect the packages for the other CPU architecture, without running them."""
 
 import os
 import struct
@@ -11,22 +11,22 @@ from tests.packaging.built import build
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs("dpkg-deb", "rpm"), pytest.mark.timeout(300)]
 OTHER = {"x86_64": ("arm64", "aarch64", 183), "aarch64": ("amd64", "x86_64", 62)}
-"""What Debian, RPM and ELF call it. Source: elf(5), e_machine."""
+"""The other architecture's identifiers in Debian, RPM and ELF. Source: elf(5), e_machine."""
 
 
 def files_of(package: Path, folder: Path) -> dict[str, Path]:
-    """The files of a Debian package, by a name that says nothing of the processor."""
+    """Extract a Debian package, and return its files by architecture-independent path."""
     subprocess.run(["dpkg-deb", "--extract", str(package), str(folder)], check=True)
     found = (path for path in folder.rglob("*") if path.is_file() or path.is_symlink())
     return {str(path.relative_to(folder)).replace("aarch64", "x86_64"): path for path in found}
 
 
-def test_the_other_package_has_the_same_files_for_its_own_processor(deb: Path, tmp_path: Path) -> None:
-    """Only compiled modules differ, and each is for that processor."""
+def test_cross_built_package_has_same_files_for_target_architecture(deb: Path, tmp_path: Path) -> None:
+    """The file lists match, and every compiled module is built for the target architecture."""
     debian, red_hat, machine = OTHER[os.uname().machine]
     other = build("deb", tmp_path, "--arch", debian)
-    asked = ["dpkg-deb", "--field", str(other), "Architecture"]
-    assert subprocess.run(asked, check=True, capture_output=True).stdout.decode().strip() == debian
+    query = ["dpkg-deb", "--field", str(other), "Architecture"]
+    assert subprocess.run(query, check=True, capture_output=True).stdout.decode().strip() == debian
     ours, theirs = files_of(deb, tmp_path / "ours"), files_of(other, tmp_path / "theirs")
     assert ours.keys() == theirs.keys()
     compiled = [path for path in theirs.values() if ".so" in path.suffixes]
@@ -34,5 +34,5 @@ def test_the_other_package_has_the_same_files_for_its_own_processor(deb: Path, t
     assert {struct.unpack_from("<H", path.read_bytes(), 18)[0] for path in compiled} == {machine}
 
     package = build("rpm", tmp_path, "--arch", debian)
-    asked = ["rpm", "--query", "--package", "--queryformat", "%{ARCH}", str(package)]
-    assert subprocess.run(asked, check=True, capture_output=True).stdout.decode() == red_hat
+    query = ["rpm", "--query", "--package", "--queryformat", "%{ARCH}", str(package)]
+    assert subprocess.run(query, check=True, capture_output=True).stdout.decode() == red_hat

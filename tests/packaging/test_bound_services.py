@@ -1,6 +1,6 @@
 """Ordinary services and timers that run only on the node that leads: the examples, and the packaged units.
 
-A second agent on the same machine, `rival`, takes over whenever the first one gives up.
+A second agent on the same machine, `rival`, takes over whenever the first one releases its lease.
 """
 
 import pytest
@@ -56,57 +56,57 @@ def bound(node: Machine) -> Machine:
         node.do(f"cp {EXAMPLES}/{example(path).name} {UNITS}")
     lead(node)
     node.do("systemctl enable worker; systemctl start rival leader-contend@default")
-    until(lambda: works(node), "the worker works")
+    until(lambda: is_worker_running(node), "the worker runs")
     return node
 
 
-def works(node: Machine) -> bool:
+def is_worker_running(node: Machine) -> bool:
     """Whether the worker runs."""
     return node.says("systemctl is-active --quiet worker") and node.says("test -e /tmp/starts")
 
 
 def lead_again(node: Machine) -> None:
-    """Let this node lead, and not the rival."""
+    """Move leadership from the rival back to this node."""
     node.do("leader resume")
     node.do(f"{ASK_RIVAL} pause; {ASK_RIVAL} resume")
-    until(lambda: works(node), "the worker works again")
+    until(lambda: is_worker_running(node), "the worker runs again")
 
 
-def test_service_stops_before_another_node_leads_and_comes_back_with_the_leadership(bound: Machine) -> None:
-    """At a hand-over the lease is kept until the service has stopped, by its own account."""
+def test_bound_service_stops_before_handover_and_restarts_with_leadership(bound: Machine) -> None:
+    """The lease is held until the service has stopped: its TERM trap sees that the rival does not lead."""
     bound.do("rm -f /tmp/ends; leader pause")
     until(lambda: bound.says(f"{ASK_RIVAL} is-leader"), "the rival leads")
     assert bound.do("cat /tmp/ends") == "1"
-    assert not works(bound)
+    assert not is_worker_running(bound)
     assert bound.shown("leader-held@default", "ActiveState") == "inactive"
     assert bound.shown("leader-contend@default", "ActiveState") == "active"
     lead_again(bound)
     assert bound.shown("leader-held@default", "ActiveState") == "active"
 
 
-def test_service_is_not_started_by_hand_on_a_node_that_does_not_lead(bound: Machine) -> None:
-    """The unit that it is bound to refuses."""
+def test_bound_service_cannot_be_started_manually_on_follower(bound: Machine) -> None:
+    """The unit that it is bound to fails to start."""
     bound.do("leader pause")
     until(lambda: bound.says(f"{ASK_RIVAL} is-leader"), "the rival leads")
     assert bound.run("systemctl start worker").code != 0
-    assert not works(bound)
+    assert not is_worker_running(bound)
     lead_again(bound)
 
 
-def test_service_stops_when_nobody_watches_the_leadership_any_more(bound: Machine) -> None:
-    """`leader run` is killed: its service takes all that is bound to it along, and is started again."""
+def test_bound_service_restarts_when_contend_unit_is_killed(bound: Machine) -> None:
+    """Killing `leader run` stops all bound units, until systemd restarts the contend unit."""
     starts = bound.do("wc -l < /tmp/starts")
     bound.do("systemctl kill --kill-whom=main --signal=KILL leader-contend@default")
     until(lambda: bound.do("wc -l < /tmp/starts") != starts, "the worker was started again")
-    assert works(bound)
+    assert is_worker_running(bound)
 
 
 def test_timer_runs_its_service_only_on_the_leader(bound: Machine) -> None:
-    """ExecCondition: elsewhere, and where nobody can say, it is skipped, which is no failure."""
+    """On a follower, or without an agent, ExecCondition skips the service without failing it."""
     bound.do("systemctl start health-check.timer")
-    until(lambda: bound.says("test -s /tmp/checks"), "the timer has started it")
+    until(lambda: bound.says("test -s /tmp/checks"), "the timer has started the service")
     bound.do("leader pause")
-    until(lambda: not bound.says("leader is-leader"), "it leads no more")
+    until(lambda: not bound.says("leader is-leader"), "the node stops leading")
     assert_skipped(bound)
     bound.do("systemctl stop leader")
     assert_skipped(bound)
@@ -115,11 +115,11 @@ def test_timer_runs_its_service_only_on_the_leader(bound: Machine) -> None:
 
 
 def assert_skipped(bound: Machine) -> None:
-    """The timer goes on, and what it starts does nothing, without having failed."""
-    until(lambda: bound.shown("health-check", "Result") == "exec-condition", "it is skipped")
+    """Check that the timer keeps firing, and that its service is skipped without failing."""
+    until(lambda: bound.shown("health-check", "Result") == "exec-condition", "the service is skipped")
     checks = bound.do("wc -l < /tmp/checks")
     for _ in range(2):
         last = bound.shown("health-check.timer", "LastTriggerUSec")
-        until(lambda: bound.shown("health-check.timer", "LastTriggerUSec") != last, "it ticks")  # noqa: B023
+        until(lambda: bound.shown("health-check.timer", "LastTriggerUSec") != last, "the timer fires")  # noqa: B023
     assert bound.do("wc -l < /tmp/checks") == checks
     assert not bound.says("systemctl is-failed health-check")

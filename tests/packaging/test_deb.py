@@ -62,7 +62,7 @@ def files_of(booted: Machine) -> list[str]:
 
 
 @pytest.mark.slow
-def test_package_from_install_to_purge(fresh: Machine) -> None:
+def test_deb_installs_upgrades_while_leading_and_purges_cleanly(fresh: Machine) -> None:
     """A user's guarded crontab runs, an upgrade keeps the leadership, and a purge leaves nothing."""
     assert fresh.do("id -un leader; id -gn leader") == "leader\nleader"
     fresh.write("/srv/tab", "* * * * * leader is-leader && date >> /tmp/ran\n")
@@ -72,7 +72,7 @@ def test_package_from_install_to_purge(fresh: Machine) -> None:
 
     fresh.do(f"dpkg --install {SHARED}/next.deb")
     until(lambda: fresh.log("leader").count(f"version={NEXT}") == 1, "the new version runs")
-    until(lambda: fresh.says("leader is-leader"), "it answers")
+    until(lambda: fresh.says("leader is-leader"), "the reloaded agent leads")
     assert term(fresh) == before
     assert "no longer leads" not in fresh.log("leader")
     assert fresh.shown("leader", "NRestarts") == "0"
@@ -91,7 +91,7 @@ def test_package_from_install_to_purge(fresh: Machine) -> None:
 
 @pytest.mark.slow
 def test_upgrade_with_a_broken_configuration_leaves_the_old_agent_leading(fresh: Machine) -> None:
-    """The upgrade itself succeeds, and says what to do."""
+    """The upgrade itself succeeds, and prints the remedy."""
     lead(fresh)
     before = term(fresh)
     fresh.do(f"echo nonsense = 1 >> {FILE}")
@@ -105,17 +105,17 @@ def test_upgrade_with_a_broken_configuration_leaves_the_old_agent_leading(fresh:
 
 
 @pytest.mark.slow
-def test_package_copes_without_systemd(fresh: Machine) -> None:
+def test_upgrade_reloads_and_purge_stops_agent_without_systemd(fresh: Machine) -> None:
     """An agent under another supervisor is reloaded on upgrade and stopped on removal."""
     lead(fresh)
     fresh.do("systemctl stop leader; mv /run/systemd/system /run/systemd/away")
     places = "LEADER_RUNTIME_DIR=/run/leader LEADER_STATE_DIR=/var/lib/leader"
     fresh.do(f"({places} runuser -u leader -- leader agent > /tmp/agent.log 2>&1 &)")
-    until(lambda: fresh.says("leader is-leader"), "it leads")
+    until(lambda: fresh.says("leader is-leader"), "the node leads")
     before = term(fresh)
     fresh.do(f"dpkg --install {SHARED}/next.deb")
     until(lambda: fresh.says(f"grep -q version={NEXT} /tmp/agent.log"), "the new version runs")
-    until(lambda: fresh.says("leader is-leader"), "it answers")
+    until(lambda: fresh.says("leader is-leader"), "the reloaded agent leads")
     assert term(fresh) == before
     fresh.do("dpkg --purge leader")
     assert fresh.says("grep -q cause=released /tmp/agent.log")
@@ -152,7 +152,7 @@ def test_lintian_finds_no_error(rebuilt: Path) -> None:
 
 @pytest.mark.xdist_group("packages-deb")
 def test_environment_is_isolated_and_tied_to_one_python(node: Machine) -> None:
-    """The package depends on that version; a crontab's PYTHONPATH does not reach the command."""
+    """The package depends on one Python version, and the commands ignore a crontab's PYTHONPATH."""
     depends = node.do("dpkg-query --show --showformat '${Depends}' leader")
     python = node.do("python3 -c 'import sys; print(\"%d.%d\" % sys.version_info[:2])'")
     assert depends.startswith(f"python{python}, ")
@@ -164,8 +164,8 @@ def test_environment_is_isolated_and_tied_to_one_python(node: Machine) -> None:
 
 @pytest.mark.xdist_group("packages-deb")
 @pytest.mark.needs("man", "zsh", "fish")
-def test_pages_and_completions_are_found(node: Machine) -> None:
-    """A page for each command and for the file, with a description; each shell's file in its folder."""
+def test_man_pages_and_shell_completions_are_installed(node: Machine) -> None:
+    """Each command and leader.toml has a man page, and bash, zsh and fish find their completions."""
     names = ["leader", *(f"leader-{name}" for name in COMMANDS)]
     node.do(f"man --where {' '.join(names)} leader.toml")
     for folder, name in COMPLETIONS.items():

@@ -1,4 +1,4 @@
-"""The drop-ins that open the service for what it is closed to by default."""
+"""The systemd drop-ins that relax the service's default sandbox."""
 
 import pytest
 
@@ -14,34 +14,36 @@ pytestmark = [
     pytest.mark.timeout(300),
 ]
 EXAMPLES = "/usr/share/doc/leader/examples/systemd"
-OWN = "/etc/systemd/system/leader.service.d"
+DROP_INS = "/etc/systemd/system/leader.service.d"
 HOOK = PROJECT / "examples" / "address" / "address.sh"
 ADDRESS = "192.0.2.7"
 
 
-def add(node: Machine, name: str) -> None:
-    """Take a drop-in into use."""
-    node.do(f"mkdir -p {OWN}; rm -f {OWN}/*; cp {EXAMPLES}/{name} {OWN}; systemctl daemon-reload")
+def install_drop_in(node: Machine, name: str) -> None:
+    """Install a drop-in, replacing all others."""
+    node.do(
+        f"mkdir -p {DROP_INS}; rm -f {DROP_INS}/*; cp {EXAMPLES}/{name} {DROP_INS}; systemctl daemon-reload"
+    )
 
 
-def test_watchdog_device_can_be_opened(node: Machine) -> None:
+def test_watchdog_drop_in_lets_agent_open_device(node: Machine) -> None:
     """Only with the drop-in can the agent open the device, and find that it is not a watchdog."""
     node.do("mknod --mode=600 /dev/watchdog c 1 3")
     guarded = '[watchdog]\nmode = "automatic"\n'
     lead(node, guarded)
     assert "/dev/watchdog cannot be opened" in node.log("leader")
     node.do("systemctl stop leader; : > /var/log/leader.log")
-    add(node, "watchdog.conf")
+    install_drop_in(node, "watchdog.conf")
     lead(node, guarded)
     assert "/dev/watchdog is not a watchdog device" in node.log("leader")
 
 
-def test_hook_can_give_the_leader_an_address(node: Machine) -> None:
-    """And takes it away when the leadership ends: the hook of the example of a virtual address."""
-    add(node, "address.conf")
+def test_address_drop_in_lets_hook_add_and_remove_virtual_ip(node: Machine) -> None:
+    """The example hook adds the address when leadership is gained, and removes it when it is lost."""
+    install_drop_in(node, "address.conf")
     node.write("/usr/local/lib/leader/address.sh", HOOK.read_text(), 0o755)
     hook = f'["/usr/local/lib/leader/address.sh {ADDRESS}/32 lo"]'
     lead(node, f"[elections.default]\non_gained = {hook}\non_lost = {hook}\n")
-    until(lambda: ADDRESS in node.do("ip address"), f"it has the address:\n{node.log('leader')}")
+    until(lambda: ADDRESS in node.do("ip address"), f"the address is added:\n{node.log('leader')}")
     node.do("leader pause")
-    until(lambda: ADDRESS not in node.do("ip address"), f"it has it no more:\n{node.log('leader')}")
+    until(lambda: ADDRESS not in node.do("ip address"), f"the address is removed:\n{node.log('leader')}")

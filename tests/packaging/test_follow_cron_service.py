@@ -37,7 +37,7 @@ def wait_for_runs(nodes: list[Machine]) -> Machine:
     return until(runner, "both jobs run", 200)
 
 
-def test_jobs_survive_a_deleted_crontab_and_an_expired_account(deb: Path) -> None:
+def test_jobs_fail_over_after_deleted_crontab_and_expired_account(deb: Path) -> None:
     """Each fault hits the current leader. The last machine names both causes, and no run is repeated."""
     with bare_machines(deb) as nodes:
         for node in nodes:

@@ -1,4 +1,4 @@
-"""The guide that the packages bring can be read where it is installed."""
+"""The packaged guide is usable at its installed location."""
 
 import re
 import runpy
@@ -10,7 +10,7 @@ from tests.support.node import PROJECT
 
 
 def test_links_of_the_installed_guide_resolve(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """From the README to every page and example; the changelog has its place by the distribution's rules."""
+    """Relative links point to installed files. The changelog is exempt: the distribution sets its path."""
     monkeypatch.syspath_prepend(PROJECT / "packaging")
     runpy.run_path(str(PROJECT / "packaging" / "contents.py"))["add_guide"](tmp_path)
     pages = sorted(tmp_path.rglob("*.md"))

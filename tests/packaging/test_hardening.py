@@ -1,9 +1,9 @@
-"""What the service may not do, and what it must: a hook of the agent tries each, under the real restrictions.
+"""The service's sandbox: an agent hook attempts forbidden and required operations under the real unit.
 
-Each attempt that must fail for the hook is made by root outside as well, where it must succeed: so it is
-the service that refuses it. Some lines refuse the same, such as ProtectHostname and CapabilityBoundingSet:
-then both would have to go before a test fails. ProtectClock, ProtectKernelLogs and ProtectKernelTunables are
-not tried: this machine's clock, log and tunables are those of the real one.
+Root also runs each forbidden operation outside the service, where it must succeed. This proves that the
+sandbox causes the failure. Some directives overlap, such as ProtectHostname and CapabilityBoundingSet:
+a test fails only if both are removed. ProtectClock, ProtectKernelLogs and ProtectKernelTunables are not
+tested, because the test machine shares its clock, kernel log and tunables with the host.
 """
 
 import pytest
@@ -37,7 +37,7 @@ REFUSED = {
     "LimitCORE": 'test "$(ulimit -Hc)" != 0',
     "UMask": 'f=/tmp/written; touch $f; test "$(find $f -perm -o=r)"',
 }
-"""The line of the service, and what it must refuse."""
+"""Each unit directive, and a command that it must block."""
 
 ALLOWED = {
     "its state": "touch $STATE_DIRECTORY/written",
@@ -53,15 +53,15 @@ ALLOWED = {
     "asking its own agent": "leader status",
     "a user of its own": "test $(id -un) = leader",
 }
-"""What hooks, fitness commands and the agent itself need."""
+"""Operations that hooks, fitness commands and the agent itself need."""
 
 ATTEMPTS = REFUSED | ALLOWED
 SCRIPT = "/usr/local/bin/attempts"
-NOTES = "/var/lib/leader/attempts"
+RESULTS = "/var/lib/leader/attempts"
 
 
 def script() -> str:
-    """Makes each attempt, and notes how it ended."""
+    """Return a script that runs each attempt and prints the names of those that succeed."""
     tries = [f"( {line} ) >/dev/null 2>&1 && ok '{name}' || no '{name}'" for name, line in ATTEMPTS.items()]
     return "\n".join(['ok() { echo "$1"; }', "no() { :; }", *tries, "echo end", ""])
 
@@ -71,10 +71,10 @@ def succeeded(node: Machine) -> set[str]:
     """The attempts that succeed for a hook."""
     node.do("mkdir -p /usr/lib/modules/1; touch /tmp/of-the-machine /dev/of-the-machine /home/of-the-machine")
     node.write(SCRIPT, script())
-    configure(node, f'[elections.default]\non_gained = ["sh {SCRIPT} > {NOTES}"]\n')
+    configure(node, f'[elections.default]\non_gained = ["sh {SCRIPT} > {RESULTS}"]\n')
     node.do("systemctl start leader")
-    until(lambda: node.says(f"grep -q ^end {NOTES}"), f"the hook has run:\n{node.log('leader')}")
-    return set(node.do(f"cat {NOTES}").splitlines())
+    until(lambda: node.says(f"grep -q ^end {RESULTS}"), f"the hook has run:\n{node.log('leader')}")
+    return set(node.do(f"cat {RESULTS}").splitlines())
 
 
 @pytest.fixture(scope="module")
@@ -85,13 +85,13 @@ def possible(node: Machine, succeeded: set[str]) -> set[str]:
 
 
 @pytest.mark.parametrize("name", REFUSED)
-def test_service_refuses_what_it_has_no_use_for(name: str, succeeded: set[str], possible: set[str]) -> None:
-    """Each line of the service that takes something away does so."""
+def test_sandbox_directive_blocks_operation(name: str, succeeded: set[str], possible: set[str]) -> None:
+    """The operation succeeds for root outside the service, and fails in a hook."""
     assert name in possible
     assert name not in succeeded
 
 
 @pytest.mark.parametrize("name", ALLOWED)
-def test_service_leaves_what_agent_and_hooks_need(name: str, succeeded: set[str]) -> None:
-    """Nothing of it fails because of a line of the service."""
+def test_sandbox_allows_operation_needed_by_agent_and_hooks(name: str, succeeded: set[str]) -> None:
+    """No directive of the unit blocks the operation."""
     assert name in succeeded

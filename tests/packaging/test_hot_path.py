@@ -1,4 +1,4 @@
-"""The question that crontabs ask each minute, measured from the installed package."""
+"""The latency of `leader is-leader`, which crontabs call every minute, in the installed package."""
 
 import json
 from collections.abc import Callable
@@ -14,8 +14,8 @@ pytestmark = [
     pytest.mark.needs("root", "systemctl", "unshare", "nsenter", "dpkg", "redis-server"),
     pytest.mark.timeout(300),
 ]
-GOAL = 1.3
-"""Times as long as Python itself, at most."""
+MAX_RATIO = 1.3
+"""The maximum duration, as a multiple of Python's startup time."""
 MEASURE = """\
 import json, statistics, subprocess, time
 commands = {
@@ -30,14 +30,16 @@ for turn in range(220):
         taken[name].append(time.perf_counter_ns() - began)
 print(json.dumps({name: statistics.quantiles(times[20:], n=10)[0] / 1e6 for name, times in taken.items()}))
 """
-"""They take turns, and the fastest tenth counts, so what else the machine does matters little."""
+"""The commands alternate and the 10th percentile counts, so other load on the machine matters little."""
 
 
-def test_a_user_asks_as_fast_as_python_starts(node: Machine, figures: Callable[[str], None]) -> None:
-    """In the environment that cron gives, and compared with the package's own Python, which loads nothing."""
+def test_is_leader_takes_little_longer_than_python_startup(
+    node: Machine, figures: Callable[[str], None]
+) -> None:
+    """It runs in cron's environment. The baseline is the package's own Python with an empty program."""
     lead(node)
     node.write(f"{SHARED}/measure.py", MEASURE)
-    told = json.loads(node.do(f"/usr/bin/python3 {SHARED}/measure.py", user="nobody", within_s=200))
-    ratio = told["leader"] / told["python"]
-    figures(f"is-leader {told['leader']:.2f} ms, Python alone {told['python']:.2f} ms: {ratio:.2f} times")
-    assert ratio < GOAL
+    ms = json.loads(node.do(f"/usr/bin/python3 {SHARED}/measure.py", user="nobody", within_s=200))
+    ratio = ms["leader"] / ms["python"]
+    figures(f"is-leader {ms['leader']:.2f} ms, Python alone {ms['python']:.2f} ms: {ratio:.2f} times")
+    assert ratio < MAX_RATIO

@@ -23,7 +23,9 @@ def test_cron_stops_before_the_agent_and_has_less_cpu_weight(node: Machine) -> N
     assert [node.shown(unit, "CPUWeight") for unit in ("leader", "leader-redis")] == ["1000", "1000"]
 
 
-def test_a_burst_of_jobs_costs_no_leadership(node: Machine, figures: Callable[[str], None]) -> None:
+def test_job_burst_runs_each_job_once_and_keeps_leadership(
+    node: Machine, figures: Callable[[str], None]
+) -> None:
     """Real cron starts them all in one second, at the default lease; each runs once, in the same term."""
     configure(node)
     node.do(f"sed -i /^lease/d {FILE}; systemctl start leader; leader wait --timeout 50s")

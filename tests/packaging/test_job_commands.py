@@ -38,7 +38,7 @@ def comparable(output: str) -> list[str]:
     return [line for line in output.splitlines() if not line.startswith("LEADER_TICK=")]
 
 
-def test_a_manual_run_matches_a_run_by_cron(node: Machine) -> None:
+def test_manual_job_run_matches_cron_run(node: Machine) -> None:
     """The user, directory, environment and input are equal, whether root or the line's user starts it."""
     lead(node, '[jobs]\nusers = ["daemon"]\nkeep_output = true\n')
     node.write("/etc/environment", 'SITE="a b"\nGREETING=overridden\nPATH=/opt/bin:/usr/bin:/bin\n')
@@ -46,7 +46,9 @@ def test_a_manual_run_matches_a_run_by_cron(node: Machine) -> None:
     node.write("/run/probe", CRONTAB)
     node.do("crontab -u daemon /run/probe; rm -f /run/crond.reboot; systemd-run --unit=test-cron cron -f")
     scheduled = until(lambda: node.run("leader job logs probe").output, "cron has run the line", 60)
-    until(lambda: "crontabs/daemon" in node.run("leader job run probe").complaint, "it is scanned", 60)
+    until(
+        lambda: "crontabs/daemon" in node.run("leader job run probe").complaint, "the crontab is scanned", 60
+    )
     for user in ("root", "daemon"):
         manual = node.run("SECRET=1 leader job run probe", user)
         assert (manual.code, comparable(manual.output)) == (3, comparable(scheduled)), manual.complaint

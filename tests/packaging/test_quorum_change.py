@@ -67,10 +67,10 @@ def timed(node: Machine, command: str) -> str:
     return f"{(now_ns() - started) // SECOND_NS} s"
 
 
-def test_growing_and_changing_the_lease_take_one_command_each(
+def test_adding_servers_and_changing_lease_take_one_command_each(
     deb: Path, figures: Callable[[str], None]
 ) -> None:
-    """New machines are joined on the way. The local machine may be listed too."""
+    """The command also joins the new machines. The local machine may be listed too."""
     with ssh_machines(deb, 5) as nodes:
         first = nodes[0]
         first.do(f"leader setup {ADDRESSES[0]} && leader wait --timeout 30s")
@@ -85,8 +85,8 @@ def test_growing_and_changing_the_lease_take_one_command_each(
         assert not nodes[4].says("cat /etc/leader/password", user="nobody")
 
 
-def test_mistakes_and_kills_leave_a_working_cluster(deb: Path) -> None:
-    """The only server moves to another machine, so the two lists share nothing."""
+def test_refused_and_killed_quorum_changes_leave_cluster_working(deb: Path) -> None:
+    """The only server moves to another machine, so the old and new server lists are disjoint."""
     with ssh_machines(deb, 3) as nodes:
         first, second, third = nodes
         move = servers(2) + ssh(2)
@@ -144,7 +144,7 @@ def test_mistakes_and_kills_leave_a_working_cluster(deb: Path) -> None:
             assert_state(nodes, generation=3, count=1)
 
 
-def test_growing_without_ssh_then_replacing_a_dead_server(deb: Path, figures: Callable[[str], None]) -> None:
+def test_quorum_grows_without_ssh_and_replaces_dead_server(deb: Path, figures: Callable[[str], None]) -> None:
     """The only node keeps its configuration until the new servers have joined with a token."""
     with ssh_machines(deb, 4) as machines:
         *nodes, spare = machines
@@ -155,7 +155,10 @@ def test_growing_without_ssh_then_replacing_a_dead_server(deb: Path, figures: Ca
             join(node, nodes[0].do(f"{grow} --token"))
         assert "run the same command on web2, web3" in nodes[0].run(grow, within_s=TIMEOUT_S).complaint
         join(nodes[1], token_of(nodes[0]))
-        until(lambda: "node web2: runs generation 3" in nodes[2].run("leader quorum").output, "web2 follows")
+        until(
+            lambda: "node web2: runs generation 3" in nodes[2].run("leader quorum").output,
+            "web2 runs generation 3",
+        )
         nodes[2].do(grow, within_s=TIMEOUT_S)
         assert_state(nodes, generation=3, count=3)
 

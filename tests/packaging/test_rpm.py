@@ -42,7 +42,7 @@ def test_rpm_has_valid_digests_and_dependencies(rpm: Path) -> None:
 
 
 def test_rpm_is_installed_upgraded_while_leading_and_erased(rpm: Path) -> None:
-    """Its own scripts make the user, keep the leadership, and leave the configuration at the end."""
+    """Its scriptlets create the user, keep leadership on upgrade, and keep the configuration on erase."""
     with installed(rpm) as booted:
         assert booted.do("id -un leader; id -gn leader") == "leader\nleader"
         assert booted.do("systemd-analyze --man=no verify leader.service") == ""
@@ -50,7 +50,7 @@ def test_rpm_is_installed_upgraded_while_leading_and_erased(rpm: Path) -> None:
         before = term(booted)
         booted.do(f"rpm --upgrade --force --nodeps {SHARED}/leader.rpm")
         until(lambda: booted.log("leader").count("agent starts") == 2, "the agent reloads")
-        until(lambda: booted.says("leader is-leader"), "it answers")
+        until(lambda: booted.says("leader is-leader"), "the reloaded agent leads")
         assert term(booted) == before
         booted.do("rpm --erase leader")
         assert "cause=released" in booted.log("leader")

@@ -27,7 +27,7 @@ def inventory(node: Machine) -> dict[str, Any]:
     return status | document["inventories"].get(status["inventory"], {})
 
 
-def test_a_users_crontab_is_scanned_without_privileges_for_the_agent(node: Machine) -> None:
+def test_scanner_reads_user_crontab_for_unprivileged_agent(node: Machine) -> None:
     """Without the scanner's socket the inventory is incomplete, and the doctor's remedy completes it."""
     lead(node, '[jobs]\nusers = ["daemon"]\n')
     assert until(lambda: inventory(node)["inventory"], "the first scan ends", 60)

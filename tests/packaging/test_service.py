@@ -1,4 +1,4 @@
-"""The agent as a service of systemd: a real one, as the first process of a machine of its own."""
+"""The agent as a systemd service, with real systemd as PID 1 of an isolated machine."""
 
 import re
 import signal
@@ -20,18 +20,18 @@ DROP_INS = "/usr/share/doc/leader/examples/systemd"
 
 
 def main_pid(node: Machine) -> int:
-    """The agent's process, as the machine counts."""
+    """Return the agent's PID in the machine's PID namespace."""
     return int(node.shown("leader", "MainPID"))
 
 
 def drop_in(node: Machine, text: str) -> None:
-    """Change the service for the tests that follow, until it is changed again."""
+    """Override service settings until the next call, also for later tests."""
     node.write("/etc/systemd/system/leader.service.d/test.conf", f"[Service]\n{text}\n")
     node.do("systemctl daemon-reload")
 
 
-def test_units_are_free_of_complaints(node: Machine) -> None:
-    """As systemd itself reads them, with the programs that they name installed."""
+def test_units_pass_systemd_analyze_verify(node: Machine) -> None:
+    """The programs that the units refer to are installed first."""
     units = "leader.service leader-redis.service leader-contend@default.service leader-held@default.service"
     examples = "health-check.timer health-check.service report.timer report.service worker.service"
     node.do(f"cd {DROP_INS}; cp {examples} /etc/systemd/system/")
@@ -41,15 +41,15 @@ def test_units_are_free_of_complaints(node: Machine) -> None:
     assert (checked.code, checked.output, checked.complaint) == (0, "", "")
 
 
-def test_service_is_little_exposed(node: Machine) -> None:
-    """By systemd's own measure, from 0 to 10, as the guide has it."""
+def test_service_exposure_score_matches_guide(node: Machine) -> None:
+    """The score, from 0 to 10, comes from `systemd-analyze security`."""
     measured = node.do("systemd-analyze security --offline=yes /lib/systemd/system/leader.service")
     (exposure,) = re.findall(r"Overall exposure level for leader.service: (\S+)", measured)
     assert f"rates the service {exposure} of 10" in " ".join(all_pages_text().split())
 
 
-def test_without_a_configuration_the_service_is_enabled_and_does_not_start(node: Machine) -> None:
-    """And that is no failure."""
+def test_service_without_config_is_enabled_but_does_not_start(node: Machine) -> None:
+    """An unmet start condition leaves the unit inactive, not failed."""
     node.do(f"rm -f {FILE}; systemctl start leader")
     assert node.do("systemctl is-enabled leader") == "enabled"
     assert (node.shown("leader", "ActiveState"), node.shown("leader", "ConditionResult")) == (
@@ -58,11 +58,11 @@ def test_without_a_configuration_the_service_is_enabled_and_does_not_start(node:
     )
 
 
-def test_a_broken_configuration_is_not_tried_again_and_again(node: Machine) -> None:
-    """The agent says what is wrong, and systemd leaves it there."""
+def test_service_with_invalid_config_fails_without_restart(node: Machine) -> None:
+    """The agent logs the error and exits with status 78, which systemd does not retry."""
     configure(node, "nonsense = 1\n")
     assert node.run("systemctl start leader").code != 0
-    until(lambda: node.shown("leader", "ActiveState") == "failed", "it has failed")
+    until(lambda: node.shown("leader", "ActiveState") == "failed", "the service has failed")
     assert (node.shown("leader", "ExecMainStatus"), node.shown("leader", "NRestarts")) == ("78", "0")
     assert "quorum.nonsense" in node.log("leader")
     node.do("systemctl reset-failed leader")
@@ -86,50 +86,50 @@ def test_failing_agent_does_not_block_cron(node: Machine) -> None:
 
 
 def test_started_service_is_ready_when_its_socket_answers(node: Machine) -> None:
-    """Type=notify: `systemctl start` returns then, and tells who the agent is."""
+    """With Type=notify, `systemctl start` waits for the socket. The status text names node and cluster."""
     configure(node)
     node.do("systemctl start leader; leader status --json")
     assert node.shown("leader", "StatusText") == "node machine of cluster test"
-    until(lambda: node.says("leader is-leader"), "it leads")
+    until(lambda: node.says("leader is-leader"), "the node leads")
 
 
-def test_killed_agent_comes_back_and_leads_on(node: Machine) -> None:
-    """It resumes its lease, from what the runtime directory remembers."""
+def test_killed_agent_restarts_and_keeps_its_term(node: Machine) -> None:
+    """It resumes its lease from the state in the runtime directory."""
     lead(node)
     before, process = term(node), main_pid(node)
     node.do("systemctl kill --kill-whom=main --signal=KILL leader")
-    until(lambda: main_pid(node) not in {0, process}, "another process")
-    until(lambda: node.says("leader is-leader"), "it leads again")
+    until(lambda: main_pid(node) not in {0, process}, "the agent has a new PID")
+    until(lambda: node.says("leader is-leader"), "the node leads again")
     assert term(node) == before
 
 
-def test_hung_agent_is_ended_and_started_again(node: Machine) -> None:
-    """By the service manager's watchdog."""
+def test_hung_agent_is_restarted_by_systemd_watchdog(node: Machine) -> None:
+    """SIGSTOP stops the agent's watchdog notifications."""
     drop_in(node, "WatchdogSec=1s")
     lead(node)
     process = main_pid(node)
     node.do(f"kill -{signal.SIGSTOP} {process}")
-    until(lambda: main_pid(node) not in {0, process}, "another process")
-    until(lambda: node.says("leader is-leader"), "it leads again")
+    until(lambda: main_pid(node) not in {0, process}, "the agent has a new PID")
+    until(lambda: node.says("leader is-leader"), "the node leads again")
     assert node.shown("leader", "NRestarts") != "0"
     drop_in(node, "")
 
 
 def test_reload_keeps_process_and_leadership(node: Machine) -> None:
-    """The agent executes itself again, with the lease kept, and is ready when `systemctl reload` returns."""
+    """The agent re-executes itself and keeps its lease."""
     lead(node)
     before, process = term(node), main_pid(node)
     starts = node.log("leader").count("agent starts")
     configure(node, "[fitness]\nmax_load_per_cpu = 1000.0\n")
     node.do("systemctl reload leader")
-    until(lambda: node.log("leader").count("agent starts") == starts + 1, "it has started again")
-    until(lambda: node.shown("leader", "ActiveState") == "active", "it has reloaded")
+    until(lambda: node.log("leader").count("agent starts") == starts + 1, "the agent has re-executed itself")
+    until(lambda: node.shown("leader", "ActiveState") == "active", "the reload has finished")
     assert node.says("leader is-leader")
     assert (term(node), main_pid(node)) == (before, process)
 
 
-def test_reload_of_a_broken_file_fails_in_sight_and_the_agent_goes_on(node: Machine) -> None:
-    """`systemctl reload` tells, with what the check said in the log."""
+def test_reload_with_invalid_config_fails_and_agent_keeps_leading(node: Machine) -> None:
+    """`systemctl reload` reports the failure, and the term does not change."""
     lead(node)
     before = term(node)
     configure(node, "nonsense = 1\n")
@@ -138,16 +138,16 @@ def test_reload_of_a_broken_file_fails_in_sight_and_the_agent_goes_on(node: Mach
     assert term(node) == before
 
 
-def test_runtime_directory_outlives_a_stop(node: Machine) -> None:
-    """What is remembered of held leases lies there (rule R5); at a stop the leadership is handed over."""
+def test_runtime_directory_survives_service_stop(node: Machine) -> None:
+    """It stores the state of held leases (rule R5). A stop hands over leadership."""
     lead(node)
     node.do("systemctl stop leader")
     assert node.shown("leader", "ExecMainStatus") == "0"
     assert node.says("test -d /run/leader -a -e /run/leader/lock")
 
 
-def test_peers_are_known_by_their_own_users(node: Machine) -> None:
-    """Root may pause the node, and so may a member of the group; another user may ask, and is refused."""
+def test_only_root_and_group_members_can_pause_node(node: Machine) -> None:
+    """The agent checks the socket peer's user. Other users may still read the status."""
     lead(node)
     node.do("leader pause; leader resume")
     assert node.says("leader status", user="nobody")
@@ -158,8 +158,8 @@ def test_peers_are_known_by_their_own_users(node: Machine) -> None:
     node.do("leader pause; leader resume", user="games")
 
 
-def test_group_of_the_socket_is_one_of_the_service(node: Machine) -> None:
-    """A socket for members alone: the agent's user has to be one, and is told so."""
+def test_socket_group_requires_agent_membership(node: Machine) -> None:
+    """The group gets access only if the agent's user is a member. Otherwise the agent logs the cause."""
     configure(node, '[api]\ngroup = "news"\nsocket_mode = "0660"\n')
     node.do(": > /var/log/leader.log; systemctl restart leader")
     assert "stays closed to the group news, which" in node.log("leader")
@@ -171,8 +171,8 @@ def test_group_of_the_socket_is_one_of_the_service(node: Machine) -> None:
     drop_in(node, "")
 
 
-def test_fitness_sees_the_whole_machine(node: Machine) -> None:
-    """Load and memory, processes of other users, and what is mounted after the agent's start."""
+def test_fitness_checks_see_whole_machine_from_sandbox(node: Machine) -> None:
+    """They see load, memory, other users' processes, and mounts added after the agent started."""
     more = """
 [fitness]
 interval = "1s"
@@ -186,38 +186,38 @@ required_mounts = ["/mnt"]
 """
     configure(node, more)
     node.do("systemctl restart leader")
-    until(lambda: "/mnt" in node.do("leader status default"), "it is unfit for want of the mount alone")
+    until(lambda: "/mnt" in node.do("leader status default"), "the status reports the missing mount")
     assert "redis-server" not in node.do("leader status default")
     node.do("mount -t tmpfs tmpfs /mnt")
-    until(lambda: node.says("leader is-leader"), "it is fit, and leads")
+    until(lambda: node.says("leader is-leader"), "the node is fit and leads")
     node.do("umount /mnt")
-    until(lambda: not node.says("leader is-leader"), "it is unfit again")
+    until(lambda: not node.says("leader is-leader"), "the node is unfit again")
 
 
 def test_password_comes_from_a_file_that_only_root_can_read(node: Machine) -> None:
-    """By systemd's credentials and the drop-in for them; the configuration does not name it."""
-    each = (
+    """A drop-in passes it as a systemd credential. The configuration does not name the file."""
+    set_password = (
         "for port in "
         + " ".join(map(str, PORTS))
         + "; do redis-cli -p $port {} config set requirepass '{}'; done"
     )
-    own = "/etc/systemd/system/leader.service.d"
-    node.do(each.format("", "open-sesame"))
+    drop_in_dir = "/etc/systemd/system/leader.service.d"
+    node.do(set_password.format("", "open-sesame"))
     node.write(PASSWORD, "open-sesame\n", 0o600)
-    node.do(f"mkdir -p {own}; cp {DROP_INS}/password.conf {own}")
+    node.do(f"mkdir -p {drop_in_dir}; cp {DROP_INS}/password.conf {drop_in_dir}")
     try:
         lead(node)
         assert not node.says(f"cat {PASSWORD}", user="leader")
         assert "open-sesame" not in node.log("leader")
     finally:
         node.do(
-            each.format("-a open-sesame", "")
-            + f"; rm {PASSWORD} {own}/password.conf; systemctl daemon-reload"
+            set_password.format("-a open-sesame", "")
+            + f"; rm {PASSWORD} {drop_in_dir}/password.conf; systemctl daemon-reload"
         )
 
 
-def test_answer_is_for_everyone_who_has_a_crontab(node: Machine) -> None:
-    """The socket is open to all users, by `leader` in the PATH that cron gives."""
+def test_any_user_can_run_is_leader_with_cron_path(node: Machine) -> None:
+    """The socket is open to all users, and `leader` is in cron's default PATH."""
     lead(node)
     node.do("PATH=/usr/bin:/bin leader is-leader", user="nobody")
     assert election_status(node)["leader"] == "machine"

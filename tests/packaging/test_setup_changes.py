@@ -42,7 +42,7 @@ def edit_step(node: Machine, **changes: object) -> str:
     return token_of(node)
 
 
-def test_a_mistyped_list_is_corrected_and_a_leaked_token_is_revoked(deb: Path) -> None:
+def test_setup_corrects_mistyped_server_list_and_revokes_leaked_token(deb: Path) -> None:
     """The machines use names, and map their own to 127.0.1.1 as Debian does."""
     with bare_machines(deb) as nodes:
         first, second, third = nodes
@@ -73,7 +73,9 @@ def test_a_mistyped_list_is_corrected_and_a_leaked_token_is_revoked(deb: Path) -
         for node in nodes:
             assert not old_secrets & set(node.do(secrets).splitlines())
         until(
-            lambda: all("3 of 3" in node.run("leader status").output for node in nodes), "all reconnect", 60
+            lambda: all("3 of 3" in node.run("leader status").output for node in nodes),
+            "all nodes reconnect",
+            60,
         )
         first.do(WAIT_FOR_LEADER)
         assert "".join(node.run(f"{daily}; cat /run/daily").output for node in nodes) == "ran\n"
@@ -89,7 +91,7 @@ def test_a_mistyped_list_is_corrected_and_a_leaked_token_is_revoked(deb: Path) -
         assert_refused(third, "leader setup web3", "have elected a leader")
 
 
-def test_a_member_takes_only_the_quorum_step_from_a_token(deb: Path) -> None:
+def test_rejoining_member_takes_only_quorum_step_from_token(deb: Path) -> None:
     """Older tokens change nothing, the last step waits for live nodes, and a stopped node catches up."""
     with bare_machines(deb) as nodes:
         first, second, third = nodes
@@ -106,7 +108,11 @@ def test_a_member_takes_only_the_quorum_step_from_a_token(deb: Path) -> None:
         first.do("leader setup")
         assert "moves to generation 2" in second.do(join_command(joint))
         until(lambda: "keeps generation 2" in second.run("leader quorum").output, "step 1 is stored", 60)
-        until(lambda: second.run("leader quorum").output.count(": runs generation 2") == 2, "both reload", 60)
+        until(
+            lambda: second.run("leader quorum").output.count(": runs generation 2") == 2,
+            "both nodes run generation 2",
+            60,
+        )
         final = edit_step(first, generation=3, previous=None)
         assert_refused(second, join_command(final), "web3 runs generation 1")
         third.do("systemctl stop leader")
@@ -123,8 +129,8 @@ def test_a_member_takes_only_the_quorum_step_from_a_token(deb: Path) -> None:
         assert_refused(third, join_command(original), "is outdated")
 
 
-def test_a_server_that_fails_only_as_a_service_fails_the_setup(deb: Path) -> None:
-    """Here the unit may open no socket. The cause is quoted from the journal."""
+def test_setup_fails_with_journal_excerpt_when_redis_service_fails(deb: Path) -> None:
+    """The server fails only under systemd, because an override forbids all sockets."""
     with bare_machines(deb, ADDRESSES[:1]) as (node,):
         node.write(
             "/etc/systemd/system/leader-redis.service.d/override.conf",

@@ -1,6 +1,6 @@
-"""The example of an auto scaling group: its user data sets up machines of their own, until a spot notice.
+"""The AWS auto scaling example: user data sets up the machines, and a spot notice causes a handover.
 
-All is real but what is Amazon's: the command `aws`, and the metadata service.
+Only the `aws` command and the instance metadata service are faked.
 """
 
 import json
@@ -55,13 +55,13 @@ PREPARE = """
 touch /var/lib/dpkg/info/awscli.list
 cat /root/awscli >>/var/lib/dpkg/status
 """
-"""There are no sources of packages: those that the user data wants are installed."""
+"""There is no package repository, so the packages that the user data needs must count as installed."""
 REDIS_HERE = "[Service]\nPrivateUsers=no\n"
-"""A machine of a test may not have namespaces of users, which the service of Redis wants."""
+"""A test machine may lack user namespaces, which the Redis unit requires by default."""
 
 
 class Node:
-    """A machine of the group, and what the metadata service says of it."""
+    """A machine of the auto scaling group, with its fake metadata service."""
 
     def __init__(self, booted: Machine, name: str) -> None:
         self.machine = booted
@@ -73,23 +73,23 @@ class Node:
         shutil.copy(SERVICE, booted.shared)
         booted.do("ip address add 169.254.169.254/32 dev lo")
         booted.do(f"systemd-run --unit metadata /usr/bin/python3 {SHARED}/{SERVICE.name} {SHARED}/facts")
-        until(lambda: booted.says("curl -s http://169.254.169.254/"), "the service answers")
+        until(lambda: booted.says("curl -s http://169.254.169.254/"), "the metadata service answers")
 
     def leads(self) -> bool:
-        """Whether its agent says so."""
+        """Return whether the agent reports that it leads."""
         try:
             return self.client.is_leader()
         except AgentUnreachable:
             return False
 
-    def is_to_be_taken_away(self) -> None:
-        """What the service says two minutes before."""
+    def send_spot_notice(self) -> None:
+        """Publish the spot interruption notice, which AWS sends two minutes before termination."""
         (self._facts / "spot" / "new").write_text(NOTICE)
         (self._facts / "spot" / "new").rename(self._facts / "spot" / "instance-action")
 
 
 def boot(booted: Machine, script: Path) -> None:
-    """Run user data as cloud-init does, with times that tests have."""
+    """Run user data as cloud-init does, with a shorter lease and timeout."""
     text = script.read_text()
     for old, new in SHORTER if script is NODE else ():
         assert old in text
@@ -100,7 +100,7 @@ def boot(booted: Machine, script: Path) -> None:
 
 @pytest.fixture
 def nodes(deb: Path) -> Iterator[list[Node]]:
-    """Three Redis servers and two nodes, each a machine that its user data has set up."""
+    """Three Redis servers and two nodes, each on a machine set up by its user data."""
     with ExitStack() as stack:
         machines = [stack.enter_context(machine()) for _ in (*SERVERS, *NODES)]
         stack.enter_context(connected([booted.first for booted in machines], [*SERVERS, *NODES]))
@@ -124,9 +124,9 @@ def leader(nodes: list[Node]) -> Node | None:
 
 
 @pytest.mark.slow
-def test_nodes_that_come_and_go_hand_over_before_they_go(nodes: list[Node]) -> None:
-    """At a spot notice, where a job that does not end is stopped, and the node rests; and at a shutdown."""
-    first = until(lambda: leader(nodes), "one leads")
+def test_leader_hands_over_on_spot_notice_and_on_shutdown(nodes: list[Node]) -> None:
+    """A spot notice also stops a long-running job and pauses the node."""
+    first = until(lambda: leader(nodes), "a node leads")
     (other,) = [node for node in nodes if node is not first]
     codes = {
         finding["code"]
@@ -137,30 +137,30 @@ def test_nodes_that_come_and_go_hand_over_before_they_go(nodes: list[Node]) -> N
 
     first.machine.do("systemd-run --unit job leader run -- sleep 1000")
     until(first.client.work, "the job runs")
-    first.is_to_be_taken_away()
-    until(other.leads, "the other one leads")
-    until(lambda: "this node is paused" in first.machine.log("leader-spot"), "it does not come back")
+    first.send_spot_notice()
+    until(other.leads, "the other node leads")
+    until(lambda: "this node is paused" in first.machine.log("leader-spot"), "the interrupted node is paused")
     assert f"hands over: {NOTICE}" in first.machine.log("leader-spot")
     assert first.machine.shown("job", "ExecMainStatus") == str(STOPPED)
 
     first.machine.do("leader resume")
     other.machine.run("systemctl poweroff")
-    until(first.leads, "the first one leads again")
-    until(lambda: other.name not in known(first), "the other one is forgotten")
+    until(first.leads, "the first node leads again")
+    until(lambda: other.name not in known_nodes(first), "the stopped node is no longer listed")
 
 
-def known(node: Node) -> set[str]:
-    """The nodes that a node knows."""
+def known_nodes(node: Node) -> set[str]:
+    """Return the node names in this node's status."""
     return {entry["name"] for entry in json.loads(node.machine.do("leader status --json"))["nodes"]}
 
 
-def test_the_servers_of_the_example_give_agents_the_rights_that_they_need() -> None:
-    """No more, and no fewer."""
+def test_example_redis_servers_grant_exactly_the_minimal_acl() -> None:
+    """Agents get the permissions that they need, and no others."""
     assert f" {MINIMAL_ACL.format(cluster='prod')}\n" in REDIS.read_text()
 
 
-def test_shellcheck_has_nothing_to_say_of_the_scripts_that_user_data_writes() -> None:
-    """Those within are not seen from outside."""
+def test_scripts_embedded_in_user_data_pass_shellcheck() -> None:
+    """Shellcheck does not check here-documents, so the scripts are extracted first."""
     scripts = re.findall(r"<<'END'\n(#!/bin/sh\n.*?\n)END\n", NODE.read_text(), re.DOTALL)
     assert len(scripts) == 2
     for script in scripts:
