@@ -1,5 +1,6 @@
 """The released versions, installed from the project's own history."""
 
+import json
 import subprocess
 import sys
 import sysconfig
@@ -7,12 +8,19 @@ import tarfile
 from dataclasses import dataclass
 from pathlib import Path
 
+import jsonschema
 import pytest
 
 from tests.e2e.installed import install
 from tests.support.node import PROJECT
 
-RELEASES = ("7558f05", "c08ba84")
+VERSIONS = {"7558f05": "0.1.0", "c08ba84": "0.1.0", "f38bcfb": "0.2.0"}
+"""The version number of each released commit, oldest first."""
+RELEASES = tuple(VERSIONS)
+RELEASES_WITH_SETUP = RELEASES[RELEASES.index("c08ba84") :]
+"""The releases that have `leader setup` and join tokens."""
+RELEASES_WITH_RECORDS = RELEASES[RELEASES.index("f38bcfb") :]
+"""The releases that have shared records, inventories and cron failover."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,9 +46,20 @@ class Release:
         version = f"python{sys.version_info.major}.{sys.version_info.minor}"
         return self.programs.parent / "lib" / version / "site-packages"
 
+    def check_schema(self, document: object, name: str) -> None:
+        """Validate a JSON document against the release's schema, but allow further keys."""
+        schema = json.loads((self.source / f"leader/manual/schemas/{name}.json").read_text())
+        jsonschema.validate(document, _allow_further_keys(schema))
 
-def install_release(directory: Path, commit: str) -> Release:
-    """Install a release from git history, reusing the test environment's dependencies."""
+
+def _allow_further_keys(schema: object) -> object:
+    if isinstance(schema, dict):
+        return {k: _allow_further_keys(v) for k, v in schema.items() if k != "additionalProperties"}
+    return [_allow_further_keys(item) for item in schema] if isinstance(schema, list) else schema
+
+
+def extract_release(directory: Path, commit: str) -> Path:
+    """Extract a release's source tree from git history, and return its path."""
     archive, source = directory / "source.tar", directory / "source"
     command = ["git", "archive", "--output", str(archive), commit]
     done = subprocess.run(command, cwd=PROJECT, capture_output=True, text=True, check=False)
@@ -48,6 +67,12 @@ def install_release(directory: Path, commit: str) -> Release:
         pytest.skip(f"needs the history down to {commit} (git fetch --unshallow): {done.stderr.strip()}")
     with tarfile.open(archive) as packed:
         packed.extractall(source, filter="data")
+    return source
+
+
+def install_release(directory: Path, commit: str) -> Release:
+    """Install a release from git history, reusing the test environment's dependencies."""
+    source = extract_release(directory, commit)
     release = Release(source, install(directory / "installed", source))
     (release.library / "dependencies.pth").write_text(sysconfig.get_path("purelib"))
     return release

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.released import install_release
+from tests.e2e.released import RELEASES_WITH_RECORDS, install_release
 from tests.support import schemas
 from tests.support.agents import term_of
 from tests.support.cron_cluster import CronCluster, CronNode, RecordedRun, cron_cluster, needs_cron_cluster
@@ -242,7 +242,7 @@ def test_other_work_keeps_the_leader_and_is_reported() -> None:
 
 
 def test_an_older_candidate_causes_an_alert_instead_of_flapping(tmp_path: Path) -> None:
-    """A released agent would hand the leadership straight back. It moves once that agent is gone."""
+    """A 0.1 agent would hand the leadership straight back. It moves once that agent is gone."""
     release = install_release(tmp_path, "c08ba84")
     with ranked_cluster() as cluster:
         cluster.nodes["b"].program = release.command
@@ -254,3 +254,18 @@ def test_an_older_candidate_causes_an_alert_instead_of_flapping(tmp_path: Path) 
         assert term_of(a) == term
         b.stop()
         until(c.leads, "c takes over", 2 * HANDOVER_S)
+
+
+@pytest.mark.parametrize("commit", RELEASES_WITH_RECORDS)
+def test_cron_failover_works_to_and_from_a_released_agent(commit: str, tmp_path: Path) -> None:
+    """Each version reads the other's cron readiness and its reason for the hand-over."""
+    release = install_release(tmp_path, commit)
+    with ranked_cluster() as cluster:
+        cluster.nodes["b"].program = release.command
+        a, b, c = start(cluster)
+        a.stop_cron()
+        until(b.leads, "the released agent takes over", 2 * HANDOVER_S)
+        wait_for_status(b, NO_DAEMON)
+        b.stop_cron()
+        until(c.leads, "the released agent hands over", 2 * HANDOVER_S)
+        wait_for_status(c, "cron is not running on b")

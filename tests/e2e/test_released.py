@@ -14,11 +14,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-import jsonschema
 import pytest
 
 from leader import __version__
-from tests.e2e.released import RELEASES, Release, install_release
+from tests.e2e.released import RELEASES, RELEASES_WITH_RECORDS, Release, install_release
+from tests.samples.stored import SAMPLES
 from tests.support.agents import PROJECT, Cluster, Node, Settings, quorum_of, short_directory, term_of
 from tests.support.polling import WAIT_TIMEOUT_S, until
 from tests.support.watch import LeaderMonitor
@@ -74,7 +74,24 @@ listen = "127.0.0.1:8009"
 group = "root"
 socket_mode = "0600"
 """
-"""Every key, with a value that is not its default."""
+"""Every key of the first release, with a value that is not its default."""
+
+LATER_CONFIGURATION = """
+cluster = "main"
+[node]
+name = "web-1"
+observer = true
+[quorum]
+instances = ["rediss://10.0.0.11"]
+tls = {{ pinned_file = "{certificate}" }}
+[elections.default]
+follow_cron = false
+[jobs]
+users = ["nobody"]
+on_trouble = ["page"]
+keep_output = true
+"""
+"""The keys that were added up to version 0.2."""
 
 ENVIRONMENT = {
     "LEADER_CLUSTER": "other",
@@ -226,6 +243,19 @@ def test_a_released_configuration_means_the_same(
     assert merged(now, was) == now
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("commit", RELEASES_WITH_RECORDS)
+def test_later_configuration_keys_mean_the_same(commit: str, tmp_path: Path) -> None:
+    """The first release rejects these keys."""
+    file = tmp_path / "leader.toml"
+    file.write_text(LATER_CONFIGURATION.format(certificate=SAMPLES / commit / "setup/server.pem"))
+    show = ("config", "show", "--config", str(file))
+    was = tomllib.loads(output_of([*install_release(tmp_path, commit).command, *show]))
+    now = tomllib.loads(output_of([*TODAY, *show], PYTHONPATH=str(PROJECT)))
+    assert merged(now, was) == now
+    assert now["jobs"]["users"] == ["nobody"]
+
+
 def merged(base: dict[str, Any], over: dict[str, Any]) -> dict[str, Any]:
     """The base, with all that the other one says."""
     return base | {
@@ -348,16 +378,8 @@ def see_what_was_kept(release: Release, leader: Node, paused: Node, term: int) -
         command: json.loads(do(leader, TODAY, command, "--json")) for command in ("status", "history", "jobs")
     }
     for command, document in told.items():
-        schema = json.loads((release.source / f"leader/manual/schemas/{command}.json").read_text())
-        jsonschema.validate(document, open_to_more(schema))
+        release.check_schema(document, command)
     assert term in [leadership["term"] for leadership in told["history"]["leaderships"]]
     jobs = {entry["job"]: [run["state"] for run in entry["runs"]] for entry in told["jobs"]["jobs"]}
     assert jobs["written"] == ["done"]
     assert paused.status()["pause"]["reason"] == "for the upgrade"
-
-
-def open_to_more(schema: object) -> object:
-    """The same schema, for documents that may have further keys."""
-    if isinstance(schema, dict):
-        return {key: open_to_more(value) for key, value in schema.items() if key != "additionalProperties"}
-    return [open_to_more(one) for one in schema] if isinstance(schema, list) else schema

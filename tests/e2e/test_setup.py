@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.released import install_release
+from tests.e2e.released import RELEASES_WITH_SETUP, install_release
 from tests.support.node import PROJECT
 from tests.support.shell import Shell, network, shells
 
@@ -125,9 +125,10 @@ def test_own_addresses_are_recognised_under_nonlocal_bind(nodes: list[Shell]) ->
 
 @pytest.mark.slow
 @pytest.mark.needs("git")
-def test_tokens_work_between_versions(nodes: list[Shell], tmp_path: Path) -> None:
+@pytest.mark.parametrize("commit", RELEASES_WITH_SETUP)
+def test_tokens_work_between_versions(nodes: list[Shell], commit: str, tmp_path: Path) -> None:
     """Each version joins with the other's token, and this one takes over the released version's files."""
-    (released,) = install_release(tmp_path, "c08ba84").command
+    (released,) = install_release(tmp_path, commit).command
     first, second = nodes
     for creator, joiner in ((released, "leader"), ("leader", released)):
         assert first.run(f"rm -f /etc/leader/*; {creator} setup {ADDRESS}").code == 0

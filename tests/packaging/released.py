@@ -1,21 +1,30 @@
-"""The Debian package of the last release, reassembled from the project's history.
-
-Its code, launchers, units and package scripts are the released ones. The bundled libraries and documentation
-are today's, because that release had no lock file and its build needs a tool that is no longer installed.
-"""
+"""The packages of released versions, made from the project's history."""
 
 import shutil
+import sys
 from pathlib import Path
 
 from tests.e2e.installed import run
-from tests.e2e.released import RELEASES, install_release
+from tests.e2e.released import VERSIONS, extract_release
 
-VERSION = "0.1.0"
+REASSEMBLED_RELEASE = "c08ba84"
+"""This release had no lock file, and its build needs a tool that is no longer installed."""
 
 
-def build_released_deb(current: Path, directory: Path) -> Path:
-    """Replace this project's files in the current package with the released ones."""
-    source = install_release(directory, RELEASES[-1]).source
+def build_released_package(commit: str, current: Path, directory: Path) -> Path:
+    """Build a release's package, of the same kind as the `current` package."""
+    source = extract_release(directory, commit)
+    if commit == REASSEMBLED_RELEASE:
+        return _reassemble_deb(source, current, directory)
+    kind, output = current.suffix.removeprefix("."), directory / "packages"
+    run([sys.executable, "packaging/build.py", kind, "--to", str(output), "--compression=none"], source)
+    (package,) = output.glob(f"*.{kind}")
+    return package
+
+
+def _reassemble_deb(source: Path, current: Path, directory: Path) -> Path:
+    """Put the released code, launchers, units and scripts into the current package, beside its libraries."""
+    version = VERSIONS[REASSEMBLED_RELEASE]
     root = directory / "root"
     run(["dpkg-deb", "--raw-extract", str(current), str(root)])
     (code,) = root.glob("usr/lib/leader/lib/*/site-packages/leader")
@@ -29,7 +38,7 @@ def build_released_deb(current: Path, directory: Path) -> Path:
     for name in ("postinst", "prerm", "postrm"):
         shutil.copyfile(source / "packaging/package/deb" / name, root / "DEBIAN" / name)
     (root / "DEBIAN/md5sums").unlink()
-    run(["sed", "-i", f"s/^Version: .*/Version: {VERSION}-1/", str(root / "DEBIAN/control")])
+    run(["sed", "-i", f"s/^Version: .*/Version: {version}-1/", str(root / "DEBIAN/control")])
     package = directory / "released.deb"
     run(["dpkg-deb", "-Znone", "--root-owner-group", "--build", str(root), str(package)])
     return package

@@ -7,9 +7,10 @@ from pathlib import Path
 import pytest
 
 from leader import __version__
+from tests.e2e.released import RELEASES_WITH_RECORDS, VERSIONS
 from tests.packaging.installed import FILE, INSTALLER, term
 from tests.packaging.machine import SHARED, Machine, machine
-from tests.packaging.released import VERSION, build_released_deb
+from tests.packaging.released import REASSEMBLED_RELEASE, build_released_package
 from tests.support.polling import until
 
 pytestmark = [
@@ -19,6 +20,7 @@ pytestmark = [
 ]
 UNITS = ("leader", "leader-redis", "leader-scan.socket", "leader-contend@default")
 REMOVE = {".deb": "dpkg --remove leader", ".rpm": "rpm --erase leader"}
+REPLACE = {".deb": "dpkg --install", ".rpm": "rpm --upgrade --oldpackage --nodeps"}
 GUARDED = {
     "/etc/cron.d/report": "0 0 1 1 * root /usr/bin/leader is-leader && report --key=s3cret\n",
     "/etc/cron.daily/backup": "#!/bin/sh\nleader once backup -- true\n",
@@ -43,10 +45,10 @@ def package(request: pytest.FixtureRequest) -> Path:
     return request.getfixturevalue(request.param)
 
 
-def install(host: Machine, package: Path) -> str:
+def install(host: Machine, package: Path, commands: dict[str, str] = INSTALLER) -> str:
     """Install a package and return all output."""
     shutil.copy(package, host.shared)
-    return host.do(f"{INSTALLER[package.suffix]} {SHARED}/{package.name} 2>&1", within_s=180)
+    return host.do(f"{commands[package.suffix]} {SHARED}/{package.name} 2>&1", within_s=180)
 
 
 def active_units(host: Machine) -> tuple[str, ...]:
@@ -90,15 +92,16 @@ def test_removal_names_guarded_crontabs(host: Machine, package: Path) -> None:
     assert host.do(f"cat {' '.join(GUARDED)}") == "".join(GUARDED.values()).strip()
 
 
-def test_upgrade_from_the_last_release_and_back(host: Machine, deb: Path, tmp_path: Path) -> None:
+def test_upgrade_from_version_0_1_and_back(host: Machine, deb: Path, tmp_path: Path) -> None:
     """The term and the Redis server survive both ways, also with a key that the release does not know."""
-    released = build_released_deb(deb, tmp_path)
+    released = build_released_package(REASSEMBLED_RELEASE, deb, tmp_path)
+    old_version = VERSIONS[REASSEMBLED_RELEASE]
     install(host, released)
     host.do("leader setup 10.0.0.11 && systemctl enable --now leader-contend@default")
-    wait_for_leader(host, VERSION)
+    wait_for_leader(host, old_version)
     before = term(host), host.shown("leader-redis", "MainPID")
 
-    for package, version in ((deb, __version__), (released, VERSION), (deb, __version__)):
+    for package, version in ((deb, __version__), (released, old_version), (deb, __version__)):
         assert ("leader: " in install(host, package)) == (package == released)
         wait_for_leader(host, version)
         assert (term(host), host.shown("leader-redis", "MainPID")) == before
@@ -111,12 +114,35 @@ def test_upgrade_from_the_last_release_and_back(host: Machine, deb: Path, tmp_pa
     assert host.says("leader is-leader")
     assert "keep_output" in host.run("leader config check").complaint
     host.do(f"sed -i /keep_output/d {FILE}; systemctl reload leader")
-    wait_for_leader(host, VERSION)
+    wait_for_leader(host, old_version)
     assert term(host) == before[0]
 
     install(host, deb)
     host.do("dpkg --purge leader")
     assert host.do("find /etc/systemd /etc /run /var/lib /usr/lib -maxdepth 3 -name 'leader*'") == ""
+
+
+@pytest.mark.parametrize("commit", RELEASES_WITH_RECORDS)
+def test_upgrade_and_downgrade_keep_the_term_and_the_job_records(
+    host: Machine, package: Path, commit: str, tmp_path: Path
+) -> None:
+    """The release's package comes from its own build script, with its own locked libraries."""
+    released = build_released_package(commit, package, tmp_path)
+    install(host, released)
+    host.do("leader setup 10.0.0.11 && systemctl enable --now leader-contend@default")
+    wait_for_leader(host, VERSIONS[commit])
+    assert host.run("leader once backup -c 'echo no such table; exit 3'").code == 3
+    host.do("leader job disable backup")
+    before = term(host), host.shown("leader-redis", "MainPID")
+
+    for target, version in ((package, __version__), (released, VERSIONS[commit]), (package, __version__)):
+        install(host, target, REPLACE)
+        wait_for_leader(host, version)
+        assert (term(host), host.shown("leader-redis", "MainPID")) == before
+        assert host.do("systemctl --failed --no-legend") == ""
+        assert active_units(host) == UNITS
+        assert "no such table" in host.do("leader job logs backup")
+        assert host.do("leader once backup --gap 1ms -- echo ran 2>/dev/null") == "", "the job is disabled"
 
 
 @pytest.mark.parametrize(

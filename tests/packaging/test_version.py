@@ -10,11 +10,18 @@ import pytest
 from leader import __version__
 from packaging.version import Version
 from tests.e2e.installed import PROJECT, build_wheel, run
+from tests.e2e.released import VERSIONS
 
 pytestmark = pytest.mark.needs("git")
 FIRST = f"{__version__}.post20300131235959"
 SECOND = f"{__version__}.post20300201000000"
-ASCENDING = [("0.1.0", __version__), (__version__, FIRST), (FIRST, SECOND), ("1.0.0.post2030", "1.0.1")]
+ASCENDING = [
+    *((f"{version}.post20300131235959", __version__) for version in sorted(set(VERSIONS.values()))),
+    (__version__, FIRST),
+    (FIRST, SECOND),
+    ("1.0.0.post2030", "1.0.1"),
+]
+"""Pairs of an older and a newer version. Every build of a released version is older than this one."""
 
 
 def commit(repository: Path, time: str) -> None:

@@ -4,7 +4,21 @@ from dataclasses import fields
 
 import pytest
 
-from leader.base.snapshot import (
+from leader.agent.history import LeadershipHistoryEntry, StallHistoryEntry
+from leader.agent.pause import NodePause
+from leader.config.model import JobsConfig, TlsConfig, WatchdogMode
+from leader.doctor import DoctorFinding, FindingSeverity
+from leader.instances.error_replies import RedisProblemKind
+from leader.instances.node_entry import NodeRegistryEntry, PublishedLeadershipEndCause
+from leader.protocol.calls import LeaseState, LeaseVerdict
+from leader.protocol.cron_readiness import CronHandoverBlockReason, CronReadiness
+from leader.protocol.events import LeadershipEndCause, LeaseClaimBlockReason
+from leader.protocol.inventory import CronGuardCommand
+from leader.protocol.notification_policy import AlertResolution
+from leader.protocol.problems import ProblemKind
+from leader.protocol.resume import LeaseResumeScope
+from leader.protocol.runs import RunOperationVerdict, RunState
+from leader.protocol.snapshot import (
     ClusterStatusView,
     ElectionRole,
     ElectionView,
@@ -78,6 +92,13 @@ VALUES = {
     LeaseVerdict: "observed granted changed not-released term-too-low not-holder other-configuration",
     LeadershipEndCause: "released handed-over preempted paused unfit unguarded observes quorum-lost "
     "frozen clock-jumped expired unseen",
+    CronReadiness: "ready unknown no-lines no-daemon silent",
+    CronHandoverBlockReason: "operator hooks guard external-jobs older-node rate-limit no-successor",
+    CronGuardCommand: "is-leader once leader-once",
+    AlertResolution: "recovered cleared removed",
+    ProblemKind: "no-majority no-leader leader-not-ready server-down paused unfit barred undelivered "
+    "failed stopped interrupted missed stuck lost-runs cron-down drift crontab user-refused "
+    "storage job-limit incident uncertain-runs no-jobs",
     LeaseClaimBlockReason: "other-configuration two-servers",
     RedisProblemKind: "not-authenticated wrong-password no-password-set no-permission protected "
     "replica loading busy out-of-memory cannot-save too-few-replicas cluster "

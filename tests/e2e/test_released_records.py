@@ -1,0 +1,176 @@
+"""Job records, inventories and alerts in a cluster of one released agent and one current agent."""
+
+import json
+from collections.abc import Iterator
+
+import pytest
+
+from leader import __version__
+from tests.e2e.released import RELEASES_WITH_RECORDS, Release, install_release
+from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
+from tests.support.example_jobs import install_crontab
+from tests.support.inventories import inventory_of
+from tests.support.job_api import request, run_job, status_of
+from tests.support.polling import until
+from tests.support.receivers import Receiver, receiver, start_with_short_minutes
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.needs("git", "root", "curl"),
+    pytest.mark.xdist_group("released-records"),
+    pytest.mark.timeout(240),
+]
+both_directions = pytest.mark.parametrize("names", [("old", "new"), ("new", "old")], ids="-to-".join)
+
+
+@pytest.fixture(scope="module", params=RELEASES_WITH_RECORDS)
+def release(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Release:
+    """Install each release that has shared records."""
+    return install_release(tmp_path_factory.mktemp("released"), request.param)
+
+
+@pytest.fixture
+def pager() -> Iterator[Receiver]:
+    """Provide a receiver for notifications."""
+    with receiver() as started:
+        yield started
+
+
+@pytest.fixture
+def cluster(release: Release, pager: Receiver) -> Iterator[Cluster]:
+    """Provide the nodes `old` and `new`, whose agents have not started."""
+    command = f'curl -fsS --data-raw "$LEADER_TEXT" {pager.url}'
+    jobs = f"[jobs]\nkeep_output = true\non_trouble = {json.dumps([command])}"
+    with (
+        quorum_of(3) as quorum,
+        short_directory() as directory,
+        Cluster(directory, Settings(quorum.urls, "4s", more=jobs), "", quorum) as cluster,
+    ):
+        cluster.add("new")
+        # Unlike `Node.program`, this also selects the release in `start_with_short_minutes`.
+        cluster.add("old").environment |= {"PYTHONPATH": str(release.library), "PYTHONSAFEPATH": "1"}
+        yield cluster
+
+
+def output_of(node: Node, *arguments: str, code: int = 0) -> str:
+    """Run the node's version of `leader`, check its exit code and return its output."""
+    result = node.run(*arguments)
+    assert result.code == code, result
+    return result.output
+
+
+def hand_over(cluster: Cluster, successor: Node) -> None:
+    """Make `successor` the leader, after checking that the agents really run different versions."""
+    leader = cluster.settle()
+    assert cluster.nodes["old"].status()["version"] != cluster.nodes["new"].status()["version"] == __version__
+    if leader is not successor:
+        output_of(leader, "step-down", "--to", successor.name)
+    until(successor.leads, f"{successor} leads")
+
+
+def create_records(node: Node) -> None:
+    """Leave a failed job with output, a job within its gap and a disabled job."""
+    output_of(node, "once", "backup", "-c", "echo no such table; exit 3", code=3)
+    output_of(node, "once", "daily", "--gap", "24h", "--", "true")
+    output_of(node, "job", "disable", "backup", "--reason", "under repair")
+
+
+def assert_records_apply(node: Node) -> None:
+    """Check on the leader that the records of `create_records` are shown and obeyed."""
+    until(lambda: status_of(node, "backup").get("disabled"), f"{node} has the records")
+    backup = status_of(node, "backup")
+    assert (backup["failure"]["code"], backup["disabled"]["reason"]) == (3, "under repair")
+    assert "no such table" in output_of(node, "job", "logs", "backup")
+    assert output_of(node, "once", "backup", "--gap", "1ms", "--", "echo", "ran") == ""
+    assert output_of(node, "once", "daily", "--gap", "24h", "--", "echo", "ran") == ""
+
+
+@both_directions
+def test_job_records_apply_on_the_other_version(cluster: Cluster, names: tuple[str, str]) -> None:
+    """Neither version counts the other as outdated, so both allow job control."""
+    writer, reader = (cluster.nodes[name] for name in names)
+    hand_over(cluster, writer)
+    create_records(writer)
+    hand_over(cluster, reader)
+    assert_records_apply(reader)
+    output_of(reader, "job", "enable", "backup")
+    until(lambda: status_of(writer, "backup")["disabled"] is None, f"{writer} sees the job enabled")
+    assert request(reader, "/v1/job-status")[1]["outdated_nodes"] == []
+
+
+@both_directions
+def test_state_directory_opens_in_the_other_version(cluster: Cluster, names: tuple[str, str]) -> None:
+    """The servers lose their data, so the records can only come from the disk."""
+    node, other = (cluster.nodes[name] for name in names)
+    node.start()
+    until(node.leads, f"{node} leads")
+    create_records(node)
+    assert node.stop() == 0
+    for index in range(3):
+        cluster.quorum.restart(index, keep_data=False)
+    node.environment = other.environment
+    node.start()
+    until(node.leads, "the other version leads")
+    assert_records_apply(node)
+
+
+@both_directions
+def test_job_commands_work_against_the_other_versions_agent(cluster: Cluster, names: tuple[str, str]) -> None:
+    """That is the state between replacing the files and reloading the agent."""
+    node, other = (cluster.nodes[name] for name in names)
+    node.start()
+    until(node.leads, f"{node} leads")
+    node.environment = other.environment
+    create_records(node)
+    assert_records_apply(node)
+    assert "failed" in output_of(node, "jobs", "backup")
+    assert "daily" in output_of(node, "jobs")
+    output_of(node, "config", "test-alert")
+
+
+def test_job_documents_match_the_released_schemas(cluster: Cluster, release: Release) -> None:
+    """These documents are newer than the ones that test_released.py checks."""
+    node = cluster.nodes["new"]
+    install_crontab(node, "0 3 29 2 * root leader once backup -- true\n")
+    node.start()
+    until(node.leads, f"{node} leads")
+    inventory_of(node)
+    create_records(node)
+    run_job(node, "pay", 3)
+    for name in ("job-status", "inventory", "problems", "uncertain-runs"):
+        release.check_schema(request(node, f"/v1/{name}")[1], name)
+    release.check_schema(request(node, "/v1/job-status/backup")[1], "job-status")
+
+
+def test_each_version_reads_the_others_inventory(cluster: Cluster) -> None:
+    """The crontabs differ, so each agent must fetch the other's inventory from the servers."""
+    for node in cluster.nodes.values():
+        install_crontab(node, f"0 3 29 2 * root leader once only-{node} -- true\n")
+    cluster.settle()
+    for node in cluster.nodes.values():
+        (other,) = cluster.others(node)
+        (line,) = inventory_of(node, seen_by=other)["lines"]
+        (own,) = inventory_of(node)["lines"]
+        assert line["job"] == f"only-{node}"
+        assert line == own
+
+
+@both_directions
+def test_alert_is_resolved_but_not_repeated_by_the_other_version(
+    cluster: Cluster, pager: Receiver, names: tuple[str, str]
+) -> None:
+    """The leader sends the notifications, so the sender changes between the failure and the recovery."""
+    first, second = (cluster.nodes[name] for name in names)
+    for node in (first, second):
+        start_with_short_minutes(node, 3)
+    hand_over(cluster, first)
+    run_job(first, "pay", 3)
+    # Delivery is at least once: until the next sender has the record of it, a repeat would be correct.
+    records = second.state / "records-test.log"
+    until(lambda: records.exists() and '"deliveries":{"' in records.read_text(), "the delivery is recorded")
+    hand_over(cluster, second)
+    run_job(second, "pay")
+    until(lambda: "pay has recovered" in pager.heard[-1], "the recovery arrives", 60)
+    alert, recovery = pager.heard
+    assert f"pay failed on {first}" in alert
+    assert "failed on" not in recovery

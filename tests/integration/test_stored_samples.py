@@ -1,0 +1,149 @@
+"""A real agent starts on the stored data of each release, and answers as the released agent did.
+
+The agent and its Redis server run on a clock that is set relative to the samples, whatever today's date is.
+"""
+
+import shutil
+from collections.abc import Iterator
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+import pytest
+import redis
+
+from leader.clock import wall_ms
+from leader.protocol.schedule import YEAR_MS
+from tests.chaos.clocks import WallClock, compiled_shim
+from tests.e2e.released import RELEASES_WITH_RECORDS
+from tests.samples.stored import SAMPLES, read_json, without_new_keys
+from tests.support.agents import CLUSTER, Cluster, Node, Settings, quorum_of, short_directory
+from tests.support.job_api import operate, request
+from tests.support.polling import until
+
+pytestmark = [pytest.mark.needs("gcc"), pytest.mark.parametrize("commit", RELEASES_WITH_RECORDS)]
+CRONTAB_KEYS = ("lines", "removed")
+"""The parts of a job's status that come from the inventories, which only the Redis servers store."""
+
+
+@pytest.fixture
+def age_ms() -> int:
+    """The time since the samples were recorded. Tests override it by parametrization."""
+    return 0
+
+
+@pytest.fixture
+def cluster(commit: str, age_ms: int, tmp_path: Path) -> Iterator[Cluster]:
+    """Provide an empty Redis server, the samples' node a and a new node d. No agent has started."""
+    recorded_ms = read_json(commit, "api.json")["/v1/job-status/backup"]["now_ms"]
+    clock = WallClock(tmp_path / "clock", compiled_shim(tmp_path))
+    clock.set_ahead((recorded_ms + age_ms - wall_ms()) / 1000)
+    with ExitStack() as stack:
+        # The server expires node entries by its own clock. No other process may inherit these variables.
+        with pytest.MonkeyPatch.context() as patch:
+            for name, value in clock.environment.items():
+                patch.setenv(name, value)
+            quorum = stack.enter_context(quorum_of(1))
+        elections = {"default": 100, "reports": 100}
+        settings = Settings(quorum.urls, "4s", elections, "[jobs]\nkeep_output = true")
+        cluster = stack.enter_context(Cluster(stack.enter_context(short_directory()), settings, "", quorum))
+        for name in "ad":
+            # In `Node.environment` they would have no effect, because a forked process loads no library.
+            cluster.add(name).entrance = ("env", *map("=".join, clock.environment.items()))
+        yield cluster
+
+
+@pytest.fixture
+def server(cluster: Cluster) -> Iterator[redis.Redis]:
+    """Connect to the Redis server."""
+    with redis.Redis.from_url(cluster.quorum.urls[0], decode_responses=True) as client:
+        yield client
+
+
+def start_on_state_directory(cluster: Cluster, commit: str) -> Node:
+    """Start node a on a copy of its stored state directory."""
+    node = cluster.nodes["a"]
+    shutil.copytree(SAMPLES / commit / "state", node.state)
+    node.state.chmod(0o755)  # the agent refuses a directory that the checkout's umask left group-writable
+    node.start()
+    return node
+
+
+def without_keys(document: Any, *keys: str) -> Any:
+    """Return a JSON document without these keys, at any depth."""
+    if isinstance(document, dict):
+        return {key: without_keys(value, *keys) for key, value in document.items() if key not in keys}
+    return [without_keys(item, *keys) for item in document] if isinstance(document, list) else document
+
+
+def assert_same(actual: Any, released: Any, *ignored: str) -> None:
+    """Compare two responses, except for the next run times, which move with the clock."""
+    expected = without_keys(released, "next_run_ms", *ignored)
+    assert without_new_keys(actual, expected) == expected
+
+
+def assert_jobs_as_released(node: Node, commit: str, *, has_inventories: bool) -> None:
+    """Check each job's status and runs, and the stored output, against the released agent's responses."""
+    responses, ignored = read_json(commit, "api.json"), () if has_inventories else CRONTAB_KEYS
+    statuses = {path: body["jobs"] for path, body in responses.items() if path.startswith("/v1/job-status/")}
+    for path, jobs in statuses.items():
+        # A job without records is known only from the inventories.
+        if has_inventories or any(job["runs"] or job["disabled"] for job in jobs):
+            assert_same(request(node, path)[1]["jobs"], jobs, *ignored)
+    assert_same(operate(node, "backup", "logs"), responses["/v1/jobs/backup/logs"])
+    assert request(node, "/v1/job-status")[1]["storage_problem"] == ""
+
+
+def wait_for_stored_records(server: redis.Redis, commit: str) -> None:
+    """Wait until the server has every record of the samples, unchanged."""
+    stored = read_json(commit, "redis.json")
+    for name in ("records", "record-stamps"):
+        key, expected = f"leader:{CLUSTER}:{name}", stored[name].items()
+        until(
+            lambda key=key, expected=expected: server.hgetall(key).items() >= expected, f"{key} is restored"
+        )
+
+
+def test_agent_opens_a_released_state_directory(cluster: Cluster, server: redis.Redis, commit: str) -> None:
+    """It shows the jobs, leaderships and uncertain runs, and restores the empty server."""
+    node, responses = start_on_state_directory(cluster, commit), read_json(commit, "api.json")
+    wait_for_stored_records(server, commit)
+    assert_jobs_as_released(node, commit, has_inventories=False)
+    assert_same(request(node, "/v1/uncertain-runs")[1], responses["/v1/uncertain-runs"])
+    ended = [entry for entry in responses["/v1/history"]["leaderships"] if entry["ended"]]
+    leaderships = request(node, "/v1/history")[1]["leaderships"]
+    by_term = {(entry["election"], entry["term"]): entry for entry in leaderships}
+    assert_same([by_term[entry["election"], entry["term"]] for entry in ended], ended)
+    assert "unfit" in [entry["cause"] for entry in ended]
+
+
+def test_new_agent_opens_released_redis_data(cluster: Cluster, server: redis.Redis, commit: str) -> None:
+    """It shows the jobs and each node's crontab lines, and saves every record to its empty disk."""
+    hashes, node = read_json(commit, "redis.json"), cluster.nodes["d"]
+    for name, values in hashes.items():
+        server.hset(f"leader:{CLUSTER}:{name}", mapping=values)
+    node.start()
+    file, stamps = node.state / f"records-{CLUSTER}.log", hashes["record-stamps"]
+    lines = {f"{path} {stamps[path]} {text}" for path, text in hashes["records"].items()}
+    until(lambda: file.exists() and lines <= set(file.read_text().splitlines()), "all records are saved")
+
+    def inventories() -> dict[str, Any]:
+        return request(node, "/v1/inventory")[1]
+
+    until(lambda: inventories()["inventories"].keys() >= hashes["inventories"].keys(), "all are fetched")
+    released = read_json(commit, "api.json")["/v1/inventory"]
+    assert_same(inventories()["inventories"], released["inventories"])
+    assert_same([entry for entry in inventories()["nodes"] if entry["name"] != "d"], released["nodes"])
+    assert_jobs_as_released(node, commit, has_inventories=True)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("age_ms", [10 * YEAR_MS], ids=["ten-years"])
+def test_old_records_still_apply(cluster: Cluster, server: redis.Redis, commit: str) -> None:
+    """No record is lost to its age. Only the job that was disabled for an hour runs again."""
+    node = start_on_state_directory(cluster, commit)
+    wait_for_stored_records(server, commit)
+    until(node.leads, "the agent leads")
+    # A claim carries its caller's time, so it must come from a process on the node's clock.
+    results = [node.run("once", job, "--", "echo", "ran") for job in ("archive", "import")]
+    assert [(result.code, result.output) for result in results] == [(0, ""), (0, "ran\n")]

@@ -1,0 +1,205 @@
+"""Record the stored formats of a release by running its own programs. Needs root and takes six minutes.
+
+    python -m tests.samples.generate COMMIT
+
+First add the commit to `VERSIONS` in tests/e2e/released.py. If the release has a new format, extend the
+scenario here and the assertions in tests/unit/test_stored_formats.py and
+tests/integration/test_stored_samples.py.
+"""
+
+import argparse
+import json
+import signal
+from contextlib import ExitStack
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import redis
+
+from tests.e2e.released import RELEASES_WITH_RECORDS, RELEASES_WITH_SETUP, Release, install_release
+from tests.samples.stored import BOOT_ID, PASSWORD, SAMPLES, SERVER_ADDRESS
+from tests.support.agents import CLUSTER, Node, Settings, quorum_of, short_directory
+from tests.support.cron_cluster import MINUTE_S, CronCluster, CronNode
+from tests.support.inventories import CrontabTree, inventory_of
+from tests.support.job_api import operate, request
+from tests.support.polling import until
+from tests.support.shell import network, shells
+
+HASHES = ("records", "record-stamps", "inventories", "inventory-index", "nodes", "about", "jobs")
+JOBS_SECTION = '[jobs]\nkeep_output = true\non_trouble = ["true"]'
+COMMON_CRONTAB = """\
+0 3 29 2 * root leader once backup -- true
+5 3 29 2 * root leader once export -- true
+10 3 29 2 * root leader once sync -- true
+15 3 29 2 * root leader once archive -- true
+20 3 29 2 * root leader once import -- true
+25 3 29 2 * root leader once cleanup --election reports -- true
+SHELL=/usr/bin/leader-once
+30 3 29 2 * root /bin/true --nightly
+"""
+"""Lines that are due only on leap days, so that the generator decides when these jobs run."""
+CRONTABS = {
+    "a": f"""\
+* * * * * root leader once minutely -- true
+* * * * * root leader is-leader && /bin/true
+{COMMON_CRONTAB}""",
+    "b": COMMON_CRONTAB,
+}
+"""Each node's /etc/cron.d/jobs. Only node a has lines that are due, so only its cron can fall silent."""
+OBSERVER_CRONTAB = """\
+15,45 9-17 1 * 1-5 nobody leader once invoices -- true
+@daily root leader once $JOB -- true
+"""
+AWAITED_RECORDS = ('"is_closed":true', '[["minutely",', '"kind":"missed"')
+"""Parts of the records that take minutes to appear: a closed alert, a deferred run and a missed run."""
+STEP_TIMEOUT_S = 300
+
+COMMANDS = (
+    (0, "once", "backup", "--gap", "1ms", "-c", "true"),
+    (3, "once", "backup", "--gap", "1ms", "-c", r"printf 'no such table\n\033[0m'; exit 3"),
+    (4, "once", "export", "-c", "seq 2000; exit 4"),
+    (0, "job", "clear", "export"),
+    (5, "once", "sync", "-c", "exit 5"),
+    (0, "job", "run", "sync"),
+    (0, "once", "archive", "--gap", "1ms", "-c", "true"),
+    (0, "job", "disable", "archive", "--reason", "moving the storage"),
+    (0, "once", "archive", "--gap", "1ms", "-c", "true"),
+    (0, "job", "disable", "import", "--for", "1h"),
+    (0, "job", "disable", "backup"),
+    (0, "job", "enable", "backup"),
+    (0, "once", "cleanup", "--election", "reports", "-c", "true"),
+)
+"""The expected exit code and the arguments of each command that the leader runs."""
+
+
+def main() -> None:
+    """Write the samples of one release into a new directory."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
+    parser.add_argument("commit", choices=RELEASES_WITH_SETUP)
+    commit = parser.parse_args().commit
+    if (SAMPLES / commit).exists():
+        parser.error(f"{commit} already has samples, which must not change")
+    with short_directory() as directory:
+        release = install_release(directory, commit)
+        files = record_setup(release, directory)
+        if commit in RELEASES_WITH_RECORDS:
+            files |= record_cluster(release)
+    for name, text in files.items():
+        path = SAMPLES / commit / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text)
+
+
+def record_setup(release: Release, directory: Path) -> dict[str, str]:
+    """Create a cluster with `leader setup`, and return its files and join token without their secrets."""
+    (leader,) = release.command
+    with network([SERVER_ADDRESS]) as keeper, shells(keeper, ["a"], directory) as (shell,):
+
+        def output_of(script: str) -> str:
+            output, code = shell.run(script)
+            assert code == 0, output
+            return output
+
+        output_of(f"rm -rf /etc/leader; mkdir /etc/leader; {leader} setup {SERVER_ADDRESS}")
+        output_of(f"printf {PASSWORD} > /etc/leader/password")
+        output_of("sed -i '/BEGIN PRIVATE/,/END PRIVATE/d' /etc/leader/server.pem")
+        names = output_of("ls /etc/leader").split()
+        files = {f"setup/{name}": output_of(f"cat /etc/leader/{name}") for name in names}
+        return files | {"setup/token": output_of(f"{leader} setup --token")}
+
+
+def record_cluster(release: Release) -> dict[str, str]:
+    """Take two released agents through jobs, alerts and a cron failover, and return their stored data."""
+    with ExitStack() as stack:
+        # Node entries list the servers' addresses, which for Unix sockets would be local paths.
+        quorum = stack.enter_context(quorum_of(3, transport="tcp"))
+        settings = Settings(quorum.urls, "10s", {"default": 200, "reports": 200}, JOBS_SECTION)
+        cluster = stack.enter_context(CronCluster(stack.enter_context(short_directory()), settings, quorum))
+        a, b = cluster.add("a"), cluster.add("b", replace(settings, elections={"default": 100}))
+        for node in (a, b):
+            node.program = release.command
+            node.write_crontab(CRONTABS[node.name])
+        cluster.start(minute_in_s=50)
+        a.signal_cron(signal.SIGSTOP)
+        if b.leads():
+            run(b, 0, "step-down", "--to", "a")
+        until(lambda: a.leads() and a.leads("reports"), "a leads both elections")
+        for command in COMMANDS:
+            run(a, *command)
+        assert a.shell(f"{release.programs}/leader-once -c '/bin/true --nightly'").code == 0
+        fail_over_and_back(a, b)
+        server = stack.enter_context(redis.Redis.from_url(quorum.urls[0], decode_responses=True))
+        for text in AWAITED_RECORDS:
+            until(lambda text=text: text in record_file(a), f"a stores {text}", STEP_TIMEOUT_S, poll_s=1)
+        observer = Node("c", cluster.directory, replace(settings, elections={"default": 0}), cluster.group)
+        stack.callback(observer.kill)
+        start_observer(observer, release)
+        inventory_of(observer, seen_by=a)
+        return until(lambda: read_consistent_files(a, server), "the records stop changing", poll_s=1)
+
+
+def run(node: Node, expected_code: int, *arguments: str) -> None:
+    """Run a released command and check its exit code."""
+    result = node.run(*arguments)
+    assert result.code == expected_code, (arguments, result)
+
+
+def fail_over_and_back(a: CronNode, b: CronNode) -> None:
+    """Give each field of the cron failover state on a, whose cron hangs, a value other than its default."""
+    until(b.leads, "b takes over from the silent cron", STEP_TIMEOUT_S)
+    until(lambda: request(a, "/v1/uncertain-runs")[1]["reports"], "a reports the run that may be lost")
+    # The choice pins the term only if b already knows of the fault.
+    until(lambda: any("did not start" in node["reason"] for node in b.status()["nodes"]), "b sees the fault")
+    # A run that is due while the leader lacks its line is deferred in the schedule check, not missed.
+    minute = b.time() // MINUTE_S
+    until(lambda: (b.time() - 5) // MINUTE_S > minute, "a minute begins while b leads", STEP_TIMEOUT_S)
+    run(b, 0, "step-down", "--to", "a")
+    until(a.leads, "a leads by the operator's choice")
+    run(a, 0, "once", "timer", "-c", "true")
+
+
+def start_observer(node: Node, release: Release) -> None:
+    """Start a node whose inventory has a time zone with offset changes, a finding and a scan error."""
+    tree = CrontabTree(node.directory / "root")
+    (tree.root / "etc/localtime").symlink_to("/usr/share/zoneinfo/Europe/Berlin")
+    tree.write(f"PATH={release.programs}:/usr/bin:/bin\nLEADER_SOCKET={node.socket}\n{OBSERVER_CRONTAB}")
+    node.program, node.environment = release.command, {"LEADER_CRON_ROOT": str(tree.root)}
+    node.start()
+
+
+def record_file(node: Node) -> str:
+    """Return the text of a node's file of shared records."""
+    return (node.state / f"records-{CLUSTER}.log").read_text()
+
+
+def read_consistent_files(node: Node, server: redis.Redis) -> dict[str, str] | None:
+    """Return the sample files, or None unless the disk, the server and the API show the same records."""
+    before = record_file(node)
+    responses = read_responses(node)
+    hashes = {name: server.hgetall(f"leader:{CLUSTER}:{name}") for name in HASHES}
+    state = {f"state/{file.name}": file.read_text() for file in node.state.iterdir() if file.suffix}
+    stamps = dict(line.split()[:2] for line in before.splitlines())
+    if stamps != hashes["record-stamps"] or record_file(node) != before:
+        return None
+    memory = (node.directory / "cron-memory.json").read_text()
+    return state | {
+        "runtime/cron-memory.json": memory.replace(json.loads(memory)["boot"], BOOT_ID),
+        "redis.json": json.dumps(hashes, indent=1, sort_keys=True) + "\n",
+        "api.json": json.dumps(responses, indent=1) + "\n",
+    }
+
+
+def read_responses(node: Node) -> dict[str, Any]:
+    """Return the agent's responses about jobs, crontabs and past events, by request path."""
+    jobs = [job["job"] for job in request(node, "/v1/job-status")[1]["jobs"]]
+    paths = ["/v1/inventory", "/v1/history", "/v1/uncertain-runs", *(f"/v1/job-status/{job}" for job in jobs)]
+    responses = {}
+    for path in paths:
+        status, responses[path] = request(node, path)
+        assert status == 200, (path, responses[path])
+    return responses | {"/v1/jobs/backup/logs": operate(node, "backup", "logs")}
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,34 @@
+"""The location and layout of the stored samples, which `generate.py` records from released programs.
+
+Each release has a directory that is named after its commit. Never edit or regenerate a committed one.
+
+    setup/       the files of `leader setup` and their join token
+    state/       the state directory of node a
+    runtime/     the cron failover state in the runtime directory of node a
+    redis.json   the hashes of one Redis server, without the lease and the quorum configuration
+    api.json     the released agent's responses about this data, by request path
+"""
+
+import json
+from pathlib import Path
+from typing import Any
+
+SAMPLES = Path(__file__).parent
+BOOT_ID = "00000000-0000-0000-0000-000000000000"
+"""Replaces the boot id of the machine that generated the samples."""
+PASSWORD = "sample-password"
+SERVER_ADDRESS = "10.0.0.11"
+
+
+def read_json(commit: str, name: str) -> Any:
+    """Parse one of a release's sample files."""
+    return json.loads((SAMPLES / commit / name).read_text())
+
+
+def without_new_keys(actual: Any, stored: Any) -> Any:
+    """Return `actual` without the keys that `stored` lacks, at any depth, since a format may gain keys."""
+    if isinstance(actual, dict) and isinstance(stored, dict):
+        return {key: without_new_keys(value, stored[key]) for key, value in actual.items() if key in stored}
+    if isinstance(actual, list) and isinstance(stored, list) and len(actual) == len(stored):
+        return list(map(without_new_keys, actual, stored))
+    return actual
