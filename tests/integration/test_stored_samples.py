@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 import redis
 
-from leader.clock import wall_ms
-from leader.protocol.schedule import YEAR_MS
+from leader.base.clock import wall_ms
+from leader.inventory.schedule import YEAR_MS
 from tests.chaos.clocks import WallClock, compiled_shim
 from tests.e2e.released import RELEASES_WITH_RECORDS
 from tests.samples.stored import SAMPLES, read_json, without_new_keys

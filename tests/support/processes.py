@@ -24,8 +24,8 @@ from leader.cli.main import COMMANDS, QUICK
 from tests.support.polling import WAIT_TIMEOUT_S
 
 PROJECT = Path(__file__).resolve().parents[2]
-STARTUP_VARIABLES = re.compile("PYTHON|LC_|LANG")
-"""Prefixes of variables that Python reads at startup, too early for a forked process to apply them."""
+STARTUP_VARIABLES = re.compile("PYTHON|LC_|LANG|LD_")
+"""Prefixes of variables that Python or the loader reads at startup, too early for a forked process to apply them."""
 
 get_context("forkserver").set_forkserver_preload(
     [

@@ -4,21 +4,9 @@ from dataclasses import fields
 
 import pytest
 
-from leader.agent.history import LeadershipHistoryEntry, StallHistoryEntry
-from leader.agent.pause import NodePause
-from leader.config.model import JobsConfig, TlsConfig, WatchdogMode
-from leader.doctor import DoctorFinding, FindingSeverity
-from leader.instances.error_replies import RedisProblemKind
-from leader.instances.node_entry import NodeRegistryEntry, PublishedLeadershipEndCause
-from leader.protocol.calls import LeaseState, LeaseVerdict
-from leader.protocol.cron_readiness import CronHandoverBlockReason, CronReadiness
-from leader.protocol.events import LeadershipEndCause, LeaseClaimBlockReason
-from leader.protocol.inventory import CronGuardCommand
-from leader.protocol.notification_policy import AlertResolution
-from leader.protocol.problems import ProblemKind
-from leader.protocol.resume import LeaseResumeScope
-from leader.protocol.runs import RunOperationVerdict, RunState
-from leader.protocol.snapshot import (
+from leader.alerts.notification_policy import AlertResolution
+from leader.alerts.problems import ProblemKind
+from leader.base.snapshot import (
     ClusterStatusView,
     ElectionRole,
     ElectionView,
@@ -37,10 +25,12 @@ from leader.protocol.snapshot import (
 from leader.claims.runs import RunOperationVerdict, RunState
 from leader.claims.tick_claim import JobClaimDecision
 from leader.config.model import JobsConfig, TlsConfig, WatchdogMode
+from leader.cron_failover.readiness import CronHandoverBlockReason, CronReadiness
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.election.rules.calls import LeaseState, LeaseVerdict
 from leader.election.rules.events import LeadershipEndCause, LeaseClaimBlockReason
 from leader.election.rules.resume import LeaseResumeScope
+from leader.inventory.model import CronGuardCommand
 from leader.node.history import LeadershipHistoryEntry, StallHistoryEntry
 from leader.node.pause import NodePause
 from leader.node.registry_entry import NodeRegistryEntry, PublishedLeadershipEndCause

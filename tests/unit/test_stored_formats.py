@@ -11,20 +11,20 @@ from typing import Any
 
 import pytest
 
-from leader import clock
-from leader.agent import uncertain_runs
-from leader.agent.alert_records import ALERT_SCHEMA, BASELINE_SCHEMA, CHECKPOINT_SCHEMA
-from leader.agent.cron_memory_file import CronFailoverStateFile
-from leader.agent.job_records import DISABLE_SCHEMA, HISTORY_SCHEMA, OUTPUT_SCHEMA
-from leader.agent.notifications import AlertCommandRunner
-from leader.agent.record_file import ReplicatedRecordDiskCopy
-from leader.agent.record_table import ReplicatedRecordTable
-from leader.agent.store import TermStore
-from leader.instances import node_entry
-from leader.instances.inventory_wire import decode_inventory, digest_of, encode_inventory
-from leader.protocol.alert_engine import alert_key
-from leader.protocol.records import ReplicatedTableSchema, SharedRecord
-from leader.protocol.schedule import HOUR_MS, MINUTE_MS
+from leader.alerts.engine import alert_key
+from leader.alerts.notifications import AlertCommandRunner
+from leader.alerts.records import ALERT_SCHEMA, BASELINE_SCHEMA, CHECKPOINT_SCHEMA
+from leader.base import clock
+from leader.cron_failover import uncertain_run_recorder as uncertain_runs
+from leader.cron_failover.state_file import CronFailoverStateFile
+from leader.election.store import TermStore
+from leader.inventory.schedule import HOUR_MS, MINUTE_MS
+from leader.inventory.wire import decode_inventory, digest_of, encode_inventory
+from leader.job_history.records import DISABLE_SCHEMA, HISTORY_SCHEMA, OUTPUT_SCHEMA
+from leader.node import registry_entry as node_entry
+from leader.records.file import ReplicatedRecordDiskCopy
+from leader.records.model import ReplicatedTableSchema, SharedRecord
+from leader.records.table import ReplicatedRecordTable
 from leader.setup.files import staged_config
 from leader.setup.tokens import decode_token
 from tests.e2e.released import RELEASES_WITH_RECORDS, RELEASES_WITH_SETUP, VERSIONS

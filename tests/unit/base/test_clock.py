@@ -1,4 +1,4 @@
-"""`leader.clock`, the only module that reads clocks."""
+"""`leader.base.clock`, the only module that reads clocks."""
 
 import re
 import subprocess
