@@ -25,7 +25,7 @@ from tests.support.polling import WAIT_TIMEOUT_S
 
 PROJECT = Path(__file__).resolve().parents[2]
 STARTUP_VARIABLES = re.compile("PYTHON|LC_|LANG|LD_")
-"""Prefixes of variables that Python or the loader reads at startup, too early for a forked process to apply them."""
+"""Prefixes of variables that are read at startup, too early for a forked process to apply them."""
 
 get_context("forkserver").set_forkserver_preload(
     [
