@@ -30,7 +30,11 @@ def check_claim(
     `context` without this node's lease, which makes the attempt wait.
     """
     request = tick.request
-    if tick.decision is not None or tick.is_in_flight or store.get(request.job_key).find(request.nonce):
+    if tick.decision is not None or tick.is_in_flight:
+        return context
+    own = store.get(request.job_key).find(request.nonce)
+    # A call that is repeated after an agent restart may have been granted, but not if it was missed.
+    if own is not None and own.state != RunState.MISSED:
         return context
     if store.disable_of(request.job_key, request.tick_ms):
         tick.reject(JobClaimDecision.DISABLED)
@@ -38,7 +42,9 @@ def check_claim(
     if start := store.start_within_gap(request, tick.called_at):
         run = start.to_record(request.job_key)
         if not (request.reruns_interrupted and _is_interrupted(run, context)):
-            if cache.find(run) is None:  # the claim itself evaluates cached runs
+            cached = cache.find(run)
+            # The claim itself evaluates cached starts, but ignores a run that is still cached as missed.
+            if cached is None or not cached.run.state.is_start:
                 tick.reject(JobClaimDecision.TAKEN, run)
             return context
     if not request.overlaps and tick.has_read_majority():
