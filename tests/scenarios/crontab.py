@@ -2,9 +2,13 @@
 
 from dataclasses import dataclass, field
 
+from leader.claims.gap import MANUAL_NONCE_PREFIX
 from leader.election.rules.events import NS_PER_MS
-from tests.simulation.jobs_once import JOB, Once, Schedule
+from tests.simulation.jobs_history_agent import JobHistoryAgent
+from tests.simulation.jobs_once import JOB, ManualRun, Once, Schedule
+from tests.simulation.jobs_operator import disable_job, enable_job
 from tests.simulation.jobs_promises import SAMPLE_NS, TickChecker
+from tests.simulation.promises import InvariantViolation
 from tests.simulation.world import World
 
 
@@ -30,24 +34,63 @@ class Crontab:
             self.world.nodes[place].crash()
 
     def do_schedule(self, *options: str) -> None:
-        """Set the options of later `once` calls, in seconds: `schedule gap=45 wait=20 overlap=skip`."""
+        """Set the options of later `once` calls, in seconds: `schedule gap=45 wait=20 overlap=skip`.
+
+        `rerun=interrupted` stands for `--rerun-interrupted`.
+        """
         given = dict(option.split("=") for option in options)
         gap_ms, wait_ms = (int(float(given.get(name, "20")) * 1000) for name in ("gap", "wait"))
-        self.schedule = Schedule(60_000, gap_ms, wait_ms, overlaps=given.get("overlap") != "skip")
+        self.schedule = Schedule(60_000, gap_ms, wait_ms, given.get("overlap") != "skip", "rerun" in given)
 
     def do_once(self, name: str, tick: str, *rest: str) -> None:
         """Call `once` for a tick, with a job of 50 ms by default: `once A 1`, `once A 1 for 30 s`."""
         seconds = float(rest[1]) if rest else 0.05
         node = self.world.nodes[name]
         duration = int(seconds * 1000) * NS_PER_MS
-        once = Once(node, self.schedule, int(tick), self.promises, duration, nonce=f"{name}/{tick}")
+        separator = "-" if node.agent_type is JobHistoryAgent else "/"  # a history stores only valid names
+        nonce = f"{name}{separator}{tick}"
+        if nonce in self.promises.calls:
+            nonce += "-again"
+        once = Once(node, self.schedule, int(tick), self.promises, duration, nonce)
         once.lost_answers = 1.0
+        if once.tick not in self.promises.ticks:  # a tick's first call defines the time that the clocks show
+            for other in self.world.nodes.values():
+                other.cron_clock.offset_ms = once.tick * self.schedule.period_ms - once.began // NS_PER_MS
         if not self.onces:
             self._keep_sampling()
-        self.onces[once.nonce] = once
+        self.onces[f"{name}/{tick}"] = once
         node.jobs.append(once)
         self.promises.called(once)
+        self.promises.ticks[once.tick].leaders.add(self.world.leader())
         once.ask()
+
+    def do_keep_history(self) -> None:
+        """Make the nodes created later keep a job history, which can veto a start: `keep history`."""
+        self.world.agent_type = JobHistoryAgent
+
+    def do_manual(self, name: str, tick: str, _: str, seconds: str, __: str) -> None:
+        """Start a manual run at the time of a tick: `manual A 1 for 30 s`."""
+        node, duration = self.world.nodes[name], int(float(seconds) * 1000) * NS_PER_MS
+        run = ManualRun(
+            node, self.schedule, int(tick), self.promises, duration, f"{MANUAL_NONCE_PREFIX}{name}"
+        )
+        self.promises.calls[run.nonce] = run
+        node.jobs.append(run)
+        run.ask()
+
+    def do_disable(self, name: str, _: str = "until", tick: str = "") -> None:
+        """Disable the job on a node, for good or until a tick is due: `disable A`, `disable A until 2`."""
+        until_ms = int(tick) * self.schedule.period_ms if tick else None
+        disable_job(self.world.nodes[name], self.promises.vetoes, until_ms)
+
+    def do_enable(self, name: str) -> None:
+        """Enable the job on a node: `enable A`."""
+        enable_job(self.world.nodes[name], self.promises.vetoes)
+
+    def do_set_back(self, names: str, seconds: str, _: str) -> None:
+        """Set the wall clocks of nodes back: `set back A,B 60 s`."""
+        for name in names.split(","):
+            self.world.nodes[name].cron_clock.set_back_ms += int(seconds) * 1000
 
     def _keep_sampling(self) -> None:
         self.promises.sample()
@@ -64,8 +107,12 @@ class Crontab:
     def do_judge(self, tick: str, how: str = "") -> None:
         """Check that a tick whose calls have all ended was started, or a reason was reported: `judge 1`.
 
-        `judge 1 calm` declares that there was no fault, so the tick must have started.
+        `judge 1 calm` declares that there was no fault, so the tick must have started or been skipped.
+        `judge 1 runnable` declares that no reason to skip it is left either, so it must have started.
         """
+        if how == "runnable" and not self.promises.ticks[int(tick)].starts:
+            promise = "every tick"
+            raise InvariantViolation(promise, f"tick {tick} was not started although it was runnable")
         self.promises.ticks[int(tick)].is_calm = how == "calm"
         self.promises.judge(int(tick))
 

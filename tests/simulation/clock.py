@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from leader.election.rules.events import Instant
+from leader.election.rules.events import NS_PER_MS, Instant
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,3 +22,16 @@ class BootClock:
     def when(self, instant: Instant) -> int:
         """Return the earliest simulation time at which the clock reaches `instant`."""
         return -((self.offset - instant) * 1000 // self.rate)
+
+
+@dataclass(slots=True)
+class CronClock:
+    """The wall clock by which a host's cron calls jobs. Tick `n` is due when it shows `n` periods."""
+
+    offset_ms: int = 0
+    set_back_ms: int = 0
+    """How far the clock has been set back, so that later ticks show the times of earlier ones."""
+
+    def read_ms(self, true_ns: int) -> int:
+        """Return the clock's reading at a simulation time."""
+        return max(0, true_ns // NS_PER_MS + self.offset_ms - self.set_back_ms)

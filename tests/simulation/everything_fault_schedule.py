@@ -10,6 +10,8 @@ from tests.simulation.fault_schedule import FaultSimulation
 from tests.simulation.jobs_agent import JobAgent
 from tests.simulation.jobs_crontab import Crontab
 from tests.simulation.jobs_fault_schedule import FAULT_FREE_LEAD_NS
+from tests.simulation.jobs_history_agent import JobHistoryAgent
+from tests.simulation.jobs_operator import JobOperator, has_history
 from tests.simulation.jobs_parameters import ahead_ms, pick_schedule
 from tests.simulation.parameters import ADDRESS_FAULTS, SCRIPTED_FAULTS
 
@@ -22,6 +24,7 @@ class CombinedSimulation(FaultSimulation):
 
     def __init__(self, seed: int, *, keeps_log: bool = False, checks_deadline: bool = True) -> None:
         parts = Random(f"the parts of {seed}")
+        self._seed = seed
         self.crontab: Crontab | None = None
         self._calm_since: int | None = None
         """The start of the current uninterrupted fault-free period."""
@@ -37,7 +40,7 @@ class CombinedSimulation(FaultSimulation):
     def _put_up(self) -> None:
         if FAULTS_INCOMPATIBLE_WITH_TICKS.isdisjoint(self.climate.rates):
             self.crontab = self._draw_crontab()
-            self.world.agent_type = JobAgent
+            self.world.agent_type = JobHistoryAgent if has_history(self._seed) else JobAgent
             self._habits.strike_tick = self.faults.strike_before
         super()._put_up()
         if self.crontab is not None:
@@ -45,6 +48,8 @@ class CombinedSimulation(FaultSimulation):
                 server.on_ticks = self.crontab.promises.executed
             self.crontab.keep_planning(1)
             self.crontab.keep_sampling()
+            if has_history(self._seed):
+                JobOperator(self.crontab, self._seed).keep_disabling()
 
     def _draw_crontab(self) -> Crontab:
         climate, random = self.climate, self.random

@@ -4,7 +4,10 @@ from tests.simulation.jobs_parameters import ALL_FAULTS
 from tests.simulation.jobs_summary import TICKS_MUST_HAPPEN
 from tests.simulation.summary import CHANGES_MUST_HAPPEN, OPERATORS_MUST_HAPPEN
 
-JOB_ONLY_EVENT_PREFIXES = (*(f"fault: {fault}" for fault in ALL_FAULTS), "strike: flush", "a second start")
+JOB_ONLY_EVENT_PREFIXES = (
+    *(f"fault: {fault}" for fault in ALL_FAULTS),
+    *("strike: flush", "a second start", "operator: clocks set back"),
+)
 """Prefixes of events that are optional or specific to the job simulation."""
 
 EVERYTHING_MUST_HAPPEN = tuple(

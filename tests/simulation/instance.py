@@ -26,6 +26,7 @@ from leader.election.rules.calls import (
     ResumeLease,
     TakeLease,
 )
+from leader.records.model import SharedRecord, SharedRecordRequest
 from tests.simulation.jobs_instance import Kept, ModelRunStore
 
 DAY_MS = 24 * 3600 * 1000
@@ -46,6 +47,8 @@ class Request:
     """The requests for the jobs script, which stores runs."""
     as_of_ms: int = 0
     """The agent's estimate of the instance's wall clock when `ticks` were sent."""
+    shared: tuple[SharedRecordRequest, ...] | None = None
+    """The requests for `records.lua`. An empty tuple reads the stamps of all shared records."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +63,9 @@ class ScriptResult:
     ticks: JobsLuaScriptReply | None = None
     runs: tuple[RunRecord, ...] = ()
     """The published runs."""
+    shared: tuple[SharedRecord, ...] | None = None
+    """The reply to `Request.shared`."""
+    published_shared: tuple[SharedRecord, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +77,7 @@ class InstanceSnapshot:
     configured_by: str
     registry: dict[str, tuple[int, str]]
     runs: dict[str, tuple[Kept, ...]] = field(default_factory=dict)
+    shared: dict[str, SharedRecord] = field(default_factory=dict)
 
 
 EMPTY_SNAPSHOT = InstanceSnapshot({}, None, "", {})
@@ -104,6 +111,7 @@ class ModelInstance:
             self.configured_by,
             dict(self.registry),
             dict(self.ledger.jobs),
+            dict(self.shared),
         )
 
     def restore(self, data: InstanceSnapshot) -> None:
@@ -113,6 +121,7 @@ class ModelInstance:
         self.configured_by = data.configured_by
         self.registry = dict(data.registry)
         self.ledger.jobs = dict(data.runs)
+        self.shared = dict(data.shared)
 
     def restart(self, data: InstanceSnapshot) -> None:
         """Restart as a new process with the given data."""
@@ -150,6 +159,8 @@ class ModelInstance:
             return ScriptResult(self.eligibility, self._reply(wall_ms, ()), ())
         if request.ticks:
             return self._execute_ticks(request, wall_ms)
+        if request.shared is not None:
+            return self._execute_shared(request.shared, wall_ms)
         self._register(request, wall_ms)
         answers, notices = [], []
         for call in request.calls:
@@ -167,6 +178,24 @@ class ModelInstance:
         )
         ticks = JobsLuaScriptReply(self.process, answers)
         return ScriptResult("ok", self._reply(wall_ms, ()), (), None, ticks, runs)
+
+    def _execute_shared(self, requests: tuple[SharedRecordRequest, ...], wall_ms: int) -> ScriptResult:
+        """Read, write or delete shared records as `records.lua` does, or else list their stamps."""
+        replies, published = [], []
+        for operation, record in requests:
+            missing = SharedRecord(record.path, "", "")
+            stamp = self.shared.get(record.path, missing).stamp
+            if operation == "write" and record.stamp > stamp:
+                self.shared[record.path] = record
+                published.append(record)
+            elif operation == "delete" and record.stamp == stamp:
+                self.shared.pop(record.path, None)
+            stored = self.shared.get(record.path, missing)
+            replies.append(stored if operation == "read" else stored._replace(text=""))
+        if not requests:
+            replies = [record._replace(text="") for record in self.shared.values()]
+        reply = self._reply(wall_ms, ())
+        return ScriptResult("ok", reply, (), shared=tuple(replies), published_shared=tuple(published))
 
     def _reply(self, wall_ms: int, answers: tuple[LeaseOperationResult, ...]) -> HeartbeatReply:
         return HeartbeatReply(self.process, wall_ms, self.configuration, self.configured_by, answers)

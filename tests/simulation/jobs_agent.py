@@ -1,9 +1,10 @@
 """A simulated agent that also serves `once`, with a `ScheduledRunClaimer` per call, and reports runs.
 
 It stands in for the part of `leader/agent` that serves jobs. Its elections are those of the base class.
+It keeps no job history, so that the claim rules are tested alone; `jobs_history_agent.py` adds one.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -24,13 +25,13 @@ from leader.claims.tick_claim import (
     PerServerRunOperation,
     ScheduledRunClaimer,
 )
-from leader.election.rules.calls import LeaseHolder, LeaseRecordVersion, LeaseState, PublishedLeaseRecord
+from leader.election.rules.calls import LeaseHolder, LeaseRecordVersion, LeaseState
 from leader.election.rules.events import NS_PER_MS
 from tests.simulation.agent import HEARTBEAT_NS, REQUEST_TIMEOUT_NS, Agent
 from tests.simulation.instance import Request, ScriptResult
 from tests.simulation.jobs_calls import WRITTEN_BEFORE, ClaimResponse, PendingClaim, PendingReport, TickSent
 from tests.simulation.machine import Setup
-from tests.simulation.network import InFlightRequest, Network
+from tests.simulation.network import InFlightRequest, Network, Notifications
 from tests.simulation.promises import Disk, InvariantChecker
 from tests.simulation.timeline import LEASE_NS
 
@@ -61,8 +62,8 @@ class JobAgent(Agent):
         self.memory = RunCache()
         self.stood_for: set[str] = set()
         """The nonces of all runs whose `once` was ever connected."""
-        self.heard_of: set[str] = set()
-        """The nonces of all runs that this agent has ever received; for the checkers."""
+        self.heard_of: dict[str, int] = {}
+        """When this agent first received each run, by nonce; for the checkers."""
         self._given_up: dict[str, ScheduledRunClaimer] = {}
         self._silent: set[str] = set()
         self._alive: dict[str, int] = {}
@@ -101,6 +102,14 @@ class JobAgent(Agent):
         self._serve()
 
     def tell_run(self, report: ReportRunOutcome, done: Callable[[], None] = lambda: None) -> None:
+        """Accept a run report from a `once` process, and call `done` once a majority has stored it."""
+        self._write_report(report, done)
+
+    def _report(self, report: ReportRunOutcome) -> None:
+        """Report a run whose state this agent has determined itself."""
+        self._write_report(report)
+
+    def _write_report(self, report: ReportRunOutcome, done: Callable[[], None] = lambda: None) -> None:
         """Send a run report to the instances, retrying until a majority has stored it."""
         since = self.now - report.run.age_ms * NS_PER_MS
 
@@ -141,30 +150,39 @@ class JobAgent(Agent):
         tick = opened.tick
         if self.dead:
             return
-        for ask in tick.step(self._surroundings(tick.request.election, may_claim=may_claim), self.now):
+        context = self._surroundings(tick.request.election, may_claim=may_claim)
+        for ask in self._advance(opened, context):
             self._send_ask(nonce, tick.request.job, ask)
         if tick.decision is not None and self._lives():
             self._decide(nonce, opened, tick.decision)
+
+    def _advance(self, opened: PendingClaim, context: JobClaimClusterState) -> list[PerServerRunOperation]:
+        """Step the claim's state machine, and return the requests to send."""
+        return opened.tick.step(context, self.now)
 
     def _decide(self, nonce: str, opened: PendingClaim, decision: JobClaimDecision) -> None:
         self._time.count(f"decision: {decision}")
         if not self._lives("a decision"):
             return
         del self.opened[nonce]
-        if decision is JobClaimDecision.YOURS:
-            self.memory.add_own(
-                opened.tick.request.run(RunState.RUNNING, opened.tick.term), opened.tick.called_at
-            )
-        else:
-            self._given_up[nonce] = opened.tick
-        report = opened.tick.report(self.now)
-        if report is not None:
-            self.tell_run(report)
+        self._finish_claim(opened.tick)
         heard_of = frozenset(self.heard_of)
         opened.answer(
             ClaimResponse(decision, opened.tick.conflicting_run, opened.voters, opened.seen, heard_of)
         )
         self._lives("an answer is heard")
+
+    def _finish_claim(self, tick: ScheduledRunClaimer) -> None:
+        if tick.decision is JobClaimDecision.YOURS:
+            self.memory.add_own(tick.request.run(RunState.RUNNING, tick.term), tick.called_at)
+        else:
+            self._given_up[tick.request.nonce] = tick
+            self._report_not_started(tick)
+
+    def _report_not_started(self, tick: ScheduledRunClaimer) -> None:
+        report = tick.report(self.now)
+        if report is not None:
+            self._report(report)
 
     def _surroundings(self, election: str, *, may_claim: bool) -> JobClaimClusterState:
         holder: LeaseHolder | None = None
@@ -265,10 +283,15 @@ class JobAgent(Agent):
             return
         self._silent.discard(sent.name)
         runs = executed.ticks.results[0].runs
-        self.heard_of |= {run.nonce for run in runs}
         self.memory.on_reply(sent.name, runs, self.now)
+        self._on_runs(runs)
         sent.hear(sent, executed.ticks.process, executed.ticks.results[0])
         self._serve()
+
+    def _on_runs(self, runs: Sequence[RunRecord]) -> None:
+        """Handle runs from a reply or notification, after they have been cached."""
+        for run in runs:
+            self.heard_of.setdefault(run.nonce, self._time.now)
 
     def _take_silence(self, sent: InFlightRequest) -> None:
         self._silent.add(sent.name)
@@ -308,11 +331,9 @@ class JobAgent(Agent):
         tick = self._given_up.get(nonce)
         if tick is not None:
             tick.on_reply(sent.name, process, answer, self.now)
-            report = tick.report(self.now)
-            if report is not None:
-                self.tell_run(report)
+            self._report_not_started(tick)
 
-    def notice(self, name: str, notices: tuple[PublishedLeaseRecord, ...] | tuple[RunRecord, ...]) -> None:
+    def notice(self, name: str, notices: Notifications) -> None:
         """Handle the runs or lease records that an instance published."""
         runs = [run for run in notices if isinstance(run, RunRecord)]
         if not runs:
@@ -322,8 +343,8 @@ class JobAgent(Agent):
 
     def _notice_runs(self, runs: list[RunRecord]) -> None:
         for run in runs:
-            self.heard_of.add(run.nonce)
             self.memory.on_published(run, self.now)
+        self._on_runs(runs)
         for opened in self.opened.values():
             for run in runs:
                 if run.job == opened.tick.request.job:
@@ -361,7 +382,10 @@ class JobAgent(Agent):
         known = self.opened.keys() | self.stood_for
         for lost in self.memory.orphaned_runs(self.setup.node, known, self.now - RECONNECT_GRACE_NS):
             age_ms = (self.now - lost.since) // NS_PER_MS
-            self.tell_run(ReportRunOutcome(replace(lost.run, state=RunState.INTERRUPTED, age_ms=age_ms)))
+            self._interrupt(replace(lost.run, state=RunState.INTERRUPTED, age_ms=age_ms))
+
+    def _interrupt(self, run: RunRecord) -> None:
+        self._report(ReportRunOutcome(run))
 
     def _write_again(
         self,
@@ -382,7 +406,7 @@ class JobAgent(Agent):
         for known in news:
             self._time.count("a lost start is written again")
             age_ms = (self.now - known.since) // NS_PER_MS
-            self.tell_run(ReportRunOutcome(replace(known.run, age_ms=age_ms)))
+            self._write_report(ReportRunOutcome(replace(known.run, age_ms=age_ms)))
 
     # Reports.
 

@@ -9,7 +9,7 @@ from leader.election.rules.events import NS_PER_MS
 from tests.simulation.jobs_once import RESPONSE_TIMEOUT_NS, Once, Schedule
 from tests.simulation.jobs_promises import SAMPLE_NS, TickChecker
 from tests.simulation.node import Node
-from tests.simulation.timeline import LEASE_NS
+from tests.simulation.timeline import LEASE_MS, LEASE_NS
 from tests.simulation.world import World
 
 
@@ -49,6 +49,7 @@ class Crontab:
         """Schedule each node's call, and the tick's check after all calls have ended."""
         for node in self.world.nodes.values():
             if node.place in self._ahead_ms:
+                node.cron_clock.offset_ms = self._ahead_ms[node.name] - 2 * LEASE_MS
                 self.time.at(self.due(tick, node), self._call, node, tick)
         self.time.at(self.ends(tick), self._judge, tick)
 

@@ -8,6 +8,8 @@ from tests.simulation.instance import EMPTY_SNAPSHOT
 from tests.simulation.instance_faults import InstanceFaultInjector
 from tests.simulation.jobs_agent import JobAgent
 from tests.simulation.jobs_crontab import Crontab
+from tests.simulation.jobs_history_agent import JobHistoryAgent
+from tests.simulation.jobs_operator import JobOperator, has_history
 from tests.simulation.jobs_parameters import MID_CLAIM_FAULTS, JobSimulationParameters, draw
 from tests.simulation.machine import HostBehavior
 from tests.simulation.network import NetworkConditions
@@ -26,7 +28,8 @@ class JobSimulation(InstanceFaultInjector):
     """A simulated cluster with a crontab and random fault injection."""
 
     def __init__(self, seed: int, *, keeps_log: bool = False, checks_deadline: bool = True) -> None:
-        world = World(seed, (), keeps_log=keeps_log, checks_deadline=checks_deadline, agent_type=JobAgent)
+        agent_type = JobHistoryAgent if has_history(seed) else JobAgent
+        world = World(seed, (), keeps_log=keeps_log, checks_deadline=checks_deadline, agent_type=agent_type)
         self.climate: JobSimulationParameters = draw(world.random)
         world.instances = self.climate.instances
         super().__init__(world)
@@ -38,6 +41,7 @@ class JobSimulation(InstanceFaultInjector):
             self.climate.longest_job_ms,
             lambda tick: self._is_quiet(tick)[1],
         )
+        self._operator = JobOperator(self.crontab, seed) if has_history(seed) else None
         self._kinds = self._by_name()
         self._put_up()
 
@@ -63,6 +67,8 @@ class JobSimulation(InstanceFaultInjector):
             begins = self.crontab.begins(tick)
             self.crontab.plan(tick)
             self.time.at(begins - FAULT_FREE_LEAD_NS - 5 * SECOND_NS, self._begin, tick)
+        if self._operator is not None:
+            self._operator.keep_disabling()
         self.crontab.keep_sampling()
         self.time.run_until(self.crontab.ends(ticks) + SECOND_NS)
 
@@ -77,6 +83,8 @@ class JobSimulation(InstanceFaultInjector):
             self.calm()
         else:
             self.rage(tick)
+        if self._operator is not None and self._is_quiet(tick)[1]:
+            self._operator.maybe_set_clocks_back(tick)
 
     # Faults.
 

@@ -29,6 +29,7 @@ class Schedule:
     gap_ms: int
     wait_ms: int
     overlaps: bool = True
+    reruns_interrupted: bool = False
 
 
 class Once:
@@ -41,11 +42,14 @@ class Once:
         self.time: Timeline = node.network.time
         self.schedule = schedule
         self.tick = tick
+        self.tick_ms = tick * schedule.period_ms - node.cron_clock.set_back_ms
         self.nonce = nonce or self.time.unique(f"{node.place}-tick{tick}-")
         self.watch = watch
         self.began = self.time.now
         self.is_dead = False
         self.is_running = False
+        self.was_killed = False
+        """Whether its job was running when the machine died."""
         self.ended_at: int | None = None
         """When its job ended, or its machine died."""
         self.said: JobClaimDecision | None = None
@@ -62,7 +66,8 @@ class Once:
         """Each instance's data loss count at the start of the call."""
         self.there_ns: Counter[str] = Counter()
         """How long the node has been able to rewrite this start, per instance that lost it."""
-        self._asked: JobAgent | None = None
+        self.asked: list[JobAgent] = []
+        """The agents that were sent the claim request, in order."""
         self._told_to: JobAgent | None = None
         self._duration_ns = duration_ns
         self._end_is_told = False
@@ -85,6 +90,7 @@ class Once:
     def die(self) -> None:
         """Terminate this process and its job when the machine dies."""
         self.ended_at = self.ended_at or self.time.now
+        self.was_killed = self.is_running
         self.is_dead, self.is_running = True, False
 
     # The claim request.
@@ -100,9 +106,9 @@ class Once:
             self.time.tell(f"{self.node.place} could not decide about {self.nonce}")
             self.watch.ended(self)
             return
-        if agent is not None and agent is not self._asked:
-            self.time.count("once: asks again" if self._asked else "once: asks")
-            self._asked = agent
+        if agent is not None and agent not in self.asked:
+            self.time.count("once: asks again" if self.asked else "once: asks")
+            self.asked.append(agent)
             self.time.after(self._delay(), agent.ask, self._wish(), self._answer(agent))
         self.time.after(POLL_NS, self.ask)
 
@@ -120,10 +126,11 @@ class Once:
             self.nonce,
             self.node.name,
             self.node.elections[0],
-            self.tick * schedule.period_ms,
+            self.tick_ms,
             schedule.gap_ms,
             max(0, schedule.wait_ms - waited_ms),
             overlaps=schedule.overlaps,
+            reruns_interrupted=schedule.reruns_interrupted,
             called_at=self.node.clock.read(self.began),
         )
 
@@ -189,6 +196,17 @@ class Once:
         run = self._wish().run(state, age_ms=self.waited_ns // NS_PER_MS)
         duration_ms = self._duration_ns // NS_PER_MS if state.is_end else 0
         return replace(run, duration_ms=duration_ms, code=int(state is RunState.FAILED))
+
+
+class ManualRun(Once):
+    """A run of `leader job run`, which starts without a claim and exists only in the history."""
+
+    def ask(self) -> None:
+        """Start the job."""
+        self.said = JobClaimDecision.YOURS
+        self.is_running = True
+        self.time.after(self._duration_ns, self._end)
+        self._stand_for_it()
 
 
 class Watch:

@@ -15,6 +15,7 @@ from tests.simulation.instance import ScriptResult
 from tests.simulation.jobs_agent import JobAgent
 from tests.simulation.jobs_calls import WRITTEN_BEFORE
 from tests.simulation.jobs_once import JOB, Once, Watch
+from tests.simulation.jobs_veto_promises import VetoChecker
 from tests.simulation.network import REPLIES, REQUESTS, InFlightRequest
 from tests.simulation.node import Node
 from tests.simulation.promises import Agent, InvariantViolation
@@ -61,6 +62,7 @@ class TickChecker(Watch):
         self.machines = machines
         self.ticks: dict[int, TickObservations] = {}
         self.calls: dict[str, Once] = {}
+        self.vetoes = VetoChecker(time, servers, self.calls)
         self.nodes: dict[str, Node] = {}
         self.silent_at: dict[str, int] = {}
         """When each node was last frozen, down or disconnected, and so unable to report."""
@@ -102,7 +104,12 @@ class TickChecker(Watch):
         if once.decided_by.voters.spare_votes(granted) < 0:
             self._break("only the leader", f"{once.nonce} started without the grants of a majority")
         self.time.count("tick: started")
-        for other in seen.starts:
+        # `--rerun-interrupted` asks for a second start if the first one died with its machine.
+        earlier = [
+            first for first in seen.starts if not (once.schedule.reruns_interrupted and first.was_killed)
+        ]
+        self.vetoes.check_start(once, earlier)
+        for other in earlier:
             self._judge_second(other, once)
         seen.starts.append(once)
 
@@ -147,6 +154,7 @@ class TickChecker(Watch):
     def ended(self, once: Once) -> None:
         """Check a call that ends without a start."""
         way = once.answered.in_the_way if once.answered else None
+        self.vetoes.check_refusal(once)
         if once.said is JobClaimDecision.MISSED and once.waited_ns < once.schedule.wait_ms * NS_PER_MS:
             self._break("patience", f"{once.nonce} was given up early")
         if once.said is JobClaimDecision.TAKEN:
@@ -235,7 +243,20 @@ class TickChecker(Watch):
         if any(once.said is JobClaimDecision.OVERLAPS for once in seen.calls):
             self.time.count("tick: overlaps")
             return
+        if self._is_disabled(seen):
+            self.time.count("tick: disabled")
+            return
         self._judge_lost(tick, seen)
+
+    def _is_disabled(self, seen: TickObservations) -> bool:
+        """Return whether a tick was skipped because the job is disabled.
+
+        A follower's outdated disable is no reason for the leader to skip the tick.
+        """
+        skipped = [once for once in seen.calls if once.said is JobClaimDecision.DISABLED]
+        if seen.able is not None:
+            return seen.able in skipped
+        return any(not seen.is_calm or once.decided_by in seen.leaders for once in skipped)
 
     def _judge_lost(self, tick: int, seen: TickObservations) -> None:
         """Accept a lost tick only if it is reported and no leader had time to claim it.

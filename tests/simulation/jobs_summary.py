@@ -4,7 +4,16 @@ from tests.simulation.jobs_parameters import ALL_FAULTS, MID_CLAIM_FAULTS
 
 INJECTION_POINTS = ("a claim", "a decision", "an answer is heard")
 
+VETOES_MUST_HAPPEN = (
+    *(f"veto: {decision}" for decision in ("disabled", "taken", "overlaps")),
+    *("operator: disables the job", "operator: enables the job", "operator: clocks set back"),
+    *("tick: disabled", "tick: started after a disable expired"),
+    *("shared records: request failed", "shared records: read by a sync"),
+)
+"""The events of the job history, which even the seeds of CI must cover."""
+
 TICKS_MUST_HAPPEN = (
+    *VETOES_MUST_HAPPEN,
     *(f"fault: {fault}" for fault in ALL_FAULTS),
     *(f"strike: {fault} before {what}" for fault in MID_CLAIM_FAULTS for what in INJECTION_POINTS),
     *(f"claim: {verdict}" for verdict in ("granted", "yours", "started", "not-holder")),

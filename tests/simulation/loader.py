@@ -18,7 +18,11 @@ from types import ModuleType
 from typing import Protocol
 
 ROOT = Path(__file__).resolve().parents[2]
-COPIED = ("leader.", "tests.simulation.", "tests.scenarios.")
+COPIED = (
+    *("leader.election.", "leader.claims.", "leader.records.", "leader.job_history."),
+    *("leader.cron_failover.", "tests.simulation.", "tests.scenarios."),
+)
+"""The name prefixes of the modules that the simulation runs and that a mutation can affect."""
 
 
 class Change(Protocol):

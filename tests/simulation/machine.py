@@ -8,7 +8,8 @@ from leader.election.rules.calls import LeaseOperation, LeaseVerdict, QuorumComp
 from leader.election.rules.events import ElectorEffect, LeadershipEnded, LeadershipGained, LeaseClaimFailed
 from leader.election.rules.quorum import JointQuorum
 from leader.election.rules.resume import LeaseResumeScope
-from tests.simulation.clock import BootClock
+from leader.records.model import SharedRecord
+from tests.simulation.clock import BootClock, CronClock
 
 MIN_LATENCY_NS = 1000
 
@@ -24,6 +25,10 @@ class Disk:
     runtime: str = ""
     terms_writable: bool = True
     runtime_writable: bool = True
+    shared: dict[str, SharedRecord] = field(default_factory=dict)
+    """The saved shared records, by path."""
+    must_remember: set[str] = field(default_factory=set)
+    """The nonces of the starts that an agent has had time to save; only the checkers read them."""
 
 
 @dataclass(slots=True)
@@ -64,6 +69,7 @@ class Setup:
     preempt_delay_ms: int = 0
     hooked: tuple[str, ...] = ()
     """The elections that have hooks."""
+    cron_clock: CronClock = field(default_factory=CronClock)
 
 
 @cache

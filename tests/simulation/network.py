@@ -7,12 +7,17 @@ from typing import Protocol
 from leader.claims.runs import RunRecord
 from leader.election.rules.calls import LeaseRequest, PublishedLeaseRecord
 from leader.election.rules.events import NS_PER_MS, Instant
+from leader.records.model import SharedRecord
 from tests.simulation.instance import Request, ScriptResult
 from tests.simulation.timeline import LEASE_NS, Timeline
 
 REQUESTS, REPLIES, NOTICES = "requests", "replies", "notices"
 DIRECTIONS = (REQUESTS, REPLIES, NOTICES)
 MAX_REORDER_DELAY_NS = LEASE_NS // 50
+SHARED = "shared"
+"""The kind by which a scenario holds back the messages about shared records."""
+
+Notifications = tuple[PublishedLeaseRecord, ...] | tuple[RunRecord, ...] | tuple[SharedRecord, ...]
 
 
 class Recipient(Protocol):
@@ -27,7 +32,7 @@ class Recipient(Protocol):
     def give_up(self, sent: "InFlightRequest") -> None:
         """Stop waiting for a reply."""
 
-    def notice(self, name: str, notices: tuple[PublishedLeaseRecord, ...] | tuple[RunRecord, ...]) -> None:
+    def notice(self, name: str, notices: Notifications) -> None:
         """Handle notifications published by an instance."""
 
 
@@ -75,6 +80,12 @@ class Hold:
     matches: Callable[[str, str, str, frozenset[str]], bool]
     """Called with the direction, `place`, instance name, and the operation kinds or record states."""
     kept: list[Callable[[], None]] = field(default_factory=list)
+
+
+def _notification_kind(notice: PublishedLeaseRecord | RunRecord | SharedRecord) -> str:
+    if isinstance(notice, SharedRecord):
+        return SHARED
+    return str(notice.state if isinstance(notice, RunRecord) else notice.record.state)
 
 
 class Network:
@@ -132,6 +143,8 @@ class Network:
                 type(operation).__name__.removesuffix("Lease").removesuffix("Run").lower()
                 for operation in (*operations, *asked)
             )
+            if sent.request.shared is not None:
+                kinds = frozenset((SHARED,))
             if self._keep(direction, sent.agent.place, sent.name, kinds, lambda: deliver(*arguments)):
                 self.expect_silence(sent)
                 return
@@ -182,9 +195,7 @@ class Network:
             sent.awaited = True
             self.time.at(sent.expires_at, sent.agent.give_up, sent)
 
-    def publish(
-        self, server: Destination, notices: tuple[PublishedLeaseRecord, ...] | tuple[RunRecord, ...]
-    ) -> None:
+    def publish(self, server: Destination, notices: Notifications) -> None:
         """Send notifications to every agent that subscribes to this server."""
         names = {name for name, destination in self.destinations.items() if destination is server}
         for recipient in self.recipients.values():
@@ -204,13 +215,10 @@ class Network:
         self,
         recipient: Recipient,
         name: str,
-        notices: tuple[PublishedLeaseRecord, ...] | tuple[RunRecord, ...],
+        notices: Notifications,
     ) -> None:
         if self.holds:
-            kinds = frozenset(
-                str(notice.state if isinstance(notice, RunRecord) else notice.record.state)
-                for notice in notices
-            )
+            kinds = frozenset(map(_notification_kind, notices))
             if self._keep(NOTICES, recipient.place, name, kinds, lambda: recipient.notice(name, notices)):
                 return
         if self.time.chance(self.weather.notices_lost):
@@ -232,7 +240,7 @@ class Network:
         self,
         recipient: Recipient,
         name: str,
-        notices: tuple[PublishedLeaseRecord, ...] | tuple[RunRecord, ...],
+        notices: Notifications,
         epoch: int,
     ) -> None:
         if epoch == self.epoch:

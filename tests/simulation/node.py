@@ -15,7 +15,7 @@ from leader.election.rules.quorum import JointQuorum
 from leader.election.rules.resume import LeaseResumeScope
 from leader.election.shutdown import ShutdownPlan
 from tests.simulation.agent import Agent
-from tests.simulation.clock import BootClock
+from tests.simulation.clock import BootClock, CronClock
 from tests.simulation.machine import Disk, HostBehavior, Setup
 from tests.simulation.network import Network
 from tests.simulation.promises import InvariantChecker
@@ -58,6 +58,7 @@ class Node:
     """Whether hooks are configured."""
     jobs: list[Job] = field(default_factory=list)
     """Other processes on this machine; they survive the agent's exit."""
+    cron_clock: CronClock = field(default_factory=CronClock)
 
     _is_followed: bool = False
     """Whether a reload's replacement process is due to start."""
@@ -106,6 +107,7 @@ class Node:
             preempt=self.preempt,
             preempt_delay_ms=self.preempt_delay_ms,
             hooked=self.elections if self.hooked else (),
+            cron_clock=self.cron_clock,
         )
 
     def crash(self) -> None:
@@ -235,4 +237,5 @@ class Node:
             preempt_delay_ms=self.preempt_delay_ms,
             disk=Disk(runtime=self.disk.runtime),
             agent_type=self.agent_type,
+            cron_clock=self.cron_clock,
         )

@@ -60,6 +60,8 @@ class Server:
                 self.network.publish(self, executed.notices)
             if executed.runs:
                 self.network.publish(self, executed.runs)
+            if executed.published_shared:
+                self.network.publish(self, executed.published_shared)
             if self.on_ticks is not None and executed.ticks is not None:
                 self.on_ticks(self, sent, executed)
 

@@ -21,6 +21,7 @@ from tests.simulation.cron_mutants import CRON_MUTANTS
 from tests.simulation.everything_summary import EVERYTHING_MUST_HAPPEN, MIN_COMBINED_SEEDS
 from tests.simulation.jobs_mutants import JOB_MUTANTS
 from tests.simulation.jobs_summary import MIN_TICK_SEEDS, TICKS_MUST_HAPPEN
+from tests.simulation.jobs_veto_mutants import VETO_MUTANTS
 from tests.simulation.loader import load
 from tests.simulation.mutants import MUTANTS, Mutant
 from tests.simulation.seeds import Outcome
@@ -124,7 +125,7 @@ def kill_all(limit: int, jobs: int, only: str = "") -> Iterator[tuple[Mutant, Ou
     with ProcessPoolExecutor(jobs) as pool:
         chosen = [
             mutant
-            for mutant in (*MUTANTS, *JOB_MUTANTS, *CRON_MUTANTS)
+            for mutant in (*MUTANTS, *JOB_MUTANTS, *VETO_MUTANTS, *CRON_MUTANTS)
             if only in mutant.name and mutant.by_seeds
         ]
         deaths = {pool.submit(kill, mutant, limit): mutant for mutant in chosen}

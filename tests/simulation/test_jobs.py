@@ -5,6 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from tests.simulation.jobs_parameters import MID_CLAIM_FAULTS
+from tests.simulation.jobs_summary import VETOES_MUST_HAPPEN
 from tests.simulation.soak import TICKS
 from tests.simulation.trials import ENOUGH_SEEDS, assert_deterministic, assert_invariants_hold
 
@@ -16,6 +17,7 @@ MUST_HAPPEN = (
     *(f"decision: {decision}" for decision in ("yours", "taken", "overlaps", "missed")),
     *("once: asks again", "report: done", "report: failed", "report: interrupted", "report: missed"),
     *("tick: started", "tick: done", "tick: missed, and a call said so"),
+    *VETOES_MUST_HAPPEN,
 )
 
 

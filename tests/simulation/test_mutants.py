@@ -5,13 +5,14 @@ from pathlib import Path
 import pytest
 
 from tests.simulation.jobs_mutants import JOB_MUTANTS
+from tests.simulation.jobs_veto_mutants import VETO_MUTANTS
 from tests.simulation.loader import ROOT, load
 from tests.simulation.mutants import MUTANTS, Mutant
 
 STORIES = ROOT / "tests" / "scenarios" / "stories"
 
 
-@pytest.mark.parametrize("mutant", [*MUTANTS, *JOB_MUTANTS], ids=lambda mutant: mutant.name)
+@pytest.mark.parametrize("mutant", [*MUTANTS, *JOB_MUTANTS, *VETO_MUTANTS], ids=lambda mutant: mutant.name)
 def test_a_bent_line_breaks_a_promise_in_its_story(mutant: Mutant) -> None:
     """A checker says which; a crash would be no kill. The true code keeps all: see `test_stories.py`."""
     text = (STORIES / f"{mutant.story}.txt").read_text()
