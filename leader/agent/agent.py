@@ -149,7 +149,7 @@ class Agent:
         context = self._make_worker_context(addresses)
         self.workers |= {instance.name: RedisElectionWorker(instance, context) for instance in instances}
         self.inventories = ClusterCrontabInventory(config, self.inventory, self.registry, self.workers)
-        self.jobs, self.job_service = make_job_components(
+        self.jobs, self.job_service, self.job_upkeep = make_job_components(
             config,
             instances,
             timeout_ns=context.timeout_ns,
@@ -178,7 +178,7 @@ class Agent:
             eligibility=self.eligibility,
             workers=self.workers,
             registry=self.registry,
-            jobs=self.jobs,
+            job_upkeep=self.job_upkeep,
             controller=self.controller,
             other_clusters=self._other_clusters,
             alerts=self.alerts,
@@ -318,6 +318,7 @@ class Agent:
             )
             yield f"notices {name}", subscription
         yield "jobs", self.jobs.run()
+        yield "job history upkeep", self.job_upkeep.run()
         yield "records", self.records.run()
         yield "time", self.driver.run_timers()
         yield "hooks", self.hooks.run()

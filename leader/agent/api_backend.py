@@ -36,6 +36,7 @@ class AgentApiBackend:
         self._workers = agent.workers
         self._jobs = agent.jobs
         self._job_service = agent.job_service
+        self._job_upkeep = agent.job_upkeep
         self._event_bus = agent.event_bus
         self._history = agent.history
         self._uncertain_runs = agent.uncertain_runs
@@ -112,7 +113,7 @@ class AgentApiBackend:
     async def jobs(self, only: str = "") -> tuple[JobView, ...]:
         """Fetch the recent runs of all jobs, or of the named job, from Redis."""
         await self._jobs.runs.refresh(only)
-        return self._jobs.runs.views(only)
+        return self._job_upkeep.views(only)
 
     def elections(self) -> Collection[str]:
         """Return the names of the elections that this node takes part in."""
@@ -171,7 +172,7 @@ class AgentApiBackend:
 
     def counters(self) -> AgentMetricCounters:
         """Return the metrics collected since the agent started."""
-        counts, runs = self._counts, self._jobs.ledger.counts
+        counts, runs = self._counts, self._job_upkeep.counts
         return AgentMetricCounters(
             gained=counts.gained,
             resumed=counts.resumed,

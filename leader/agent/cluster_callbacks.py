@@ -1,9 +1,9 @@
-"""Queries about leadership, Redis servers and live nodes, for the components that handle jobs."""
+"""Wiring of the claims' queries about leadership, Redis servers and live nodes to the components."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 
 from leader.base import clock
-from leader.base.immutable import immutable
+from leader.claims.cluster_callbacks import ClusterStateCallbacks
 from leader.config.model import Config
 from leader.election.rules.calls import (
     LeaseHolder,
@@ -21,25 +21,6 @@ from leader.node.membership import (
 
 MAX_SILENCE_LEASES, MIN_SILENCE_NS = 3, 8_000_000_000
 """How long a job may still be running on a silent node: a crashed agent is usually restarted."""
-
-
-@immutable
-class ClusterStateCallbacks:
-    """Callbacks that give the job coordinator the current cluster state.
-
-    They report this node's leadership, which Redis servers respond or have lost their data, and which nodes
-    are alive or were seen recently.
-    """
-
-    holder: Callable[[str], LeaseHolder | None]
-    responding: Callable[[], frozenset[str]]
-    recreated_records: Callable[[], frozenset[tuple[str, LeaseRecordVersion]]]
-    alive: Callable[[], frozenset[str]]
-    recently_seen: Callable[[], frozenset[str]]
-
-    def leads(self, election: str) -> bool:
-        """Return whether this node leads the election now."""
-        return self.holder(election) is not None
 
 
 def make_cluster_callbacks(

@@ -2,16 +2,17 @@
 
 from collections.abc import Sequence
 
-from leader.agent.cluster_callbacks import ClusterStateCallbacks
 from leader.base.event_bus import AgentEventBus
 from leader.base.scheduling import RedisHeartbeatSchedule
+from leader.claims.cluster_callbacks import ClusterStateCallbacks
 from leader.claims.coordinator import JobCoordinator
 from leader.claims.run_reports import RedisJobRequestWorker
-from leader.claims.run_tracker import JobCoordinatorContext
 from leader.config.model import Config
 from leader.election.driver import ElectionDriver
 from leader.inventory.cluster_inventory import ClusterCrontabInventory
-from leader.job_history.service import JobManagementContext, JobManagementService
+from leader.job_history.service import JobManagementService
+from leader.job_history.store import JobHistoryStore
+from leader.job_history.upkeep import JobHistoryUpkeep
 from leader.node.membership import (
     NodeRegistry,
 )
@@ -31,14 +32,33 @@ def make_job_components(  # noqa: PLR0913 - wiring
     heartbeats: RedisHeartbeatSchedule,
     registry: NodeRegistry,
     inventories: ClusterCrontabInventory,
-) -> tuple[JobCoordinator, JobManagementService]:
-    """Create the coordinator of claims and the service that operates jobs."""
-    workers = {instance.name: RedisJobRequestWorker(instance, timeout_ns) for instance in instances}
-    quorum = config.quorum
-    context = JobCoordinatorContext(config.node.name, workers, quorum.voters(), quorum.held_lease_ms, records)
-    jobs = JobCoordinator(context, cluster, driver.guards, event_bus, heartbeats)
+) -> tuple[JobCoordinator, JobManagementService, JobHistoryUpkeep]:
+    """Create the coordinator of claims, the service that operates jobs, and the upkeep of their histories."""
+    history = JobHistoryStore(records)
+    jobs = JobCoordinator(
+        node=config.node.name,
+        workers={instance.name: RedisJobRequestWorker(instance, timeout_ns) for instance in instances},
+        voters=config.quorum.voters(),
+        lease_ms=config.quorum.held_lease_ms,
+        history=history,
+        cluster=cluster,
+        guards=driver.guards,
+        event_bus=event_bus,
+        heartbeats=heartbeats,
+    )
     service = JobManagementService(
-        JobManagementContext(config, jobs, records, registry, event_bus, cluster.alive, inventories.nodes)
+        config,
+        jobs=jobs,
+        history=history,
+        records=records,
+        registry=registry,
+        event_bus=event_bus,
+        alive=cluster.alive,
+        inventories=inventories.nodes,
     )
     inventories.subscribe(service.on_inventory_change)
-    return jobs, service
+    upkeep = JobHistoryUpkeep(
+        node=config.node.name, history=history, runs=jobs.runs, cluster=cluster, heartbeats=heartbeats
+    )
+    jobs.runs.run_listeners.append(upkeep.on_runs)
+    return jobs, service, upkeep

@@ -8,13 +8,13 @@ from leader.agent.reload_check import describe_running_quorum
 from leader.alerts.service import AlertService
 from leader.base import clock
 from leader.base.snapshot import ClusterStatusView
-from leader.claims.coordinator import JobCoordinator
 from leader.config.model import Config
 from leader.election.driver import ElectionDriver
 from leader.election.eligibility import EligibilityTracker
 from leader.election.rules.events import NS_PER_MS, Instant
 from leader.election.rules.reload_policy import ActiveQuorumConfig
 from leader.election.worker import RedisElectionWorker, responding_workers
+from leader.job_history.upkeep import JobHistoryUpkeep
 from leader.node.membership import ClusterNameTypoDetector, NodeRegistry
 from leader.node.operator_commands import OperatorCommandHandler
 
@@ -30,7 +30,7 @@ class AgentStatus:
         eligibility: EligibilityTracker,
         workers: Mapping[str, RedisElectionWorker],
         registry: NodeRegistry,
-        jobs: JobCoordinator,
+        job_upkeep: JobHistoryUpkeep,
         controller: OperatorCommandHandler,
         other_clusters: ClusterNameTypoDetector,
         alerts: AlertService,
@@ -42,7 +42,7 @@ class AgentStatus:
         self._eligibility = eligibility
         self._workers = workers
         self._registry = registry
-        self._jobs = jobs
+        self._job_upkeep = job_upkeep
         self._controller = controller
         self._other_clusters = other_clusters
         self._alerts = alerts
@@ -72,7 +72,7 @@ class AgentStatus:
             elections=elections,
             instances=tuple(view.instance_view(worker, now) for worker in self._workers.values()),
             nodes=view.with_current_roles(self._registry.views(now), elections),
-            jobs=self._jobs.runs.views(limit=1) if with_jobs else (),
+            jobs=self._job_upkeep.views(limit=1) if with_jobs else (),
             other_clusters=self._other_clusters.names,
             untold=self._alerts.delivery_problem,
         )

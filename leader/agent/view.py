@@ -1,30 +1,24 @@
 """Status snapshots, built on request from the electors, workers, node registry and runs."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import replace
 from typing import assert_never
 
-from leader.base import clock
 from leader.base.snapshot import (
     NO_LEADER_YET,
     NO_MAJORITY_SEEN,
     ElectionRole,
     ElectionView,
-    JobView,
     LeadershipStatus,
     NodeView,
     RedisServerView,
-    RunView,
     ServerLeaseView,
 )
-from leader.claims.run_cache import CachedRun
-from leader.claims.runs import JobKey, RunState
 from leader.election.rules.election_state import ElectionStateTracker
 from leader.election.rules.elector import Elector
 from leader.election.rules.events import NS_PER_MS, Instant, LeaseClaimBlockReason, LeaseClaimsBlocked
 from leader.election.rules.instance_tracker import ServerLeaseTracker
 from leader.election.worker import RedisElectionWorker
-from leader.job_history.history import FAILURE_STATES, JOB_EXPIRY_MS
 
 MAX_ROUND_TRIPS = 10
 """The number of recent round-trip times included in a snapshot."""
@@ -146,29 +140,6 @@ def instance_view(worker: RedisElectionWorker, now: Instant) -> RedisServerView:
         last_round_trips_ms=tuple(
             round(ns / NS_PER_MS, 3) for ns in worker.round_trips.last_ns(MAX_ROUND_TRIPS)
         ),
-    )
-
-
-def job_view(job: JobKey, runs: Sequence[CachedRun], now: Instant, limit: int) -> JobView:
-    """Return a job's status with up to `limit` recent runs, newest first."""
-    states = [known.run.state for known in runs]
-    missed, interrupted = states.count(RunState.MISSED), states.count(RunState.INTERRUPTED)
-    views = tuple(_run_view(known, now) for known in runs[:limit])
-    last = next((state for state in states if state is not RunState.RUNNING), None)
-    is_failing = last in FAILURE_STATES and now - runs[0].since < JOB_EXPIRY_MS * NS_PER_MS
-    return JobView(*job, missed, interrupted, views, is_failing)
-
-
-def _run_view(known: CachedRun, now: Instant) -> RunView:
-    run, has_ended = known.run, known.run.state.is_end
-    return RunView(
-        tick=clock.utc_iso(run.tick_ms),
-        state=run.state,
-        node=run.node,
-        term=run.term,
-        ms_ago=(now - known.since) // NS_PER_MS,
-        duration_ms=run.duration_ms if has_ended else None,
-        code=run.code if has_ended else None,
     )
 
 

@@ -40,14 +40,12 @@ class ClusterState:
     """The nodes that have `on_trouble` commands."""
     is_synced: bool = True
     """Whether the shared records have been read from a majority since the agent started."""
-    possibly_active: Collection[JobKey] | None = None
-    """If given, all other jobs are known to be idle, so their histories need not be read."""
 
     @cached_property
     def active_jobs(self) -> list[JobHistory]:
         """The histories that have a running or failed run, sorted by job name."""
-        keys = self.jobs if self.possibly_active is None else self.possibly_active
-        return [self.jobs[key] for key in sorted(keys) if not self.jobs[key].is_idle]
+        keys = sorted(key for key, history in self.jobs.items() if not history.is_idle)
+        return [self.jobs[key] for key in keys]
 
     @cached_property
     def live_inventories(self) -> list[NodeCronSnapshot]:

@@ -25,6 +25,7 @@ from leader.alerts.problems import EVENT_KINDS, FAILURE_KINDS, Problem, ProblemK
 from leader.base.immutable import immutable
 from leader.claims.runs import JobKey
 from leader.inventory.schedule import HOUR_MS, MINUTE_MS
+from leader.job_history.history import UNCALLED_NONCE_PREFIX
 from leader.records.model import Value
 
 ALERT_DELAY_MINUTES: dict[str, int] = {
@@ -204,7 +205,7 @@ class AlertEngine:
             return node in senders or (alert is not None and not alert.is_closed)
         if problem.kind in LOCAL_KINDS and (problem.node in state.alive or not self._is_settled):
             return problem.node == node
-        is_called_run = problem.kind in FAILURE_KINDS and not problem.run.startswith("due-")
+        is_called_run = problem.kind in FAILURE_KINDS and not problem.run.startswith(UNCALLED_NONCE_PREFIX)
         if is_called_run and state.leader_of(problem.election) in state.outdated_nodes:
             return False  # an older leader sends these itself
         return self._may_send and _choose_node(state, state.notifiers, problem.election) == node
@@ -269,6 +270,8 @@ def alert_key(problem: Problem) -> str:
 
 
 def _has_lasted(minutes: int, since_ms: int | None, uptime_ms: int) -> bool:
+    # Alert delays have their own minute, which is looked up at each call because tests shorten it. The
+    # imported `MINUTE_MS` is the real minute, in which cron schedules are counted.
     return since_ms is not None and uptime_ms - since_ms >= minutes * notification_policy.MINUTE_MS
 
 

@@ -5,9 +5,9 @@ from dataclasses import replace
 
 from leader.alerts.cluster_state import ClusterState, parse_utc
 from leader.alerts.problems import Problem, ProblemKind
-from leader.claims.runs import RunState
+from leader.claims.runs import FINISHED_STATES, RunState
 from leader.inventory.schedule import HOUR_MS, MINUTE_MS
-from leader.job_history.history import END_STATES, FAILURE_STATES, JobHistory, JobHistoryEntry
+from leader.job_history.history import FAILURE_STATES, JobHistory, JobHistoryEntry
 
 WARNING_WINDOW_MS = HOUR_MS
 """How long a missed or interrupted run, a freeze or a clock jump stays a warning."""
@@ -83,7 +83,7 @@ def _job_problem(
 ) -> Problem:
     name, election = job.key
     line = state.lines.get(job.key)
-    command = "leader job logs" if run.state in END_STATES else "leader jobs"
+    command = "leader job logs" if run.state in FINISHED_STATES else "leader jobs"
     return Problem(
         kind,
         f"{name} {outcome}",

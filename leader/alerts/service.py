@@ -8,7 +8,6 @@ from functools import cache, partial
 from leader.alerts import notification_policy
 from leader.alerts.cluster_state import ClusterState
 from leader.alerts.engine import AlertEngine
-from leader.alerts.lazy_mapping import LazyMapping
 from leader.alerts.missed_runs import is_false_miss
 from leader.alerts.notification_policy import Notification
 from leader.alerts.notifications import AlertCommandRunner
@@ -156,8 +155,7 @@ class AlertService:
             view=context.view(),
             now_ms=clock.wall_ms(),
             alive=context.alive(),
-            jobs=LazyMapping(history.jobs(), history.get),
-            possibly_active=history.active_jobs(),
+            jobs=history.histories(),
             incidents=context.history.incidents(),
             leaderships=cache(partial(context.history.leaderships, clock.now_ns())),
             inventories=context.inventories(),

@@ -179,9 +179,12 @@ class JobClaimRetryState:
         self._may_be_claimed = False
 
     def request(self) -> bytes:
-        """Encode the next request for permission to run the job, with the remaining time as its timeout."""
+        """Encode the next claim request. Its `wait_ms` tells the agent how long it may take to decide."""
         left_ms = max(0, (self._until_ns - now_ns()) // MILLISECOND_NS)
-        wait: RequestFields = {} if self._wait_ms is None and not self._was_sent else {"wait_ms": left_ms}
+        # Only the first request may leave the wait to the agent. If each retry began a full wait, the call
+        # could outlast the gap and start a tick that has already run.
+        uses_agent_default = self._wait_ms is None and not self._was_sent
+        wait: RequestFields = {} if uses_agent_default else {"wait_ms": left_ms}
         self._was_sent = True
         return self.call.request("start" if self.call.is_manual else "claim", self._options | wait)
 
@@ -208,9 +211,11 @@ class JobClaimRetryState:
         continue until at least 5 seconds after the job was invoked.
         """
         self._may_be_claimed = self._may_be_claimed or isinstance(error, AgentResponseLostError)
-        return now_ns() >= max(
-            self._until_ns, self.call.called_ns + LOST_RESPONSE_RETRY_NS * self._may_be_claimed
-        )
+        give_up_at_ns = self._until_ns
+        if self._may_be_claimed:
+            # The other nodes skip a claimed tick, so giving up at once could leave it without a run.
+            give_up_at_ns = max(give_up_at_ns, self.call.called_ns + LOST_RESPONSE_RETRY_NS)
+        return now_ns() >= give_up_at_ns
 
 
 def run_blocking(coroutine: "Coroutine[Any, Any, Result]") -> "Result":
@@ -277,6 +282,7 @@ def is_claim_granted(response: Headers) -> bool:
         case "taken" | "overlaps":
             return False
         case _:
+            # This includes a decision that only a newer agent knows: it must never start the job.
             raise Undecided(
                 response.get(
                     "leader-error", "it is unknown whether another node runs the job: see the agent's log"
@@ -297,6 +303,7 @@ def exchange(path: str, request: bytes, deadline_ns: int) -> bytes:
         try:
             connect(sock, path, min(now_ns() + LIVENESS_TIMEOUT_NS, deadline_ns))
             sock.settimeout(remaining_timeout_s(deadline_ns))
+            # From here on the agent may receive the request, so a failure no longer means "not claimed".
             problem = AgentResponseLostError
             sock.sendall(request)
             wait_for_response(sock, path, deadline_ns)

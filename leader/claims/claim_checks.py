@@ -6,17 +6,17 @@ ever prevent a start, so the safety argument of the claim does not depend on the
 
 from dataclasses import replace
 
+from leader.claims.history_interface import RunVetoes
 from leader.claims.run_cache import RunCache
 from leader.claims.runs import RunRecord, RunState
 from leader.claims.tick_claim import JobClaimClusterState, JobClaimDecision, ScheduledRunClaimer
 from leader.election.rules.events import Instant
-from leader.job_history.store import JobHistoryStore
 
 
 def check_claim(
     tick: ScheduledRunClaimer,
     context: JobClaimClusterState,
-    store: JobHistoryStore,
+    store: RunVetoes,
     cache: RunCache,
     now: Instant,
 ) -> JobClaimClusterState:
@@ -30,15 +30,18 @@ def check_claim(
     `context` without this node's lease, which makes the attempt wait.
     """
     request = tick.request
+    # A claim in flight may already be granted. The other nodes then skip the tick, so a veto would leave it
+    # without a run.
     if tick.decision is not None or tick.is_in_flight:
         return context
-    own = store.get(request.job_key).find(request.nonce)
+    own = store.find_run(request.job_key, request.nonce)
     # A call that is repeated after an agent restart may have been granted, but not if it was missed.
     if own is not None and own.state != RunState.MISSED:
         return context
     if store.disable_of(request.job_key, request.tick_ms):
         tick.reject(JobClaimDecision.DISABLED)
         return context
+    # The servers may have lost or evicted this tick's start, and would then grant the tick again.
     if start := store.start_within_gap(request, tick.called_at):
         run = start.to_record(request.job_key)
         if not (request.reruns_interrupted and _is_interrupted(run, context)):
@@ -47,9 +50,12 @@ def check_claim(
             if cached is None or not cached.run.state.is_start:
                 tick.reject(JobClaimDecision.TAKEN, run)
             return context
+    # Until the servers are read, the history may show a finished run as running and skip a valid tick.
     if not request.overlaps and tick.has_read_majority():
         running = store.overlapping_run(request, context.recently_seen)
+        # `start` is the interrupted run that this call repeats, so it must not block the call.
         if running is not None and running != start:
+            # A reboot may have ended that run. Wait for it to be marked as interrupted instead of skipping.
             if store.may_be_stale(running, now) and now < tick.deadline:
                 return replace(context, holder=None)
             tick.reject(JobClaimDecision.OVERLAPS, running.to_record(request.job_key))

@@ -6,14 +6,20 @@ at a time, and passes the granted runs on to `run_tracker.py`.
 
 import asyncio
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 
-from leader.agent.cluster_callbacks import ClusterStateCallbacks
 from leader.base import clock
 from leader.base.event_bus import AgentEventBus
+from leader.base.fault_log import FaultLog
 from leader.base.scheduling import RedisHeartbeatSchedule, wait_for_event
 from leader.claims.claim_checks import check_claim
-from leader.claims.run_tracker import JobCoordinatorContext, JobRunTracker, Unregister
+from leader.claims.cluster_callbacks import ClusterStateCallbacks
+from leader.claims.history_interface import RunHistory
+from leader.claims.run_reports import RedisJobRequestWorker
+from leader.claims.run_tracker import JobRunTracker, Unregister
 from leader.claims.runs import (
+    DISABLED,
+    SKIPPED,
     ClaimScheduledRun,
     JobKey,
     JobRunsRedisRequest,
@@ -28,9 +34,9 @@ from leader.claims.tick_claim import (
     ScheduledRunClaimer,
 )
 from leader.election.rules.events import NS_PER_MS, Instant
+from leader.election.rules.quorum import JointQuorum
 from leader.election.shutdown import HandoverBlockingJobs
 from leader.errors import Refused
-from leader.job_history.history import DISABLED, SKIPPED
 
 SKIP_STATES = {JobClaimDecision.OVERLAPS: SKIPPED, JobClaimDecision.DISABLED: DISABLED}
 
@@ -38,20 +44,37 @@ SKIP_STATES = {JobClaimDecision.OVERLAPS: SKIPPED, JobClaimDecision.DISABLED: DI
 class JobCoordinator:
     """Claim scheduled job runs in Redis for `leader once` processes, and track the runs until they end."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - keyword arguments
         self,
-        quorum: JobCoordinatorContext,
+        *,
+        node: str,
+        workers: Mapping[str, RedisJobRequestWorker],
+        voters: JointQuorum,
+        lease_ms: int,
+        history: RunHistory,
         cluster: ClusterStateCallbacks,
         guards: HandoverBlockingJobs,
         event_bus: AgentEventBus,
         heartbeats: RedisHeartbeatSchedule,
     ) -> None:
-        self.runs = JobRunTracker(quorum, cluster, self, event_bus, heartbeats)
-        self.history, self.ledger = self.runs.history, self.runs.ledger
+        self.runs = JobRunTracker(
+            node=node,
+            workers=workers,
+            voters=voters,
+            history=history,
+            cluster=cluster,
+            claims=self,
+            event_bus=event_bus,
+            heartbeats=heartbeats,
+        )
         self.call_listeners: list[Callable[[JobClaimRequest], None]] = []
         """Callbacks for each call of `once` that arrives, before it is decided."""
         self.is_false_miss: Callable[[JobClaimRequest], bool] = lambda _request: False
-        self._quorum = quorum
+        self._workers = workers
+        self._voters = voters
+        self._lease_ms = lease_ms
+        self._history = history
+        self._veto_faults = FaultLog("job %s is not started, because its history cannot be checked")
         self._cluster = cluster
         self._guards = guards
         self._event_bus = event_bus
@@ -83,7 +106,8 @@ class JobCoordinator:
         if change["event"] in ("gained", "lost"):
             self.wake_claims()
         if change["event"] == "gained":
-            self.history.request_sync()
+            # A new leader that has missed a notification could otherwise start a disabled job.
+            self._history.request_sync()
 
     def pending_nonces(self) -> set[str]:
         """Return the IDs of the job runs that this node is still claiming."""
@@ -91,8 +115,7 @@ class JobCoordinator:
 
     def on_runs(self, runs: tuple[RunRecord, ...], now: Instant) -> None:
         """Record job runs received from a Redis server, and wake the pending claims for the same jobs."""
-        self.ledger.count(runs, now)
-        self.history.observe(run for run in runs if not self._is_recorded_locally(run))
+        self._history.observe(run for run in runs if not self._is_recorded_locally(run))
         jobs = {(run.job, run.election) for run in runs}
         for tick, event in self._claims.items():
             if tick.request.job_key in jobs:
@@ -100,7 +123,6 @@ class JobCoordinator:
                     if (run.job, run.election) == tick.request.job_key:
                         tick.on_published(run, now)
                 event.set()
-        self.runs.cache.compress_idle({tick.request.job_key for tick in self._claims})
 
     def _is_recorded_locally(self, run: RunRecord) -> bool:
         """Return whether a job run reported by Redis is this agent's own, and so need not be recorded again.
@@ -127,10 +149,10 @@ class JobCoordinator:
         for listener in self.call_listeners:
             listener(request)
         if self._cluster.leads(request.election):
-            await self.history.wait_synced()
+            # A job may have been disabled or started while this agent was down.
+            await self._history.wait_synced()
         now = clock.now_ns()
-        self.runs.cache.load(request.job_key)
-        tick = ScheduledRunClaimer(request, self._quorum.voters, self._quorum.lease_ms, now, self.runs.cache)
+        tick = ScheduledRunClaimer(request, self._voters, self._lease_ms, now, self.runs.cache)
         event = self._claims[tick] = asyncio.Event()
         unregister: Unregister | None = None
         try:
@@ -144,6 +166,7 @@ class JobCoordinator:
         return tick if tick.decision is not None else None
 
     def _is_over(self, tick: ScheduledRunClaimer) -> bool:
+        # A claim in flight is finished even at shutdown. Abandoned, it would take the tick without a run.
         return tick.decision is not None or (self._stopping and not tick.is_in_flight)
 
     def _advance(self, tick: ScheduledRunClaimer, unregister: Unregister | None) -> Unregister | None:
@@ -152,11 +175,12 @@ class JobCoordinator:
         Leadership hand-overs are blocked while the reservation is in progress. Return a callback that removes
         the block, or None if there is no block. `unregister` must be the previous call's return value.
         """
-        context, now = self._claim_context(tick), clock.now_ns()
-        for request in tick.step(check_claim(tick, context, self.history, self.runs.cache, now), now):
+        state, now = self._cluster_state(tick), clock.now_ns()
+        for request in tick.step(self._apply_vetoes(tick, state, now), now):
             task = asyncio.create_task(self._send(tick, request))
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
+        # A hand-over at this point would leave a partly granted claim, and the tick would run nowhere.
         if tick.is_in_flight and unregister is None:
             return self._guards.register(tick.request.election, lambda _change: None)
         if unregister is not None and not tick.is_in_flight:
@@ -164,27 +188,43 @@ class JobCoordinator:
             return None
         return unregister
 
-    def _claim_context(self, tick: ScheduledRunClaimer) -> JobClaimClusterState:
+    def _apply_vetoes(
+        self, tick: ScheduledRunClaimer, state: JobClaimClusterState, now: Instant
+    ) -> JobClaimClusterState:
+        """Check a claim against the job's history, and return the cluster state for its next step."""
+        with self._veto_faults.contain(tick.request.job):
+            return check_claim(tick, state, self._history, self.runs.cache, now)
+        # The check failed, so the job may be disabled or already started. Without the lease the attempt only
+        # reads. The check is repeated at each step, and the run is reported as missed if it never succeeds.
+        return replace(state, holder=None)
+
+    def _cluster_state(self, tick: ScheduledRunClaimer) -> JobClaimClusterState:
         holder = self._cluster.holder(tick.request.election)
-        if holder is not None and self._active_claims.setdefault(tick.request.job_key, tick) is not tick:
-            holder = None
+        if holder is not None:
+            active_claim = self._active_claims.setdefault(tick.request.job_key, tick)
+            # Two concurrent claims of one job could split the votes, so that neither starts. The later one
+            # waits like a follower.
+            if active_claim is not tick:
+                holder = None
         return JobClaimClusterState(
             holder, self._cluster.responding(), self._cluster.alive(), self._cluster.recently_seen()
         )
 
     async def _send(self, tick: ScheduledRunClaimer, request: PerServerRunOperation) -> None:
-        response = await self._quorum.workers[request.instance].request(
+        response = await self._workers[request.instance].request(
             JobRunsRedisRequest(tick.request.job, request.operation)
         )
         now = clock.now_ns()
         if response is None:
             tick.on_timeout(request.instance, now)
         else:
+            # The cache comes first: the claim treats a start that is not cached as evicted, and ignores it.
             self.runs.record_runs(request.instance, response.result.runs)
             tick.on_reply(request.instance, response.process, response.result, now)
         if tick in self._claims:
             self._claims[tick].set()
         elif isinstance(request.operation, ClaimScheduledRun):
+            # The attempt has ended, but this late claim may have been stored and would look like a run.
             self._report_not_started(tick)
 
     def _finish_claim(self, tick: ScheduledRunClaimer, unregister: Unregister | None) -> None:
@@ -206,15 +246,16 @@ class JobCoordinator:
             self._event_bus.publish(
                 "job-skipped", "a run was skipped", election=request.election, job=request.job, state=state
             )
+        # A user who tries a line on a follower has not caused a scheduled run to be skipped.
         if leads or not request.by_hand:
-            self.history.record_skip(request, state, leads=leads)
+            self._history.record_skip(request, state, leads=leads)
 
     def _start_run(self, tick: ScheduledRunClaimer) -> None:
         now, term = clock.now_ns(), tick.term
         run = tick.request.run(RunState.RUNNING, term, (now - tick.called_at) // NS_PER_MS)
         self.runs.add_local(run, tick.called_at)
         self.runs.cache.add_own(run, tick.called_at)
-        self.history.record(run, tick.request.gap_ms)
+        self._history.record(run, tick.request.gap_ms)
         self._event_bus.publish(
             "tick-claimed",
             "a scheduled run was claimed",
@@ -227,14 +268,15 @@ class JobCoordinator:
     def _report_not_started(self, tick: ScheduledRunClaimer) -> None:
         """Record in Redis and in the job history that a run was missed or its reservation failed.
 
-        Do nothing if this node just left the run to another node, or if the missed run is a false alarm.
+        Nothing is recorded if this node reserved nothing and the run was taken or skipped.
         """
         report = tick.report(clock.now_ns())
         if report is None:
             return
         is_followers_miss = report.run.state is RunState.MISSED and not tick.term
+        # The leader's crontab may not have this line at this time. Then no run was due, and none is missed.
         if not (is_followers_miss and self.is_false_miss(tick.request)):
-            self.history.record(report.run, report.gap_ms)
+            self._history.record(report.run, report.gap_ms)
             self.runs.report(report, tick.called_at)
 
     def start_manual_run(self, request: JobClaimRequest) -> RunRecord:
@@ -246,16 +288,18 @@ class JobCoordinator:
             Refused: this node does not lead, or the agent is stopping.
         """
         holder = self._cluster.holder(request.election)
+        # Only the leader knows of claims in flight, so a manual run elsewhere could overlap with one.
         if holder is None or self._stopping:
             raise Refused(f"{request.node} does not lead {request.election}: run the job on the leader")
         if not request.overlaps:
-            if running := self.history.overlapping_run(request, self._cluster.recently_seen()):
+            if running := self._history.overlapping_run(request, self._cluster.recently_seen()):
                 return running.to_record(request.job_key)
+            # A scheduled run that is being claimed is not in the history yet, but may start at any moment.
             if (claim := self._active_claims.get(request.job_key)) and claim.is_in_flight:
                 return claim.request.run(RunState.RUNNING, claim.term)
         run = request.run(RunState.RUNNING, holder.term)
         self.runs.add_local(run, request.called_at)
-        self.history.record(run, gap_ms=0)
+        self._history.record(run, gap_ms=0)
         self._event_bus.publish(
             "manual-run", "a job was started manually", election=run.election, job=run.job, nonce=run.nonce
         )

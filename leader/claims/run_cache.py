@@ -2,17 +2,11 @@
 
 A run's displayed age is the median of each instance's first report, so later clock changes do not affect it.
 Ages are not used to distinguish ticks; see `tick_claim.py`.
-
-As objects, the runs of 500 jobs take 8 MB. Jobs that are not in use are therefore kept compressed, which
-changes no result.
 """
 
-import marshal
-import zlib
 from collections.abc import Container, Iterable, Iterator
 from dataclasses import dataclass, field
 from operator import attrgetter
-from typing import NamedTuple
 
 from leader.claims.gap import DEFAULT_GAP_MS
 from leader.claims.runs import MAX_JOBS, MAX_STORED_RUNS, JobKey, RunRecord, RunState
@@ -21,8 +15,6 @@ from leader.election.rules.quorum import lower_median
 
 MAX_CACHED_RUNS = 2 * MAX_STORED_RUNS
 """The starts per job; more than one instance stores, because instances may hold different runs."""
-UNCOMPRESSED_JOBS = 10
-"""The number of recently added or decompressed jobs that are never compressed."""
 
 
 @dataclass(slots=True)
@@ -47,6 +39,7 @@ class CachedRun:
         are ignored.
         """
         self.is_confirmed = True
+        # A later report may follow a change of the server's clock, and an own run's time is exact.
         if instance not in self.call_times and not self.is_own:
             self.call_times[instance] = since
             self.since = min(self.first_seen_at, lower_median(list(self.call_times.values())))
@@ -56,43 +49,11 @@ _outcome = attrgetter("state", "node", "term", "tick_ms", "duration_ms", "code")
 """The fields of a run that a later report can change, except for its age, which always differs."""
 
 
-_STATES = {state.value: state for state in RunState}
-_run_fields = attrgetter("nonce", "state.value", "node", "term", "tick_ms", "age_ms", "duration_ms", "code")
-_cache_fields = attrgetter("since", "first_seen_at", "is_confirmed", "is_own", "call_times")
-
-
-class _CompressedRuns(NamedTuple):
-    """The cached runs of one job, and the invocation time of the newest."""
-
-    data: bytearray
-    """A copy: zlib returns the start of a large buffer, and keeping those would fragment the heap."""
-    newest: Instant
-
-    @classmethod
-    def compress(cls, runs: dict[str, CachedRun]) -> "_CompressedRuns":
-        rows = [(_run_fields(known.run), _cache_fields(known)) for known in runs.values()]
-        compressor = zlib.compressobj(level=1, wbits=11, memLevel=3)  # the defaults need 256 kB
-        data = bytearray(compressor.compress(marshal.dumps(rows)) + compressor.flush())
-        return cls(data, _newest(runs))
-
-    def decompress(self, job: str, election: str) -> dict[str, CachedRun]:
-        rows = marshal.loads(zlib.decompress(self.data))  # noqa: S302 - it never leaves this process
-        return {
-            nonce: CachedRun(RunRecord(job, nonce, _STATES[state], node, election, *numbers), *cache_fields)
-            for (nonce, state, node, *numbers), cache_fields in rows
-        }
-
-
-def _newest(runs: dict[str, CachedRun]) -> Instant:
-    return max(known.since for known in runs.values())
-
-
 class RunCache:
     """The recent runs of each job, merged from all Redis servers."""
 
     def __init__(self) -> None:
         self._jobs: dict[JobKey, dict[str, CachedRun]] = {}
-        self._compressed: dict[JobKey, _CompressedRuns] = {}
         self._active_jobs: set[JobKey] = set()
         """The jobs that have an unfinished run, so that periodic checks can skip all others."""
         self._revisions: dict[JobKey, int] = {}
@@ -114,6 +75,7 @@ class RunCache:
         """Cache a job run that was invoked on this node at the time `since`."""
         known = self._merge(run, since)
         known.since, known.is_own, known.is_confirmed = since, True, True
+        # In a full cache, the merge may have evicted this very job.
         if (job := (run.job, run.election)) in self._jobs:
             self._record_change(job)
 
@@ -123,15 +85,20 @@ class RunCache:
         An update is ignored if it would move the state backwards, for example from done to running.
         """
         job = run.job, run.election
-        runs = self._jobs[job] = self.load(job)
+        runs = self._jobs.setdefault(job, {})
         known = runs.get(run.nonce)
         if known is None:
-            known = runs[run.nonce] = CachedRun(run, now - max(0, run.age_ms) * NS_PER_MS, now)
+            # A server whose clock was set back reports a negative age, which would date the run ahead.
+            age_ns = max(0, run.age_ms) * NS_PER_MS
+            known = runs[run.nonce] = CachedRun(run, since=now - age_ns, first_seen_at=now)
             self._evict_run(runs, is_start=run.state.is_start)
+            # An old run from a lagging server is evicted at once. Counting that as a change would make
+            # every refresh fetch the job again.
             if run.nonce in runs:
                 self._record_change(job)
             self._evict_job()
         elif _outcome(known.run) != _outcome(run) and known.run.state.rank <= run.state.rank:
+            # The rank keeps a lagging server from turning a finished run back into a running one.
             known.run = run
             self._evict_run(runs, is_start=run.state.is_start)
             self._record_change(job)
@@ -148,6 +115,7 @@ class RunCache:
 
     def _evict_run(self, runs: dict[str, CachedRun], *, is_start: bool) -> None:
         """Drop a job's oldest starts or missed runs if it has too many. Neither kind displaces the other."""
+        # With a common limit, many missed runs could evict the start that prevents a duplicate.
         limit = MAX_CACHED_RUNS if is_start else MAX_STORED_RUNS
         if len(runs) > limit:
             nonces = [nonce for nonce, known in runs.items() if known.run.state.is_start == is_start]
@@ -156,15 +124,15 @@ class RunCache:
 
     def _evict_job(self) -> None:
         """Drop the job that ran least recently if there are too many."""
-        if len(self._revisions) > MAX_JOBS:
-            compressed = [(runs.newest, job) for job, runs in self._compressed.items()]
-            _, oldest = min(compressed + [(_newest(runs), job) for job, runs in self._jobs.items()])
-            self._remove(oldest)
+        if len(self._jobs) > MAX_JOBS:
+            self._remove(min(self._jobs, key=lambda job: (self._last_call_time(job), job)))
+
+    def _last_call_time(self, job: JobKey) -> Instant:
+        return max(known.since for known in self._jobs[job].values())
 
     def _remove(self, job: JobKey) -> None:
         del self._revisions[job]
-        self._jobs.pop(job, None)
-        self._compressed.pop(job, None)
+        del self._jobs[job]
         self._active_jobs.discard(job)
 
     def forget_missed(self, stored: Iterable[str], only: str = "") -> None:
@@ -174,36 +142,19 @@ class RunCache:
         """
         nonces = set(stored)
         for job in self._jobs_named(only):
-            runs = self.load(job)
+            runs = self._jobs[job]
             for nonce, known in tuple(runs.items()):
+                # Starts are kept: if the servers have lost one, this copy still prevents a duplicate.
                 if known.run.state is RunState.MISSED and nonce not in nonces:
                     del runs[nonce]
             if not runs:
                 self._remove(job)
 
-    # Compression.
-
-    def compress_idle(self, in_use: Container[JobKey]) -> None:
-        """Compress the jobs that are neither `in_use` nor running."""
-        for job in list(self._jobs)[:-UNCOMPRESSED_JOBS]:
-            if job not in in_use and job not in self._active_jobs:
-                self._compressed[job] = _CompressedRuns.compress(self._jobs.pop(job))
-
-    def load(self, job: JobKey) -> dict[str, CachedRun]:
-        """Return a job's runs by ID, and keep them decompressed."""
-        if job in self._compressed:
-            self._jobs[job] = self._compressed.pop(job).decompress(*job)
-        return self._jobs.get(job, {})
-
-    def _peek(self, job: JobKey) -> dict[str, CachedRun]:
-        """Return a job's runs by ID, for reading only."""
-        return self._compressed[job].decompress(*job) if job in self._compressed else self._jobs.get(job, {})
-
     # Queries.
 
     def jobs(self) -> list[JobKey]:
         """Return all known jobs, sorted by name."""
-        return sorted(self._revisions)
+        return sorted(self._jobs)
 
     def _jobs_named(self, name: str) -> list[JobKey]:
         """Return the jobs of that name in any election, or all jobs if it is empty."""
@@ -215,11 +166,11 @@ class RunCache:
 
     def runs_of(self, job: str, election: str) -> tuple[CachedRun, ...]:
         """Return a job's known runs, newest first."""
-        return tuple(sorted(self._peek((job, election)).values(), key=lambda known: -known.since))
+        return tuple(sorted(self._jobs.get((job, election), {}).values(), key=lambda known: -known.since))
 
     def all(self) -> Iterator[CachedRun]:
         """Iterate over the known runs of all jobs."""
-        return (known for job in self.jobs() for known in tuple(self._peek(job).values()))
+        return (known for job in self.jobs() for known in tuple(self._jobs[job].values()))
 
     def running(self, node: str) -> list[CachedRun]:
         """Return the runs on `node` that have not ended."""
@@ -228,7 +179,7 @@ class RunCache:
 
     def find(self, run: RunRecord) -> CachedRun | None:
         """Return the cache entry for a run, if any."""
-        return self.load((run.job, run.election)).get(run.nonce)
+        return self._jobs.get((run.job, run.election), {}).get(run.nonce)
 
     def orphaned_runs(self, node: str, held: Container[str], before: Instant) -> list[CachedRun]:
         """Return the runs on `node` that are marked as running but have lost their `leader once` process.
@@ -248,21 +199,28 @@ class RunCache:
         ranks = {run.nonce: run.state.rank for run in stored}
         jobs = self._jobs_named(only)
         newest = {known.run.nonce for job in jobs for known in self._newest_starts(job)}
-        own = (known for job in jobs for known in self.load(job).values() if known.run.node == node)
+        own = (known for job in jobs for known in self._jobs[job].values() if known.run.node == node)
         confirmed = (known for known in own if known.is_own or known.run.state is not RunState.RUNNING)
-        return [
-            known
-            for known in confirmed
-            if (known.run.nonce in newest and known.run.nonce not in ranks and self._fits(known, ranks))
-            or known.run.state.rank > ranks.get(known.run.nonce, known.run.state.rank)
-        ]
+        rewrites = []
+        for known in confirmed:
+            nonce = known.run.nonce
+            if nonce in ranks:
+                # The server has rolled back or missed a report, and would show an ended run as running.
+                needs_rewrite = known.run.state.rank > ranks[nonce]
+            else:
+                # Without the newest start, another node could repeat its tick. A run that does not fit
+                # would be dropped by the server and written again at every refresh.
+                needs_rewrite = nonce in newest and self._fits(known, ranks)
+            if needs_rewrite:
+                rewrites.append(known)
+        return rewrites
 
     def _fits(self, known: CachedRun, stored: Container[str]) -> bool:
         """Return whether a server that has the runs with the `stored` IDs would keep this run as well.
 
         A stored run counts as later only if both the servers' and the callers' clocks say so.
         """
-        others = self.load((known.run.job, known.run.election)).values()
+        others = self._jobs[known.run.job, known.run.election].values()
         later = (k for k in others if k.since > known.since and k.run.tick_ms > known.run.tick_ms)
         return sum(other.run.nonce in stored for other in later) < MAX_STORED_RUNS
 
@@ -271,6 +229,6 @@ class RunCache:
 
         The nodes' timestamps decide which run that is, because a Redis server's clock may be set back.
         """
-        starts = [known for known in self.load(job).values() if known.run.state.is_start]
+        starts = [known for known in self._jobs[job].values() if known.run.state.is_start]
         newest_ms = max((known.run.tick_ms for known in starts), default=0)
         return [known for known in starts if known.run.tick_ms > newest_ms - DEFAULT_GAP_MS]

@@ -5,40 +5,25 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
 from typing import Protocol
 
-from leader.agent.cluster_callbacks import ClusterStateCallbacks
 from leader.base import clock
 from leader.base.event_bus import AgentEventBus
-from leader.base.immutable import immutable
+from leader.base.fault_log import FaultLog
 from leader.base.scheduling import RedisHeartbeatSchedule
-from leader.base.snapshot import JobView
+from leader.claims.cluster_callbacks import ClusterStateCallbacks
 from leader.claims.gap import MANUAL_NONCE_PREFIX
+from leader.claims.history_interface import RunHistory
 from leader.claims.run_cache import RunCache
 from leader.claims.run_refresh import ChangedRunFetcher, RunCacheRefreshSchedule, RunsByServer
 from leader.claims.run_reports import RedisJobRequestWorker, RedisRunReportWriter
-from leader.claims.runs import MAX_STORED_RUNS, ReportRunOutcome, RunRecord, RunState
+from leader.claims.runs import FINISHED_STATES, ReportRunOutcome, RunRecord, RunState
 from leader.election.rules.events import NS_PER_MS, Instant
 from leader.election.rules.quorum import JointQuorum
-from leader.job_history.history import END_STATES
-from leader.job_history.maintenance import JobHistoryMaintainer, JobRunLivenessEvidence
-from leader.job_history.run_ledger import RecentJobRunStats
-from leader.job_history.store import JobHistoryStore
-from leader.records.store import SharedRecordStore
 
 RECONNECT_TIMEOUT_NS = 5_000_000_000
 """How long a run's `once` client may take to reconnect before the run counts as interrupted."""
 
 Unregister = Callable[[], None]
-
-
-@immutable
-class JobCoordinatorContext:
-    """The job coordinator's node name, Redis workers, quorum, lease duration and shared record store."""
-
-    node: str
-    workers: Mapping[str, RedisJobRequestWorker]
-    voters: JointQuorum
-    lease_ms: int
-    records: SharedRecordStore | None = None
+RunListener = Callable[[tuple[RunRecord, ...], Instant], None]
 
 
 @dataclass(slots=True)
@@ -64,61 +49,81 @@ class PendingJobClaims(Protocol):
 class JobRunTracker:
     """Track the cluster's job runs, and report those of this node to the Redis servers."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - keyword arguments
         self,
-        quorum: JobCoordinatorContext,
+        *,
+        node: str,
+        workers: Mapping[str, RedisJobRequestWorker],
+        voters: JointQuorum,
+        history: RunHistory,
         cluster: ClusterStateCallbacks,
         claims: PendingJobClaims,
         event_bus: AgentEventBus,
         heartbeats: RedisHeartbeatSchedule,
     ) -> None:
         self.cache = RunCache()
-        self.history = JobHistoryStore(quorum.records)
-        self.ledger = RecentJobRunStats(self.cache, self.history)
-        self._maintainer = JobHistoryMaintainer(self.history, quorum.node, cluster.leads)
-        self._quorum = quorum
+        self.run_listeners: list[RunListener] = []
+        """Callbacks for the runs that this node reports or receives. No claim depends on them."""
+        self.check_interval_ns = min(RECONNECT_TIMEOUT_NS, heartbeats.interval_ns)
+        self._node = node
+        self._workers = workers
+        self._voters = voters
+        self._history = history
         self._cluster = cluster
         self._claims = claims
         self._event_bus = event_bus
         self._heartbeats = heartbeats
-        self._reports = RedisRunReportWriter(heartbeats.interval_ns, quorum.voters)
-        self._fetcher = ChangedRunFetcher(quorum.workers, self.cache, self._merge_stored_runs)
+        self._listener_faults = FaultLog("a run of job %s may be missing from the metrics")
+        self._reports = RedisRunReportWriter(heartbeats.interval_ns, voters)
+        self._fetcher = ChangedRunFetcher(workers, self.cache, self._merge_stored_runs)
         self._local_runs: dict[str, LocalJobRun] = {}
         self._started_at = clock.now_ns()
 
     async def run(self) -> None:
         """Run the Redis workers, report delivery and periodic maintenance until cancelled."""
         async with asyncio.TaskGroup() as group:
-            for worker in self._quorum.workers.values():
+            for worker in self._workers.values():
                 group.create_task(worker.run(), name=f"jobs {worker.name}")
-            group.create_task(self._reports.run(self._quorum.workers), name="reports")
+            group.create_task(self._reports.run(self._workers), name="reports")
             group.create_task(self._maintain(), name="runs")
 
     def add_local(self, run: RunRecord, called_at: Instant) -> None:
         """Start tracking a job run that was granted to a process on this node."""
-        self._local_runs[run.nonce] = LocalJobRun(run, called_at, 0, clock.now_ns())
+        self._local_runs[run.nonce] = LocalJobRun(run, called_at, connected=0, disconnected_at=clock.now_ns())
 
     def on_published_run(self, run: RunRecord) -> None:
         """Record a run that a Redis server published."""
         now = clock.now_ns()
         self.cache.on_published(run, now)
         self._claims.on_runs((run,), now)
+        self._notify_listeners((run,), now)
 
     def record_runs(self, instance: str, runs: tuple[RunRecord, ...]) -> None:
-        """Record the runs in a Redis server's reply."""
+        """Pass the runs that the Redis server `instance` returned to the cache, claims and listeners."""
         now = clock.now_ns()
         self.cache.on_reply(instance, runs, now)
         self._claims.on_runs(runs, now)
+        self._notify_listeners(runs, now)
+
+    def _notify_listeners(self, runs: tuple[RunRecord, ...], now: Instant) -> None:
+        """Pass runs of one job to the listeners."""
+        if not runs:
+            return
+        for listener in self.run_listeners:
+            # An exception would lose the reply that a claim waits for, or the report of a result.
+            with self._listener_faults.contain(runs[0].job):
+                listener(runs, now)
 
     def report(self, report: ReportRunOutcome, since: Instant) -> asyncio.Event:
         """Send the state of a job run to Redis; return an event that is set once most servers have stored it.
 
         `since` is the time at which the job was invoked.
         """
-        self.history.record(report.run)
-        self.ledger.count((report.run,), clock.now_ns())
-        if report.run.nonce.startswith(MANUAL_NONCE_PREFIX):  # if cached, it would suppress the next tick
-            return self.history.write_now()
+        self._history.record(report.run)
+        self._notify_listeners((report.run,), clock.now_ns())
+        # A manual run stays out of the cache and the servers' runs, where it would suppress the next tick.
+        if report.run.nonce.startswith(MANUAL_NONCE_PREFIX):
+            return self._history.write_now()
         self.cache.add_own(report.run, since)
         return self._reports.put(report, since)
 
@@ -130,10 +135,14 @@ class JobRunTracker:
         """
         now = clock.now_ns()
         if run.nonce not in self._local_runs:
-            known = self.history.get((run.job, run.election)).find(run.nonce)
-            if known is not None and known.state in END_STATES:
+            known = self._history.find_run((run.job, run.election), run.nonce)
+            # Tracking a finished run would report it as interrupted once this connection closes.
+            if known is not None and known.state in FINISHED_STATES:
                 return lambda: None
-        local = self._local_runs.setdefault(run.nonce, LocalJobRun(run, now - run.age_ms * NS_PER_MS, 0, now))
+            # The run was granted before this agent started, or its process reconnects late.
+            since = now - run.age_ms * NS_PER_MS
+            self._local_runs[run.nonce] = LocalJobRun(run, since, connected=0, disconnected_at=now)
+        local = self._local_runs[run.nonce]
         local.connected += 1
         self.report(ReportRunOutcome(replace(local.run, state=RunState.RUNNING)), local.since)
 
@@ -155,7 +164,7 @@ class JobRunTracker:
 
     async def _maintain(self) -> None:
         """Periodically reread job runs from Redis; mark those whose process is gone as interrupted."""
-        schedule = RunCacheRefreshSchedule(self._quorum.voters)
+        schedule = RunCacheRefreshSchedule(self._voters)
 
         def check() -> bool:
             is_due = schedule.is_due(clock.now_ns(), self._cluster.recreated_records())
@@ -165,48 +174,49 @@ class JobRunTracker:
 
         while True:
             now, recreated = clock.now_ns(), self._cluster.recreated_records()
-            self.history.request_sync()
+            self._history.request_sync()
             schedule.on_refreshed(now, await self.refresh(), recreated)
             self._check_runs(now)
-            await self._heartbeats.poll(min(RECONNECT_TIMEOUT_NS, self._heartbeats.interval_ns), check)
+            await self._heartbeats.poll(self.check_interval_ns, check)
 
     def _check_runs(self, now: Instant) -> None:
         for local in tuple(self._local_runs.values()):
             if not local.connected and now - local.disconnected_at > RECONNECT_TIMEOUT_NS:
                 del self._local_runs[local.run.nonce]
                 self._interrupt(local.run, local.since, local.disconnected_at)
+        # After a restart, running jobs need time to reconnect. A run that is wrongly marked as interrupted
+        # could be rerun while it is still running.
         if now - self._started_at > RECONNECT_TIMEOUT_NS:
             self._interrupt_orphans(now)
-        connected = [local.run for local in self._local_runs.values() if local.connected]
-        self._maintainer.maintain(connected, self._liveness)
+        # Vetoes rely on saved runs, so writing them must not depend on the upkeep of the histories.
+        self._history.write_due()
 
     def _interrupt_orphans(self, now: Instant) -> None:
         """Mark job runs as interrupted if their processes did not reconnect after an agent restart.
 
         Runs that are still being claimed in Redis are skipped, since they may yet start.
         """
-        known = self._local_nonces()
-        for orphan in self.cache.orphaned_runs(self._quorum.node, known, now - RECONNECT_TIMEOUT_NS):
+        known = self.local_nonces()
+        for orphan in self.cache.orphaned_runs(self._node, known, now - RECONNECT_TIMEOUT_NS):
             self._interrupt(orphan.run, orphan.since, self._started_at)
 
     def _interrupt(self, run: RunRecord, since: Instant, until: Instant) -> None:
-        self._maintainer.interrupt((run.job, run.election), run.nonce, (until - since) // NS_PER_MS)
+        self._history.interrupt((run.job, run.election), run.nonce, (until - since) // NS_PER_MS)
         self.report(ReportRunOutcome(replace(run, state=RunState.INTERRUPTED)), since)
-
-    def _local_nonces(self) -> set[str]:
-        return self._local_runs.keys() | self._claims.pending_nonces()
-
-    def _liveness(self) -> JobRunLivenessEvidence:
-        nodes = self._cluster.alive(), self._cluster.recently_seen()
-        return JobRunLivenessEvidence(
-            self._local_nonces(), *nodes, lambda run: self.cache.find(run) is not None
-        )
 
     # Queries.
 
+    def local_nonces(self) -> set[str]:
+        """Return the IDs of the runs that this node is tracking or still claiming."""
+        return self._local_runs.keys() | self._claims.pending_nonces()
+
+    def connected_runs(self) -> list[RunRecord]:
+        """Return the local runs whose process is connected to the agent."""
+        return [local.run for local in self._local_runs.values() if local.connected]
+
     def running(self, election: str) -> dict[str, str]:
         """Return the names of the election's jobs that are running on this node, by run ID."""
-        runs = [known.run for known in self.cache.running(self._quorum.node)]
+        runs = [known.run for known in self.cache.running(self._node)]
         runs += [local.run for local in self._local_runs.values()]
         return {run.nonce: run.job for run in runs if run.election == election}
 
@@ -226,14 +236,11 @@ class JobRunTracker:
         """
         for server, runs in stored.items():
             self.record_runs(server, runs)
-        if self._quorum.voters.spare_votes(stored) >= 0:
+        # A minority may never have received a missed run, so its silence does not show a deletion.
+        if self._voters.spare_votes(stored) >= 0:
             self.cache.forget_missed((run.nonce for runs in stored.values() for run in runs), job)
-        node = self._quorum.node
+        node = self._node
         lost = [known for runs in stored.values() for known in self.cache.runs_to_rewrite(node, runs, job)]
         for known in lost:
             self._reports.put(ReportRunOutcome(known.run), known.since)
         return not lost
-
-    def views(self, only: str = "", limit: int = MAX_STORED_RUNS) -> tuple[JobView, ...]:
-        """Return the jobs for display, each with up to `limit` recent runs."""
-        return self.ledger.views(self._cluster.alive(), clock.now_ns(), only, limit)

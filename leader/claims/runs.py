@@ -19,6 +19,11 @@ MAX_JOBS = 500
 
 JobKey = tuple[str, str]
 FOREVER: Instant = 2**63
+SKIPPED, DISABLED = "skipped", "disabled"
+"""The states of calls that did not start, because the previous run was running or the job was disabled.
+
+They appear only in events and job histories, never in a `RunRecord`.
+"""
 
 
 class RunState(StrEnum):
@@ -45,7 +50,7 @@ class RunState(StrEnum):
     @property
     def is_end(self) -> bool:
         """Whether the run has ended with a known result: done, failed or stopped."""
-        return self in (RunState.DONE, RunState.FAILED, RunState.STOPPED)
+        return self in FINISHED_STATES
 
     @property
     def rank(self) -> int:
@@ -56,6 +61,7 @@ class RunState(StrEnum):
         return _RANKS.get(self, 3)
 
 
+FINISHED_STATES = (RunState.DONE, RunState.FAILED, RunState.STOPPED)
 _RANKS = {RunState.MISSED: 0, RunState.RUNNING: 1, RunState.INTERRUPTED: 2}
 
 

@@ -33,6 +33,9 @@ from leader.election.rules.calls import LeaseHolder, run_id_of
 from leader.election.rules.events import NS_PER_MS, Instant
 from leader.election.rules.quorum import JointQuorum
 
+ANY_TIME: Instant = -1
+"""An instant before all requests."""
+
 
 @dataclass(slots=True)
 class JobClaimVoteTally:
@@ -45,7 +48,9 @@ class JobClaimVoteTally:
 
     def on_reply(self, instance: str, process: str, result: RunOperationResult) -> None:
         """Record a Redis server's reply, replacing its previous vote."""
+        # Votes carry the server's ID, so that one server under two addresses cannot vote twice.
         server = run_id_of(process)
+        # A server that has restarted since its last reply may no longer store the claim.
         self._granted.pop(instance, None)
         self._already_stored.pop(instance, None)
         if result.verdict is RunOperationVerdict.GRANTED:
@@ -55,6 +60,7 @@ class JobClaimVoteTally:
 
     def _is_stored(self, result: RunOperationResult) -> bool:
         """Return whether a Redis reply shows that the server already stores this request's run as running."""
+        # Only a running run is a reservation. The same ID may also be stored as missed or interrupted.
         return result.verdict in (RunOperationVerdict.YOURS, RunOperationVerdict.SEEN) and any(
             run.nonce == self.nonce and run.state is RunState.RUNNING for run in result.runs
         )
@@ -164,10 +170,12 @@ class ScheduledRunClaimer:
         self.conflicting_run: RunRecord | None = None
         """The other call's run that determined the decision."""
         self.deadline = now + request.wait_ms * NS_PER_MS
+        # A client's call time in the future would make every stored start look older than it is.
         self.called_at = min(request.called_at or now, now)
         self._quorum = quorum
         self._instances = quorum.instances
         self._heartbeat_ns = lease_ms * NS_PER_MS // 3
+        self._retry_delay_ns = self._heartbeat_ns // 10
         self._cache = cache
         self._tally = JobClaimVoteTally(request.nonce, quorum)
         self._holder: LeaseHolder | None = None
@@ -213,16 +221,21 @@ class ScheduledRunClaimer:
             if run.nonce == self.request.nonce:
                 self.term = max(self.term, run.term)
             elif run.state.is_start and self._cache.find(run) is None:
+                # The claim must list this start too, or the server would refuse it forever.
                 self._evicted.add(run.nonce)
             if run.state is RunState.RUNNING:
                 self._claimed_at.setdefault(run.nonce, set()).add(instance)
         self._tally.on_reply(instance, process, result)
         is_refused = self._holder is not None and self._tally.needs_grant(instance)
-        self._due[instance] = now + (self._heartbeat_ns // 10 if is_refused else self._heartbeat_ns)
+        self._due[instance] = now + (self._retry_delay_ns if is_refused else self._heartbeat_ns)
         if isinstance(operation, ClaimScheduledRun) and result.verdict is RunOperationVerdict.STARTED:
             shown = {run.nonce for run in result.runs if run.state.is_start}
-            if shown <= self._cleared_nonces() and not shown <= {*operation.cleared}:
-                self._due[instance] = now  # its starts are cleared now, so retry
+            are_all_cleared = shown <= self._cleared_nonces()
+            were_all_listed = shown <= set(operation.cleared)
+            # The server refused only because of starts of other ticks that the claim did not list. Retry at
+            # once, and as a first attempt, or a call without a wait would miss its tick.
+            if are_all_cleared and not were_all_listed:
+                self._due[instance] = now
                 self._tried.discard(instance)
         if isinstance(operation, ReadRuns) and self._holder is not None and self.has_read_majority():
             self._due = dict.fromkeys(self._instances, now)  # enough was seen to claim
@@ -230,6 +243,7 @@ class ScheduledRunClaimer:
     def on_timeout(self, instance: str, now: Instant) -> None:
         """Record a timeout; the Redis server may still have executed the request (rule R8 in DESIGN.md)."""
         self._pending.pop(instance, None)
+        # Keep the retry delay: a connection that fails at once would otherwise cause a busy loop.
         self._due[instance] = max(now, self._due[instance])
 
     def on_published(self, run: RunRecord, now: Instant) -> None:
@@ -238,6 +252,7 @@ class ScheduledRunClaimer:
         If another process may have started the same scheduled run, schedule an immediate check in Redis.
         """
         if run.nonce == self.request.nonce:
+            # This call's own claim is no conflict. An agent may have written it before a restart.
             self.term = max(self.term, run.term)
             return
         known = self._cache.find(run)
@@ -261,7 +276,10 @@ class ScheduledRunClaimer:
         They are if they were invoked less than `request.gap_ms` apart. An interrupted run that this request
         may retry does not count.
         """
+        # Use the callers' clocks. A server's clock may have been set, and would make this tick's start look
+        # old enough to repeat.
         by_callers = self.called_at - (self.request.tick_ms - known.run.tick_ms) * NS_PER_MS
+        # A caller's clock that is ahead would date the run in the future and block a later tick.
         since = min(by_callers, known.first_seen_at)
         is_near = abs(since - self.called_at) < self.request.gap_ms * NS_PER_MS
         return is_near and known.run.nonce not in self._rerunnable
@@ -273,9 +291,8 @@ class ScheduledRunClaimer:
         Pub/Sub message, they must be queried after that message, because they may know how the run ended.
         """
         for known in self._starts():
-            if self._is_same_tick(known) and self.has_read_majority(
-                -1 if known.is_confirmed else known.first_seen_at
-            ):
+            read_since = ANY_TIME if known.is_confirmed else known.first_seen_at
+            if self._is_same_tick(known) and self.has_read_majority(read_since):
                 return known.run
         return None
 
@@ -294,6 +311,7 @@ class ScheduledRunClaimer:
 
         Once it is known whether the job may start, `decision` is set and no more requests are returned.
         """
+        # Grants from an earlier leadership must not count: another leader may have claimed in between.
         if self.decision is None and context.holder != self._holder:
             self._restart_claim(context.holder, now)
         self.decision = self.decision or self._decide(context, now)
@@ -316,6 +334,8 @@ class ScheduledRunClaimer:
         run on too few servers. If another process then ran the job instead, the state is TAKEN.
         """
         seen = self._cache.find(self.request.run(RunState.RUNNING))
+        # The tally is reset when leadership changes, but the claim may still be stored. Unless it is
+        # reported, it would look like a running job.
         is_written = self._tally.is_written or (seen is not None and seen.run.state.is_start)
         is_lost = self.decision is JobClaimDecision.MISSED or is_written
         if self.decision in (None, JobClaimDecision.YOURS) or not is_lost:
@@ -324,6 +344,7 @@ class ScheduledRunClaimer:
         if is_written:
             state = RunState.TAKEN if self._is_run_by_another() else RunState.INTERRUPTED
         elif self.request.by_hand:
+            # The user sees the error at the terminal. A missed run would raise a needless alert.
             return None
         return ReportRunOutcome(self.request.run(state, self.term, self._age_ms(now)), self.request.gap_ms)
 
@@ -357,14 +378,18 @@ class ScheduledRunClaimer:
         untried = any(self._tally.needs_grant(instance) for instance in context.responsive - self._tried)
         is_pending = untried or bool(self._pending.keys() & context.responsive)
         self.conflicting_run = start or self._overlapping_run(context)
+        # One start outweighs a majority of grants, because the granting servers may have lost their data.
         if start is not None and not self._may_be_rerun(start):
             return JobClaimDecision.TAKEN
         if start is None and self._tally.is_won(leads=context.holder is not None):
+            # Wait for every responding server. The slowest may be the only one that still stores a start.
             return None if is_pending else JobClaimDecision.YOURS
         if start is None and self.conflicting_run:
             return JobClaimDecision.OVERLAPS
+        # The deadline never cuts off a first attempt, or a call without a wait could never start its job.
         if now < self.deadline or is_pending:
             return None
+        # Even an unconfirmed start is enough here: reporting the tick as missed would be a false alarm.
         self.conflicting_run = start or next((k.run for k in self._starts() if self._is_same_tick(k)), None)
         return JobClaimDecision.TAKEN if self.conflicting_run else JobClaimDecision.MISSED
 
@@ -395,9 +420,10 @@ class ScheduledRunClaimer:
             return None
         running = (known.run for known in self._starts() if known.run.state is RunState.RUNNING)
         shown = (run for run in running if run.nonce in self._claimed_at)
+        # A run on a node that is gone never reports its end, and would block the job forever.
         return next((run for run in shown if run.node in context.recently_seen), None)
 
-    def has_read_majority(self, since: Instant = -1) -> bool:
+    def has_read_majority(self, since: Instant = ANY_TIME) -> bool:
         """Return whether a majority of the Redis servers has answered requests sent after `since`."""
         return self._quorum.spare_votes(name for name, at in self._replied.items() if at > since) >= 0
 
@@ -417,14 +443,16 @@ class ScheduledRunClaimer:
         spaced out, so that an immediate failure does not cause a busy loop.
         """
         operation: TickOperation = ReadRuns()
+        # A claim that was written before an overlap is found would be left behind as an interrupted run.
         if context.holder is not None and (self.request.overlaps or self.has_read_majority()):
             self.term = context.holder.term
             run = self.request.run(RunState.RUNNING, self.term, self._age_ms(now))
             operation = ClaimScheduledRun(
                 context.holder, run, self.request.gap_ms, tuple(sorted(self._cleared_nonces()))
             )
+        # The leader's read is no attempt, or the deadline could pass before it has claimed at all.
         if context.holder is None or isinstance(operation, ClaimScheduledRun):
             self._tried.add(instance)
         self._pending[instance] = operation, now
-        self._due[instance] = now + self._heartbeat_ns // 10
+        self._due[instance] = now + self._retry_delay_ns
         return PerServerRunOperation(instance, operation)

@@ -12,13 +12,18 @@ from typing import NamedTuple
 
 from leader.base.immutable import immutable
 from leader.claims.gap import DEFAULT_GAP_MS, MANUAL_NONCE_PREFIX
-from leader.claims.runs import MAX_STORED_RUNS, JobKey, RunRecord, RunState
+from leader.claims.runs import DISABLED, MAX_STORED_RUNS, SKIPPED, JobKey, RunRecord, RunState
 
-SKIPPED, DISABLED = SKIP_STATES = ("skipped", "disabled")
-"""The states of calls that did not start, because the previous run was running or the job was disabled."""
+SKIP_STATES = (SKIPPED, DISABLED)
 FAILURE_STATES = (RunState.FAILED, RunState.STOPPED, RunState.INTERRUPTED, RunState.MISSED)
-END_STATES = (RunState.DONE, RunState.FAILED, RunState.STOPPED)
 _PRECEDENCE: dict[str, int] = {RunState.MISSED: 0, RunState.RUNNING: 1, RunState.INTERRUPTED: 1}
+"""Running and interrupted are equal, so that a run that reconnects can be marked as running again."""
+_FINAL_PRECEDENCE = 2
+
+UNKNOWN_GAP_MS = -1
+"""The gap of a run that was only observed in Redis, whose run records have no gap."""
+UNCALLED_NONCE_PREFIX = "due-"
+"""Marks a missed run that was due by the crontab, but for which no node called `leader once`."""
 
 MAX_RUNNING_RUNS = 100
 MAX_JOB_HISTORIES = 1000
@@ -42,8 +47,8 @@ class JobHistoryEntry(NamedTuple):
     duration_ms: int = 0
     """For a running or interrupted run, how long it is known to have lasted."""
     code: int = 0
-    gap_ms: int = -1
-    """Negative until the run's own node has recorded it, which older agents never do."""
+    gap_ms: int = UNKNOWN_GAP_MS
+    """Unknown until the run's own node has recorded it, which older agents never do."""
     in_crontab: bool = False
     streak: int = 0
     """For a skipped call, how many were skipped in a row."""
@@ -73,6 +78,11 @@ class JobHistoryEntry(NamedTuple):
         return self.nonce.startswith(MANUAL_NONCE_PREFIX)
 
     @property
+    def is_recorded_by_its_node(self) -> bool:
+        """Whether the run's own node has recorded it. Older agents keep no history, and never do."""
+        return self.gap_ms != UNKNOWN_GAP_MS
+
+    @property
     def is_scheduled_start(self) -> bool:
         """Whether the run was started on schedule, as opposed to manual, skipped or missed."""
         return self.state != RunState.MISSED and self.state not in SKIP_STATES and not self.is_manual
@@ -93,13 +103,17 @@ class JobHistoryEntry(NamedTuple):
     def is_same_tick(self, other: "JobHistoryEntry") -> bool:
         """Return whether both entries are close enough in time to belong to the same scheduled run."""
         gap_ms = max(self.gap_ms, other.gap_ms)
-        if gap_ms < 0 or (gap_ms > DEFAULT_GAP_MS and {self.state, other.state} & {*SKIP_STATES}):
-            gap_ms = DEFAULT_GAP_MS  # a skipped call does not use up a long gap
+        if gap_ms == UNKNOWN_GAP_MS:
+            gap_ms = DEFAULT_GAP_MS
+        if self.state in SKIP_STATES or other.state in SKIP_STATES:
+            # A skipped call does not use up a long gap, or it would hide later skipped and missed runs.
+            gap_ms = min(gap_ms, DEFAULT_GAP_MS)
         return abs(self.tick_ms - other.tick_ms) < gap_ms and not (self.is_manual or other.is_manual)
 
 
 def _report_rank(run: JobHistoryEntry) -> tuple[object, ...]:
-    precedence = _PRECEDENCE.get(run.state, 2), run.duration_ms, run.state != RunState.RUNNING
+    precedence = _PRECEDENCE.get(run.state, _FINAL_PRECEDENCE), run.duration_ms, run.state != RunState.RUNNING
+    # The remaining fields break ties, so that all nodes choose the same report and stop rewriting it.
     return *precedence, run.state, run.node, run.term, run.tick_ms, run.code, run.streak
 
 
@@ -160,7 +174,9 @@ class JobHistory:
 
         This distinguishes a job that was removed from the crontabs from one that is started outside cron.
         """
-        return next((run.in_crontab for run in self.runs if run.gap_ms >= 0 and not run.is_manual), False)
+        # Only a run's own node sets `in_crontab`.
+        scheduled = (run for run in self.runs if run.is_recorded_by_its_node and not run.is_manual)
+        return next((run.in_crontab for run in scheduled), False)
 
     def is_expired(self, now_ms: int) -> bool:
         """Return whether the job has been inactive for longer than `JOB_EXPIRY_MS`."""
@@ -176,6 +192,7 @@ class JobHistory:
         If a wrong clock has left entries dated in the future, return a time after them.
         """
         latest_ms = max((self.cleared_ms, self.trimmed_ms, *(run.ended_ms for run in self.runs)))
+        # Otherwise a run in the future would stay the last start, and hide this one from the gap check.
         return max(tick_ms, latest_ms + 1) if latest_ms > now_ms else tick_ms
 
     def with_runs(self, runs: Iterable[JobHistoryEntry]) -> "JobHistory":
@@ -203,7 +220,8 @@ class JobHistory:
         runs: dict[str, JobHistoryEntry] = {}
         for source, opposite in ((self, other), (other, self)):
             for run in source.runs:
-                # Running runs are never trimmed, so one that the other side trimmed has ended.
+                # Running runs are never trimmed, so one that the other side trimmed has ended. Bringing it
+                # back from an old copy would block a job that may not overlap.
                 may_be_trimmed = run.state == RunState.RUNNING and run.order_ms <= opposite.trimmed_ms
                 if not may_be_trimmed or opposite.find(run.nonce):
                     runs[run.nonce] = run.merge(runs.get(run.nonce, run))
@@ -262,6 +280,7 @@ def _trim(history: JobHistory) -> JobHistory:
         (run for run in history.runs if run.state not in (RunState.RUNNING, *SKIP_STATES)), key=_end_order
     )
     failures = [run for run in ended if run.state in FAILURE_STATES]
+    # However old they are, the last start enforces the gap, and the others decide about alerts.
     kept = {history.last_success, history.last_start, history.failure, *failures[-1:]}
     kept.update(history.running[:MAX_RUNNING_RUNS], skips[:MAX_STORED_RUNS], ended[-MAX_STORED_RUNS:])
     trimmed_ms = max((history.trimmed_ms, *(run.order_ms for run in ended if run not in kept)))

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Collection
 
 from leader.base import clock
+from leader.base.fault_log import FaultLog
 from leader.base.immutable import immutable
 from leader.claims.runs import JobKey, RunRecord, RunState
 from leader.election.rules.events import Instant
@@ -37,6 +38,7 @@ class JobHistoryMaintainer:
         self._last_seen: dict[str, tuple[Instant, int]] = {}
         """By nonce, when a run last did not look abandoned, and the Unix time when its node was alive."""
         self._protected_at = clock.now_ns()
+        self._faults = FaultLog("the history of job %s cannot be cleaned up")
 
     def maintain(
         self, connected: Collection[RunRecord], liveness: Callable[[], JobRunLivenessEvidence]
@@ -50,10 +52,8 @@ class JobHistoryMaintainer:
         """
         now = clock.now_ns()
         for local in connected:
-            history = self._history.get((local.job, local.election))
-            if (run := history.find(local.nonce)) and run.state == RunState.INTERRUPTED:
-                revived = run._replace(state=RunState.RUNNING, duration_ms=run.duration_ms + 1)
-                self._history.update(history.with_runs((revived,)))
+            with self._faults.contain(local.job):
+                self._revive(local)
         if self._history.has_synced and (running := self._history.running()):
             self._interrupt_abandoned(running, liveness(), now)
         self._history.write_due()
@@ -61,35 +61,34 @@ class JobHistoryMaintainer:
             self._protected_at = now
             for key in tuple(self._history.jobs()):
                 if self._leads(key[1]):
-                    self._history.update_protection(key)
+                    with self._faults.contain(key[0]):
+                        self._history.update_protection(key)
 
-    def interrupt(self, key: JobKey, nonce: str, lasted_ms: int) -> None:
-        """Mark the unfinished job run with the ID `nonce` as interrupted.
-
-        `lasted_ms` is the run's estimated duration, which determines its end time. A successful run that
-        ended before that time does not clear this failure.
-        """
-        history = self._history.get(key)
-        if (run := history.find(nonce)) and run.state == RunState.RUNNING:
-            ended = run._replace(state=RunState.INTERRUPTED, duration_ms=max(run.duration_ms, lasted_ms))
-            self._history.update(history.with_runs((ended,)))
+    def _revive(self, local: RunRecord) -> None:
+        """Mark a connected run as running again if it was taken for interrupted, as in a partition."""
+        history = self._history.get((local.job, local.election))
+        if (run := history.find(local.nonce)) and run.state == RunState.INTERRUPTED:
+            # The longer duration makes this report win against the interruption in every merge.
+            revived = run._replace(state=RunState.RUNNING, duration_ms=run.duration_ms + 1)
+            self._history.update(history.with_runs((revived,)))
 
     def _interrupt_abandoned(
         self, running: list[tuple[JobKey, JobHistoryEntry]], liveness: JobRunLivenessEvidence, now: Instant
     ) -> None:
         previous, self._last_seen = self._last_seen, {}
         for key, run in running:
-            seen_at, alive_ms = previous.get(run.nonce, (now, 0))
-            if not self._looks_abandoned(key, run, liveness):
-                seen_at, alive_ms = now, clock.wall_ms() if run.node in liveness.alive else alive_ms
-            elif now - seen_at > ABANDON_TIMEOUT_NS:
-                self.interrupt(key, run.nonce, alive_ms - run.tick_ms)
-                continue
-            self._last_seen[run.nonce] = seen_at, alive_ms
+            with self._faults.contain(key[0]):
+                seen_at, alive_ms = previous.get(run.nonce, (now, 0))
+                if not self._looks_abandoned(key, run, liveness):
+                    seen_at, alive_ms = now, clock.wall_ms() if run.node in liveness.alive else alive_ms
+                elif now - seen_at > ABANDON_TIMEOUT_NS:
+                    self._history.interrupt(key, run.nonce, alive_ms - run.tick_ms)
+                    continue
+                self._last_seen[run.nonce] = seen_at, alive_ms
 
     def _looks_abandoned(self, key: JobKey, run: JobHistoryEntry, liveness: JobRunLivenessEvidence) -> bool:
         if run.node == self._node:
             return run.nonce not in liveness.local_nonces
         # An older agent knows its runs only from the Redis servers, so it never ends one that they lost.
-        is_forgotten = run.gap_ms < 0 and not liveness.is_cached(run.to_record(key))
+        is_forgotten = not run.is_recorded_by_its_node and not liveness.is_cached(run.to_record(key))
         return self._leads(key[1]) and (is_forgotten or run.node not in liveness.recently_seen)

@@ -3,10 +3,8 @@
 Each is a JSON array under the key `job:election`. Decoders get untrusted data.
 """
 
-import sys
 from base64 import b64decode, b64encode
 from dataclasses import astuple
-from functools import lru_cache
 from typing import Any
 
 from leader.base import clock
@@ -19,6 +17,7 @@ from leader.job_history.history import (
     MAX_JOB_HISTORIES,
     MAX_RUNNING_RUNS,
     SKIP_STATES,
+    UNKNOWN_GAP_MS,
     JobHistory,
     JobHistoryEntry,
 )
@@ -52,22 +51,19 @@ def _number(value: object, maximum: int = _MAX_NUMBER, minimum: int = 0) -> int:
     return value
 
 
-_shared_number = lru_cache(maxsize=64, typed=True)(_number)
-
-
 def _decode_run(values: list[Any]) -> JobHistoryEntry:
-    """Validate a history entry. Equal values share one object, because there are thousands of entries."""
+    """Validate a history entry."""
     run = JobHistoryEntry(*values)
     return JobHistoryEntry(
         require_name(run.nonce),
         _STATES[run.state],
-        sys.intern(require_name(run.node)),
-        _shared_number(run.term),
+        require_name(run.node),
+        _number(run.term),
         _number(run.tick_ms, clock.MAX_WALL_MS),
-        run.tick_ms if _number(run.order_ms) == run.tick_ms else run.order_ms,
+        _number(run.order_ms),
         _number(run.duration_ms),
         _number(run.code, _MAX_EXIT_CODE),
-        _shared_number(run.gap_ms, MAX_GAP_MS, -1),
+        _number(run.gap_ms, MAX_GAP_MS, UNKNOWN_GAP_MS),
         bool(run.in_crontab),
         _number(run.streak),
     )
@@ -113,7 +109,6 @@ HISTORY_SCHEMA = ReplicatedTableSchema(
     _encode_history,
     _decode_history,
     merge=JobHistory.merge,
-    is_idle=lambda history: history.is_idle,
 )
 DISABLE_SCHEMA: ReplicatedTableSchema[JobDisableRecord | None] = ReplicatedTableSchema(
     "disabled",
@@ -130,5 +125,4 @@ OUTPUT_SCHEMA: ReplicatedTableSchema[FailedRunOutput] = ReplicatedTableSchema(
     2 * MAX_OUTPUT_BYTES,
     lambda output: (output.run, output.user, output.truncated, b64encode(output.data).decode()),
     _decode_output,
-    is_idle=lambda _output: True,
 )

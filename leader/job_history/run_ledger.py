@@ -1,45 +1,21 @@
 """Recent runs and outcome counts, prepared for display."""
 
-from collections import Counter
-from collections.abc import Collection, Iterable, Iterator
+from collections import Counter, OrderedDict
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 
-from leader.agent.view import job_view
 from leader.base import clock
-from leader.base.snapshot import JobView
-from leader.claims.run_cache import CachedRun, RunCache
+from leader.base.fault_log import FaultLog
+from leader.base.snapshot import JobView, RunView
+from leader.claims.run_cache import MAX_CACHED_RUNS, CachedRun, RunCache
 from leader.claims.runs import MAX_JOBS, MAX_STORED_RUNS, JobKey, RunRecord, RunState
 from leader.election.rules.events import NS_PER_MS, Instant
+from leader.job_history.history import FAILURE_STATES, JOB_EXPIRY_MS
 from leader.job_history.store import JobHistoryStore
 
 COUNTED_STATES = tuple(state for state in RunState if state not in (RunState.RUNNING, RunState.TAKEN))
-
-
-class CountedRanks:
-    """The highest state rank of about the last 16,000 runs, in a tenth of a dictionary's memory.
-
-    An entry is a hash of the run's ID followed by the rank. Each bucket drops its least recently used entry.
-    """
-
-    BUCKETS, HASH_BYTES, BUCKET_BYTES = 64, 8, 9 * 250
-
-    def __init__(self) -> None:
-        self._buckets = [bytearray() for _ in range(self.BUCKETS)]
-
-    def update(self, nonce: str, rank: int) -> int | None:
-        """Record a run's rank, and return its highest earlier one, or None if the run is unknown."""
-        bucket, key = (
-            self._buckets[hash(nonce) % self.BUCKETS],
-            hash(nonce).to_bytes(self.HASH_BYTES, signed=True),
-        )
-        previous = None
-        if (start := bucket.rfind(key, 0, -1)) >= 0:
-            previous = bucket[start + self.HASH_BYTES]
-            del bucket[start : start + self.HASH_BYTES + 1]
-        bucket += key
-        bucket.append(max(previous or 0, rank))
-        del bucket[: -self.BUCKET_BYTES]
-        return previous
+MAX_COUNTED_RUNS = MAX_JOBS * (MAX_CACHED_RUNS + MAX_STORED_RUNS)
+"""As many runs as a full cache holds: the starts and the missed runs of every job."""
 
 
 class RecentJobRunStats:
@@ -49,8 +25,12 @@ class RecentJobRunStats:
         self._history = history or JobHistoryStore()
         self._run_cache = run_cache
         self._started_at = clock.now_ns()
-        self._counted_ranks = CountedRanks()
-        """Separate from the cache, because a server may return runs that the cache has evicted."""
+        self._counted_ranks = OrderedDict[str, int]()
+        """The highest state rank of each run, least recently seen first.
+
+        It is separate from the cache, because a server may return runs that the cache has evicted.
+        """
+        self._faults = FaultLog("the runs of job %s cannot be displayed")
         self.counts: dict[str, Counter[RunState]] = {}
         """Outcomes since startup, by job. The oldest jobs are evicted if there are too many."""
 
@@ -61,19 +41,27 @@ class RecentJobRunStats:
                 self.counts[run.job] = Counter(dict.fromkeys(COUNTED_STATES, 0))
             if len(self.counts) > MAX_JOBS:
                 del self.counts[next(iter(self.counts))]
-            counted_rank = self._counted_ranks.update(run.nonce, run.state.rank)
+            counted_rank = self._counted_ranks.get(run.nonce)
+            self._remember_rank(run.nonce, max(counted_rank or 0, run.state.rank))
             is_new = counted_rank is None or counted_rank < run.state.rank
             is_recent = counted_rank is not None or now - run.age_ms * NS_PER_MS >= self._started_at
             if run.state in COUNTED_STATES and is_new and is_recent:
                 self.counts[run.job][run.state] += 1
 
+    def _remember_rank(self, nonce: str, rank: int) -> None:
+        self._counted_ranks[nonce] = rank
+        self._counted_ranks.move_to_end(nonce)
+        if len(self._counted_ranks) > MAX_COUNTED_RUNS:
+            self._counted_ranks.popitem(last=False)
+
     def jobs(self) -> list[JobKey]:
         """Return all known jobs, sorted by name."""
-        now_ms, cached = clock.wall_ms(), self._run_cache.jobs()
-        saved = (
-            job for job in self._history.jobs() - cached if not self._history.get(job).is_expired(now_ms)
-        )
-        return sorted([*cached, *saved])
+        now_ms, jobs = clock.wall_ms(), set(self._run_cache.jobs())
+        for job in self._history.jobs() - jobs:
+            with self._faults.contain(job[0]):
+                if not self._history.get(job).is_expired(now_ms):
+                    jobs.add(job)
+        return sorted(jobs)
 
     def views(
         self, alive: Collection[str], now: Instant, only: str = "", limit: int = MAX_STORED_RUNS
@@ -83,24 +71,21 @@ class RecentJobRunStats:
         `only` restricts the result to one job name. An unfinished run is shown as interrupted if its node is
         not in `alive`. Attempts that lost a scheduled run to another attempt are omitted.
         """
-        jobs = [job for job in self.jobs() if only in ("", job[0])]
-        return tuple(job_view(job, runs, now, limit) for job, runs in self.last_runs(jobs, alive))
+        views = []
+        for job in self.jobs():
+            if only in ("", job[0]):
+                with self._faults.contain(job[0]):
+                    if runs := self._last_runs(job, alive):
+                        views.append(_job_view(job, runs, now, limit))
+        return tuple(views)
 
-    def last_runs(
-        self, jobs: Iterable[JobKey], alive: Collection[str]
-    ) -> Iterator[tuple[JobKey, list[CachedRun]]]:
-        """Yield each job that has runs, together with its recent runs, newest first.
-
-        An unfinished run is shown as interrupted if its node is not in `alive`.
-        """
-        for job in jobs:
-            cached = self._run_cache.runs_of(*job)
-            known = [item for item in cached if item.run.state is not RunState.TAKEN]
-            if len(known) < MAX_STORED_RUNS:
-                known += self._older_runs(job, cached)
-            runs = [_for_display(item, alive) for item in known[:MAX_STORED_RUNS]]
-            if runs:
-                yield job, runs
+    def _last_runs(self, job: JobKey, alive: Collection[str]) -> list[CachedRun]:
+        """Return a job's recent runs, newest first."""
+        cached = self._run_cache.runs_of(*job)
+        known = [item for item in cached if item.run.state is not RunState.TAKEN]
+        if len(known) < MAX_STORED_RUNS:
+            known += self._older_runs(job, cached)
+        return [_for_display(item, alive) for item in known[:MAX_STORED_RUNS]]
 
     def _older_runs(self, job: JobKey, cached: Collection[CachedRun]) -> Iterator[CachedRun]:
         """Yield the job's scheduled runs from its saved history that are older than all `cached` runs."""
@@ -120,3 +105,26 @@ def _for_display(known: CachedRun, alive: Collection[str]) -> CachedRun:
     if run.state is not RunState.RUNNING or run.node in alive:
         return known
     return replace(known, run=replace(run, state=RunState.INTERRUPTED))
+
+
+def _job_view(job: JobKey, runs: Sequence[CachedRun], now: Instant, limit: int) -> JobView:
+    """Return a job's status with up to `limit` recent runs, newest first."""
+    states = [known.run.state for known in runs]
+    missed, interrupted = states.count(RunState.MISSED), states.count(RunState.INTERRUPTED)
+    views = tuple(_run_view(known, now) for known in runs[:limit])
+    last = next((state for state in states if state is not RunState.RUNNING), None)
+    is_failing = last in FAILURE_STATES and now - runs[0].since < JOB_EXPIRY_MS * NS_PER_MS
+    return JobView(*job, missed, interrupted, views, is_failing)
+
+
+def _run_view(known: CachedRun, now: Instant) -> RunView:
+    run, has_ended = known.run, known.run.state.is_end
+    return RunView(
+        tick=clock.utc_iso(run.tick_ms),
+        state=run.state,
+        node=run.node,
+        term=run.term,
+        ms_ago=(now - known.since) // NS_PER_MS,
+        duration_ms=run.duration_ms if has_ended else None,
+        code=run.code if has_ended else None,
+    )

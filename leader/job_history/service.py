@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from leader.base import clock
 from leader.base.event_bus import AgentEventBus
-from leader.base.immutable import immutable
+from leader.base.fault_log import FaultLog
 from leader.base.sanitize import printable
 from leader.claims.coordinator import JobCoordinator
 from leader.claims.runs import JobKey, RunRecord
@@ -25,6 +25,7 @@ from leader.job_history.status import (
     escape_output,
 )
 from leader.job_history.status_builder import job_status, lines_by_job, run_status
+from leader.job_history.store import JobHistoryStore
 from leader.node.membership import NodeRegistry
 from leader.records.store import SharedRecordStore
 from leader.server.peers import PeerCredentials, control_denial_reason, user_name
@@ -36,30 +37,34 @@ CLOSE_TIMEOUT_S = 0.5
 JOB_COUNT_WARNING = MAX_JOB_HISTORIES * 9 // 10
 
 
-@immutable
-class JobManagementContext:
-    """The agent components that job operations use."""
-
-    config: Config
-    jobs: JobCoordinator
-    records: SharedRecordStore
-    registry: NodeRegistry
-    event_bus: AgentEventBus
-    alive: Callable[[], frozenset[str]]
-    inventories: Callable[[], Mapping[str, NodeCronSnapshot]]
-
-
 class JobManagementService:
     """Serve API requests to list, disable, enable, clear and manually run jobs, and to read their output."""
 
-    def __init__(self, context: JobManagementContext) -> None:
-        self.history = context.jobs.history
+    def __init__(  # noqa: PLR0913 - keyword arguments
+        self,
+        config: Config,
+        *,
+        jobs: JobCoordinator,
+        history: JobHistoryStore,
+        records: SharedRecordStore,
+        registry: NodeRegistry,
+        event_bus: AgentEventBus,
+        alive: Callable[[], frozenset[str]],
+        inventories: Callable[[], Mapping[str, NodeCronSnapshot]],
+    ) -> None:
+        self.history = history
         self.history.is_in_crontab = self._is_in_crontab
-        self._keeps_output = context.config.jobs.keep_output
-        self._context = context
-        self._node = context.config.node.name
-        self._records = context.records
-        self._outputs = context.records.table(OUTPUT_SCHEMA)
+        self._config = config
+        self._keeps_output = config.jobs.keep_output
+        self._node = config.node.name
+        self._jobs = jobs
+        self._records = records
+        self._registry = registry
+        self._event_bus = event_bus
+        self._alive = alive
+        self._inventories = inventories
+        self._faults = FaultLog("the status of job %s cannot be displayed")
+        self._outputs = records.table(OUTPUT_SCHEMA)
         self._lines: dict[JobKey, tuple[JobCrontabLineView, ...]] = {}
         self._crontab_jobs: frozenset[JobKey] | None = None
         self._lines_minute: int | None = None
@@ -85,46 +90,55 @@ class JobManagementService:
 
         If `only` is given, return just the jobs with that name, and include their runs.
         """
-        now_ms, alive = clock.wall_ms(), self._context.alive()
+        now_ms, alive = clock.wall_ms(), self._alive()
         keys = self.history.jobs() | self._current_lines().keys()
-        all_known = all(node.is_known for node in self._context.inventories().values())
+        all_known = all(node.is_known for node in self._inventories().values())
         jobs = []
         for key in sorted(key for key in keys if only in ("", key[0])):
-            history, lines = self.history.get(key), self._lines.get(key, ())
-            disable = self.history.disable_of(key, now_ms)
-            may_be_scheduled = bool(lines) or (history.was_in_crontab and not all_known)
-            if may_be_scheduled or disable or not history.is_expired(now_ms):
-                status = replace(
-                    job_status(history, alive, with_runs=bool(only)),
-                    lines=lines,
-                    next_run_ms=min((line.next_run_ms for line in lines if line.next_run_ms), default=None),
-                    removed=history.was_in_crontab and not may_be_scheduled,
-                    disabled=disable,
-                    has_output=record_key(key) in self._outputs,
+            with self._faults.contain(key[0]):
+                status = self._status(
+                    key, alive, now_ms, are_inventories_known=all_known, with_runs=bool(only)
                 )
-                jobs.append(status)
+                if status is not None:
+                    jobs.append(status)
         problems = self._outdated_nodes(), self._records.problem, self.limit_warning()
         return JobStatusReport(self._node, now_ms, tuple(jobs), self._records.has_synced, *problems)
+
+    def _status(
+        self, key: JobKey, alive: frozenset[str], now_ms: int, *, are_inventories_known: bool, with_runs: bool
+    ) -> JobStatus | None:
+        """Return a job's status, or None if the job has expired."""
+        history, lines = self.history.get(key), self._lines.get(key, ())
+        disable = self.history.disable_of(key, now_ms)
+        may_be_scheduled = bool(lines) or (history.was_in_crontab and not are_inventories_known)
+        if not (may_be_scheduled or disable) and history.is_expired(now_ms):
+            return None
+        return replace(
+            job_status(history, alive, with_runs=with_runs),
+            lines=lines,
+            next_run_ms=min((line.next_run_ms for line in lines if line.next_run_ms), default=None),
+            removed=history.was_in_crontab and not may_be_scheduled,
+            disabled=disable,
+            has_output=record_key(key) in self._outputs,
+        )
 
     def _current_lines(self) -> Mapping[JobKey, tuple[JobCrontabLineView, ...]]:
         now_ms = clock.wall_ms()
         if self._lines_minute != now_ms // clock.MINUTE_MS:
-            nodes = sorted(self._context.inventories().values(), key=lambda n: (n.node != self._node, n.node))
+            nodes = sorted(self._inventories().values(), key=lambda n: (n.node != self._node, n.node))
             self._lines, self._lines_minute = lines_by_job(nodes, now_ms), now_ms // clock.MINUTE_MS
         return self._lines
 
     def _is_in_crontab(self, key: JobKey) -> bool:
         """Return whether the job is in any node's crontab. A cache keeps this from delaying job starts."""
         if self._crontab_jobs is None:
-            inventories = {
-                id(node.inventory): node.inventory for node in self._context.inventories().values()
-            }
+            inventories = {id(node.inventory): node.inventory for node in self._inventories().values()}
             lines = (line for inventory in inventories.values() if inventory for line in inventory.lines)
             self._crontab_jobs = frozenset((line.job, line.election) for line in lines)
         return key in self._crontab_jobs
 
     def _outdated_nodes(self) -> tuple[str, ...]:
-        alive, nodes = self._context.alive() - {self._node}, self._context.registry.nodes()
+        alive, nodes = self._alive() - {self._node}, self._registry.nodes()
         return tuple(sorted(node for node in alive if JOB_CONTROL_FEATURE not in nodes[node][1].features))
 
     def limit_warning(self) -> str:
@@ -187,7 +201,7 @@ class JobManagementService:
         """
         await self._sync()
         self._require_current_nodes("cannot see a manual run")
-        run = self._context.jobs.start_manual_run(request)
+        run = self._jobs.start_manual_run(request)
         self.history.write_due()
         await self._records.wait_replicated(WRITE_TIMEOUT_S)
         return run
@@ -223,7 +237,7 @@ class JobManagementService:
         return "no majority of the Redis servers confirmed the change: other nodes get it when they respond"
 
     def _publish(self, event: str, message: str, job: JobStatus, peer: PeerCredentials) -> None:
-        self._context.event_bus.publish(
+        self._event_bus.publish(
             event, message, job=job.job, election=job.election, uid=peer.uid, pid=peer.pid
         )
 
@@ -254,7 +268,7 @@ class JobManagementService:
             raise Refused(f"no output of {jobs[0].job} is stored: {advice}")
         key = max(keys, key=lambda key: self._outputs[record_key(key)].run.ended_ms)
         output = self._outputs[record_key(key)]
-        denial = control_denial_reason(peer, self._context.config.api.group)
+        denial = control_denial_reason(peer, self._config.api.group)
         if denial and _user(peer) != output.user:
             raise PermissionError(f"{key[0]} ran as {output.user}, so {denial}")
         failures = (run for run in self.history.get(key).runs if run.state in FAILURE_STATES)

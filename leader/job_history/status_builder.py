@@ -6,15 +6,15 @@ It is separate from `job_status.py`, so that commands which only display jobs st
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 
-from leader.claims.runs import MAX_STORED_RUNS, JobKey, RunState
+from leader.claims.runs import FINISHED_STATES, MAX_STORED_RUNS, JobKey, RunState
 from leader.inventory.model import GuardedCrontabLine, NodeCronSnapshot
-from leader.job_history.history import END_STATES, JobHistory, JobHistoryEntry
+from leader.job_history.history import JobHistory, JobHistoryEntry
 from leader.job_history.status import JobCrontabLineView, JobRunSummary, JobStatus
 
 
 def run_status(run: JobHistoryEntry) -> JobRunSummary:
     """Convert a job history entry to the form used in status output."""
-    duration_ms, code = (run.duration_ms, run.code) if run.state in END_STATES else (None, None)
+    duration_ms, code = (run.duration_ms, run.code) if run.state in FINISHED_STATES else (None, None)
     return JobRunSummary(
         run.nonce, run.state, run.node, run.term, run.tick_ms, duration_ms, code, run.is_manual
     )
@@ -28,7 +28,7 @@ def job_status(history: JobHistory, alive: Collection[str], *, with_runs: bool) 
     """
     history = history.with_lost_runs_interrupted(alive)
     runs = [run for run in history.runs if run.state != RunState.TAKEN]
-    result = next((run for run in runs if run.state in END_STATES), None)
+    result = next((run for run in runs if run.state in FINISHED_STATES), None)
     success = history.last_success
     return JobStatus(
         *history.key,

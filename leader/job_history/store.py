@@ -11,12 +11,14 @@ from dataclasses import replace
 from itertools import groupby
 
 from leader.base import clock
+from leader.base.fault_log import FaultLog
 from leader.base.scheduling import CoalescingTimer
 from leader.claims.gap import DEFAULT_GAP_MS, MANUAL_NONCE_PREFIX
+from leader.claims.history_interface import RecordedRun
 from leader.claims.runs import MAX_JOBS, JobKey, RunRecord, RunState
 from leader.claims.tick_claim import JobClaimRequest
 from leader.election.rules.events import Instant
-from leader.job_history.history import SKIP_STATES, JobHistory, JobHistoryEntry
+from leader.job_history.history import SKIP_STATES, UNCALLED_NONCE_PREFIX, JobHistory, JobHistoryEntry
 from leader.job_history.records import DISABLE_SCHEMA, HISTORY_SCHEMA, record_key
 from leader.job_history.status import JobDisableRecord
 from leader.records.store import SharedRecordStore
@@ -32,11 +34,15 @@ MAX_UNWRITTEN_JOBS = 4 * MAX_JOBS
 
 
 class JobHistoryStore:
-    """The histories and disabled states of all jobs, including changes that are not yet written."""
+    """The histories and disabled states of all jobs, including changes that are not yet written.
+
+    It implements `RunHistory` for the claims. A fault in one job's data affects only that job.
+    """
 
     def __init__(self, records: SharedRecordStore | None = None) -> None:
         """Open the job history tables in the replicated store `records`, or only in memory if it is None."""
         self.is_in_crontab: Callable[[JobKey], bool] = lambda _key: False
+        self._faults = FaultLog("the history of job %s cannot be updated")
         schema = replace(HISTORY_SCHEMA, is_pinned=self.is_protected)
         self.disables = records.table(DISABLE_SCHEMA) if records else ReplicatedRecordTable(DISABLE_SCHEMA)
         self._table = records.table(schema) if records else ReplicatedRecordTable(schema)
@@ -53,7 +59,8 @@ class JobHistoryStore:
         self._last_starts: dict[JobKey, tuple[str, Instant]] = {}
         """For every job, the nonce of its last start, if any, and when this agent first saw it."""
         for name in self._table:
-            self._on_record(name)
+            with self._faults.contain(name):
+                self._on_record(name)
         self._opened_at = clock.now_ns()
         self._restored_nonces = {run.nonce for _, run in self.running()}
         self._timer = CoalescingTimer(self.write_due)
@@ -77,23 +84,21 @@ class JobHistoryStore:
 
     def get(self, key: JobKey) -> JobHistory:
         """Return a job's history, which is empty if the job is unknown."""
-        if reports := self._unmerged.pop(key, None):
-            self._stage(self.get(key).with_runs(reports), 0)
-        name = record_key(key)
-        if name in self._unwritten:
-            return self._unwritten[name][0]
-        return self._table.get(name) or JobHistory(key)
+        self._merge_reports(key)
+        return self._merged_history(key)
+
+    def find_run(self, key: JobKey, nonce: str) -> JobHistoryEntry | None:
+        """Return the job's run with the ID `nonce`, if any."""
+        return self.get(key).find(nonce)
 
     def jobs(self) -> KeysView[JobKey]:
         """Return the jobs that have a history."""
-        self._merge_reports()
+        self._merge_all_reports()
         return self._last_starts.keys()
 
-    def active_jobs(self) -> set[JobKey]:
-        """Return the jobs that may have a running or failed run. The other histories are costly to read."""
-        self._merge_reports()
-        unwritten = (history for history, _ in self._unwritten.values())
-        return {history.key for history in (*self._table.active.values(), *unwritten)} & self.jobs()
+    def histories(self) -> dict[JobKey, JobHistory]:
+        """Return the histories of all jobs."""
+        return {key: self._merged_history(key) for key in self.jobs()}
 
     def protected_count(self) -> int:
         """Return the number of stored histories that are marked as protected from eviction."""
@@ -101,9 +106,9 @@ class JobHistoryStore:
 
     def running(self) -> list[tuple[JobKey, JobHistoryEntry]]:
         """Return the runs on all nodes that have not ended."""
-        self._merge_reports()
-        self._running = {key for key in self._running if self.get(key).running}
-        return [(key, run) for key in self._running for run in self.get(key).running]
+        self._merge_all_reports()
+        self._running = {key for key in self._running if self._merged_history(key).running}
+        return [(key, run) for key in self._running for run in self._merged_history(key).running]
 
     def disable_of(self, key: JobKey, wall_ms: int) -> JobDisableRecord | None:
         """Return the operator's request that keeps a job disabled at the given Unix time, if any."""
@@ -121,6 +126,7 @@ class JobHistoryStore:
         now_ms, start = clock.wall_ms(), history.last_start
         if history.running or self.disable_of(history.key, now_ms) or self.is_in_crontab(history.key):
             return True
+        # Once the servers have evicted the start too, nothing else would prevent a run within the gap.
         if start is not None and start.gap_ms > max(DEFAULT_GAP_MS, now_ms - start.tick_ms):
             return True
         return history.failure is not None and not history.is_expired(now_ms)
@@ -137,7 +143,7 @@ class JobHistoryStore:
         _, seen_at = self._last_starts.get(request.job_key, ("", called_at))
         return start if called_at - seen_at < request.gap_ms * clock.MILLISECOND_NS else None
 
-    def may_be_stale(self, run: JobHistoryEntry, now: Instant) -> bool:
+    def may_be_stale(self, run: RecordedRun, now: Instant) -> bool:
         """Return whether a job run's "running" state was just loaded from disk and may be out of date.
 
         The machine may have rebooted and killed the job since the state was saved. The result is True only
@@ -153,7 +159,8 @@ class JobHistoryStore:
         It does count when the job is started manually.
         """
         is_manual = request.nonce.startswith(MANUAL_NONCE_PREFIX)
-        running = (run for run in self.get(request.job_key).running if run.gap_ms >= 0 or is_manual)
+        runs = self.get(request.job_key).running
+        running = (run for run in runs if run.is_recorded_by_its_node or is_manual)
         return next((run for run in running if run.node in nodes and run.nonce != request.nonce), None)
 
     # Updates.
@@ -161,11 +168,16 @@ class JobHistoryStore:
     def observe(self, runs: Iterable[RunRecord]) -> None:
         """Update the job histories with new or changed runs from a Redis reply or Pub/Sub message."""
         for key, group in groupby(runs, lambda run: (run.job, run.election)):
-            history = self.get(key)
-            states = {run.nonce: run.state for run in history.runs}
-            new = [JobHistoryEntry.from_record(run) for run in group if states.get(run.nonce) != run.state]
-            if new and len(self._unwritten) < MAX_UNWRITTEN_JOBS:
-                self._stage(history.with_runs(new), OTHER_WRITE_DELAY_NS)
+            with self._faults.contain(key[0]):
+                self._observe_job(key, group)
+
+    def _observe_job(self, key: JobKey, runs: Iterable[RunRecord]) -> None:
+        history = self.get(key)
+        states = {run.nonce: run.state for run in history.runs}
+        new = [JobHistoryEntry.from_record(run) for run in runs if states.get(run.nonce) != run.state]
+        # The limit keeps a server that publishes ever new job names from filling the memory.
+        if new and len(self._unwritten) < MAX_UNWRITTEN_JOBS:
+            self._stage(history.with_runs(new), OTHER_WRITE_DELAY_NS)
 
     def record(self, run: RunRecord, gap_ms: int | None = None) -> None:
         """Add or update a job run that this node reports, and schedule the write.
@@ -178,7 +190,7 @@ class JobHistoryStore:
 
     def record_missed(self, key: JobKey, due_ms: int, node: str) -> None:
         """Record a scheduled run that no node attempted. It is dropped if an attempt turns up later."""
-        run = RunRecord(key[0], f"due-{due_ms}", RunState.MISSED, node, key[1], 0, due_ms)
+        run = RunRecord(key[0], f"{UNCALLED_NONCE_PREFIX}{due_ms}", RunState.MISSED, node, key[1], 0, due_ms)
         self.record(run, DEFAULT_GAP_MS)
 
     def record_skip(self, request: JobClaimRequest, state: str, *, leads: bool) -> None:
@@ -188,11 +200,26 @@ class JobHistoryStore:
         leader (`leads` is false) adds its entry after a delay, so that the leader's entry takes precedence.
         """
         skip = self._new_run(request.run(RunState.TAKEN), request.gap_ms)._replace(state=state)
-        history = self.get(request.job_key)
         if not leads:
             self._follower_skips.append((clock.now_ns() + OTHER_WRITE_DELAY_NS, request.job_key, skip))
-        elif not any(run.state in SKIP_STATES and skip.is_same_tick(run) for run in history.runs):
-            self.update(history.with_skip(skip))
+            return
+        with self._faults.contain(request.job):
+            history = self.get(request.job_key)
+            # A retried or second call of the same tick must not count as another skip.
+            if not any(run.state in SKIP_STATES and skip.is_same_tick(run) for run in history.runs):
+                self.update(history.with_skip(skip))
+
+    def interrupt(self, key: JobKey, nonce: str, lasted_ms: int) -> None:
+        """Mark the unfinished job run with the ID `nonce` as interrupted.
+
+        `lasted_ms` is the run's estimated duration, which determines its end time. A successful run that
+        ended before that time does not clear this failure.
+        """
+        with self._faults.contain(key[0]):
+            history = self.get(key)
+            if (run := history.find(nonce)) and run.state == RunState.RUNNING:
+                ended = run._replace(state=RunState.INTERRUPTED, duration_ms=max(run.duration_ms, lasted_ms))
+                self.update(history.with_runs((ended,)))
 
     def update(self, history: JobHistory) -> None:
         """Replace a job's history with a later version, and write it shortly."""
@@ -201,19 +228,31 @@ class JobHistoryStore:
 
     def write_due(self, *, everything: bool = False) -> None:
         """Write the buffered history changes whose delay has passed, or all of them with `everything`."""
-        self._merge_reports()
+        self._merge_all_reports()
         now = clock.now_ns()
         while self._follower_skips and self._follower_skips[0][0] <= now:
             _, key, skip = self._follower_skips.popleft()
-            if not any(map(skip.is_same_tick, self.get(key).runs)):
-                self._stage(self.get(key).with_skip(skip), 0)
+            with self._faults.contain(key[0]):
+                history = self.get(key)
+                # The leader may have recorded the skip by now, or may have run the job after all.
+                if not any(map(skip.is_same_tick, history.runs)):
+                    self._stage(history.with_skip(skip), 0)
         now = clock.now_ns()
         for name, (history, due_at) in tuple(self._unwritten.items()):
             if everything or due_at <= now:
-                self._unwritten.pop(name, None)
-                self._table.put(name, history)
-                if name not in self._table:  # it is full of protected jobs
-                    self._last_starts.pop(history.key, None)
+                with self._faults.contain(history.key[0]):
+                    self._write(name, history, due_at)
+
+    def _write(self, name: str, history: JobHistory, due_at: Instant) -> None:
+        self._unwritten.pop(name, None)
+        try:
+            self._table.put(name, history)
+        except Exception:
+            # Dropping the history would also drop its vetoes, so it stays in memory.
+            self._unwritten[name] = history, due_at
+            raise
+        if name not in self._table:  # the table is full of protected jobs
+            self._last_starts.pop(history.key, None)
 
     def write_now(self) -> asyncio.Event:
         """Write this node's buffered history changes without the usual delay.
@@ -228,21 +267,48 @@ class JobHistoryStore:
         name = record_key(key)
         self._table.put(name, self.get(key))
 
-    def _merge_reports(self) -> None:
+    def _merged_history(self, key: JobKey) -> JobHistory:
+        """Return a job's history without the reports that are still in `_unmerged`."""
+        name = record_key(key)
+        if name in self._unwritten:
+            history, _ = self._unwritten[name]
+            return history
+        return self._table.get(name) or JobHistory(key)
+
+    def _merge_reports(self, key: JobKey) -> None:
+        if key in self._unmerged:
+            self._stage(self._merged_history(key).with_runs(self._unmerged[key]), 0)
+            # Only now: after a failed merge, a veto must fail too instead of overlooking these runs.
+            del self._unmerged[key]
+
+    def _merge_all_reports(self) -> None:
         for key in tuple(self._unmerged):
-            self.get(key)
+            with self._faults.contain(key[0]):
+                self._merge_reports(key)
 
     def _new_run(self, run: RunRecord, gap_ms: int) -> JobHistoryEntry:
         key = run.job, run.election
-        order_ms = self.get(key).next_order_ms(run.tick_ms, max(run.tick_ms, clock.wall_ms()))
-        entry = JobHistoryEntry.from_record(run)
-        return entry._replace(order_ms=order_ms, gap_ms=gap_ms, in_crontab=self.is_in_crontab(key))
+        entry = JobHistoryEntry.from_record(run)._replace(gap_ms=gap_ms)
+        # The run is recorded even if these details fail, because later vetoes need it.
+        with self._faults.contain(run.job):
+            order_ms = self.get(key).next_order_ms(run.tick_ms, max(run.tick_ms, clock.wall_ms()))
+            entry = entry._replace(order_ms=order_ms)
+        with self._faults.contain(run.job):
+            return entry._replace(in_crontab=self.is_in_crontab(key))
+        return entry
 
     def _stage(self, history: JobHistory, delay_ns: int) -> None:
-        name, due_at = record_key(history.key), clock.now_ns() + delay_ns
-        is_changed = history != self.get(history.key)
-        if is_changed or name in self._unwritten:
-            self._unwritten[name] = history, min(due_at, self._unwritten.get(name, (history, due_at))[1])
+        """Make `history` the job's current history, and schedule its write within `delay_ns`."""
+        name = record_key(history.key)
+        due_at = clock.now_ns() + delay_ns
+        is_changed = history != self._merged_history(history.key)
+        if name in self._unwritten:
+            # A later change must not postpone a write that is already scheduled.
+            _, scheduled_at = self._unwritten[name]
+            due_at = min(due_at, scheduled_at)
+        elif not is_changed:
+            return
+        self._unwritten[name] = history, due_at
         if is_changed:
             self._update_indexes(history.key)
 
@@ -254,16 +320,22 @@ class JobHistoryStore:
                 self._last_starts.pop((job, election), None)
             return
         if name in self._unwritten:
-            history, due_at = self._unwritten.pop(name)
-            if (merged := stored.merge(history)) != stored:
+            history, due_at = self._unwritten[name]
+            # Without the merge, the pending write would overwrite the runs that another node has added.
+            merged = stored.merge(history)
+            if merged == stored:
+                del self._unwritten[name]
+            else:
                 self._unwritten[name] = merged, due_at
-        if name == record_key(stored.key):  # a server can store anything
+        # A history under another job's key would stay in the indexes after its record is evicted.
+        if name == record_key(stored.key):
             self._update_indexes(stored.key)
 
     def _update_indexes(self, key: JobKey) -> None:
-        history = self.get(key)
+        history = self._merged_history(key)
         if history.running:
             self._running.add(key)
         nonce = start.nonce if (start := history.last_start) else ""
+        # Renewing the time for a start that is already known would extend its gap.
         if key not in self._last_starts or self._last_starts[key][0] != nonce:
             self._last_starts[key] = nonce, clock.now_ns()

@@ -92,6 +92,7 @@ def main(arguments: list[str]) -> int | None:
         args = parse_job_arguments(arguments, WITH_VALUE, FLAGS)
         if args is None:
             return None
+        # Refuse before claiming: a command that cannot start would use up the tick on all nodes.
         if args.command and requires_shell(args.command[0]):
             print_error(PROGRAM, shell_required_message((*args.positionals, "JOB")[0], args.command[0]))
             return NOT_FOUND
@@ -193,6 +194,7 @@ def parse_gap_and_wait(args: ParsedArguments) -> tuple[int, int | None]:
             f"--gap {args.values['--gap']} is more than {format_duration(MAX_GAP_MS)}: use a shorter one"
         )
     wait_ms, max_ms = args.milliseconds("--wait"), max_wait_ms(gap_ms)
+    # A start blocks its tick only for the gap, so a call that waits longer could start the tick again.
     if wait_ms is not None and wait_ms > max_ms:
         raise UsageError(
             f"--wait {args.values['--wait']} is more than --gap minus 10s, {format_duration(max_ms)}: "
@@ -232,6 +234,8 @@ def run_claimed_job(
     run = JobRunReportBuilder(call, term)
     run.retry_in_background = retry_in_process
     if limits is None:
+        # With --stop-on-loss, the job must not run beside a new leader. The tick stays claimed, so its end is
+        # reported.
         print_error(options.program, "the command was not started: this node no longer leads")
         report_end(run, "stopped", UNDECIDED)
         return UNDECIDED
@@ -245,6 +249,7 @@ def run_claimed_job(
             with relay:
                 result = foreground.run(args.command, environment)
     except OSError:
+        # Without a report, the agent would record the run as interrupted, and it could be rerun.
         report_end(run, "stopped", UNDECIDED)
         raise
     finally:
@@ -257,6 +262,7 @@ def start_relay() -> "JobOutputRelay | None":
 
     Return None if the output goes to a terminal or the helper cannot be started.
     """
+    # Behind the relay, the job would write to a pipe and lose its terminal.
     if os.isatty(1) or os.isatty(2):
         return None
     try:
@@ -289,6 +295,7 @@ def create_policy(
 
         lease = JobLeadershipClient(call.path, call.election, for_claimed_run=True)
         guard = wait_to_lead(lease, now_ns() + RESTART_TIMEOUT_NS, options.program)
+        # A new term means that another node may have led in between, and the job's term is outdated.
         if guard is None or lease.term != term:
             lease.close_guard()
             return None

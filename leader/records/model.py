@@ -24,10 +24,9 @@ STAMP_DIGITS = VERSION_DIGITS + CHECKSUM_DIGITS + 1
 class ReplicatedTableSchema(Generic[Value]):
     """The name, limits and JSON format of one table of shared records.
 
-    `decode` gets untrusted JSON and raises ValueError, TypeError or LookupError if it is invalid. Invalid
-    records are deleted, so an incompatible format needs a new table name. With `merge`, concurrent writes are
-    combined instead of lost; it must be commutative and idempotent. Values for which `is_idle` is true are
-    kept only as JSON, and decoded when they are read.
+    `decode` gets untrusted JSON and raises an exception if it is invalid. Invalid records are deleted, so an
+    incompatible format needs a new table name. With `merge`, concurrent writes are combined instead of lost;
+    it must be commutative and idempotent.
     """
 
     name: str
@@ -37,7 +36,6 @@ class ReplicatedTableSchema(Generic[Value]):
     decode: Callable[[Any], Value]
     merge: Callable[[Value, Value], Value] | None = None
     is_pinned: Callable[[Value], bool] | None = None
-    is_idle: Callable[[Value], bool] | None = None
 
 
 class SharedRecord(NamedTuple):

@@ -2,12 +2,10 @@
 
 import json
 from collections.abc import Callable, Iterator, Mapping
-from functools import lru_cache
 
 from leader.base import clock
+from leader.base.fault_log import FaultLog
 from leader.records.model import ReplicatedTableSchema, SharedRecord, Value
-
-DECODE_CACHE_SIZE = 16
 
 
 class ReplicatedRecordTable(Mapping[str, Value]):
@@ -23,18 +21,13 @@ class ReplicatedRecordTable(Mapping[str, Value]):
         self.records: dict[str, SharedRecord] = {}
         self.listeners: list[Callable[[str], None]] = []
         """Callbacks that get the key after each change or eviction."""
-        self.active: dict[str, Value] = {}
-        """The values that are kept decoded: all but the idle ones."""
-        self._decode = lru_cache(DECODE_CACHE_SIZE)(self._decode_uncached)
+        self._values: dict[str, Value] = {}
+        self._faults = FaultLog(f"the shared record {schema.name}/%s cannot be processed")
         self._on_change = on_change
 
     def __getitem__(self, key: str) -> Value:
         """Return a record's value."""
-        return self.active[key] if key in self.active else self._decode(self.records[key])
-
-    def __contains__(self, key: object) -> bool:
-        """Return whether a record exists, without decoding it."""
-        return key in self.records
+        return self._values[key]
 
     def __iter__(self) -> Iterator[str]:
         """Iterate over the keys."""
@@ -51,7 +44,7 @@ class ReplicatedRecordTable(Mapping[str, Value]):
             ValueError: the value is too large, or the key is not printable ASCII without spaces.
         """
         old = self.records.get(key)
-        if old is None or self[key] != value or old.is_pinned != self._is_pinned(value):
+        if old is None or self[key] != value or old.is_pinned != self._is_pinned(key, value):
             record = self._encode(key, value, max(clock.wall_ms(), old.version + 1 if old else 0))
             self._store(key, record, value, is_local=True)
 
@@ -68,8 +61,11 @@ class ReplicatedRecordTable(Mapping[str, Value]):
         value = self._decode(self._validate(record))
         is_newer = old is None or record.stamp > old.stamp
         if old is not None and self.schema.merge is not None:
-            merged = self.schema.merge(self[key], value)
-            if merged != (value if is_newer else self[key]):
+            newest = merged = value if is_newer else self[key]
+            # If merging fails, the newest version wins, as in a table without `merge`.
+            with self._faults.contain(key):
+                merged = self.schema.merge(self[key], value)
+            if merged != newest:
                 # No clock is used, so all agents that merge these two versions produce the same record.
                 version = max(old.version, record.version) + 1
                 self._store(key, self._encode(key, merged, version), merged, is_local=True)
@@ -77,25 +73,23 @@ class ReplicatedRecordTable(Mapping[str, Value]):
         if is_newer:
             self._store(key, record, value, is_local=False)
 
-    def _is_pinned(self, value: Value) -> bool:
-        return self.schema.is_pinned is not None and self.schema.is_pinned(value)
-
-    def _is_idle(self, record: SharedRecord, value: Value) -> bool:
-        """Return whether the value is idle, and reading its record is sure to restore it."""
-        try:
-            return bool(self.schema.is_idle and self.schema.is_idle(value)) and self._decode(record) == value
-        except ValueError:
+    def _is_pinned(self, key: str, value: Value) -> bool:
+        if self.schema.is_pinned is None:
             return False
+        with self._faults.contain(key):
+            return self.schema.is_pinned(value)
+        return True  # the record may be important, so it must not be evicted first
 
     def _encode(self, key: str, value: Value, version: int) -> SharedRecord:
         text = json.dumps(self.schema.encode(value), separators=(",", ":"))
         path = f"{self.schema.name}/{key}"
-        return self._validate(SharedRecord.create(path, version, text, pinned=self._is_pinned(value)))
+        return self._validate(SharedRecord.create(path, version, text, pinned=self._is_pinned(key, value)))
 
-    def _decode_uncached(self, record: SharedRecord) -> Value:
+    def _decode(self, record: SharedRecord) -> Value:
         try:
             return self.schema.decode(json.loads(record.text))
-        except (TypeError, LookupError, AttributeError, OverflowError, RecursionError) as error:
+        except Exception as error:
+            # Callers handle only ValueError. Any other type would let one record end every agent.
             raise ValueError("invalid record") from error
 
     def _validate(self, record: SharedRecord) -> SharedRecord:
@@ -104,18 +98,18 @@ class ReplicatedRecordTable(Mapping[str, Value]):
         return record
 
     def _store(self, key: str, record: SharedRecord, value: Value, *, is_local: bool) -> None:
-        self.records[key], self.active[key] = record, value
-        if self._is_idle(record, value):
-            del self.active[key]
+        self.records[key] = record
+        self._values[key] = value
         changed = [key]
         if len(self.records) > self.schema.max_records:
             *_, evicted = min((other.is_pinned, other.stamp, name) for name, other in self.records.items())
             del self.records[evicted]
-            self.active.pop(evicted, None)
+            del self._values[evicted]
             if evicted == key:
                 return
             changed.append(evicted)
         self._on_change(record, is_local)
         for listener in self.listeners:
             for name in changed:
-                listener(name)
+                with self._faults.contain(name):
+                    listener(name)

@@ -16,6 +16,7 @@ from leader.alerts.notification_policy import Notification
 from leader.base.clock import utc_iso
 from leader.base.snapshot import ClusterStatusView, LeadershipPeriodView
 from leader.claims.gap import DEFAULT_GAP_MS
+from leader.claims.runs import DISABLED, SKIPPED
 from leader.inventory.model import (
     CrontabInventory,
     GuardedCrontabLine,
@@ -23,7 +24,7 @@ from leader.inventory.model import (
     NodeCronStatus,
 )
 from leader.inventory.schedule import DAY_MS, HOUR_MS, MINUTE_MS, UTC, Schedule, TimeZone
-from leader.job_history.history import DISABLED, SKIPPED, JobHistory, JobHistoryEntry
+from leader.job_history.history import JobHistory, JobHistoryEntry
 from tests.unit.tui import examples
 
 START_MS = 20_000 * DAY_MS

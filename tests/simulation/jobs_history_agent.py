@@ -10,6 +10,9 @@ from functools import partial
 from leader.claims.claim_checks import check_claim
 from leader.claims.gap import MANUAL_NONCE_PREFIX
 from leader.claims.runs import (
+    DISABLED,
+    FINISHED_STATES,
+    SKIPPED,
     ClaimScheduledRun,
     JobKey,
     ReportRunOutcome,
@@ -27,7 +30,7 @@ from leader.claims.tick_claim import (
 from leader.election.rules.calls import LeaseRecordVersion
 from leader.election.rules.events import NS_PER_MS, LeadershipEnded, LeadershipGained, LeaseClaimFailed
 from leader.election.shutdown import ShutdownPlan
-from leader.job_history.history import DISABLED, END_STATES, SKIPPED, JobHistory
+from leader.job_history.history import JobHistory
 from leader.job_history.maintenance import JobHistoryMaintainer, JobRunLivenessEvidence
 from leader.job_history.records import record_key
 from leader.job_history.status import JobDisableRecord
@@ -201,7 +204,7 @@ class JobHistoryAgent(JobAgent):
         known = self.history.get((run.job, run.election)).find(run.nonce)
         if run.state.is_end:
             self._connected.pop(run.nonce, None)
-        elif known is not None and known.state in END_STATES:
+        elif known is not None and known.state in FINISHED_STATES:
             return  # the result has overtaken this report
         else:
             self._connected[run.nonce] = run
@@ -219,7 +222,7 @@ class JobHistoryAgent(JobAgent):
 
     def _interrupt(self, run: RunRecord) -> None:
         lasted_ms = run.age_ms - (self._time.now - self.began) // NS_PER_MS
-        self._host.call(partial(self._maintainer.interrupt, (run.job, run.election), run.nonce, lasted_ms))
+        self._host.call(partial(self.history.interrupt, (run.job, run.election), run.nonce, lasted_ms))
         super()._interrupt(run)
 
     def _on_runs(self, runs: Sequence[RunRecord]) -> None:

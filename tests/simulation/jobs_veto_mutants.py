@@ -265,7 +265,7 @@ VETO_MUTANTS = (
         "overlap",
         "veto-overlap-unrecorded",
         STORE,
-        " if run.gap_ms >= 0 or is_manual)",
+        " if run.is_recorded_by_its_node or is_manual)",
         ")",
     ),
     StoryMutant(

@@ -1,17 +1,17 @@
-"""The job coordinator's work besides claiming ticks: refreshing and reporting runs."""
+"""The job coordinator's refreshing and reporting of runs, and its handling of faults."""
 
 import asyncio
 from dataclasses import replace
 
 import pytest
 
-from leader.agent.cluster_callbacks import ClusterStateCallbacks
+from leader.base import clock
 from leader.base.event_bus import AgentEventBus
 from leader.base.scheduling import RedisHeartbeatSchedule
 from leader.claims import run_refresh, run_tracker
+from leader.claims.cluster_callbacks import ClusterStateCallbacks
 from leader.claims.coordinator import JobCoordinator
 from leader.claims.run_reports import RedisJobReply, RedisJobRequestWorker
-from leader.claims.run_tracker import JobCoordinatorContext
 from leader.claims.runs import (
     ClaimScheduledRun,
     JobRunsRedisRequest,
@@ -21,10 +21,12 @@ from leader.claims.runs import (
     RunRecord,
     RunState,
 )
-from leader.claims.tick_claim import JobClaimRequest
+from leader.claims.tick_claim import JobClaimDecision, JobClaimRequest
 from leader.election.rules.calls import LeaseHolder
 from leader.election.rules.quorum import JointQuorum
 from leader.election.shutdown import HandoverBlockingJobs
+from leader.job_history.store import JobHistoryStore
+from leader.job_history.upkeep import JobHistoryUpkeep
 from tests.support.polling import WAIT_TIMEOUT_S, eventually
 
 NAMES = ("1", "2", "3")
@@ -39,6 +41,7 @@ class FakeJobWorker(RedisJobRequestWorker):
         self.may_reply = asyncio.Event()
         if answers:
             self.may_reply.set()
+        self.claims: list[RunRecord] = []
         self.reports: list[RunRecord] = []
 
     async def run(self) -> None:
@@ -52,6 +55,7 @@ class FakeJobWorker(RedisJobRequestWorker):
         """Grant a claim, or record a report."""
         match call.operation:
             case ClaimScheduledRun(run=run):
+                self.claims.append(run)
                 await self.may_reply.wait()
                 return RedisJobReply(self.name, RunOperationResult(RunOperationVerdict.GRANTED, (run,)))
             case ReportRunOutcome(run=run):
@@ -68,20 +72,47 @@ class HangingJobWorker(FakeJobWorker):
         return await super().request(call)
 
 
+LEADING_CLUSTER = ClusterStateCallbacks(
+    holder=lambda _: LeaseHolder("a", "i", 7),
+    responding=lambda: frozenset(NAMES),
+    recreated_records=frozenset,
+    alive=lambda: frozenset("a"),
+    recently_seen=lambda: frozenset("a"),
+)
+
+
+def make_coordinator(
+    workers: dict[str, FakeJobWorker], history: JobHistoryStore | None = None, lease_ms: int = 10_000
+) -> JobCoordinator:
+    """Build the coordinator of node `a`, which leads."""
+    return JobCoordinator(
+        node="a",
+        workers=workers,
+        voters=JointQuorum((NAMES,)),
+        lease_ms=lease_ms,
+        history=history or JobHistoryStore(),
+        cluster=LEADING_CLUSTER,
+        guards=HandoverBlockingJobs(),
+        event_bus=AgentEventBus("a"),
+        heartbeats=RedisHeartbeatSchedule(0, HEARTBEAT_NS),
+    )
+
+
+def cached_states(jobs: JobCoordinator) -> list[RunState]:
+    """Return the states of all cached runs."""
+    return [known.run.state for known in jobs.runs.cache.all()]
+
+
+def claim_request(job: str, *, overlaps: bool = True) -> JobClaimRequest:
+    """Build a request that does not wait."""
+    return JobClaimRequest(job, f"{job}-call", "a", "default", clock.wall_ms(), 45_000, 0, overlaps)
+
+
 async def test_hung_server_does_not_block_run_refresh(monkeypatch: pytest.MonkeyPatch) -> None:
     """With a long lease, the request timeout is longer than any client waits for the job list."""
     monkeypatch.setattr(run_refresh, "FETCH_TIMEOUT_S", 0.01)
     workers = {name: HangingJobWorker(name, answers=False) for name in NAMES}
-    cluster_state = ClusterStateCallbacks(
-        lambda _: None, lambda: frozenset(NAMES), frozenset, *2 * (lambda: frozenset("a"),)
-    )
-    jobs = JobCoordinator(
-        JobCoordinatorContext("a", workers, JointQuorum((NAMES,)), 3_600_000),
-        cluster_state,
-        HandoverBlockingJobs(),
-        AgentEventBus("a"),
-        RedisHeartbeatSchedule(0, HEARTBEAT_NS),
-    )
+    jobs = make_coordinator(workers, lease_ms=3_600_000)
     async with asyncio.timeout(WAIT_TIMEOUT_S):
         await jobs.runs.refresh()
 
@@ -92,23 +123,15 @@ async def test_run_with_pending_claim_is_not_reported_as_interrupted(
     """One server has granted the claim and the others are slow. The job will start, and must not be rerun."""
     monkeypatch.setattr(run_tracker, "RECONNECT_TIMEOUT_NS", 1_000_000)
     workers = {name: FakeJobWorker(name, answers=name == "1") for name in NAMES}
-    cluster_state = ClusterStateCallbacks(
-        *(lambda _: LeaseHolder("a", "i", 7), lambda: frozenset(NAMES), frozenset),
-        *2 * (lambda: frozenset("a"),),
-    )
-    jobs = JobCoordinator(
-        JobCoordinatorContext("a", workers, JointQuorum((NAMES,)), 10_000),
-        cluster_state,
-        HandoverBlockingJobs(),
-        AgentEventBus("a"),
-        RedisHeartbeatSchedule(0, HEARTBEAT_NS),
-    )
+    jobs = make_coordinator(workers)
     coordinator_task = asyncio.create_task(jobs.run())
     claim_task = asyncio.create_task(
         jobs.claim(JobClaimRequest("report", "mine", "a", "default", 0, 45_000, 20_000))
     )
-    await eventually(lambda: any(view.runs[0].ms_ago > 50 for view in jobs.runs.views("report")))
-    assert [view.runs[0].state for view in jobs.runs.views("report")] == [RunState.RUNNING]
+    await eventually(
+        lambda: any(clock.now_ns() - known.since > 5 * HEARTBEAT_NS for known in jobs.runs.cache.all())
+    )
+    assert cached_states(jobs) == [RunState.RUNNING]
     for worker in workers.values():
         worker.may_reply.set()
     assert await claim_task is not None
@@ -119,17 +142,7 @@ async def test_run_with_pending_claim_is_not_reported_as_interrupted(
 async def test_run_that_connects_after_reporting_its_end_stays_done() -> None:
     """A run's connection and its end arrive on two connections, and may be read in either order."""
     workers = {name: FakeJobWorker(name, answers=True) for name in NAMES}
-    cluster_state = ClusterStateCallbacks(
-        *(lambda _: LeaseHolder("a", "i", 7), lambda: frozenset(NAMES), frozenset),
-        *2 * (lambda: frozenset("a"),),
-    )
-    jobs = JobCoordinator(
-        JobCoordinatorContext("a", workers, JointQuorum((NAMES,)), 10_000),
-        cluster_state,
-        HandoverBlockingJobs(),
-        AgentEventBus("a"),
-        RedisHeartbeatSchedule(0, HEARTBEAT_NS),
-    )
+    jobs = make_coordinator(workers)
     coordinator_task = asyncio.create_task(jobs.run())
     run = RunRecord("report", "mine", RunState.RUNNING, "a", "default", 7, 0)
     await jobs.runs.report_end(replace(run, state=RunState.DONE)).wait()
@@ -137,4 +150,55 @@ async def test_run_that_connects_after_reporting_its_end_stays_done() -> None:
     await jobs.runs.report_end(replace(run, nonce="later", state=RunState.DONE)).wait()
     coordinator_task.cancel()
     assert {report.state for worker in workers.values() for report in worker.reports} == {RunState.DONE}
-    assert [view.runs[0].state for view in jobs.runs.views("report")] == [RunState.DONE]
+    assert cached_states(jobs) == [RunState.DONE, RunState.DONE]
+
+
+@pytest.mark.parametrize("veto", ["find_run", "disable_of", "start_within_gap", "overlapping_run"])
+async def test_job_whose_veto_raises_is_missed_and_other_jobs_start(veto: str, caplog) -> None:
+    """No server receives a claim for that job, and the fault is logged once."""
+    workers, history = {name: FakeJobWorker(name, answers=True) for name in NAMES}, JobHistoryStore()
+    query = getattr(history, veto)
+
+    def faulty_query(subject, argument):
+        if getattr(subject, "job_key", subject) == ("broken", "default"):
+            raise RuntimeError("planted fault")
+        return query(subject, argument)
+
+    setattr(history, veto, faulty_query)
+    jobs = make_coordinator(workers, history)
+    async with asyncio.timeout(WAIT_TIMEOUT_S):
+        broken = await jobs.claim(claim_request("broken", overlaps=False))
+        healthy = await jobs.claim(claim_request("healthy", overlaps=False))
+    assert (broken.decision, healthy.decision) == (JobClaimDecision.MISSED, JobClaimDecision.YOURS)
+    assert {run.job for worker in workers.values() for run in worker.claims} == {"healthy"}
+    assert [record.exc_info[0] for record in caplog.records if record.exc_info] == [RuntimeError]
+
+
+async def test_failing_run_listener_does_not_affect_claim() -> None:
+    """The listeners only serve the display."""
+    jobs = make_coordinator({name: FakeJobWorker(name, answers=True) for name in NAMES})
+    jobs.runs.run_listeners.append(lambda _runs, _now: 1 // 0)
+    async with asyncio.timeout(WAIT_TIMEOUT_S):
+        claim = await jobs.claim(claim_request("report"))
+    assert claim.decision is JobClaimDecision.YOURS
+
+
+async def test_upkeep_task_revives_connected_run_and_counts_its_result() -> None:
+    """The upkeep works through its own task and listener, without the coordinator's task."""
+    history = JobHistoryStore()
+    jobs = make_coordinator({name: FakeJobWorker(name, answers=True) for name in NAMES}, history)
+    heartbeats = RedisHeartbeatSchedule(0, HEARTBEAT_NS)
+    upkeep = JobHistoryUpkeep(
+        node="a", history=history, runs=jobs.runs, cluster=LEADING_CLUSTER, heartbeats=heartbeats
+    )
+    jobs.runs.run_listeners.append(upkeep.on_runs)
+    run, key = claim_request("report").run(RunState.RUNNING), ("report", "default")
+    jobs.runs.connect(run)
+    history.interrupt(key, run.nonce, 1)
+    assert not history.get(key).running
+    upkeep_task = asyncio.create_task(upkeep.run())
+    await eventually(lambda: history.get(key).running)
+    upkeep_task.cancel()
+    jobs.runs.report_end(replace(run, state=RunState.DONE))
+    assert upkeep.counts["report"][RunState.DONE] == 1
+    assert [view.runs[0].state for view in upkeep.views()] == [RunState.DONE]

@@ -1,11 +1,9 @@
 """The run cache: the estimated call time of runs, rewrites and eviction."""
 
-import random
 from dataclasses import replace
 
 import pytest
 
-from leader.claims import run_cache
 from leader.claims.run_cache import MAX_CACHED_RUNS, RunCache
 from leader.claims.runs import MAX_JOBS, MAX_STORED_RUNS, RunRecord, RunState
 from leader.election.rules.events import NS_PER_MS
@@ -190,33 +188,3 @@ def test_missed_runs_and_starts_do_not_evict_each_other():
         cache.on_reply("1", [run(f"{state}-{n}", state, age_ms=n) for n in range(2 * MAX_CACHED_RUNS)], 0)
     expected = {f"done-{n}" for n in range(MAX_CACHED_RUNS)} | {f"missed-{n}" for n in range(MAX_STORED_RUNS)}
     assert {known.run.nonce for known in cache.all()} == expected
-
-
-@pytest.mark.parametrize("seed", range(3))
-def test_run_cache_compression_changes_no_result(seed, monkeypatch):
-    """Two caches get the same random operations, and one compresses after each."""
-    monkeypatch.setattr(run_cache, "UNCOMPRESSED_JOBS", 1)
-    monkeypatch.setattr(run_cache, "MAX_JOBS", 4)
-    rng, plain, compressing, compressed = random.Random(seed), RunCache(), RunCache(), 0
-    for now in range(0, 600 * NS_PER_MS, NS_PER_MS):
-        (job,) = rng.choices("jklmn", (30, 30, 30, 1, 1))
-        (state,) = rng.choices(list(RunState), [1 if each is RunState.RUNNING else 9 for each in RunState])
-        record = RunRecord(
-            job, str(rng.randrange(30)), state, rng.choice("ab"), "e", *rng.sample(range(9), 5)
-        )
-        operations = [
-            ("on_reply", rng.choice("123"), [record], now),
-            ("on_published", record, now),
-            ("add_own", record, now),
-            ("forget_missed", (), job),
-            ("runs_to_rewrite", "a", [record], job),
-            ("find", record),
-            ("runs_of", job, "e"),
-        ]
-        method, *arguments = rng.choice(operations)
-        assert getattr(compressing, method)(*arguments) == getattr(plain, method)(*arguments)
-        compressing.compress_idle(())
-        compressed += len(compressing._compressed)
-        assert list(compressing.all()) == list(plain.all())
-        assert (compressing.running("a"), compressing.revisions()) == (plain.running("a"), plain.revisions())
-    assert compressed > 100

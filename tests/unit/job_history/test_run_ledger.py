@@ -3,10 +3,10 @@
 from collections.abc import Iterable
 
 from leader.base.clock import now_ns
-from leader.claims.run_cache import MAX_CACHED_RUNS, RunCache
+from leader.claims.run_cache import RunCache
 from leader.claims.runs import MAX_JOBS, MAX_STORED_RUNS, RunRecord, RunState
 from leader.election.rules.events import NS_PER_MS
-from leader.job_history.run_ledger import COUNTED_STATES, CountedRanks, RecentJobRunStats
+from leader.job_history.run_ledger import COUNTED_STATES, MAX_COUNTED_RUNS, RecentJobRunStats
 
 ALIVE = {"a"}
 
@@ -109,12 +109,10 @@ def test_call_that_lost_its_tick_to_another_run_is_not_shown() -> None:
     assert (view.missed, view.interrupted) == (0, 0)
 
 
-def test_counted_ranks_cover_all_cached_runs_and_drop_older_ones():
-    """The memory for them is bounded."""
-    ranks, total = CountedRanks(), 40_000
-    assert all(ranks.update(str(number), number % 4) is None for number in range(total))
-    recent = range(total - MAX_JOBS * MAX_CACHED_RUNS, total)
-    assert all(
-        ranks.update(str(number), 0) == ranks.update(str(number), 3) == number % 4 for number in recent
-    )
-    assert ranks.update("0", 0) is None
+def test_number_of_remembered_runs_is_bounded() -> None:
+    """The least recently seen run is forgotten first, so one that servers still return is counted once."""
+    ledger, now = RecentJobRunStats(RunCache()), now_ns()
+    for number in range(MAX_COUNTED_RUNS + 5):
+        ledger.count([run(str(number), RunState.DONE), run("stored", RunState.FAILED)], now)
+    assert len(ledger._counted_ranks) == MAX_COUNTED_RUNS
+    assert nonzero_counts(ledger) == {"done": MAX_COUNTED_RUNS + 5, "failed": 1}

@@ -7,12 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from leader.agent.cluster_callbacks import ClusterStateCallbacks
 from leader.base import clock
 from leader.base.event_bus import AgentEventBus
 from leader.base.scheduling import RedisHeartbeatSchedule
+from leader.claims.cluster_callbacks import ClusterStateCallbacks
 from leader.claims.coordinator import JobCoordinator
-from leader.claims.run_tracker import JobCoordinatorContext
 from leader.config.load import load
 from leader.cron_failover.blackout_monitor import HandoverBlackoutMonitor
 from leader.cron_failover.readiness_monitor import CronReadinessDependencies, CronReadinessMonitor
@@ -28,6 +27,7 @@ from leader.election.shutdown import HandoverBlockingJobs, ShutdownSignal
 from leader.election.store import ResumableLeaseStore, TermStore, directory_id
 from leader.errors import Refused
 from leader.inventory.local_inventory import LocalCrontabInventory
+from leader.job_history.store import JobHistoryStore
 from leader.node.hooks import LeadershipHookRunner
 from leader.node.membership import NodeRegistry
 from leader.node.operator_commands import OperatorCommandContext, OperatorCommandHandler
@@ -69,11 +69,15 @@ class ControlHarness:
         )
         cluster_state = ClusterStateCallbacks(lambda _: None, *4 * (frozenset,))
         jobs = JobCoordinator(
-            JobCoordinatorContext("a", {}, JointQuorum(()), 2000),
-            cluster_state,
-            guards,
-            self.changes,
-            RedisHeartbeatSchedule(0, 1),
+            node="a",
+            workers={},
+            voters=JointQuorum(()),
+            lease_ms=2000,
+            history=JobHistoryStore(),
+            cluster=cluster_state,
+            guards=guards,
+            event_bus=self.changes,
+            heartbeats=RedisHeartbeatSchedule(0, 1),
         )
         (directory / "leader.toml").write_text(Settings(["redis://127.0.0.1:1"]).text("a"))
         config = replace(load(str(directory / "leader.toml"), {}), elections={})

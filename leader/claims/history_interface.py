@@ -1,0 +1,78 @@
+"""The interface through which claims consult and update the job history.
+
+The runs on the Redis servers decide a claim. The history adds vetoes: it also knows disabled jobs, manual
+runs and runs that the servers have lost. `JobHistoryStore` in `leader/job_history/store.py` implements it.
+"""
+
+import asyncio
+from collections.abc import Collection, Iterable
+from typing import Protocol
+
+from leader.claims.runs import JobKey, RunRecord
+from leader.claims.tick_claim import JobClaimRequest
+from leader.election.rules.events import Instant
+
+
+class RecordedRun(Protocol):
+    """A run in a job's history."""
+
+    @property
+    def nonce(self) -> str:
+        """The run's ID."""
+
+    @property
+    def state(self) -> str:
+        """A `RunState`, or the state of a skipped call."""
+
+    def to_record(self, key: JobKey) -> RunRecord:
+        """Convert this run to a Redis run record for the job `key`."""
+
+
+class RunVetoes(Protocol):
+    """The queries that can forbid a start. They use no I/O. If one raises, the job does not start."""
+
+    def find_run(self, key: JobKey, nonce: str) -> RecordedRun | None:
+        """Return the job's run with the ID `nonce`, if any."""
+
+    def disable_of(self, key: JobKey, wall_ms: int) -> object | None:
+        """Return the operator's request that keeps a job disabled at the given Unix time, if any."""
+
+    def start_within_gap(self, request: JobClaimRequest, called_at: Instant) -> RecordedRun | None:
+        """Return the job's last scheduled run if it started too recently to allow another run."""
+
+    def overlapping_run(self, request: JobClaimRequest, nodes: Collection[str]) -> RecordedRun | None:
+        """Return another run of the requested job that is still running on one of `nodes`, if any."""
+
+    def may_be_stale(self, run: RecordedRun, now: Instant) -> bool:
+        """Return whether a run's "running" state was just loaded from disk and may be out of date."""
+
+
+class RunHistory(RunVetoes, Protocol):
+    """The vetoes, and the recording of the runs on which they are based.
+
+    A fault in one job's data must not make a recording method raise, because that would end the agent.
+    """
+
+    async def wait_synced(self) -> None:
+        """Wait briefly until the histories have been read from Redis for the first time."""
+
+    def request_sync(self) -> None:
+        """Start a full sync of the histories with Redis."""
+
+    def observe(self, runs: Iterable[RunRecord]) -> None:
+        """Record runs that were received from a Redis server."""
+
+    def record(self, run: RunRecord, gap_ms: int | None = None) -> None:
+        """Record a run that this node reports. Pass `gap_ms` only with the run's first report."""
+
+    def record_skip(self, request: JobClaimRequest, state: str, *, leads: bool) -> None:
+        """Record a call that was skipped; `state` is `SKIPPED` or `DISABLED`."""
+
+    def interrupt(self, key: JobKey, nonce: str, lasted_ms: int) -> None:
+        """Record that an unfinished run was interrupted after about `lasted_ms`."""
+
+    def write_due(self) -> None:
+        """Write the buffered changes whose delay has passed."""
+
+    def write_now(self) -> asyncio.Event:
+        """Write this node's changes; return an event that is set once a majority has stored them."""
