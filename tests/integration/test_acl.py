@@ -45,7 +45,7 @@ from tests.integration.instances_on_servers import (
 from tests.support.agents import CLUSTER, Cluster, Node, Settings, short_directory
 from tests.support.inventories import CrontabTree
 from tests.support.job_api import operate, run_job, status_of
-from tests.support.polling import eventually, until
+from tests.support.polling import WAIT_TIMEOUT_S, eventually, until
 from tests.support.servers import servers_here
 
 each_server = pytest.mark.parametrize("program", PROGRAMS)
@@ -79,7 +79,7 @@ def test_agents_and_commands_need_no_right_beyond_the_line(capsys: pytest.Captur
             allow(quorum, *RULES)
         urls = [second_database(quorum).replace("://", f"://agent:{PASSWORD}@") for quorum in quorums]
         with Cluster(directory, Settings(urls), "ab") as cluster:
-            leader = cluster.wait_for_leader()
+            leader = cluster.settle(len(urls))
             (other,) = cluster.others(leader)
             with leader.client(10).once("report") as tick:
                 assert tick is not None
@@ -90,9 +90,9 @@ def test_agents_and_commands_need_no_right_beyond_the_line(capsys: pytest.Captur
                 one["code"] for one in found["findings"]
             }
             assert command(capsys, other, "quorum").count("keeps generation 1 (lease") == len(urls)
-            assert "report" in str(other.client().jobs())
+            assert "report" in str(other.client(WAIT_TIMEOUT_S).jobs())
             for node in (leader, other):
-                assert not any(node.problems().values())
+                until(lambda node=node: not any(node.problems().values()), "all servers respond")
                 assert node.stop() == 0
             assert command(capsys, other, "quorum", "--purge").count(" keys removed") == len(urls)
         for quorum in quorums:

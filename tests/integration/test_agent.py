@@ -2,6 +2,7 @@
 
 import signal
 import time
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -11,7 +12,7 @@ from leader.demo.local_servers import LocalRedisServers
 from leader.election.rules import successors
 from tests.support.agents import HEARTBEAT_S, LEASE_S, LEASE_VALIDITY_S, Cluster, Node, term_of
 from tests.support.notices import LeaseSubscriber
-from tests.support.polling import NS_PER_S, always, until
+from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, always, until
 from tests.support.watch import LeaderMonitor
 
 pytestmark = pytest.mark.xdist_group("agents")
@@ -21,7 +22,7 @@ SLACK_S = 2.0
 
 def holder_for(node: Node) -> str:
     """Who leads, as this node knows."""
-    answer = node.leadership()
+    answer = node.leadership(timeout_s=WAIT_TIMEOUT_S)
     assert answer is not None
     return answer.holder
 
@@ -88,7 +89,7 @@ def test_sigterm_hands_over_at_once_to_the_successor_that_is_named(
         until(lambda: watch.leaders()[-1:] == [expected.name], f"{expected} leads")
         released = until(lambda: ear.all(lambda heard: heard.state == "released"), "the release is published")
     assert (released[0].node, released[0].successor) == (leader.name, expected.name)
-    assert until(lambda: ends_of_others(expected), "it is told")[0] == (leader.name, "released")
+    until(lambda: ends_of_others(expected)[0] == (leader.name, "released"), "the history shows the release")
     assert not leader.socket.exists(), "who asks now is told that there is no agent"
 
 
@@ -141,7 +142,7 @@ def test_a_stopped_leader_never_says_yes_once_its_lease_is_over(cluster: Cluster
         until(lambda: "this node no longer leads" in leader.log()[before:], f"{leader} says that it lost")
         always(lambda: not leader.leads(), f"{leader} does not lead", HEARTBEAT_S)
     assert not [claim for claim in watch.claims if claim.node == leader.name and claim.since > continued_at]
-    assert leader.leadership() is not None
+    assert leader.leadership(timeout_s=WAIT_TIMEOUT_S) is not None
 
 
 def test_is_leader_against_a_stopped_agent_is_3_within_its_timeout(cluster: Cluster) -> None:
@@ -174,19 +175,26 @@ def test_an_agent_that_stops_without_a_majority_ends_all_the_same(
 
 
 def test_a_second_signal_ends_the_agent_at_once(cluster: Cluster, quorum: LocalRedisServers) -> None:
-    """While the first one still waits for hung instances, a second one does not."""
-    leader = cluster.settle()
-    for index in range(3):
-        quorum.hang(index)
-    try:
-        leader.signal(signal.SIGTERM)
-        until(leader.leads_no_more, f"{leader} takes the first one in")  # of two at once SIGINT goes first
-        leader.signal(signal.SIGINT)
-        assert leader.wait() == 128 + signal.SIGINT
-    finally:
+    """It does not wait for hung servers or for a hook, as the first signal does."""
+    settings = replace(cluster.settings, elections={"signalled": 100})
+    with cluster.added("s", settings) as node:
+        # Redis requests time out quickly. The hook keeps the agent running until the second signal.
+        hook = f"while [ -e {node.directory} ]; do sleep 0.05; done"
+        node.configure(replace(settings, more=f'on_lost = ["{hook}"]\nhook_timeout = "1h"'))
+        node.start()
+        cluster.wait_for_leader("signalled")
         for index in range(3):
-            quorum.resume(index)
-    leader.tells("second signal: the agent exits immediately")
+            quorum.hang(index)
+        try:
+            node.signal(signal.SIGTERM)
+            # If both signals were pending, SIGINT would be handled first.
+            node.tells("this node's agent is stopping")
+            node.signal(signal.SIGINT)
+            assert node.wait() == 128 + signal.SIGINT
+        finally:
+            for index in range(3):
+                quorum.resume(index)
+        node.tells("second signal: the agent exits immediately")
 
 
 def test_nobody_leads_without_a_majority_and_somebody_when_it_is_back(
@@ -200,6 +208,7 @@ def test_nobody_leads_without_a_majority_and_somebody_when_it_is_back(
     leader = cluster.settle()
     term = term_of(leader)
     with LeaderMonitor(cluster.nodes.values()) as watch:
+        until(lambda: watch.claims, "the leader says yes")
         quorum.kill(0)
         quorum.kill(1)
         gone_at = now_ns()  # a vote that counts may have been asked for until the second was gone
@@ -207,8 +216,9 @@ def test_nobody_leads_without_a_majority_and_somebody_when_it_is_back(
         until(lambda: not any(holder_for(node) for node in cluster.nodes.values()), "nobody is named")
         assert (max(claim.until for claim in watch.claims) - gone_at) / NS_PER_S <= LEASE_VALIDITY_S
         assert [node.run("is-leader").code for node in cluster.nodes.values()] == [1, 1, 1]
-        assert "1 of 3 Redis servers respond, at least 1 more must" in leader.reason()
-        assert leader.get("/readyz") == 503
+        reason = "1 of 3 Redis servers respond, at least 1 more must"
+        until(lambda: reason in leader.reason(), "the status explains why")
+        until(lambda: leader.get("/readyz") == 503, "the node is not ready")
         assert leader.get("/livez") == 200
         quorum.start()
         cluster.wait_for_leader()

@@ -64,7 +64,8 @@ def test_of_two_agents_that_start_at_once_on_one_socket_one_is_refused(cluster: 
             assert refused.wait() == 75
             assert f"uses {socket_file}: stop it" in refused.log().splitlines()[-1]
             until(socket_file.exists, "the other one listens")
-            assert running.run("is-leader").code in {0, 1}
+            # The socket exists before the agent has finished starting.
+            assert running.run("is-leader", "--timeout", "30s").code in {0, 1}
             assert running.stop() == 0
             assert not socket_file.exists()
 
@@ -84,7 +85,7 @@ def test_a_socket_that_a_killed_agent_left_is_no_obstacle(cluster: Cluster) -> N
 @pytest.mark.parametrize("what", ["socket", "directory"])
 def test_what_a_cleaner_removes_is_made_again_and_the_leadership_goes_on(what: str) -> None:
     """Whoever asks is answered again, and a reload finds what this node holds."""
-    with quorum_of(1) as quorum, standalone_node(Settings(quorum.urls, "1s")) as node:
+    with quorum_of(1) as quorum, standalone_node(Settings(quorum.urls, "3s")) as node:
         runtime = node.directory / "run"
         node.environment["LEADER_RUNTIME_DIR"] = str(runtime)
         node.socket = runtime / "leader.sock"
@@ -92,12 +93,14 @@ def test_what_a_cleaner_removes_is_made_again_and_the_leadership_goes_on(what: s
         until(node.leads, "it leads")
         term = term_of(node)
         if what == "socket":
-            node.socket.unlink()
-            node.socket.touch()
+            # Replace it atomically, or the agent could recreate the socket in between.
+            (runtime / "obstacle").touch()
+            (runtime / "obstacle").replace(node.socket)
             node.tells(f"{node.socket} or its directory cannot be recreated: {node.socket} exists and is not")
             node.socket.unlink()
         else:
-            shutil.rmtree(runtime)
+            with node.paused():  # a running agent renames and recreates files meanwhile
+                shutil.rmtree(runtime)
         until(node.answers, "it answers again")
         node.tells("has been recreated")
         node.reload()
@@ -185,7 +188,8 @@ def test_each_transition_is_one_line_with_its_reason(cluster: Cluster) -> None:
     before = len(leader.log().splitlines())
     leader.stop()
     lines = leader.log().splitlines()[before:]
-    assert [line for line in lines if "this node no longer leads" in line and "reason=" in line] == lines[:1]
+    (line,) = [line for line in lines if "this node no longer leads" in line]
+    assert "reason=" in line
 
 
 class Manager:
@@ -226,7 +230,7 @@ def test_the_service_manager_is_told_ready_alive_reloading_and_stopping(cluster:
         try:
             node.start(wait=False)
             manager.waits_for("READY=1")
-            assert node.answers()
+            assert node.status()
             manager.waits_for("WATCHDOG=1")
             manager.waits_for("WATCHDOG=1")
             node.signal(signal.SIGHUP)

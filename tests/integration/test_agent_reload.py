@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.agents import Cluster, Settings, quorum_of, term_of
+from tests.support.agents import Cluster, Node, Settings, quorum_of, term_of
 from tests.support.crowd import PollingClients
 from tests.support.lone import standalone_node
 from tests.support.polling import WAIT_TIMEOUT_S, until
@@ -17,10 +17,18 @@ from tests.support.polling import WAIT_TIMEOUT_S, until
 pytestmark = pytest.mark.xdist_group("agent-reload")
 
 
+def begin_reload(node: Node) -> None:
+    """Send SIGHUP, and wait until the old process has stopped serving."""
+    count = node.log().count("agent re-executes")
+    node.signal(signal.SIGHUP)
+    until(lambda: node.log().count("agent re-executes") > count, "the agent re-executes")
+
+
 def test_a_reload_keeps_the_term_and_never_refuses_a_client(cluster: Cluster) -> None:
     """The process takes its own place: the same pid and term, and all who ask meanwhile are told yes."""
     leader = cluster.settle()
     pid, term = leader.pid, term_of(leader)
+    log_start = len(leader.log())
     with cluster.alone(leader), PollingClients(leader) as crowd:
         for _ in range(3):
             leader.reload()
@@ -29,16 +37,17 @@ def test_a_reload_keeps_the_term_and_never_refuses_a_client(cluster: Cluster) ->
     assert set(crowd.answers) == {True}
     assert cluster.settle() is leader
     assert (leader.pid, term_of(leader)) == (pid, term)
-    assert "this node no longer leads" not in leader.log()
+    assert "this node no longer leads" not in leader.log()[log_start:]
 
 
 def test_is_leader_during_a_reload_is_0(cluster: Cluster) -> None:
     """The command that crontabs call waits until the new process knows that it goes on leading."""
     leader = cluster.settle()
+    starts = leader.log().count("agent starts")
     codes = []
     with cluster.alone(leader), PollingClients(leader):
         leader.signal(signal.SIGHUP)
-        while "agent starts" not in leader.log().rpartition("agent re-executes")[2]:
+        while leader.log().count("agent starts") == starts:
             codes.append(leader.run("is-leader", "--timeout", f"{WAIT_TIMEOUT_S:g}s").code)
         codes.append(leader.run("is-leader", "--timeout", f"{WAIT_TIMEOUT_S:g}s").code)
     assert set(codes) == {0}
@@ -48,8 +57,7 @@ def test_a_tick_in_the_moment_of_a_reload_is_started(cluster: Cluster) -> None:
     """Even by a call that has no patience: whether this node leads is not known before it has resumed."""
     leader = cluster.settle()
     with cluster.alone(leader):
-        leader.signal(signal.SIGHUP)
-        until(lambda: "agent re-executes" in leader.log().splitlines()[-1], "no process answers")
+        begin_reload(leader)
         ended = leader.run("once", "reload", "--wait", "0s", "--", "true")
     assert (ended.code, ended.complaint) == (0, "")
 
@@ -94,7 +102,7 @@ def test_a_reload_of_a_broken_configuration_changes_nothing(cluster: Cluster) ->
         )
     finally:
         leader.configure(cluster.settings)
-    assert "quorum.lease" in leader.log().splitlines()[-1]
+    assert any("not reloaded" in line and "quorum.lease" in line for line in leader.log().splitlines())
     assert leader.leads()
     assert (leader.pid, term_of(leader)) == (pid, term)
 
@@ -105,8 +113,7 @@ def test_two_reloads_at_once_do_not_end_the_agent() -> None:
         node.start()
         until(node.leads, "it leads")
         term = term_of(node)
-        node.signal(signal.SIGHUP)
-        until(lambda: "agent re-executes" in node.log().splitlines()[-1], "the first one is on its way")
+        begin_reload(node)
         node.signal(signal.SIGHUP)
         until(lambda: node.log().count("agent starts") == 3, "both were carried out")
         until(node.leads, "it leads on")
@@ -116,8 +123,7 @@ def test_two_reloads_at_once_do_not_end_the_agent() -> None:
 def test_a_stop_that_comes_during_a_reload_is_carried_out(cluster: Cluster) -> None:
     """SIGTERM while the process takes its own place waits for the new process, which hands over."""
     leader = cluster.settle()
-    leader.signal(signal.SIGHUP)
-    until(lambda: "agent re-executes" in leader.log().splitlines()[-1], "the reload is on its way")
+    begin_reload(leader)
     assert leader.stop() == 0
     cluster.wait_for_leader(other_than=leader)
 

@@ -12,7 +12,7 @@ import pytest
 
 from leader.demo.local_servers import LocalRedisServers
 from tests.faults.wall import wall
-from tests.support.agents import CLUSTER, LEASE_S, Cluster, Node, Settings, record_of, term_of
+from tests.support.agents import CLUSTER, LEASE_S, Cluster, Node, Settings, quorum_of, record_of, term_of
 from tests.support.lone import only_error_line, standalone_node
 from tests.support.polling import always, until
 
@@ -68,17 +68,18 @@ def test_a_configuration_that_breaks_a_rule_is_78_with_one_sentence(settings: Se
         assert (checked.code, only_error_line(checked)) == (BAD_CONFIGURATION, only_error_line(ended))
 
 
-def test_a_server_behind_two_names_is_78_at_the_start(shared_tcp: LocalRedisServers) -> None:
-    """It has one vote, whatever it is called: the agent knows it by its process, and says both names."""
-    with wall(shared_tcp.urls[:1]) as built:
-        urls = [shared_tcp.urls[0], shared_tcp.urls[1], built.urls[0]]
+def test_a_server_behind_two_names_is_78_at_the_start() -> None:
+    """The agent identifies a server by its process, and the error names both addresses."""
+    # The servers are not shared, because other tests leave a lease on those.
+    with quorum_of(2, transport="tcp") as quorum, wall(quorum.urls[:1]) as proxies:
+        urls = [*quorum.urls, proxies.urls[0]]
         with standalone_node(Settings(urls)) as node:
             ended = node.run_agent()
+        assert record_of(quorum, 0).get("state") != "held"
     assert ended.code == BAD_CONFIGURATION
     assert "lists one server twice" in only_error_line(ended)
     for url in (urls[0], urls[2]):
         assert url.removeprefix("redis://") in only_error_line(ended)
-    assert record_of(shared_tcp, 0).get("state") != "held"
 
 
 # Another configuration on one node (rule R10).
@@ -107,7 +108,7 @@ def test_a_node_with_another_configuration_is_refused_by_name_and_disturbs_nobod
         )
         assert f"written by node {leader.name}: give all nodes the same [quorum]" in reason
         assert "`leader quorum`" in reason
-        assert reason in " ".join(odd.run("status", "default").output.split())
+        until(lambda: reason in " ".join(odd.run("status", "default").output.split()), "the status shows it")
         always(lambda: not odd.leads(), "it does not lead", LEASE_S * 2)
         assert odd.run("is-leader").code == 1
         (told,) = [line for line in odd.log().splitlines() if "this node cannot become leader" in line]
@@ -201,7 +202,7 @@ def asked_by_nobody(node: Node) -> "subprocess.CompletedProcess[str]":
         [
             sys.executable,
             "-c",
-            f"from leader import fastpath, durations, errors; {drop} {ask}",
+            f"import leader.fastpath, leader.base.durations, leader.errors; {drop} {ask}",
             "--socket",
             str(node.socket),
         ],

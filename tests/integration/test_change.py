@@ -86,6 +86,7 @@ def test_three_instances_become_five_and_a_dead_one_is_replaced(
         servers.kill(0)
         replaced = begin(end(five), servers.urls[1:6])
         take(cluster, replaced, watch)
+        told(cluster)
         take(cluster, end(replaced), watch)
         assert told(cluster) == "generation 6 may begin"
         leader = cluster.wait_for_leader()
@@ -140,8 +141,10 @@ def test_all_move_to_new_hosts_with_another_lease(
         take(cluster, end(moved), watch)
         for index in range(3):
             servers.kill(index)
-        status = cluster.wait_for_leader().status()
-        assert (len(status["instances"]), status["lease_ms"], status["tolerates"]) == (3, 2000, 1)
+        leader = cluster.wait_for_leader()
+        until(lambda: leader.status()["tolerates"] == 1, "the reloaded leader has reached all three servers")
+        status = leader.status()
+        assert (len(status["instances"]), status["lease_ms"]) == (3, 2000)
 
 
 def test_a_node_that_missed_both_steps_is_refused_by_name(cluster: Cluster, first: Settings) -> None:

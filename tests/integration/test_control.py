@@ -23,7 +23,7 @@ from tests.support.agents import (
     short_directory,
     term_of,
 )
-from tests.support.polling import always, until
+from tests.support.polling import WAIT_TIMEOUT_S, always, until
 from tests.support.processes import Process
 
 pytestmark = pytest.mark.xdist_group("control")
@@ -67,7 +67,9 @@ def test_a_step_down_names_who_leads_next(quorum: LocalRedisServers) -> None:
         leader = cluster.wait_for_leader()
         heir = cluster.others(leader)[1]
         able(leader, heir)
-        done = leader.run("step-down", "--to", heir.name)
+        # A named successor has a head start of only a tenth of the lease.
+        with cluster.others(leader)[0].paused():
+            done = leader.run("step-down", "--to", heir.name)
         assert (done.code, done.complaint) == (0, "")
         assert "has stepped down from default" in done.output
         assert f"named {heir}" in done.output
@@ -77,7 +79,7 @@ def test_a_step_down_names_who_leads_next(quorum: LocalRedisServers) -> None:
         leader.tells("this node was asked to step down")
         until(lambda: heir.client().history()["leaderships"][1]["cause"] == "handed-over", "it is told")
         able(heir, *cluster.others(heir))
-        best = json.loads(json.dumps(heir.client().step_down()))["successor"]
+        best = heir.client(WAIT_TIMEOUT_S).step_down()["successor"]
         assert cluster.wait_for_leader(other_than=heir).name == best
 
 
@@ -131,7 +133,7 @@ def test_a_drain_waits_for_the_jobs_that_run_and_starts_no_leader_run(quorum: Lo
         once = leader.begin("once", "drained", "--", "/bin/sh", "-c", wait)
         until(lambda: "drained" in leader.client().work() and "run" in leader.client().work(), "both run")
         drain = leader.begin("step-down", "--drain")
-        until(lambda: late_start(leader) == 75, "the drain has begun, and no job begins any more")
+        wait_for_drain(leader)
         assert drain.poll() is None
         assert leader.leads()
         gate.touch()
@@ -199,7 +201,7 @@ def test_a_drain_does_not_wait_for_the_job_that_asks_for_it(quorum: LocalRedisSe
             beside = leader.begin("run", "--", "/bin/sh", "-c", wait)
             until(leader.client().work, "another one runs")
             asking = leader.begin(*job, "--", *leader.command("step-down", "--drain"))
-            until(lambda node=leader: late_start(node) == 75, "the drain has begun")
+            wait_for_drain(leader)
             assert leader.leads()
             gate.touch()
             assert beside.wait(30) == 0
@@ -222,7 +224,7 @@ def test_a_drain_that_is_given_up_changes_nothing(quorum: LocalRedisServers) -> 
             f"{leader} remains the leader of default; end it, or use a longer --timeout\n"
         )
         waiting = leader.begin("step-down", "--drain")
-        until(lambda: late_start(leader) == 75, "the drain has begun")
+        wait_for_drain(leader, number=2)
         waiting.send_signal(signal.SIGINT)
         assert waiting.wait(30) == 130
         until(lambda: late_start(leader) == 0, "jobs begin again")
@@ -243,7 +245,7 @@ def test_a_pause_lasts_over_a_crash_and_is_shown_with_its_reason(quorum: LocalRe
         assert cluster.wait_for_leader(other_than=leader) is other
         leader.kill()
         leader.start()
-        assert "new disk" in until(leader.reason, "it says why")
+        until(lambda: "new disk" in leader.reason(), "the status shows the reason")
         assert leader.status()["pause"]["reason"] == "new disk"
         assert leader.status()["pause"]["remaining_ms"] is None
         assert "new disk" in leader.run("status").output
@@ -304,9 +306,10 @@ def path_of(command: list[str]) -> str:
     }[command[0]]
 
 
-def test_only_a_node_that_is_gone_is_forgotten(quorum: LocalRedisServers) -> None:
+def test_only_a_node_that_is_gone_is_forgotten() -> None:
     """One that lives would come back at once; one that never was is a mistake."""
-    with nodes(quorum, "ab") as cluster:
+    # The servers are not shared, because other tests can leave nodes in the registry.
+    with quorum_of(3) as quorum, nodes(quorum, "ab") as cluster:
         gone, left = cluster.nodes["a"], cluster.nodes["b"]
         until(lambda: "a" in {entry["name"] for entry in left.status()["nodes"]}, "b has seen a")
         alive = left.run("forget", "a")
@@ -382,7 +385,7 @@ def test_a_stop_during_a_drain_ends_the_agent(quorum: LocalRedisServers) -> None
         job = leader.begin("run", "--", "/bin/sleep", "60")
         until(leader.client().work, "it runs")
         drain = leader.begin("step-down", "--drain")
-        until(lambda: late_start(leader) == 75, "the drain has begun")
+        wait_for_drain(leader)
         assert leader.stop() == 0
         assert job.wait(30) == 75
         assert drain.wait(30) == 1
@@ -415,6 +418,13 @@ def test_whoever_waits_for_a_drain_is_told_that_the_agent_goes(
 def entry_of(seen_by: Node, node: Node) -> dict[str, Any]:
     """What one node knows of another."""
     return next(entry for entry in seen_by.status()["nodes"] if entry["name"] == node.name)
+
+
+def wait_for_drain(node: Node, number: int = 1) -> None:
+    """Wait until the agent's drain with this number has begun and blocks new jobs."""
+    # Check the log first: on a busy machine, a short job can also time out without a drain.
+    until(lambda: node.log().count("draining: ") >= number, "the drain has begun")
+    until(lambda: late_start(node) == 75, "new jobs are blocked")
 
 
 def late_start(node: Node) -> int:

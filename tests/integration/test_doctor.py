@@ -170,7 +170,7 @@ def mend(quorum: LocalRedisServers, found: Findings) -> None:
 
 def test_what_other_nodes_registered_is_compared() -> None:
     """Another list, another server under one address, another version, no majority, a name used twice."""
-    with quorum_of(transport="tcp") as quorum, lone_node(Settings(quorum.urls, "1s")) as node:
+    with quorum_of(transport="tcp") as quorum, lone_node(Settings(quorum.urls, LEASE)) as node:
         known = "{}:{}/0".format(*quorum.urls[0].removeprefix("redis://").removesuffix("/0").split(":"))
         sound = NodeRegistryEntry(
             "x", __version__, 1, 0, "1", contends=True, sees_majority=True, priorities={"default": 1}
@@ -200,7 +200,7 @@ def test_what_other_nodes_registered_is_compared() -> None:
 def test_a_node_with_another_clusters_name_is_told_by_log_status_and_doctor() -> None:
     """It leads beside the leader of those that it belongs to; they, who are two, are told nothing."""
     with quorum_of() as quorum, short_directory() as directory:
-        with Cluster(directory, Settings(quorum.urls, "1s"), "ab", quorum) as cluster:
+        with Cluster(directory, Settings(quorum.urls), "ab", quorum) as cluster:
             stray = cluster.add("c")
             stray.config.write_text(stray.config.read_text().replace(f'"{CLUSTER}"', '"typo"'))
             stray.start()
@@ -222,8 +222,8 @@ def test_nothing_is_said_of_other_clusters_where_the_user_may_not_ask() -> None:
         for index in range(3):
             quorum.execute(index, "ACL", "SETUSER", "agent", "on", ">pw", *rights)
         urls = [url.replace("unix://", "unix://agent:pw@") for url in quorum.urls]
-        with Cluster(directory, Settings(quorum.urls, "1s"), "a", quorum) as cluster:
-            stray = cluster.add("c", Settings(urls, "1s"))
+        with Cluster(directory, Settings(quorum.urls), "a", quorum) as cluster:
+            stray = cluster.add("c", Settings(urls))
             stray.config.write_text(stray.config.read_text().replace(f'"{CLUSTER}"', '"typo"'))
             stray.start()
             refused = b"pubsub"

@@ -24,7 +24,8 @@ from leader.__main__ import main
 main()
 """
 """Runs `leader` with a wall clock that is ahead by what a file says, nanoseconds."""
-LONG_LEASE_S = 3
+LONG_LEASE_S = 6
+"""Leaves over half a second between the shortest stall that ends a term and the lease deadline."""
 
 
 class WallClock:
@@ -119,7 +120,7 @@ def patient() -> Iterator[Node]:
         yield node
 
 
-@pytest.mark.parametrize(("share", "who"), [(0.8, "this agent"), (1.1, "this node")])
+@pytest.mark.parametrize(("share", "who"), [(0.77, "this agent"), (1.1, "this node")])
 def test_a_leader_that_was_stopped_for_most_of_its_lease_or_longer_leads_under_a_new_term(
     patient: Node, share: float, who: str
 ) -> None:

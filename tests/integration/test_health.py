@@ -1,9 +1,11 @@
 """`leader health` as a monitoring system runs it: one line on standard output and an exit code."""
 
+from collections.abc import Iterator
+
 import pytest
 
 from leader.base.clock import SECOND_NS, now_ns
-from tests.support.agents import Cluster, ProcessResult, Settings
+from tests.support.agents import Cluster, ProcessResult, Settings, quorum_of, short_directory
 from tests.support.lone import standalone_node
 from tests.support.polling import until
 from tests.support.ports import free_port
@@ -25,6 +27,7 @@ def test_a_leader_and_a_standby_are_well(cluster: Cluster) -> None:
     """Both say who leads, and how the quorum is, with performance data."""
     leader = cluster.settle()
     for node, who in ((leader, "this node"), (cluster.others(leader)[0], leader.name)):
+        until(lambda node=node: not any(node.problems().values()), "all servers respond")
         ended = node.run("health")
         line = only_line(ended)
         assert ended.code == OK, line
@@ -47,14 +50,25 @@ def test_no_majority_is_critical() -> None:
     assert "; who leads default is unknown: this node sees no majority; " in ended.output
 
 
-def test_a_missed_tick_is_a_warning(cluster: Cluster) -> None:
+@pytest.fixture
+def own_cluster() -> Iterator[Cluster]:
+    """Provide a cluster that is not shared, for a test whose warnings last an hour."""
+    with (
+        quorum_of(3) as quorum,
+        short_directory() as directory,
+        Cluster(directory, Settings(quorum.urls), "ab", quorum) as cluster,
+    ):
+        yield cluster
+
+
+def test_a_missed_tick_is_a_warning(own_cluster: Cluster) -> None:
     """Nobody claimed it, since the leader stood still: it is told until a run ends well, and for an hour."""
-    leader = cluster.settle()
-    standby = cluster.others(leader)[0]
+    leader = own_cluster.settle()
+    standby = own_cluster.others(leader)[0]
     with leader.paused():
         assert standby.run("once", "report", "--wait", "0s", "--gap", "2s", "--", "true").code == LOST
     gap_end = now_ns() + 2 * SECOND_NS
-    leader = cluster.settle()
+    leader = own_cluster.settle()
 
     def tells(words: str) -> bool:
         return only_line(standby.run("health")).startswith(f"LEADER WARNING - {words}")
@@ -101,6 +115,6 @@ def test_an_instance_down_is_a_warning_with_its_name_and_remedy(cluster: Cluster
     assert cluster.quorum is not None
     leader = cluster.settle()
     cluster.quorum.kill(0)
-    until(lambda: any(leader.problems().values()), "it is noticed")
+    until(lambda: next(iter(leader.problems().values())), "the server is reported")
     ended = leader.run("health")
     assert (ended.code, only_line(ended).startswith("LEADER WARNING - Redis server ")) == (WARNING, True)

@@ -156,7 +156,7 @@ def test_a_node_that_is_cut_off_or_down_for_a_while_ends_nobodys_leadership() ->
         other.start()
         until(lambda: other.leadership() and cluster.settle() is leader, "the other sees it again")
         assert term_of(leader) == term
-        assert [one["cause"] for one in leaderships(other, term)] == [""]
+        until(lambda: [one["cause"] for one in leaderships(other, term)] == [""], "the leadership is open")
         leader.kill()
         until(other.leads, "the other takes over")
         until(lambda: cause_of(other, term) == "expired", "it saw it die")
@@ -186,7 +186,7 @@ def test_a_resumed_leadership_is_one(quorum: LocalRedisServers) -> None:
         term = term_of(node)
         node.signal(signal.SIGHUP)
         until(lambda: "resumed the leadership" in node.log() and node.leads(), "it has resumed")
-        assert [one["cause"] for one in leaderships(node, term)] == [""]
+        until(lambda: [one["cause"] for one in leaderships(node, term)] == [""], "the leadership is open")
 
 
 def test_mistakes_of_a_user_get_one_sentence(quorum: LocalRedisServers) -> None:

@@ -16,10 +16,10 @@ from leader.base.clock import now_ns
 from leader.demo.local_servers import LocalRedisServers
 from tests.support.agents import (
     LEASE_S,
-    LEASE_VALIDITY_S,
     Cluster,
     Node,
     Settings,
+    quorum_of,
     record_of,
     short_directory,
     term_of,
@@ -53,11 +53,17 @@ class Diary:
 
 @contextmanager
 def hooked(
-    quorum: LocalRedisServers, gained: list[str], lost: list[str], timeout: str = "5s", names: str = "ab"
+    quorum: LocalRedisServers,
+    gained: list[str],
+    lost: list[str],
+    timeout: str = "5s",
+    names: str = "ab",
+    *,
+    lease_s: float = LEASE_S,
 ) -> Iterator[Cluster]:
     """Nodes with these hooks, the first of which leads before the others start."""
     more = f'on_gained = {json.dumps(gained)}\non_lost = {json.dumps(lost)}\nhook_timeout = "{timeout}"'
-    settings = Settings(quorum.urls, elections={ELECTION: 100}, more=more)
+    settings = Settings(quorum.urls, f"{lease_s:g}s", elections={ELECTION: 100}, more=more)
     with short_directory() as directory:
         cluster = Cluster(directory, settings, names)
         try:
@@ -120,16 +126,17 @@ def test_a_hook_that_hangs_is_ended_in_time_and_delays_no_renewal(
         assert node.leads(ELECTION)
 
 
-def test_a_hanging_on_lost_delays_a_hand_over_by_its_time_at_most(quorum: LocalRedisServers) -> None:
+def test_a_hanging_on_lost_delays_a_hand_over_by_its_time_at_most() -> None:
     """Then it is ended, and the lease is released."""
-    with hooked(quorum, [], ["sleep 1000"], timeout="500ms") as cluster:
+    lease_s = 5
+    with quorum_of(3) as quorum, hooked(quorum, [], ["sleep 1000"], "500ms", lease_s=lease_s) as cluster:
         first = cluster.nodes["a"]
         asked_at = now_ns()
         first.signal(signal.SIGTERM)
         other_leads(cluster, first)
         took_s = (now_ns() - asked_at) / NS_PER_S
         assert first.wait() == 0
-    assert 0.4 < took_s < LEASE_VALIDITY_S
+    assert 0.4 < took_s < lease_s * 2 / 3, "an unreleased lease would last at least this long"
 
 
 def test_a_leadership_that_goes_on_after_a_restart_runs_no_hook(
@@ -263,5 +270,8 @@ def test_an_election_that_is_taken_out_of_the_file_is_handed_over(
         node.configure(replace(cluster.settings, elections={"other": 100}, more=""))
         node.reload()
         assert diary.events() == ["gained a", "lost a"]
-        assert {record_of(quorum, index, ELECTION)["state"] for index in range(3)} == {"released"}
+        until(
+            lambda: {record_of(quorum, index, ELECTION)["state"] for index in range(3)} == {"released"},
+            "all servers have the release",
+        )
     assert int(Path(f"{diary.file}.mask").read_text().split()[1], 16) == 0

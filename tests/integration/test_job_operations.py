@@ -45,7 +45,7 @@ def test_a_failure_is_diagnosed_and_cleared_on_another_node(leader: Node, follow
     """Clearing does not hide the next failure."""
     run_job(leader, "backup", 3, b"x" * 9000 + b"\x1b[31mdisk full\xff\n")
     until(lambda: status_of(follower, "backup").get("has_output"), "the output arrives")
-    assert status_of(follower, "backup")["failure"]["code"] == 3
+    assert until(lambda: status_of(follower, "backup")["failure"], "the failure arrives")["code"] == 3
     output = operate(follower, "backup", "logs")
     check(output, "job-status", "output")
     assert output["text"].endswith("x\\x1b[31mdisk full\\xff\n")

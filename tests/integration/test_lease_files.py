@@ -51,9 +51,14 @@ def leases(node: Node) -> Path:
 
 def told(node: Node) -> tuple[int, int]:
     """The term that the file of the default election tells, and the deadline, in hundredths of a second."""
-    (file,) = leases(node).glob("default:*")
-    _, term, _, _, deadline, _, _ = file.name.split(":")
-    return int(term), int(deadline)
+
+    def read() -> tuple[int, int]:
+        (file,) = leases(node).glob("default:*")
+        _, term, _, _, deadline, _, _ = file.name.split(":")
+        return int(term), int(deadline)
+
+    # A listing that coincides with a rename can show both names, or neither.
+    return until(read, "there is exactly one lease file", 1)
 
 
 def let_lead(cluster: Cluster, node: Node) -> None:
@@ -133,12 +138,15 @@ def test_a_leader_that_ends_leaves_no_file(leader: Node, script: Script) -> None
     assert not leases(leader).exists()
 
 
-def test_a_leader_that_takes_its_own_place_goes_on_being_a_yes(leader: Node, script: Script) -> None:
+def test_a_leader_that_takes_its_own_place_goes_on_being_a_yes(
+    cluster: Cluster, leader: Node, script: Script
+) -> None:
     """SIGHUP: the new process shows what it has resumed."""
     until(lambda: says_yes(script, leader), "the shell says yes")
     term, _ = told(leader)
-    leader.reload()
-    until(lambda: says_yes(script, leader), "the shell says yes again")
+    with cluster.alone(leader):
+        leader.reload()
+        until(lambda: says_yes(script, leader), "the shell says yes again")
     assert told(leader)[0] == term
 
 
@@ -234,8 +242,9 @@ def test_who_may_not_ask_the_agent_is_told_nothing_by_a_file(cluster: Cluster, l
         Settings(settings.urls, settings.lease, settings.elections, '[api]\nsocket_mode = "0660"')
     )
     try:
-        leader.reload()
-        until(leader.leads, "it leads")
+        with cluster.alone(leader):
+            leader.reload()
+            until(leader.leads, "it leads")
         assert not list(leases(leader).iterdir())
     finally:
         leader.configure(settings)

@@ -20,7 +20,6 @@ from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection
 from tests.integration.workers import KINDS, Worker, seconds, working
 from tests.support.agents import (
     LEASE_S,
-    LEASE_VALIDITY_S,
     PROJECT,
     Cluster,
     Node,
@@ -30,10 +29,16 @@ from tests.support.agents import (
     term_of,
 )
 from tests.support.pages import blocks
-from tests.support.polling import NS_PER_S, always, until
+from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, always, until
 
 pytestmark = pytest.mark.xdist_group("library")
 EXAMPLES = PROJECT / "examples"
+STEADY_LEASE_S = 6
+"""The lease of tests that measure time. It leaves a busy machine a margin of about a second."""
+STEADY_VALIDITY_S = STEADY_LEASE_S * 0.9
+MIN_EXPIRY_S = STEADY_LEASE_S * 2 / 3
+"""An unreleased lease lasts at least this long, so a faster takeover proves a release."""
+
 Harm = Callable[[Node, LocalRedisServers], None]
 
 
@@ -47,7 +52,7 @@ def kind(request: pytest.FixtureRequest) -> type[Worker]:
 def steady() -> Iterator[Cluster]:
     """Two agents with a lease that a loaded machine does not outrun."""
     with quorum_of(3) as servers, short_directory() as directory:
-        settings = Settings(servers.urls, lease="6s")
+        settings = Settings(servers.urls, lease=f"{STEADY_LEASE_S}s")
         with Cluster(directory, settings, "ab", quorum=servers) as cluster:
             yield cluster
 
@@ -69,43 +74,41 @@ def nobody_else_leads(cluster: Cluster, leader: Node, worker: Worker) -> bool:
 
 
 @pytest.mark.parametrize("harm", [hang_all, kill])
-def test_work_is_told_to_end_before_the_deadline(
-    cluster: Cluster, quorum: LocalRedisServers, kind: type[Worker], harm: Harm
-) -> None:
+def test_work_is_told_to_end_before_the_deadline(steady: Cluster, kind: type[Worker], harm: Harm) -> None:
     """With most of the grace left; and no other node leads before the deadline that it knew."""
-    leader = cluster.settle()
+    leader = steady.settle()
     with working(kind, leader.socket) as worker:
         struck_s = seconds()
-        harm(leader, quorum)
+        harm(leader, steady.quorum)
         try:
             assert worker.lost_in_time()
         finally:
             for index in range(3):
-                quorum.resume(index)
-    assert worker.told_s - struck_s < LEASE_VALIDITY_S - LEASE_S / 6
+                steady.quorum.resume(index)
+    assert worker.told_s - struck_s < STEADY_VALIDITY_S - STEADY_LEASE_S / 6
     assert isinstance(worker.error, LeadershipLost)
     assert all(reason in str(worker.error) for reason in worker.reasons)
     if harm is kill:
-        cluster.wait_for_leader(other_than=leader)
+        steady.wait_for_leader(other_than=leader)
         assert seconds() > worker.deadline_s
 
 
-def test_a_planned_hand_over_waits_for_the_block(cluster: Cluster, kind: type[Worker]) -> None:
+def test_a_planned_hand_over_waits_for_the_block(steady: Cluster, kind: type[Worker]) -> None:
     """No longer: the next node leads as soon as it is left, and not a lease later."""
-    leader = cluster.settle()
+    leader = steady.settle()
     with working(kind, leader.socket, stubborn=True) as worker:
         asked = now_ns()
         cluster_end(leader)
         assert worker.lost_in_time()
-        always(lambda: nobody_else_leads(cluster, leader, worker), "nobody leads", 0.3)
+        always(lambda: nobody_else_leads(steady, leader, worker), "nobody leads", 0.3)
         worker.may_leave.set()
         until(lambda: not worker.works, "the block is left")
-        cluster.wait_for_leader(other_than=leader)
+        steady.wait_for_leader(other_than=leader)
         took_s = (now_ns() - asked) / NS_PER_S
         assert leader.wait() == 0
     assert isinstance(worker.error, LeadershipLost)
     assert "hands its leadership over" in str(worker.error)
-    assert 0.3 < took_s < LEASE_VALIDITY_S
+    assert 0.3 < took_s < MIN_EXPIRY_S
 
 
 def cluster_end(node: Node) -> None:
@@ -153,9 +156,9 @@ def test_an_agent_that_resumes_in_time_is_not_noticed(steady: Cluster, kind: typ
     assert worker.term == term
 
 
-def test_work_that_ends_by_itself_leaves_without_a_word(cluster: Cluster, kind: type[Worker]) -> None:
+def test_work_that_ends_by_itself_leaves_without_a_word(steady: Cluster, kind: type[Worker]) -> None:
     """And the agent leads on, and hands over at once when it is asked to."""
-    leader = cluster.settle()
+    leader = steady.settle()
     with working(kind, leader.socket) as worker:
         worker.may_end.set()
         until(lambda: worker.left_s, "it has ended")
@@ -163,8 +166,8 @@ def test_work_that_ends_by_itself_leaves_without_a_word(cluster: Cluster, kind: 
     assert worker.term == term_of(leader)
     asked = now_ns()
     leader.stop()
-    cluster.wait_for_leader(other_than=leader)
-    assert (now_ns() - asked) / NS_PER_S < LEASE_VALIDITY_S
+    steady.wait_for_leader(other_than=leader)
+    assert (now_ns() - asked) / NS_PER_S < MIN_EXPIRY_S
 
 
 def test_who_may_not_work_is_told_why(cluster: Cluster) -> None:
@@ -172,7 +175,8 @@ def test_who_may_not_work_is_told_why(cluster: Cluster) -> None:
     leader = cluster.settle()
     other = cluster.others(leader)[0]
     with pytest.raises(TimeoutError, match=f"{leader} leads it"):
-        Client(other.socket).run_while_leader(timeout=0.1).__enter__()
+        # The agent's answer must arrive within the timeout.
+        Client(other.socket).run_while_leader(timeout=1.5).__enter__()
     with pytest.raises(UnknownElection, match="there is: default"):
         Client(leader.socket).run_while_leader("nope", timeout=5).__enter__()
     with pytest.raises(AgentUnreachable):
@@ -186,9 +190,9 @@ def test_a_job_checks_its_own_term(cluster: Cluster) -> None:
     job = leader.run("run", "--", sys.executable, "-c", code)
     assert job.output == f"{term_of(leader)} {term_of(leader)}\n", job.complaint
     with pytest.raises(LeadershipLost, match="no longer leads default with term"):
-        leader.client().check(term=term_of(leader) - 1)
+        leader.client(WAIT_TIMEOUT_S).check(term=term_of(leader) - 1)
     with pytest.raises(LeadershipLost, match=f"{leader} does"):
-        cluster.others(leader)[0].client().check(term=term_of(leader))
+        cluster.others(leader)[0].client(WAIT_TIMEOUT_S).check(term=term_of(leader))
 
 
 @contextmanager

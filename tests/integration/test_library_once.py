@@ -85,7 +85,7 @@ def test_a_block_that_raises_has_failed(cluster: Cluster, block: Block, job: str
 def test_a_block_can_ask_whether_its_leadership_stands(cluster: Cluster, job: str) -> None:
     """With the term of its tick."""
     leader = cluster.wait_for_leader()
-    client = leader.client()
+    client = leader.client(WAIT_TIMEOUT_S)
     with client.once(job) as tick:
         assert tick is not None
         assert client.check(tick.election, term=tick.term).term == tick.term

@@ -6,19 +6,23 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from typing import Any
 
 import pytest
 
-from leader.base.clock import now_ns
 from leader.demo.local_servers import LocalRedisServers
-from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
+from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory, term_of
+from tests.support.job_api import request, run_job
 from tests.support.mail import mail_server
-from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, always, until
+from tests.support.polling import always, until
 from tests.support.receivers import Receiver, receiver, short_alert_delays
-from tests.support.unix import UnixConnection
 
 pytestmark = [pytest.mark.xdist_group("messages"), pytest.mark.needs("curl")]
 POST_SUMMARY = 'curl -fsS -d "$LEADER_SUMMARY" {}'
+LEASE = "3s"
+"""Long enough for a leadership to survive a stall of a second."""
+LONG_TIMEOUT_S = 3600
+"""A notification timeout that no test reaches."""
 
 
 @pytest.fixture
@@ -37,13 +41,13 @@ def chat() -> Iterator[Receiver]:
 
 @contextmanager
 def alerting_cluster(
-    quorum: LocalRedisServers, commands: Sequence[str], names: str = "abc", minute_s: float = 1
+    quorum: LocalRedisServers, commands: Sequence[str], names: str = "abc", **options: Any
 ) -> Iterator[tuple[Cluster, Node]]:
     """Agents of which each has these commands, and the one that leads."""
-    settings = Settings(quorum.urls, more=f"[jobs]\non_trouble = {json.dumps(list(commands))}")
+    settings = Settings(quorum.urls, LEASE, more=f"[jobs]\non_trouble = {json.dumps(list(commands))}")
     with short_directory() as directory:
         cluster = Cluster(directory, settings, names, quorum)
-        with short_alert_delays(cluster, minute_s) as leader:
+        with short_alert_delays(cluster, **options) as leader:
             yield cluster, leader
 
 
@@ -68,7 +72,7 @@ def test_one_message_in_the_whole_cluster_for_each_kind_of_receiver(
         cluster, leader = stack.enter_context(alerting_cluster(quorum, commands))
         nodes = list(cluster.nodes.values())
         assert once(nodes, "report", "sh", "-c", "exit 3") == {0, 3}
-        until(lambda: chat.heard and box.letters() and file.exists(), "all are told")
+        until(lambda: chat.heard and box.letters() and file.read_text(), "all are told")
         assert chat.heard[0].startswith(f"report failed on {leader.name} with exit code 3 at 20")
         assert box.letters()[0]["Subject"] == chat.heard[0]
         assert file.read_text().startswith(f"test report failed on {leader.name} with exit code 3")
@@ -78,9 +82,10 @@ def test_one_message_in_the_whole_cluster_for_each_kind_of_receiver(
         assert leader.run("once", "report", "--gap", "1s", "--", "true").code == 0
         until(lambda: len(chat.heard) == 2, "they are told that it is well")
         assert chat.heard[1] == "report has recovered"
+        until(lambda: len(box.letters()) == len(file.read_text().splitlines()) == 2, "all get the recovery")
         always(lambda: len(chat.heard) == 2, "nothing more is told", 3)
         assert len(box.letters()) == len(file.read_text().splitlines()) == 2
-        assert nodes[0].run("health").code == 0
+        until(lambda: nodes[0].run("health").code == 0, "the node is healthy")
 
 
 def test_a_tick_that_nobody_started_is_told(quorum: LocalRedisServers, chat: Receiver) -> None:
@@ -109,30 +114,26 @@ def test_a_node_that_dies_while_it_runs_a_job_is_told_by_the_next_leader(
         assert successor.run("jobs", "long").output.count("interrupted") == 1
 
 
-def fail(node: Node, job: str) -> None:
-    """Claim a tick of a job, and say that it failed, as `leader once` does."""
-    for what, body in (("claim", {"nonce": job}), ("end", {"nonce": job, "state": "failed", "code": 1})):
-        connection = UnixConnection(str(node.socket), now_ns() + int(WAIT_TIMEOUT_S * NS_PER_S))
-        connection.request("POST", f"/v1/jobs/{job}/{what}", json.dumps(body))
-        assert connection.getresponse().status in {200, 202}
-        connection.close()
-
-
 def test_many_jobs_that_fail_within_a_minute_are_one_message(
     quorum: LocalRedisServers, tmp_path: Path
 ) -> None:
-    """Each has its line, and the summary stays short."""
-    told, text = tmp_path / "told", tmp_path / "text"
-    command = f'echo "$LEADER_SUMMARY" >>{told}; echo "$LEADER_TEXT" >>{text}'
-    with alerting_cluster(quorum, [command], "a", minute_s=15) as (_, leader):
+    """The text has one line per job, and the summary stays short."""
+    summary, text = tmp_path / "summary", tmp_path / "text"
+    command = f'echo "$LEADER_TEXT" >>{text}; echo "$LEADER_SUMMARY" >>{summary}'
+    with alerting_cluster(quorum, [command], "a", waits_for_signal=True) as (_, leader):
         jobs = [f"job-{number:03}" for number in range(100)]
-        with ThreadPoolExecutor(20) as pool:
-            list(pool.map(lambda job: fail(leader, job), jobs))
-        assert not told.exists(), "they all failed within a minute"
-        until(told.exists, "it is told")
-        always(lambda: len(told.read_text().splitlines()) == 1, "it is told once", 3)
+        assert {run_job(leader, job, 1) for job in jobs} == {"yours"}
+
+        def failed_jobs() -> int:
+            return sum(bool(job["failure"]) for job in request(leader, "/v1/job-status")[1]["jobs"])
+
+        until(lambda: failed_jobs() == len(jobs), "all failures are recorded")
+        always(lambda: not text.exists(), "the alerts are held back for a minute", 0.5)
+        leader.signal(signal.SIGUSR1)  # ends the minute
+        until(summary.read_text, "the notification arrives")
+        always(lambda: len(summary.read_text().splitlines()) == 1, "no second notification arrives", 3)
     assert (
-        told.read_text()
+        summary.read_text()
         == "jobs failing: job-000, job-001, job-002 and 97 more (start with: leader job logs job-000)\n"
     )
     assert [line.split()[0] for line in text.read_text().splitlines()] == jobs
@@ -141,62 +142,55 @@ def test_many_jobs_that_fail_within_a_minute_are_one_message(
 def test_a_receiver_that_hangs_or_refuses_delays_nobody_and_loses_nothing(
     quorum: LocalRedisServers, chat: Receiver, tmp_path: Path
 ) -> None:
-    """The node leads on, the other receiver is told, `leader health` says so; then all is told that came."""
-    told, hangs = tmp_path / "told", tmp_path / "hangs"
-    hangs.touch()
-    hang = f'[ ! -e {hangs} ] || exec sleep 1000; echo "$LEADER_SUMMARY" >>{told}'
-    chat.status = 500
-    with alerting_cluster(quorum, [hang, POST_SUMMARY.format(chat.url)], "a") as (_, leader):
+    """The node keeps its term, `leader health` reports the failure, and a retry delivers all alerts."""
+    received = tmp_path / "received"
+    # Both receivers fail until a notification names the second job, so no retry can overtake that job.
+    record = f'echo "$LEADER_SUMMARY" >>{received}'
+    hang = f'case "$LEADER_SUMMARY" in *second*) {record};; *) exec sleep 1000;; esac'
+    chat.required_text = "second"
+    with alerting_cluster(quorum, [hang, POST_SUMMARY.format(chat.url)], "a", timeout_s=2) as (_, leader):
+        term = term_of(leader)
         assert once([leader], "first", "false") == {1}
-        until(lambda: chat.refused, "both are tried")
         leader.tells("exited with 22: curl: (22) The requested URL returned error: 500")
-        term = leader.leadership()
         assert "alerts cannot be delivered" in leader.run("health").output
         leader.tells("was killed: it ran longer than 2s")
         assert once([leader], "second", "false") == {1}
-        hangs.unlink()
-        chat.status = 200
-        until(lambda: chat.heard and told.exists(), "both are told")
+        until(lambda: chat.heard and received.read_text(), "both receivers are notified")
         assert chat.heard == ["jobs failing: first, second (start with: leader job logs first)"]
-        assert told.read_text() == "jobs failing: first, second (start with: leader job logs first)\n"
-        assert "cannot be delivered" not in leader.run("health").output
-        now = leader.leadership()
-        assert term is not None
-        assert now is not None
-        assert (now.leader, now.term) == (True, term.term)
+        assert received.read_text() == f"{chat.heard[0]}\n"
+        until(lambda: "cannot be delivered" not in leader.run("health").output, "the warning ends")
+        assert (leader.leads(), term_of(leader)) == (True, term)
+
+
+def hang_once(pid_file: Path, received: Path) -> str:
+    """Return a command whose first call hangs and ignores SIGTERM. Later calls record their node."""
+    hang = f"trap '' TERM; echo $$ >{pid_file}; exec sleep 1000"
+    return f'if [ ! -e {pid_file} ]; then {hang}; fi; echo "$LEADER_NODE" >>{received}'
 
 
 def test_a_hand_over_does_not_wait_for_a_receiver_that_hangs(
     quorum: LocalRedisServers, tmp_path: Path
 ) -> None:
-    """Nor does the agent's end, and the next leader tells."""
-    told, begun = tmp_path / "told", tmp_path / "begun"
-    hang = f'if [ "$LEADER_NODE" = {{}} ]; then touch {begun}; exec sleep 1000; fi; echo x >>{told}'
-    with alerting_cluster(quorum, [hang.format("a"), hang.format("b")], "ab") as (cluster, leader):
+    """The agent's exit does not wait either, and the next leader sends the notification."""
+    pid_file, received = tmp_path / "pid", tmp_path / "received"
+    commands = [hang_once(pid_file, received)]
+    with alerting_cluster(quorum, commands, "ab", timeout_s=LONG_TIMEOUT_S) as (cluster, leader):
         assert once([leader], "report", "false") == {1}
-        until(begun.exists, "a command hangs")
-        leader.signal(signal.SIGTERM)
-        cluster.wait_for_leader(other_than=leader)
-        assert leader.wait(5) == 0
-        until(told.exists, "the next one tells")
+        until(pid_file.read_text, "the command hangs")
+        assert leader.stop() == 0
+        successor = cluster.wait_for_leader(other_than=leader)
+        assert until(received.read_text, "the notification arrives") == f"{successor}\n"
 
 
 def test_a_reload_does_not_wait_for_a_receiver_that_hangs(quorum: LocalRedisServers, tmp_path: Path) -> None:
-    """Whatever signals it ignores: the node leads on with the same term, and what was not told is told."""
-    told, hangs = tmp_path / "told", tmp_path / "hangs"
-    hangs.touch()
-    hang = f"trap '' TERM; while [ -e {hangs} ]; do echo $$ >{hangs}; sleep 0.1; done; echo x >>{told}"
-    with alerting_cluster(quorum, [hang], "a") as (_, leader):
+    """The command is killed, the node keeps its term, and the new process sends the notification."""
+    pid_file, received = tmp_path / "pid", tmp_path / "received"
+    commands = [hang_once(pid_file, received)]
+    with alerting_cluster(quorum, commands, "a", timeout_s=LONG_TIMEOUT_S) as (_, leader):
         assert once([leader], "report", "false") == {1}
-        until(hangs.read_text, "it hangs")
-        before, pid = leader.leadership(), hangs.read_text().strip()
-        hangs.unlink()
-        hangs.touch()
+        pid = until(pid_file.read_text, "the command hangs").strip()
+        term = term_of(leader)
         leader.reload()
-        after = leader.leadership()
-        assert before is not None
-        assert after is not None
-        assert (after.leader, after.term) == (True, before.term)
+        assert (term_of(leader), leader.leads()) == (term, True)
         assert not Path("/proc", pid).exists()
-        hangs.unlink()
-        until(told.exists, "it is told")
+        until(received.exists, "the notification arrives")

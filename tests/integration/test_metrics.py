@@ -68,8 +68,8 @@ def test_a_leader_and_a_standby_say_what_they_are(cluster: Cluster) -> None:
     assert value(standby, "leader_lease_remaining_seconds", election="default") == 0
     for node in (leader, standby):
         assert value(node, "leader_election_has_leader", election="default") == 1
-        assert value(node, "leader_votes", election="default") == 3
-        assert value(node, "leader_tolerated_failures") == 1
+        until(lambda node=node: value(node, "leader_votes", election="default") == 3, "all servers vote")
+        until(lambda node=node: value(node, "leader_tolerated_failures") == 1, "one server may fail")
         assert value(node, "leader_nodes") == 3
         assert value(node, "leader_ready") == value(node, "leader_fit") == 1
         assert value(node, "leader_paused") == 0
@@ -174,6 +174,8 @@ def test_an_instance_that_fails_is_counted_by_kind(cluster: Cluster) -> None:
     leader = cluster.settle()
     cluster.quorum.kill(0)
     until(lambda: value(leader, "leader_tolerated_failures") == 0, "it is noticed")
-    ups = [sample.value for sample in metrics(leader)["leader_instance_up"].samples]
-    assert sorted(ups) == [0, 1, 1]
+    until(
+        lambda: sorted(sample.value for sample in metrics(leader)["leader_instance_up"].samples) == [0, 1, 1],
+        "exactly one server is down",
+    )
     assert sum(sample.value for sample in metrics(leader)["leader_instance_errors"].samples) > 0

@@ -94,8 +94,9 @@ def test_it_is_off_unless_it_is_asked_for_and_a_reload_moves_it(shared_tcp: Loca
     settings = Settings(shared_tcp.urls, LEASE, elections={"moved": 100})
 
     def reload(address: str) -> None:
+        # The old process opens the port. Wait for the new one, which must not read a half-written file.
         node.configure(listening(settings, address) if address else settings)
-        node.signal(signal.SIGHUP)
+        node.reload()
 
     with standalone_node(settings) as node:
         node.start()
@@ -107,7 +108,8 @@ def test_it_is_off_unless_it_is_asked_for_and_a_reload_moves_it(shared_tcp: Loca
         reload(f"127.0.0.1:{second}")
         until(lambda: not refuses(second) and refuses(first), "it has moved")
         with socket.create_server(("127.0.0.1", first)):
-            reload(f"127.0.0.1:{first}")
+            node.configure(listening(settings, f"127.0.0.1:{first}"))
+            node.signal(signal.SIGHUP)
             until(lambda: f"cannot listen at 127.0.0.1:{first}" in node.log(), "it says why not")
         assert fetch(second, "/livez").status == 200
         reload("")
@@ -165,9 +167,8 @@ def test_alive_and_ready_are_told_apart(shared_tcp: LocalRedisServers) -> None:
         for method in ("GET", "HEAD", "OPTIONS"):
             assert fetch(port, "/livez", method).status == 200
             assert fetch(port, "/readyz", method).status == 503
-        assert (
-            b"1 of 3 Redis servers responded within the last lease, 1 too few" in fetch(port, "/readyz").body
-        )
+        reason = b"1 of 3 Redis servers responded within the last lease, 1 too few"
+        until(lambda: reason in fetch(port, "/readyz").body, "the one running server has responded")
         health = node.run("health")
         assert (health.code, health.complaint) == (2, "")
         assert health.output.startswith("LEADER CRITICAL - no majority: 1 of 3 Redis servers respond")
@@ -224,10 +225,11 @@ async def test_strangers_on_the_network_do_not_unseat_the_leader(
     """Slow, many and greedy ones: it renews, leads on with its term, and answers on its socket."""
     leader = await asyncio.to_thread(probed.settle)
     term = await asyncio.to_thread(term_of, leader)
+    log_start = len(leader.log())
     watching = asyncio.ensure_future(
         asyncio.to_thread(always, lambda: leader.leadership(timeout_s=5) is not None, "it answers", FLOOD_S)
     )
     await flood(ports[leader.name], watching)
     assert await asyncio.to_thread(term_of, leader) == term
-    assert "this node no longer leads" not in leader.log()
+    assert "this node no longer leads" not in leader.log()[log_start:]
     assert await asyncio.to_thread(renewals, leader) == 3

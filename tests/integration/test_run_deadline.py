@@ -17,7 +17,6 @@ from leader.demo.local_servers import LocalRedisServers
 from tests.support.agents import (
     HEARTBEAT_S,
     LEASE_S,
-    LEASE_VALIDITY_S,
     Cluster,
     Node,
     Settings,
@@ -32,6 +31,11 @@ from tests.support.stubborn_job import StubbornJob
 
 pytestmark = [pytest.mark.xdist_group("run-deadline"), pytest.mark.needs("setsid")]
 STOPPED = 75
+STEADY_LEASE_S = 6
+"""The lease of tests that measure time. It leaves a busy machine a margin of about a second."""
+STEADY_VALIDITY_S = STEADY_LEASE_S * 0.9
+MIN_EXPIRY_S = STEADY_LEASE_S * 2 / 3
+"""An unreleased lease lasts at least this long, so a faster takeover proves a release."""
 
 
 @contextmanager
@@ -57,7 +61,7 @@ def child_of(pid: int) -> int:
 def steady() -> Iterator[Cluster]:
     """Three agents with a longer lease, on servers of their own."""
     with quorum_of(3) as servers, short_directory() as directory:
-        settings = Settings(servers.urls, lease="6s")
+        settings = Settings(servers.urls, lease=f"{STEADY_LEASE_S}s")
         with Cluster(directory, settings, quorum=servers) as cluster:
             yield cluster
 
@@ -85,31 +89,29 @@ HARMS: dict[str, Harm] = {
 
 
 @pytest.mark.parametrize("harm", HARMS.values(), ids=HARMS.keys())
-def test_nothing_of_the_job_lives_past_the_deadline(
-    cluster: Cluster, quorum: LocalRedisServers, tmp_path: Path, harm: Harm
-) -> None:
+def test_nothing_of_the_job_lives_past_the_deadline(steady: Cluster, tmp_path: Path, harm: Harm) -> None:
     """What ignores SIGTERM is killed, in the group and outside of it, and the code is 75."""
-    leader = cluster.settle()
+    leader = steady.settle()
     job = StubbornJob(tmp_path, "job")
     with running(leader, job) as process:
         struck_at = now_ns()
-        harm(leader, quorum)
+        harm(leader, steady.quorum)
         try:
             until(lambda: not job.alive(), "all of it has ended")
             took_s = (now_ns() - struck_at) / NS_PER_S
         finally:
-            heal_all(quorum)
+            heal_all(steady.quorum)
             if leader.runs:
                 leader.signal(signal.SIGCONT)
         assert process.wait(30) == STOPPED
-    assert took_s < LEASE_VALIDITY_S, "a renewal that was sent before the harm lasts so long at most"
+    assert took_s < STEADY_VALIDITY_S, "a renewal that was sent before the harm lasts so long at most"
     assert (tmp_path / "said").read_text().startswith("leader run: the command was stopped: ")
 
 
 @pytest.mark.parametrize("which", ["leader run", "its watcher"])
-def test_the_job_dies_with_either_of_its_guards(cluster: Cluster, tmp_path: Path, which: str) -> None:
+def test_the_job_dies_with_either_of_its_guards(steady: Cluster, tmp_path: Path, which: str) -> None:
     """`kill -9` of one of the two processes: the other one ends all of the job at once."""
-    leader = cluster.settle()
+    leader = steady.settle()
     job = StubbornJob(tmp_path, "job")
     with running(leader, job) as process:
         os.kill(process.pid if which == "leader run" else child_of(process.pid), signal.SIGKILL)
@@ -117,13 +119,13 @@ def test_the_job_dies_with_either_of_its_guards(cluster: Cluster, tmp_path: Path
         until(lambda: not job.alive(), "all of it has ended")
         took_s = (now_ns() - struck_at) / NS_PER_S
         code = process.wait(30)
-    assert took_s < LEASE_S / 2, "long before any deadline"
+    assert took_s < STEADY_LEASE_S / 2, "long before any deadline"
     assert code == (-signal.SIGKILL if which == "leader run" else STOPPED)
 
 
-def test_a_planned_hand_over_waits_until_all_of_the_job_is_gone(cluster: Cluster, tmp_path: Path) -> None:
+def test_a_planned_hand_over_waits_until_all_of_the_job_is_gone(steady: Cluster, tmp_path: Path) -> None:
     """The next node's command starts when nothing of this one's runs any more, and not a lease later."""
-    leader = cluster.settle()
+    leader = steady.settle()
     job = StubbornJob(tmp_path, "job")
     survivors = tmp_path / "survivors"
     look = (
@@ -131,7 +133,7 @@ def test_a_planned_hand_over_waits_until_all_of_the_job_is_gone(cluster: Cluster
         f"mv {survivors}.new {survivors}"
     )
     with running(leader, job, "--grace", "300ms") as process:
-        waiting = [node.begin("run", "--", "sh", "-c", look) for node in cluster.others(leader)]
+        waiting = [node.begin("run", "--", "sh", "-c", look) for node in steady.others(leader)]
         asked_at = now_ns()
         leader.signal(signal.SIGTERM)
         until(survivors.exists, "the next leader's command has run")
@@ -142,37 +144,33 @@ def test_a_planned_hand_over_waits_until_all_of_the_job_is_gone(cluster: Cluster
             other.wait()
         assert leader.wait() == 0
     assert survivors.read_text() == ""
-    assert 0.25 < took_s < LEASE_VALIDITY_S, "SIGTERM came first, and then SIGKILL after the grace"
+    assert 0.25 < took_s < MIN_EXPIRY_S, "SIGTERM came first, and then SIGKILL after the grace"
 
 
-def test_a_job_that_ends_at_sigterm_lets_the_hand_over_go_on_at_once(
-    cluster: Cluster, tmp_path: Path
-) -> None:
+def test_a_job_that_ends_at_sigterm_lets_the_hand_over_go_on_at_once(steady: Cluster, tmp_path: Path) -> None:
     """The release waits for the job and not for its grace."""
-    leader = cluster.settle()
+    leader = steady.settle()
     started = tmp_path / "started"
     job = leader.begin("run", "--", "sh", "-c", f"touch {started}; exec sleep 1000")
     until(started.exists, "the job has begun")
     asked_at = now_ns()
     leader.signal(signal.SIGTERM)
-    cluster.wait_for_leader(other_than=leader)
+    steady.wait_for_leader(other_than=leader)
     took_s = (now_ns() - asked_at) / NS_PER_S
     assert job.wait(30) == STOPPED
-    assert took_s < LEASE_S / 3
+    assert took_s < STEADY_LEASE_S / 3
     assert leader.wait() == 0
 
 
-def test_a_lost_beat_of_the_whole_quorum_does_not_stop_a_job(
-    cluster: Cluster, quorum: LocalRedisServers, tmp_path: Path
-) -> None:
+def test_a_lost_beat_of_the_whole_quorum_does_not_stop_a_job(steady: Cluster, tmp_path: Path) -> None:
     """The lease is still sure for longer than the grace, and the next beat renews it."""
-    leader = cluster.settle()
+    leader = steady.settle()
     job = StubbornJob(tmp_path, "job")
     with running(leader, job, "--grace", "200ms") as process:
-        hang_all(quorum)
-        always(leader.leads, "it leads", HEARTBEAT_S)
-        heal_all(quorum)
-        always(lambda: process.poll() is None and len(job.alive()) == 4, "the job runs", LEASE_S)
+        hang_all(steady.quorum)
+        always(leader.leads, "it leads", STEADY_LEASE_S / 3)
+        heal_all(steady.quorum)
+        always(lambda: process.poll() is None and len(job.alive()) == 4, "the job runs", MIN_EXPIRY_S)
 
 
 @pytest.mark.parametrize("how", ["killed and started again", "reloaded"])

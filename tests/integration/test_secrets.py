@@ -222,9 +222,11 @@ def what_is_written(directory: Path) -> dict[str, str]:
     files = [
         Path(folder, name) for folder, _, names in os.walk(directory) for name in names if name not in GIVEN
     ]
-    return {
-        str(file.relative_to(directory)): file.read_text(errors="replace") for file in files if file.is_file()
-    }
+    contents = {}
+    for file in filter(Path.is_file, files):
+        with contextlib.suppress(FileNotFoundError):  # running agents rename their lease files
+            contents[str(file.relative_to(directory))] = file.read_text(errors="replace")
+    return contents
 
 
 async def test_nothing_that_python_prints_of_a_connection_has_the_password() -> None:

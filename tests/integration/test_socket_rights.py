@@ -112,9 +112,18 @@ def test_a_socket_that_somebody_removed_is_told_at_a_reload(node: Node, mode: st
     """The agent goes on; whoever asks finds it again after a restart."""
     before, starts = node.settings, node.log().count("agent starts")
     told = node.log().count(f"the permissions of {node.socket} cannot be changed")
-    node.socket.unlink()
-    node.configure(replace(before, more=f'{before.more}\nsocket_mode = "{mode}"'))
+    reloads = node.log().count("agent re-executes")
+    text = replace(before, more=f'{before.more}\nsocket_mode = "{mode}"').text(node.name)
+    # A running agent would recreate the socket, so it is removed between the two processes.
+    # The new process waits meanwhile, because its configuration file is a pipe.
+    node.config.unlink()
+    os.mkfifo(node.config)
     node.signal(signal.SIGHUP)
+    node.config.write_text(text)
+    until(lambda: node.log().count("agent re-executes") > reloads, "the old process has stopped")
+    node.socket.unlink()
+    node.config.write_text(text)
+    node.config.unlink()
     until(lambda: node.log().count("agent starts") > starts, "it goes on")
     assert node.log().count(f"the permissions of {node.socket} cannot be changed") > told
     node.stop()

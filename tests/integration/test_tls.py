@@ -88,7 +88,7 @@ def test_each_fault_with_tls_is_told_and_the_rest_elects_a_leader() -> None:
             assert all("\n" not in problem for problem in wrong(node))
             votes = len(good.urls) + 1
             until(lambda: sum(vote["holder"] == "a" for vote in node.votes()) == votes, "they all vote")
-            assert node.leads()
+            until(node.leads, "the node leads")
             check_doctor(node, places)
 
 
@@ -131,4 +131,4 @@ def test_agents_with_client_certificates_lead_and_hand_over() -> None:
                 )
             until(lambda: leader.run("step-down").code == 0, "the other one is able to follow")
             cluster.wait_for_leader(other_than=leader)
-            assert not any(leader.problems().values())
+            until(lambda: not any(leader.problems().values()), "all servers respond")

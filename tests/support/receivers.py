@@ -6,14 +6,26 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import Any
 
+from leader.alerts.notifications import NOTIFICATION_TIMEOUT_S
 from tests.support.agents import Cluster, Node
 
 SHORT_DELAYS_SCRIPT = """
-from leader.alerts import notifications
-from leader.alerts import engine as alert_engine, notification_policy
-alert_engine.BOOT_MINUTES = {boot_minutes}
-notification_policy.MINUTE_MS, notifications.NOTIFICATION_TIMEOUT_S = {minute_ms}, 2
+import signal
+from leader.alerts import engine, notification_policy, notifications, service
+engine.BOOT_MINUTES = {boot_minutes}
+notifications.NOTIFICATION_TIMEOUT_S = {timeout_s}
+
+def shorten_minute(*_):
+    notification_policy.MINUTE_MS = {minute_ms}
+
+if {waits_for_signal}:
+    # The agent computes its check interval once, from the real minute.
+    service.CHECKS_PER_MINUTE *= notification_policy.MINUTE_MS // {minute_ms}
+    signal.signal(signal.SIGUSR1, shorten_minute)
+else:
+    shorten_minute()
 from leader.__main__ import main
 main()
 """
@@ -25,6 +37,8 @@ class Receiver:
     def __init__(self) -> None:
         self.url = ""
         self.status = 200
+        self.required_text = ""
+        """A notification that lacks this text is rejected with status 500."""
         self.response = b""
         self.refused = 0
         self.heard: list[str] = []
@@ -32,12 +46,14 @@ class Receiver:
 
     def take(self, body: str, kind: str) -> int:
         """Store or reject one notification, and return the HTTP status."""
-        if self.status == 200:
-            self.heard.append(body)
+        status = self.status if self.required_text in body else 500
+        if status == 200:
+            # Tests poll `heard`, so it is updated last.
             self.kinds.append(kind)
+            self.heard.append(body)
         else:
             self.refused += 1
-        return self.status
+        return status
 
 
 @contextmanager
@@ -69,7 +85,7 @@ def receiver(tls: ssl.SSLContext | None = None) -> Iterator[Receiver]:
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         found.url = f"http://127.0.0.1:{server.server_port}"
-        thread = threading.Thread(target=server.serve_forever)
+        thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.05})
         thread.start()
         try:
             yield found
@@ -78,10 +94,23 @@ def receiver(tls: ssl.SSLContext | None = None) -> Iterator[Receiver]:
             thread.join()
 
 
-def start_with_short_minutes(node: Node, minute_s: float = 1, *, reports_outages: bool = False) -> None:
-    """Start an agent with shortened alert delays. At that pace even a first election is an outage."""
+def start_with_short_minutes(
+    node: Node,
+    minute_s: float = 1,
+    *,
+    reports_outages: bool = False,
+    timeout_s: int = NOTIFICATION_TIMEOUT_S,
+    waits_for_signal: bool = False,
+) -> None:
+    """Start an agent with shortened alert delays. At that pace even a first election is an outage.
+
+    `timeout_s` limits each alert command. With `waits_for_signal`, the real delays apply until SIGUSR1.
+    """
     code = SHORT_DELAYS_SCRIPT.format(
-        minute_ms=int(minute_s * 1000), boot_minutes=0 if reports_outages else 10**12
+        minute_ms=int(minute_s * 1000),
+        boot_minutes=0 if reports_outages else 10**12,
+        timeout_s=timeout_s,
+        waits_for_signal=waits_for_signal,
     )
     node.program, usual = (sys.executable, "-c", code), node.program
     try:
@@ -91,10 +120,10 @@ def start_with_short_minutes(node: Node, minute_s: float = 1, *, reports_outages
 
 
 @contextmanager
-def short_alert_delays(cluster: Cluster, minute_s: float = 1) -> Iterator[Node]:
+def short_alert_delays(cluster: Cluster, minute_s: float = 1, **options: Any) -> Iterator[Node]:
     """Run the cluster's agents with shortened alert delays, and yield the leader."""
     for node in cluster.nodes.values():
-        start_with_short_minutes(node, minute_s)
+        start_with_short_minutes(node, minute_s, **options)
     try:
         yield cluster.settle()
     finally:
