@@ -1,6 +1,6 @@
-"""The rights that an agent's user needs: just these are enough for everything, and none of them is too many.
+"""The minimal Redis ACL is sufficient for everything, and each of its rules is necessary.
 
-Servers note each command that they deny: what is asked here is that there is such a note, or none.
+The tests read the servers' ACL log, which lists each denied command.
 """
 
 import asyncio
@@ -56,58 +56,60 @@ PASSWORD = "pw"
 AGENT = RedisCredentials("agent", PASSWORD)
 
 
-def allow(quorum: LocalRedisServers, *rules: str) -> None:
-    """Let the agent's user have these rights and no others, and the server's notes be empty."""
+def set_acl(quorum: LocalRedisServers, *rules: str) -> None:
+    """Give the agent's user exactly these rules, and reset the ACL log."""
     admin(quorum, "ACL", "SETUSER", "agent", "reset", "on", f">{PASSWORD}", *rules)
     admin(quorum, "ACL", "LOG", "RESET")
 
 
 def denied(quorum: LocalRedisServers) -> list[str]:
-    """What the server has denied since: commands, keys and channels."""
+    """Return the commands, keys and channels in the server's ACL log."""
     return [str(entry["object"]) for entry in admin(quorum, "ACL", "LOG")]
 
 
 def second_database(quorum: LocalRedisServers) -> str:
-    """The server's URL, with a database that has to be selected."""
+    """Return the server's URL with a database that requires SELECT."""
     return f"{quorum.urls[0]}?db=1"
 
 
-def test_agents_and_commands_need_no_right_beyond_the_line(capsys: pytest.CaptureFixture[str]) -> None:
-    """On a server of each kind: two agents, a job, a hand-over, the doctor, the quorum's look, its purge."""
-    with one_of_each() as quorums, short_directory() as directory:
+def test_minimal_acl_suffices_for_agents_and_commands(capsys: pytest.CaptureFixture[str]) -> None:
+    """On each kind of server: two agents, a job, a hand-over, `doctor`, `quorum` and `quorum --purge`."""
+    with one_server_of_each_kind() as quorums, short_directory() as directory:
         for quorum in quorums:
-            allow(quorum, *RULES)
+            set_acl(quorum, *RULES)
         urls = [second_database(quorum).replace("://", f"://agent:{PASSWORD}@") for quorum in quorums]
         with Cluster(directory, Settings(urls), "ab") as cluster:
             leader = cluster.settle(len(urls))
             (other,) = cluster.others(leader)
             with leader.client(10).once("report") as tick:
                 assert tick is not None
-            until(lambda: has_stepped_down(leader), "the other one is able to follow")
+            until(lambda: try_step_down(leader), "the step-down is accepted")
             cluster.wait_for_leader(other_than=leader)
-            found = json.loads(command(capsys, leader, "doctor", "--json", "--socket", str(leader.socket)))
+            found = json.loads(
+                run_in_process(capsys, leader, "doctor", "--json", "--socket", str(leader.socket))
+            )
             assert not {"instance-rights", "instance-no-permission"} & {
                 one["code"] for one in found["findings"]
             }
-            assert command(capsys, other, "quorum").count("keeps generation 1 (lease") == len(urls)
+            assert run_in_process(capsys, other, "quorum").count("keeps generation 1 (lease") == len(urls)
             assert "report" in str(other.client(WAIT_TIMEOUT_S).jobs())
             for node in (leader, other):
                 until(lambda node=node: not any(node.problems().values()), "all servers respond")
                 assert node.stop() == 0
-            assert command(capsys, other, "quorum", "--purge").count(" keys removed") == len(urls)
+            assert run_in_process(capsys, other, "quorum", "--purge").count(" keys removed") == len(urls)
         for quorum in quorums:
             with redis.Redis.from_url(second_database(quorum)) as client:
                 assert client.dbsize() == 0
             assert set(denied(quorum)) <= {"pubsub", "pubsub|channels"}, (
-                "a node alone looks for others, if it may"
+                "a lone node tries PUBSUB to find other clusters, which is optional"
             )
 
 
-def test_records_and_inventories_need_no_further_right() -> None:
+def test_minimal_acl_suffices_for_shared_records_and_inventories() -> None:
     """Each kind of server stores them and deletes an invalid record, and a new node reads them."""
-    with one_of_each() as quorums, short_directory() as directory:
+    with one_server_of_each_kind() as quorums, short_directory() as directory:
         for quorum in quorums:
-            allow(quorum, *RULES)
+            set_acl(quorum, *RULES)
             admin(quorum, "HSET", f"leader:{CLUSTER}:record-stamps", "history/invalid", "x")
 
         def all_store(key: str, text: str) -> bool:
@@ -120,10 +122,16 @@ def test_records_and_inventories_need_no_further_right() -> None:
             node.environment["LEADER_CRON_ROOT"] = str(tree.root)
             node.start()
             assert run_job(cluster.wait_for_leader(), "backup", 3, b"disk full", gap_ms=45_000) == "yours"
-            until(lambda: all_store("records", "failed") and all_store("inventories", "backup"), "all store")
+            until(
+                lambda: all_store("records", "failed") and all_store("inventories", "backup"),
+                "all servers store the record and the inventory",
+            )
             reader = cluster.add("b")
             reader.start()
-            until(lambda: all(map(status_of(reader, "backup").get, ("lines", "has_output"))), "both are read")
+            until(
+                lambda: all(map(status_of(reader, "backup").get, ("lines", "has_output"))),
+                "the new node has read the record and the inventory",
+            )
             assert operate(reader, "backup", "logs")["text"] == "disk full"
         for quorum in quorums:
             assert not admin(quorum, "HEXISTS", f"leader:{CLUSTER}:record-stamps", "history/invalid")
@@ -131,14 +139,14 @@ def test_records_and_inventories_need_no_further_right() -> None:
 
 
 @contextlib.contextmanager
-def one_of_each() -> Iterator[list[LocalRedisServers]]:
-    """A server of each kind, all at once."""
+def one_server_of_each_kind() -> Iterator[list[LocalRedisServers]]:
+    """Run one server of each installed kind."""
     with contextlib.ExitStack() as stack:
         yield [stack.enter_context(servers(program)) for program in servers_here()]
 
 
-def has_stepped_down(node: Node) -> bool:
-    """Whether it has handed over, now that it was asked to."""
+def try_step_down(node: Node) -> bool:
+    """Request a step-down, and return whether it was accepted."""
     try:
         node.client(10).step_down()
     except Refused:
@@ -146,8 +154,8 @@ def has_stepped_down(node: Node) -> bool:
     return True
 
 
-def command(capsys: pytest.CaptureFixture[str], node: Node, *words: str) -> str:
-    """What a command says, run in this process, which saves its start; it must have found nothing wrong."""
+def run_in_process(capsys: pytest.CaptureFixture[str], node: Node, *words: str) -> str:
+    """Run a command in this process to save startup time, expect success, and return its output."""
     code = main([*words, "--config", str(node.config)])
     said = capsys.readouterr()
     assert code == 0 or words[0] == "doctor", said.out + said.err
@@ -155,34 +163,34 @@ def command(capsys: pytest.CaptureFixture[str], node: Node, *words: str) -> str:
 
 
 @each_server
-async def test_each_right_of_the_line_is_used(program: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """With all of them nothing is denied; without any single one, something is."""
+async def test_every_rule_of_the_minimal_acl_is_needed(program: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """With all rules nothing is denied; without any single one, something is."""
     monkeypatch.setattr(pubsub, "_KEEPALIVE_S", 0.02)
     with servers(program) as quorum:
-        allow(quorum, *RULES)
-        await do_everything(quorum)
+        set_acl(quorum, *RULES)
+        await send_all_request_kinds(quorum)
         assert denied(quorum) == []
         for right in RIGHTS:
-            allow(quorum, *(rule for rule in RULES if rule != right))
-            await do_everything(quorum)
+            set_acl(quorum, *(rule for rule in RULES if rule != right))
+            await send_all_request_kinds(quorum)
             assert denied(quorum), f"nothing needs {right}"
 
 
 @each_server
-async def test_the_doctor_misses_each_right_of_the_line(program: str) -> None:
-    """Just the one that is not there, as the rule that grants it."""
+async def test_doctor_reports_each_missing_acl_rule(program: str) -> None:
+    """It reports exactly the rule that is missing."""
     with servers(program) as quorum:
         for right in RIGHTS:
-            allow(quorum, *(rule for rule in RULES if rule != right))
-            assert (await missing(quorum)).rules == right
+            set_acl(quorum, *(rule for rule in RULES if rule != right))
+            assert (await missing_permissions(quorum)).rules == right
 
 
 @each_server
-async def test_what_is_not_the_clusters_is_out_of_reach(program: str) -> None:
-    """Other clusters' keys and channels, also from within a script, and commands that rule a server."""
+async def test_minimal_acl_denies_other_clusters_and_admin_commands(program: str) -> None:
+    """Other clusters' keys and channels are also denied from within a script."""
     with servers(program) as quorum:
         admin(quorum, "HSET", "leader:other:nodes", "a", "1")
-        allow(quorum, *RULES)
+        set_acl(quorum, *RULES)
         with redis.Redis(
             unix_socket_path=quorum.urls[0].removeprefix("unix://"), username="agent", password=PASSWORD
         ) as client:
@@ -202,30 +210,30 @@ async def test_what_is_not_the_clusters_is_out_of_reach(program: str) -> None:
         assert admin(quorum, "HGETALL", "leader:other:nodes") == {"a": "1"}
 
 
-async def do_everything(quorum: LocalRedisServers) -> None:
-    """All that agents and commands do at an instance, each whether or not the one before was allowed."""
+async def send_all_request_kinds(quorum: LocalRedisServers) -> None:
+    """Send every kind of request that agents and commands use, ignoring refusals."""
     prepare(quorum)
     async with lease_client(second_database(quorum), credentials=AGENT) as hand:
         listening = asyncio.create_task(hand.instance.listen(lambda _notice: None))
-        await tried(hand.send(registration="me"))
-        await tried(hand.registry())
-        await tried(take(hand))
+        await ignore_refusal(hand.send(registration="me"))
+        await ignore_refusal(hand.registry())
+        await ignore_refusal(take_lease(hand))
         run = RunRecord("report", "nonce", RunState.RUNNING, "n1", "default", 5, 0)
         for call in (
             JobRunsRedisRequest("report", ClaimScheduledRun(holder(5), run, 45_000)),
             JobRunsRedisRequest("", ReadRuns()),
         ):
-            await tried(hand.instance.call_jobs([call], timeout_ns=TIMEOUT_NS))
-        await tried(hand.instance.forget("nobody", TIMEOUT_NS))
-        await eventually(lambda: bool(denied(quorum)) or has_been_probed(quorum))
+            await ignore_refusal(hand.instance.call_jobs([call], timeout_ns=TIMEOUT_NS))
+        await ignore_refusal(hand.instance.forget("nobody", TIMEOUT_NS))
+        await eventually(lambda: bool(denied(quorum)) or has_received_ping(quorum))
         listening.cancel()
         with contextlib.suppress(asyncio.CancelledError):
             await listening
-        await tried(hand.instance.purge(["default"], TIMEOUT_NS))
+        await ignore_refusal(hand.instance.purge(["default"], TIMEOUT_NS))
 
 
 def prepare(quorum: LocalRedisServers) -> None:
-    """So many jobs that the next one has to look for room, no script, and no connection that was probed."""
+    """Fill the job table so that the next job needs an eviction, and reset scripts and statistics."""
     runs = json.dumps([["old", "done", "n1", "default", "5", "0", "0", "0", "0"]])
     with redis.Redis.from_url(second_database(quorum)) as client:
         client.hset(f"leader:{CLUSTER}:jobs", mapping={f"job{number}": runs for number in range(MAX_JOBS)})
@@ -233,25 +241,25 @@ def prepare(quorum: LocalRedisServers) -> None:
         client.config_resetstat()
 
 
-def has_been_probed(quorum: LocalRedisServers) -> bool:
-    """Whether a connection that listens was found quiet, and asked."""
+def has_received_ping(quorum: LocalRedisServers) -> bool:
+    """Return whether an idle subscription has sent its keepalive PING."""
     return "cmdstat_ping" in admin(quorum, "INFO", "commandstats")
 
 
-async def take(hand: LeaseTestClient) -> None:
-    """Win an election there, which is published."""
+async def take_lease(hand: LeaseTestClient) -> None:
+    """Take the lease, which publishes a notification."""
     seen = await hand.ask(ObserveLease())
     await hand.ask(TakeLease(seen.record.version, holder(5), CONFIGURATION.lease_ms))
 
 
-async def tried(doing: Awaitable[Any]) -> None:
-    """Wait for it, whether or not it is allowed."""
+async def ignore_refusal(doing: Awaitable[Any]) -> None:
+    """Await a request, ignoring a refusal or a missing reply."""
     with contextlib.suppress(RedisRefusalError, RedisNoReplyError):
         await doing
 
 
-async def missing(quorum: LocalRedisServers) -> MissingAclPermissions:
-    """What the agent's user lacks there, as the doctor finds out."""
+async def missing_permissions(quorum: LocalRedisServers) -> MissingAclPermissions:
+    """Return the permissions that the doctor finds missing for the agent's user."""
     link = RedisConnection(RedisEndpoint.from_url(quorum.urls[0], AGENT), CachingDnsResolver("", 0), 1.0)
     await link.open()
     try:

@@ -1,4 +1,4 @@
-"""Three agents as processes on three real servers: who leads, and what ends a leadership."""
+"""Three agent processes on three real servers: election, failover and shutdown."""
 
 import signal
 import time
@@ -17,29 +17,29 @@ from tests.support.watch import LeaderMonitor
 
 pytestmark = pytest.mark.xdist_group("agents")
 SLACK_S = 2.0
-"""What a loaded machine may add to a fail-over; how fast it really is, the benchmarks say."""
+"""The delay that a busy machine may add to a failover. The benchmarks measure the real speed."""
 
 
 def holder_for(node: Node) -> str:
-    """Who leads, as this node knows."""
+    """Return the leader's name as known to this node."""
     answer = node.leadership(timeout_s=WAIT_TIMEOUT_S)
     assert answer is not None
     return answer.holder
 
 
-def test_exactly_one_of_three_leads_and_all_name_it(cluster: Cluster) -> None:
-    """One node answers yes, the two others no, and each knows who leads with which term."""
+def test_exactly_one_node_leads_and_all_nodes_agree(cluster: Cluster) -> None:
+    """All nodes report the same leader and term."""
     leader = cluster.settle()
     with LeaderMonitor(cluster.nodes.values()) as watch:
-        until(lambda: len(watch.claims) > 10, "the leader says yes a few times")
+        until(lambda: len(watch.claims) > 10, "the leader confirms its leadership several times")
     assert watch.leaders() == [leader.name]
     answers = [node.leadership() for node in cluster.nodes.values()]
     assert {(answer.holder, answer.term) for answer in answers if answer} == {(leader.name, term_of(leader))}
     assert [node.run("is-leader").code for node in (leader, *cluster.others(leader))] == [0, 1, 1]
 
 
-def test_is_leader_is_silent_and_status_names_the_leader(cluster: Cluster) -> None:
-    """Cron mails whatever is printed; people ask `status`, on any node.
+def test_is_leader_prints_nothing_and_status_names_the_leader(cluster: Cluster) -> None:
+    """Cron mails any output, so people use `status`, which works on every node.
 
     Source: keepalived PR#41: nobody can ask from a shell who leads.
     """
@@ -53,28 +53,26 @@ def test_is_leader_is_silent_and_status_names_the_leader(cluster: Cluster) -> No
         assert line.split()[1] == leader.name
 
 
-def test_after_kill_9_another_leads_within_a_lease_and_a_beat(cluster: Cluster) -> None:
-    """A leader that dies blocks the others for no longer than its lease, a beat and a round trip."""
+def test_failover_after_sigkill_takes_at_most_a_lease_and_a_heartbeat(cluster: Cluster) -> None:
+    """The successor has a higher term."""
     leader = cluster.settle()
     term = term_of(leader)
     with LeaderMonitor(cluster.others(leader)) as watch:
         killed_at = now_ns()
         leader.kill()
         successor = cluster.wait_for_leader(other_than=leader)
-        until(lambda: watch.claims, "the successor was heard")
+        until(lambda: watch.claims, "the monitor has seen the successor")
     assert (watch.claims[0].since - killed_at) / NS_PER_S < LEASE_S + HEARTBEAT_S + SLACK_S
     assert term_of(successor) > term
 
 
-def test_sigterm_hands_over_at_once_to_the_successor_that_is_named(
-    cluster: Cluster, quorum: LocalRedisServers
-) -> None:
-    """The release names the best-ranked of the others, and that one leads because of it.
+def test_sigterm_hands_over_to_the_named_successor(cluster: Cluster, quorum: LocalRedisServers) -> None:
+    """The release names the best-ranked other node, which then takes over.
 
-    The third node is stopped meanwhile: were the named one slow, it would rightly go first.
+    The third node is suspended, because it would rightly win if the named one were slow.
     """
     leader = cluster.settle()
-    time.sleep(LEASE_S)  # who has just begun is named only if nobody else is there
+    time.sleep(LEASE_S)  # a node that started within the last lease is named only as a last resort
     expected, third = sorted(
         cluster.others(leader), key=lambda node: successors.rank_key("default", node.name, 100)
     )
@@ -83,24 +81,27 @@ def test_sigterm_hands_over_at_once_to_the_successor_that_is_named(
         LeaseSubscriber(quorum.urls[0]) as ear,
         LeaderMonitor(cluster.nodes.values()) as watch,
     ):
-        until(lambda: watch.claims, "the leader says yes")
+        until(lambda: watch.claims, "the leader confirms its leadership")
         watch.hands_over(leader)
         assert leader.stop() == 0
         until(lambda: watch.leaders()[-1:] == [expected.name], f"{expected} leads")
         released = until(lambda: ear.all(lambda heard: heard.state == "released"), "the release is published")
     assert (released[0].node, released[0].successor) == (leader.name, expected.name)
-    until(lambda: ends_of_others(expected)[0] == (leader.name, "released"), "the history shows the release")
-    assert not leader.socket.exists(), "who asks now is told that there is no agent"
+    until(
+        lambda: previous_leaderships(expected)[0] == (leader.name, "released"),
+        "the history shows the release",
+    )
+    assert not leader.socket.exists(), "the socket is removed, so clients fail at once"
 
 
-def ends_of_others(node: Node) -> list[tuple[str, str]]:
-    """Whose leadership was over and why, before this node's own, as its history has it; the newest first."""
+def previous_leaderships(node: Node) -> list[tuple[str, str]]:
+    """Return the node and end cause of earlier leaderships in this node's history, newest first."""
     leaderships: Any = node.client(5.0).history()["leaderships"]
     return [(one["node"], one["cause"]) for one in leaderships[1:] if one["cause"]]
 
 
-def test_the_term_grows_with_each_hand_over(cluster: Cluster) -> None:
-    """A clean stop, and a start again, make each next leadership's term higher."""
+def test_term_increases_with_each_handover(cluster: Cluster) -> None:
+    """The leader is stopped and restarted twice."""
     leader = cluster.settle()
     terms = [term_of(leader)]
     for _ in range(2):
@@ -111,8 +112,8 @@ def test_the_term_grows_with_each_hand_over(cluster: Cluster) -> None:
     assert terms == sorted(set(terms))
 
 
-def test_a_restart_within_the_lease_resumes_the_same_term(cluster: Cluster) -> None:
-    """An agent that is killed and comes back before another could take over goes on with its term (R5)."""
+def test_restart_after_crash_resumes_the_same_term(cluster: Cluster) -> None:
+    """The agent returns before another node takes over (R5)."""
     leader = cluster.settle()
     term = term_of(leader)
     with cluster.alone(leader):
@@ -125,28 +126,28 @@ def test_a_restart_within_the_lease_resumes_the_same_term(cluster: Cluster) -> N
     assert term_of(leader) == term
 
 
-def test_a_stopped_leader_never_says_yes_once_its_lease_is_over(cluster: Cluster) -> None:
-    """While a leader is stopped, another leads; continued, the old one knows at once.
+def test_frozen_leader_never_reports_leadership_after_lease_expiry(cluster: Cluster) -> None:
+    """Another node takes over during SIGSTOP, and the old leader knows as soon as it continues.
 
     Source: client-go `IsLeader`, tooz `acquired`, RedLock.net#93: a stored flag that no clock checks;
     keepalived#2066, solid_queue#763, Patroni#3453: stalls that make stale leaders.
     """
     leader = cluster.settle()
     with LeaderMonitor(cluster.nodes.values()) as watch:
-        until(lambda: watch.claims, "the leader says yes")
+        until(lambda: watch.claims, "the leader confirms its leadership")
         before = len(leader.log())
         with leader.paused():
             successor = cluster.wait_for_leader(other_than=leader)
-            until(lambda: watch.claims[-1].node == successor.name, "the successor was heard")
+            until(lambda: watch.claims[-1].node == successor.name, "the monitor has seen the successor")
         continued_at = now_ns()
-        until(lambda: "this node no longer leads" in leader.log()[before:], f"{leader} says that it lost")
+        until(lambda: "this node no longer leads" in leader.log()[before:], f"{leader} logs the loss")
         always(lambda: not leader.leads(), f"{leader} does not lead", HEARTBEAT_S)
     assert not [claim for claim in watch.claims if claim.node == leader.name and claim.since > continued_at]
     assert leader.leadership(timeout_s=WAIT_TIMEOUT_S) is not None
 
 
-def test_is_leader_against_a_stopped_agent_is_3_within_its_timeout(cluster: Cluster) -> None:
-    """Nobody knows, which is not a no, and it takes no longer than was asked for."""
+def test_is_leader_exits_3_within_its_timeout_if_agent_is_frozen(cluster: Cluster) -> None:
+    """An unknown result differs from "not the leader"."""
     node = cluster.others(cluster.settle())[0]
     with node.paused():
         begun = now_ns()
@@ -158,10 +159,8 @@ def test_is_leader_against_a_stopped_agent_is_3_within_its_timeout(cluster: Clus
     assert took_s < 0.3 + SLACK_S
 
 
-def test_an_agent_that_stops_without_a_majority_ends_all_the_same(
-    cluster: Cluster, quorum: LocalRedisServers
-) -> None:
-    """Hung Redis servers respond no release: the agent says so, ends, and the lease runs out by itself."""
+def test_agent_shuts_down_although_all_servers_hang(cluster: Cluster, quorum: LocalRedisServers) -> None:
+    """The release gets no response, so the agent logs that, exits, and lets the lease expire."""
     leader = cluster.settle()
     for index in range(3):
         quorum.hang(index)
@@ -174,7 +173,7 @@ def test_an_agent_that_stops_without_a_majority_ends_all_the_same(
     cluster.wait_for_leader(other_than=leader)
 
 
-def test_a_second_signal_ends_the_agent_at_once(cluster: Cluster, quorum: LocalRedisServers) -> None:
+def test_second_signal_ends_the_agent_immediately(cluster: Cluster, quorum: LocalRedisServers) -> None:
     """It does not wait for hung servers or for a hook, as the first signal does."""
     settings = replace(cluster.settings, elections={"signalled": 100})
     with cluster.added("s", settings) as node:
@@ -197,10 +196,10 @@ def test_a_second_signal_ends_the_agent_at_once(cluster: Cluster, quorum: LocalR
         node.tells("second signal: the agent exits immediately")
 
 
-def test_nobody_leads_without_a_majority_and_somebody_when_it_is_back(
+def test_leadership_ends_without_majority_and_returns_with_it(
     cluster: Cluster, quorum: LocalRedisServers
 ) -> None:
-    """Two of three instances gone: no yes later than the lease; back with nothing: a leader again.
+    """Two of three servers are killed, and later restarted without data.
 
     Source: kuberhealthy#1533: after a failure nobody ever contended again, and health stayed green;
     kubernetes contrib#2930: standbys reported the old leader for ever.
@@ -208,12 +207,12 @@ def test_nobody_leads_without_a_majority_and_somebody_when_it_is_back(
     leader = cluster.settle()
     term = term_of(leader)
     with LeaderMonitor(cluster.nodes.values()) as watch:
-        until(lambda: watch.claims, "the leader says yes")
+        until(lambda: watch.claims, "the leader confirms its leadership")
         quorum.kill(0)
         quorum.kill(1)
-        gone_at = now_ns()  # a vote that counts may have been asked for until the second was gone
+        gone_at = now_ns()  # a renewal could succeed until the second server was killed
         until(leader.leads_no_more, f"{leader} gives up")
-        until(lambda: not any(holder_for(node) for node in cluster.nodes.values()), "nobody is named")
+        until(lambda: not any(holder_for(node) for node in cluster.nodes.values()), "no node names a leader")
         assert (max(claim.until for claim in watch.claims) - gone_at) / NS_PER_S <= LEASE_VALIDITY_S
         assert [node.run("is-leader").code for node in cluster.nodes.values()] == [1, 1, 1]
         reason = "1 of 3 Redis servers respond, at least 1 more must"

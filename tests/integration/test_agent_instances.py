@@ -1,4 +1,4 @@
-"""Instances that are killed, hung, emptied, restarted: nothing happens while a majority stands."""
+"""Faults of a minority of the Redis servers do not affect the leadership."""
 
 import statistics
 from collections.abc import Callable
@@ -16,8 +16,8 @@ pytestmark = pytest.mark.xdist_group("agent-instances")
 BEATS = 4
 BEAT_NS = int(HEARTBEAT_S * NS_PER_S)
 
-Harm = Callable[[LocalRedisServers, int], None]
-HARMS: dict[str, Harm] = {
+FaultInjector = Callable[[LocalRedisServers, int], None]
+FAULTS: dict[str, FaultInjector] = {
     "killed": lambda quorum, index: quorum.kill(index),
     "hung": lambda quorum, index: quorum.hang(index),
     "emptied": lambda quorum, index: quorum.flush(index),
@@ -32,14 +32,14 @@ def _restart(quorum: LocalRedisServers, index: int, *, keep_data: bool) -> None:
 
 
 def heal(quorum: LocalRedisServers, index: int) -> None:
-    """Let the server run and answer again, whatever was done to it."""
+    """Start or resume the server, whatever its fault was."""
     quorum.start()
     quorum.resume(index)
 
 
-def renewals(ear: LeaseSubscriber, since: int) -> list[int]:
-    """When renewals were published there, from that one on."""
-    return [heard.at for heard in ear.all(lambda heard: heard.state == "held")][since:]
+def renewals(subscriber: LeaseSubscriber, since: int) -> list[int]:
+    """Return the times of the published renewals, starting at index `since`."""
+    return [heard.at for heard in subscriber.all(lambda heard: heard.state == "held")][since:]
 
 
 def without_timeouts(lines: list[str]) -> list[str]:
@@ -48,30 +48,30 @@ def without_timeouts(lines: list[str]) -> list[str]:
 
 
 def phase_ns(moments: list[int]) -> int:
-    """Where in the beat they are published, as a rule: the median, nearest to zero."""
+    """Return the median offset of these times from the nearest heartbeat."""
     return int(statistics.median((moment + BEAT_NS // 2) % BEAT_NS - BEAT_NS // 2 for moment in moments))
 
 
-@pytest.mark.parametrize("harm", HARMS.values(), ids=HARMS.keys())
-def test_one_instance_of_three_does_not_matter(
-    cluster: Cluster, quorum: LocalRedisServers, harm: Harm
+@pytest.mark.parametrize("inject", FAULTS.values(), ids=FAULTS.keys())
+def test_fault_of_one_server_changes_neither_leader_nor_renewal_times(
+    cluster: Cluster, quorum: LocalRedisServers, inject: FaultInjector
 ) -> None:
-    """The same leader with the same term goes on, and renews at the others at the same moments.
+    """The term stays, and renewals on the other servers are not delayed.
 
     Source: redlock-py (3.4 s, and both keys leaked), redsync#140, redlock-rb#129: one dead or hung server
     delayed the round, or failed it.
     """
     leader = cluster.settle()
     term = term_of(leader)
-    with LeaseSubscriber(quorum.urls[0]) as ear, LeaderMonitor(cluster.nodes.values()) as watch:
-        until(lambda: len(renewals(ear, 0)) > BEATS, "renewals before")
-        before = renewals(ear, 1)
-        harm(quorum, 2)
+    with LeaseSubscriber(quorum.urls[0]) as subscriber, LeaderMonitor(cluster.nodes.values()) as watch:
+        until(lambda: len(renewals(subscriber, 0)) > BEATS, "renewals before")
+        before = renewals(subscriber, 1)
+        inject(quorum, 2)
         try:
-            until(lambda: len(renewals(ear, 0)) > 2 * BEATS + 1, "renewals afterwards")
+            until(lambda: len(renewals(subscriber, 0)) > 2 * BEATS + 1, "renewals afterwards")
         finally:
             heal(quorum, 2)
-        after = renewals(ear, len(before) + 2)
+        after = renewals(subscriber, len(before) + 2)
     assert watch.leaders() == [leader.name]
     assert (term_of(leader), cluster.leader()) == (term, leader)
     origin = before[0]
@@ -79,10 +79,10 @@ def test_one_instance_of_three_does_not_matter(
     assert abs(shift) < BEAT_NS // 10, "the others are renewed at the same moments as before"
 
 
-def test_a_backup_of_all_instances_at_once_ends_no_leadership(
+def test_simultaneous_backup_of_all_servers_keeps_the_leadership(
     cluster: Cluster, quorum: LocalRedisServers
 ) -> None:
-    """A replica that comes for it gives each another replication id; so does its backlog's end, later."""
+    """A backup's replica changes each server's replication ID, and so does the expiry of its backlog."""
     leader = cluster.settle()
     term, ids = term_of(leader), set()
     for index in range(3):
@@ -99,7 +99,7 @@ def test_a_backup_of_all_instances_at_once_ends_no_leadership(
 
 
 @pytest.mark.parametrize("keep_data", [True, False], ids=["with its data", "without data"])
-def test_a_restarted_instance_is_voted_in_again(
+def test_restarted_server_votes_again(
     cluster: Cluster,
     quorum: LocalRedisServers,
     keep_data: bool,  # noqa: FBT001 - a parameter of the test
@@ -113,12 +113,12 @@ def test_a_restarted_instance_is_voted_in_again(
     process = record_of(quorum, 0)["process"]
     _restart(quorum, 0, keep_data=keep_data)
 
-    def is_in() -> bool:
-        """Whether the new process was taken."""
+    def has_new_lease() -> bool:
+        """Return whether the restarted server holds the lease."""
         record = record_of(quorum, 0)
         return record.get("state") == "held" and record["process"] != process
 
-    until(is_in, "the restarted instance is taken")
+    until(has_new_lease, "the restarted server holds the lease")
     quorum.kill(1)
     try:
         always(leader.leads, f"{leader} leads", 1.5 * LEASE_S)
@@ -127,10 +127,8 @@ def test_a_restarted_instance_is_voted_in_again(
         heal(quorum, 1)
 
 
-def test_scripts_that_an_instance_forgot_are_loaded_again(
-    cluster: Cluster, quorum: LocalRedisServers
-) -> None:
-    """SCRIPT FLUSH at every instance, as after a restart of all: nobody notices.
+def test_scripts_are_reloaded_after_script_flush(cluster: Cluster, quorum: LocalRedisServers) -> None:
+    """All servers lose their scripts, as after a restart, and the leadership is unaffected.
 
     Only the leader runs meanwhile, so that no other node loads them for it.
 
@@ -139,18 +137,22 @@ def test_scripts_that_an_instance_forgot_are_loaded_again(
     leader = cluster.settle()
     term = term_of(leader)
     lines = len(leader.log().splitlines())
-    with cluster.alone(leader), LeaderMonitor([leader]) as watch, LeaseSubscriber(quorum.urls[0]) as ear:
+    with (
+        cluster.alone(leader),
+        LeaderMonitor([leader]) as watch,
+        LeaseSubscriber(quorum.urls[0]) as subscriber,
+    ):
         for index in range(3):
             assert quorum.execute(index, "SCRIPT", "FLUSH") == b"+OK\r\n"
-        until(lambda: len(renewals(ear, 0)) > 3, "renewals go on")
+        until(lambda: len(renewals(subscriber, 0)) > 3, "renewals go on")
     assert watch.leaders() == [leader.name]
     assert term_of(leader) == term
     new_lines = without_timeouts(leader.log().splitlines()[lines:])
     assert [line for line in new_lines if "votes again" not in line] == []
 
 
-def test_a_dead_instance_does_not_fill_the_log(cluster: Cluster, quorum: LocalRedisServers) -> None:
-    """One line when it is lost, with the remedy, one when it is back; none for each beat in between."""
+def test_server_outage_is_not_logged_at_every_heartbeat(cluster: Cluster, quorum: LocalRedisServers) -> None:
+    """The loss is logged with a remedy, and then the recovery."""
     leader = cluster.settle()
     name = quorum.urls[2].removeprefix("unix://")
     before = {node: len(node.log().splitlines()) for node in cluster.nodes.values()}
@@ -162,10 +164,10 @@ def test_a_dead_instance_does_not_fill_the_log(cluster: Cluster, quorum: LocalRe
         end = next(index for index in range(start, len(found)) if "votes again" in found[index])
         return found[start : end + 1]
 
-    with LeaseSubscriber(quorum.urls[0]) as ear:
+    with LeaseSubscriber(quorum.urls[0]) as subscriber:
         quorum.kill(2)
         try:
-            until(lambda: len(renewals(ear, 0)) > 2 * BEATS, "many beats")
+            until(lambda: len(renewals(subscriber, 0)) > 2 * BEATS, "several heartbeats have passed")
         finally:
             heal(quorum, 2)
     for node in cluster.nodes.values():
@@ -175,10 +177,8 @@ def test_a_dead_instance_does_not_fill_the_log(cluster: Cluster, quorum: LocalRe
     assert "instance=" in lines(leader)[0]
 
 
-def test_the_problem_of_an_instance_is_shown_with_the_remedy(
-    cluster: Cluster, quorum: LocalRedisServers
-) -> None:
-    """Status says which instance is missing and what to do, and how many more may fail."""
+def test_status_shows_server_problem_with_remedy(cluster: Cluster, quorum: LocalRedisServers) -> None:
+    """It also shows how many more servers may fail."""
     leader = cluster.settle()
     quorum.kill(2)
     try:

@@ -1,4 +1,4 @@
-"""The agent as a process: a second one, several elections, observers, the log, the service manager."""
+"""The agent as a process: duplicate agents, several elections, observers, logging and systemd."""
 
 import json
 import os
@@ -22,8 +22,8 @@ pytestmark = pytest.mark.xdist_group("agent-process")
 # A second agent.
 
 
-def second_agent(node: Node, **places: Path) -> ProcessResult:
-    """What becomes of an agent that is to use what that node's has."""
+def run_agent_with_paths(node: Node, **places: Path) -> ProcessResult:
+    """Run the node's agent with these paths instead of its own, expecting it to exit."""
     own = {f"LEADER_{name.upper()}": str(path) for name, path in places.items()}
     node.environment |= own
     try:
@@ -33,15 +33,13 @@ def second_agent(node: Node, **places: Path) -> ProcessResult:
 
 
 @pytest.mark.parametrize("shared", ["socket", "runtime_dir", "state_dir"])
-def test_a_second_agent_in_the_same_place_is_refused_and_the_first_unharmed(
-    cluster: Cluster, shared: str
-) -> None:
-    """The same socket, runtime or state directory: 75, one sentence, and the first goes on with its term."""
+def test_second_agent_on_same_socket_or_directory_is_refused(cluster: Cluster, shared: str) -> None:
+    """It exits with 75, and the first agent keeps its term."""
     leader = cluster.settle()
     term = term_of(leader)
     paths = {"socket": leader.socket, "runtime_dir": leader.directory, "state_dir": leader.state}
     with cluster.added("second") as second, PollingClients(leader) as crowd:
-        ended = second_agent(second, **{shared: paths[shared]})
+        ended = run_agent_with_paths(second, **{shared: paths[shared]})
     assert ended.code == 75
     assert "another agent" in ended.complaint.splitlines()[-1]
     assert crowd.failures == []
@@ -50,8 +48,8 @@ def test_a_second_agent_in_the_same_place_is_refused_and_the_first_unharmed(
     assert term_of(leader) == term
 
 
-def test_of_two_agents_that_start_at_once_on_one_socket_one_is_refused(cluster: Cluster) -> None:
-    """Neither finds anybody listening, so it is the lock that decides; whoever came first is asked."""
+def test_one_of_two_agents_starting_on_the_same_socket_is_refused(cluster: Cluster) -> None:
+    """Neither finds a listener, so the lock decides."""
     socket_file = cluster.directory / "shared.sock"
     with cluster.added("p") as one, cluster.added("q") as other:
         for node in (one, other):
@@ -59,7 +57,9 @@ def test_of_two_agents_that_start_at_once_on_one_socket_one_is_refused(cluster: 
         for _ in range(4):
             one.start(wait=False)
             other.start(wait=False)
-            refused = until(lambda: next((n for n in (one, other) if not n.runs), None), "one has ended")
+            refused = until(
+                lambda: next((n for n in (one, other) if not n.runs), None), "one agent has exited"
+            )
             (running,) = {one, other} - {refused}
             assert refused.wait() == 75
             assert f"uses {socket_file}: stop it" in refused.log().splitlines()[-1]
@@ -70,8 +70,8 @@ def test_of_two_agents_that_start_at_once_on_one_socket_one_is_refused(cluster: 
             assert not socket_file.exists()
 
 
-def test_a_socket_that_a_killed_agent_left_is_no_obstacle(cluster: Cluster) -> None:
-    """Nobody listens there any more, so the next agent replaces it."""
+def test_stale_socket_of_killed_agent_is_replaced(cluster: Cluster) -> None:
+    """Until then, `is-leader` reports that no agent listens."""
     node = cluster.others(cluster.settle())[0]
     node.kill()
     assert node.socket.exists()
@@ -83,14 +83,14 @@ def test_a_socket_that_a_killed_agent_left_is_no_obstacle(cluster: Cluster) -> N
 
 
 @pytest.mark.parametrize("what", ["socket", "directory"])
-def test_what_a_cleaner_removes_is_made_again_and_the_leadership_goes_on(what: str) -> None:
-    """Whoever asks is answered again, and a reload finds what this node holds."""
+def test_deleted_socket_or_runtime_directory_is_recreated(what: str) -> None:
+    """Clients are served again, and a later reload resumes the same term."""
     with quorum_of(1) as quorum, standalone_node(Settings(quorum.urls, "3s")) as node:
         runtime = node.directory / "run"
         node.environment["LEADER_RUNTIME_DIR"] = str(runtime)
         node.socket = runtime / "leader.sock"
         node.start()
-        until(node.leads, "it leads")
+        until(node.leads, "the node leads")
         term = term_of(node)
         if what == "socket":
             # Replace it atomically, or the agent could recreate the socket in between.
@@ -101,15 +101,15 @@ def test_what_a_cleaner_removes_is_made_again_and_the_leadership_goes_on(what: s
         else:
             with node.paused():  # a running agent renames and recreates files meanwhile
                 shutil.rmtree(runtime)
-        until(node.answers, "it answers again")
+        until(node.answers, "the agent responds again")
         node.tells("has been recreated")
         node.reload()
-        until(node.leads, "it leads on")
+        until(node.leads, "the node still leads")
         assert term_of(node) == term
 
 
-def test_each_answer_has_an_exit_code_of_its_own(cluster: Cluster) -> None:
-    """It leads, it does not, there is no such election, nobody knows: a crontab can tell them apart.
+def test_is_leader_has_a_distinct_exit_code_for_each_result(cluster: Cluster) -> None:
+    """The results are leader, follower, unknown election and no response.
 
     Source: node-redlock#185, cronsul, cronlock's 200: "not leader", "store down" and "failed" shared one.
     """
@@ -124,10 +124,8 @@ def test_each_answer_has_an_exit_code_of_its_own(cluster: Cluster) -> None:
 # Several elections, observers.
 
 
-def test_elections_are_held_at_once_and_each_has_one_leader(
-    cluster: Cluster, quorum: LocalRedisServers
-) -> None:
-    """Elections share the agents and the instances, and nothing else; priorities spread them."""
+def test_each_of_several_elections_has_one_leader(cluster: Cluster, quorum: LocalRedisServers) -> None:
+    """Elections share the agents and servers, but are otherwise independent."""
     names = ["red", "green", "blue"]
     settings = replace(cluster.settings, elections=dict.fromkeys(names, 100))
     with cluster.added("x", settings) as x, cluster.added("y", settings) as y:
@@ -145,8 +143,8 @@ def test_elections_are_held_at_once_and_each_has_one_leader(
     assert quorum.execute(0, "EXISTS", "leader:test:election:red") == b":1\r\n"
 
 
-def test_an_observer_never_leads(cluster: Cluster) -> None:
-    """Priority 0: the node sees who leads, answers no, and is no successor even when it is alone."""
+def test_observer_never_leads(cluster: Cluster) -> None:
+    """A node with priority 0 knows the leader, but does not take over even when it is alone."""
     settings = replace(cluster.settings, elections={"watched": 0})
     with (
         cluster.added("o", settings) as observer,
@@ -167,8 +165,8 @@ def test_an_observer_never_leads(cluster: Cluster) -> None:
 # The log, and the service manager.
 
 
-def test_the_log_can_be_json(cluster: Cluster) -> None:
-    """One object a line: time, level, message, and the facts as fields."""
+def test_json_log_has_one_object_per_line(cluster: Cluster) -> None:
+    """Each has a time, a level, a message and the event's fields."""
     settings = replace(cluster.settings, elections={"logged": 100})
     with cluster.added("j", settings) as node:
         node.start("--log", "json")
@@ -182,8 +180,8 @@ def test_the_log_can_be_json(cluster: Cluster) -> None:
     assert (lost["level"], lost["reason"]) == ("warning", "this node's agent is stopping")
 
 
-def test_each_transition_is_one_line_with_its_reason(cluster: Cluster) -> None:
-    """Whoever reads the log learns when this node led, with which term, and why it ended."""
+def test_loss_of_leadership_is_logged_once_with_its_reason(cluster: Cluster) -> None:
+    """The leader is stopped with SIGTERM."""
     leader = cluster.settle()
     before = len(leader.log().splitlines())
     leader.stop()
@@ -192,84 +190,86 @@ def test_each_transition_is_one_line_with_its_reason(cluster: Cluster) -> None:
     assert "reason=" in line
 
 
-class Manager:
-    """Stands for the service manager: a datagram socket that keeps what it is told."""
+class FakeSystemd:
+    """A fake systemd: a datagram socket that records notifications."""
 
     def __init__(self, path: Path) -> None:
-        self.told: list[str] = []
+        self.received: list[str] = []
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self._socket.bind(str(path))
         self._socket.settimeout(0)
 
-    def hears(self, word: str) -> bool:
-        """Whether this was told since the last time it was waited for."""
+    def has_received(self, word: str) -> bool:
+        """Return whether this notification has arrived, and consume everything up to it."""
         while True:
             try:
-                self.told += self._socket.recv(4096).decode().splitlines()
+                self.received += self._socket.recv(4096).decode().splitlines()
             except BlockingIOError:
                 break
-        if word not in self.told:
+        if word not in self.received:
             return False
-        del self.told[: self.told.index(word) + 1]
+        del self.received[: self.received.index(word) + 1]
         return True
 
-    def waits_for(self, word: str) -> None:
-        """Return when this was told."""
-        until(lambda: self.hears(word), f"the service manager is told {word}; it was told {self.told}")
+    def wait_for(self, word: str) -> None:
+        """Wait for this notification."""
+        until(lambda: self.has_received(word), f"systemd receives {word}; so far it has {self.received}")
 
     def close(self) -> None:
-        """Listen no more."""
+        """Close the socket."""
         self._socket.close()
 
 
-def test_the_service_manager_is_told_ready_alive_reloading_and_stopping(cluster: Cluster) -> None:
-    """READY when the socket answers, WATCHDOG while the loops turn, then RELOADING and STOPPING."""
+def test_systemd_is_notified_of_ready_watchdog_reload_and_stop(cluster: Cluster) -> None:
+    """READY is sent once the socket responds, and WATCHDOG for as long as the agent is alive."""
     with cluster.added("n", replace(cluster.settings, elections={"managed": 100})) as node:
-        manager = Manager(node.directory / "notify")
+        systemd = FakeSystemd(node.directory / "notify")
         node.environment |= {"NOTIFY_SOCKET": str(node.directory / "notify"), "WATCHDOG_USEC": "300000"}
         try:
             node.start(wait=False)
-            manager.waits_for("READY=1")
+            systemd.wait_for("READY=1")
             assert node.status()
-            manager.waits_for("WATCHDOG=1")
-            manager.waits_for("WATCHDOG=1")
+            systemd.wait_for("WATCHDOG=1")
+            systemd.wait_for("WATCHDOG=1")
             node.signal(signal.SIGHUP)
-            manager.waits_for("RELOADING=1")
-            assert manager.told[0].startswith("MONOTONIC_USEC=")
-            manager.waits_for("READY=1")
-            manager.waits_for("WATCHDOG=1")
+            systemd.wait_for("RELOADING=1")
+            assert systemd.received[0].startswith("MONOTONIC_USEC=")
+            systemd.wait_for("READY=1")
+            systemd.wait_for("WATCHDOG=1")
             node.signal(signal.SIGTERM)
-            manager.waits_for("STOPPING=1")
+            systemd.wait_for("STOPPING=1")
             assert node.wait() == 0
         finally:
-            manager.close()
+            systemd.close()
 
 
-def test_a_stop_that_takes_long_asks_for_more_time(cluster: Cluster) -> None:
-    """As long as a hook is waited for: else systemd would kill the agent, and the hook with it."""
+def test_slow_shutdown_extends_the_systemd_timeout(cluster: Cluster) -> None:
+    """Otherwise systemd would kill the agent and the hook that it waits for."""
     settings = replace(cluster.settings, elections={"slow": 100})
     with cluster.added("n", settings) as node:
         ends = node.directory / "ends"
         os.mkfifo(ends)
         node.configure(replace(settings, more=f'on_lost = ["read line <{ends}"]'))
-        manager = Manager(node.directory / "notify")
+        systemd = FakeSystemd(node.directory / "notify")
         node.environment |= {"NOTIFY_SOCKET": str(node.directory / "notify"), "WATCHDOG_USEC": "300000"}
         try:
             node.start()
-            until(lambda: node.leads("slow"), "it leads")
+            until(lambda: node.leads("slow"), "the node leads")
             node.signal(signal.SIGTERM)
             for _ in range(3):
-                manager.waits_for("EXTEND_TIMEOUT_USEC=30000000")
+                systemd.wait_for("EXTEND_TIMEOUT_USEC=30000000")
             ends.write_text("now\n")
             assert node.wait() == 0
         finally:
-            manager.close()
+            systemd.close()
 
 
-def test_the_watchdog_is_fed_without_a_majority_too(cluster: Cluster, quorum: LocalRedisServers) -> None:
-    """An outage of Redis is no reason to restart the agent: its loops turn, and it says so."""
+def test_systemd_watchdog_is_notified_during_a_redis_outage(
+    cluster: Cluster, quorum: LocalRedisServers
+) -> None:
+    """A Redis outage is no reason to restart the agent."""
     with cluster.added("n", replace(cluster.settings, elections={"managed": 100})) as node:
-        manager = Manager(node.directory / "notify")
+        systemd = FakeSystemd(node.directory / "notify")
         node.environment |= {"NOTIFY_SOCKET": str(node.directory / "notify"), "WATCHDOG_USEC": "300000"}
         try:
             node.start()
@@ -277,9 +277,9 @@ def test_the_watchdog_is_fed_without_a_majority_too(cluster: Cluster, quorum: Lo
                 quorum.hang(index)
             until(lambda: all(node.problems().values()), "no instance answers")
             for _ in range(3):
-                manager.waits_for("WATCHDOG=1")
+                systemd.wait_for("WATCHDOG=1")
             assert node.run("status").code == 0
         finally:
             for index in range(3):
                 quorum.resume(index)
-            manager.close()
+            systemd.close()

@@ -1,4 +1,4 @@
-"""SIGHUP: the process takes its own place, with the term kept and every client answered."""
+"""On SIGHUP the agent re-executes itself, keeps its term and answers every client."""
 
 import os
 import signal
@@ -24,8 +24,8 @@ def begin_reload(node: Node) -> None:
     until(lambda: node.log().count("agent re-executes") > count, "the agent re-executes")
 
 
-def test_a_reload_keeps_the_term_and_never_refuses_a_client(cluster: Cluster) -> None:
-    """The process takes its own place: the same pid and term, and all who ask meanwhile are told yes."""
+def test_reload_keeps_pid_and_term_and_answers_every_client(cluster: Cluster) -> None:
+    """Clients that ask during the reload all learn that the node leads."""
     leader = cluster.settle()
     pid, term = leader.pid, term_of(leader)
     log_start = len(leader.log())
@@ -40,8 +40,8 @@ def test_a_reload_keeps_the_term_and_never_refuses_a_client(cluster: Cluster) ->
     assert "this node no longer leads" not in leader.log()[log_start:]
 
 
-def test_is_leader_during_a_reload_is_0(cluster: Cluster) -> None:
-    """The command that crontabs call waits until the new process knows that it goes on leading."""
+def test_is_leader_exits_0_during_a_reload(cluster: Cluster) -> None:
+    """The command waits until the new process has resumed the leadership."""
     leader = cluster.settle()
     starts = leader.log().count("agent starts")
     codes = []
@@ -53,8 +53,8 @@ def test_is_leader_during_a_reload_is_0(cluster: Cluster) -> None:
     assert set(codes) == {0}
 
 
-def test_a_tick_in_the_moment_of_a_reload_is_started(cluster: Cluster) -> None:
-    """Even by a call that has no patience: whether this node leads is not known before it has resumed."""
+def test_once_runs_its_job_during_a_reload(cluster: Cluster) -> None:
+    """Even `--wait 0s` waits until the new process knows whether it leads."""
     leader = cluster.settle()
     with cluster.alone(leader):
         begin_reload(leader)
@@ -62,8 +62,8 @@ def test_a_tick_in_the_moment_of_a_reload_is_started(cluster: Cluster) -> None:
     assert (ended.code, ended.complaint) == (0, "")
 
 
-def test_the_first_answer_after_a_crash_is_the_true_one(cluster: Cluster) -> None:
-    """An agent that is started again within its lease goes on leading, and does not deny it before."""
+def test_first_response_after_crash_reports_the_resumed_leadership(cluster: Cluster) -> None:
+    """The restarted agent does not deny its leadership while it is still resuming."""
     leader = cluster.settle()
     term = term_of(leader)
     with cluster.alone(leader):
@@ -73,8 +73,8 @@ def test_the_first_answer_after_a_crash_is_the_true_one(cluster: Cluster) -> Non
     assert (answer.leader, answer.term) == (True, term)
 
 
-def test_a_reload_takes_up_what_the_file_says_now(cluster: Cluster) -> None:
-    """A new election is there, and the old one goes on with its term."""
+def test_reload_adds_an_election_and_keeps_the_existing_term(cluster: Cluster) -> None:
+    """A second reload removes the election again."""
     leader = cluster.settle()
     term = term_of(leader)
     leader.configure(replace(cluster.settings, elections={"default": 100, "reports": 50}))
@@ -90,8 +90,8 @@ def test_a_reload_takes_up_what_the_file_says_now(cluster: Cluster) -> None:
     assert leader.run("is-leader", "reports").code == 2
 
 
-def test_a_reload_of_a_broken_configuration_changes_nothing(cluster: Cluster) -> None:
-    """The agent says what is wrong with the file, and goes on with what it had."""
+def test_reload_with_invalid_configuration_is_rejected(cluster: Cluster) -> None:
+    """The agent logs the error, and keeps its configuration and term."""
     leader = cluster.settle()
     pid, term = leader.pid, term_of(leader)
     leader.configure(replace(cluster.settings, lease="soon"))
@@ -107,29 +107,29 @@ def test_a_reload_of_a_broken_configuration_changes_nothing(cluster: Cluster) ->
     assert (leader.pid, term_of(leader)) == (pid, term)
 
 
-def test_two_reloads_at_once_do_not_end_the_agent() -> None:
-    """A second SIGHUP that comes while the process takes its own place is no signal to end."""
+def test_sighup_during_a_reload_causes_a_second_reload() -> None:
+    """The signal must not kill the new process before it has installed its handlers."""
     with quorum_of(1) as quorum, standalone_node(Settings(quorum.urls)) as node:
         node.start()
-        until(node.leads, "it leads")
+        until(node.leads, "the node leads")
         term = term_of(node)
         begin_reload(node)
         node.signal(signal.SIGHUP)
-        until(lambda: node.log().count("agent starts") == 3, "both were carried out")
-        until(node.leads, "it leads on")
+        until(lambda: node.log().count("agent starts") == 3, "both reloads are done")
+        until(node.leads, "the node still leads")
         assert term_of(node) == term
 
 
-def test_a_stop_that_comes_during_a_reload_is_carried_out(cluster: Cluster) -> None:
-    """SIGTERM while the process takes its own place waits for the new process, which hands over."""
+def test_sigterm_during_a_reload_stops_the_new_process(cluster: Cluster) -> None:
+    """The signal stays pending, and the new process hands over."""
     leader = cluster.settle()
     begin_reload(leader)
     assert leader.stop() == 0
     cluster.wait_for_leader(other_than=leader)
 
 
-def test_a_reload_that_is_asked_for_while_the_agent_starts_is_carried_out(cluster: Cluster) -> None:
-    """A SIGHUP between the first look at the file and the first answer: the file is read once more."""
+def test_sighup_during_startup_causes_a_reload(cluster: Cluster) -> None:
+    """The signal arrives while the agent first reads its configuration."""
     with cluster.added("d") as node:
         text, changed = node.config.read_text(), node.directory / "changed"
         changed.write_text(text)
@@ -140,11 +140,11 @@ def test_a_reload_that_is_asked_for_while_the_agent_starts_is_carried_out(cluste
             changed.replace(node.config)
             node.signal(signal.SIGHUP)
             pipe.write(text)
-        until(lambda: node.answers() and node.log().count("agent starts") == 2, "it was carried out")
+        until(lambda: node.answers() and node.log().count("agent starts") == 2, "the reload is done")
 
 
-def test_an_agent_whose_program_is_gone_says_how_to_go_on(cluster: Cluster, tmp_path: Path) -> None:
-    """As when the interpreter is replaced while it runs: it ends, and what it held may be resumed."""
+def test_reload_without_interpreter_exits_1_with_a_remedy(cluster: Cluster, tmp_path: Path) -> None:
+    """This happens if Python is replaced while the agent runs. The leadership remains resumable."""
     node = cluster.settle()
     assert node.stop() == 0
     python = tmp_path / "python"

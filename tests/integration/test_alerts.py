@@ -83,7 +83,7 @@ def metrics(node: Node) -> str:
     return send_request(str(node.socket), "/metrics", now_ns() + MINUTE_NS)[1].decode()
 
 
-def test_the_route_health_metrics_and_notifications_agree(cluster: Cluster, pager: Receiver) -> None:
+def test_problems_route_health_metrics_and_notifications_agree(cluster: Cluster, pager: Receiver) -> None:
     """Clearing a job ends its problem in all of them."""
     node, labels = start(cluster, "a"), '{election="default",leader_job="pay"}'
     run_job(node, "pay")
@@ -100,7 +100,7 @@ def test_the_route_health_metrics_and_notifications_agree(cluster: Cluster, page
     assert "pay" not in node.run("health").output
 
 
-def test_a_test_alert_prints_its_result(cluster: Cluster, pager: Receiver) -> None:
+def test_config_test_alert_reports_success_and_failure(cluster: Cluster, pager: Receiver) -> None:
     """It needs no leader."""
     node = cluster.add("a")
     node.start()
@@ -116,7 +116,9 @@ def test_a_test_alert_prints_its_result(cluster: Cluster, pager: Receiver) -> No
 
 
 @pytest.mark.slow
-def test_stopped_interrupted_and_stuck_runs(cluster: Cluster, pager: Receiver) -> None:
+def test_stopped_interrupted_and_stuck_runs_raise_and_resolve_alerts(
+    cluster: Cluster, pager: Receiver
+) -> None:
     """The stopped run was overtaken by a success."""
     leader = start(cluster)
     _, run = claim(leader, "slow")
@@ -137,7 +139,9 @@ def test_stopped_interrupted_and_stuck_runs(cluster: Cluster, pager: Receiver) -
 
 
 @pytest.mark.slow
-def test_a_server_that_is_down_and_settings_that_differ(cluster: Cluster, pager: Receiver) -> None:
+def test_server_outage_and_differing_settings_raise_and_resolve_alerts(
+    cluster: Cluster, pager: Receiver
+) -> None:
     """A leader without `on_trouble` silences nothing."""
     leader = start(cluster)
     cluster.quorum.kill(0)
@@ -153,7 +157,7 @@ def test_a_server_that_is_down_and_settings_that_differ(cluster: Cluster, pager:
 
 
 @pytest.mark.slow
-def test_no_leader_and_no_majority(cluster: Cluster, pager: Receiver) -> None:
+def test_missing_leader_and_lost_majority_raise_and_resolve_alerts(cluster: Cluster, pager: Receiver) -> None:
     """Without Redis, three of four nodes report."""
     start(cluster, "abcd", 12, reports_outages=True)
     for action, text in (("pause", "nobody leads default"), ("resume", "resolved: nobody leads")):
@@ -169,7 +173,7 @@ def test_no_leader_and_no_majority(cluster: Cluster, pager: Receiver) -> None:
 
 
 @pytest.mark.slow
-def test_an_undelivered_alert_survives_later_runs_a_reboot_and_a_new_machine(
+def test_undelivered_alert_survives_later_runs_reboot_and_node_replacement(
     cluster: Cluster, pager: Receiver
 ) -> None:
     """Once it is delivered, a restart does not repeat it. A corrupt file is reported."""
@@ -192,8 +196,8 @@ def test_an_undelivered_alert_survives_later_runs_a_reboot_and_a_new_machine(
 
 @pytest.mark.slow
 @pytest.mark.needs("git")
-def test_commands_work_against_a_released_agent(cluster: Cluster, tmp_path: Path) -> None:
-    """Health applies the rules itself."""
+def test_health_and_test_alert_handle_a_released_agent(cluster: Cluster, tmp_path: Path) -> None:
+    """`leader health` applies the problem rules itself."""
     node = cluster.add("a")
     current, node.program = node.program, install_release(tmp_path, "c08ba84").command
     node.start()
@@ -207,8 +211,8 @@ def test_commands_work_against_a_released_agent(cluster: Cluster, tmp_path: Path
 
 @pytest.mark.slow
 @needs_cron_cluster
-def test_problems_of_cron_and_crontabs(crons: CronCluster, pager: Receiver) -> None:
-    """A manual call on a follower is none."""
+def test_cron_and_crontab_problems_raise_and_resolve_alerts(crons: CronCluster, pager: Receiver) -> None:
+    """A manual call on a follower raises no alert."""
     crons.skip_to_minute(50)
     (follower,) = crons.others(start(crons))
     assert inventory_of(follower)["lines"][0]["predictable"]
@@ -232,8 +236,10 @@ def test_problems_of_cron_and_crontabs(crons: CronCluster, pager: Receiver) -> N
 
 @pytest.mark.slow
 @needs_cron_cluster
-def test_a_run_that_no_cron_calls_and_a_leader_that_must_stay(crons: CronCluster, pager: Receiver) -> None:
-    """Cron hangs on all nodes."""
+def test_hung_cron_on_all_nodes_raises_leader_and_missed_run_alerts(
+    crons: CronCluster, pager: Receiver
+) -> None:
+    """The leader keeps leading, because no node can replace it."""
     minute = crons.skip_to_minute(25)
     for node in crons.nodes.values():
         node.write_crontab(f"{minute % 60} * * * * root leader once hourly -- true\n")
@@ -252,7 +258,7 @@ def test_a_run_that_no_cron_calls_and_a_leader_that_must_stay(crons: CronCluster
 
 @pytest.mark.slow
 @needs_cron_cluster
-def test_a_line_that_may_not_have_run_is_one_event(crons: CronCluster, pager: Receiver) -> None:
+def test_possibly_missed_is_leader_line_is_notified_once(crons: CronCluster, pager: Receiver) -> None:
     """The leader dies just before an `is-leader` line is due."""
     minute = crons.skip_to_minute(30)
     for node in crons.nodes.values():
@@ -266,7 +272,7 @@ def test_a_line_that_may_not_have_run_is_one_event(crons: CronCluster, pager: Re
 
 @pytest.mark.slow
 @needs_cron_cluster
-def test_each_cron_restart_that_loses_a_run_is_an_event(crons: CronCluster, pager: Receiver) -> None:
+def test_each_cron_restart_that_loses_a_run_is_notified(crons: CronCluster, pager: Receiver) -> None:
     """Both happen within one term."""
     minute = crons.skip_to_minute(30)
     for node in crons.nodes.values():

@@ -1,4 +1,4 @@
-"""Directories that are full, damaged or read-only: nothing unsafe is done, nothing held is lost."""
+"""With full, corrupt or read-only directories, the agent stays safe and keeps its leaderships."""
 
 import signal
 import subprocess
@@ -33,71 +33,74 @@ main()
 """
 
 
-def put_on_a_bad_disk(monkeypatch: pytest.MonkeyPatch, node: Node) -> None:
-    """The agent's disk is full, or hangs, as long as there is a file that says so: see `spoil`."""
+def enable_disk_faults(monkeypatch: pytest.MonkeyPatch, node: Node) -> None:
+    """Make the agent's fsync fail or hang while the marker file of `inject_disk_fault` exists."""
     start = [sys.executable, "-c", ON_A_BAD_DISK, str(node.directory)]
     monkeypatch.setattr(node, "command", lambda *words: [*start, *words])
 
 
-def spoil(node: Node, how: str) -> Path:
-    """Let the node's disk be full, or hang, from now on; return what to remove to mend it."""
+def inject_disk_fault(node: Node, how: str) -> Path:
+    """Make the disk "full" or "hung", and return the marker file whose removal ends the fault."""
     obstacle = node.directory / how
     obstacle.touch()
     return obstacle
 
 
-def test_a_full_disk_keeps_a_node_from_claiming_and_not_from_running(
+def test_full_disk_prevents_election_until_space_is_freed(
     shared_tcp: LocalRedisServers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A term that is not on disk is not claimed (R9): one line says so; with room again, the node leads."""
+    """A term is claimed only once it is on disk (R9). The error is logged once."""
     settings = Settings(shared_tcp.urls, elections={"full": 100})
     with standalone_node(settings) as node:
-        put_on_a_bad_disk(monkeypatch, node)
-        obstacle = spoil(node, "full")
+        enable_disk_faults(monkeypatch, node)
+        obstacle = inject_disk_fault(node, "full")
         node.start()
-        until(lambda: "terms.json cannot be written" in node.log(), "the log says so")
-        always(lambda: not node.leads("full"), "it does not lead", LEASE_S)
+        until(lambda: "terms.json cannot be written" in node.log(), "the error is logged")
+        always(lambda: not node.leads("full"), "the node does not lead", LEASE_S)
         assert node.run("is-leader", "full").code == 1
         told = [line for line in node.log().splitlines() if "cannot be written" in line]
         assert len(told) == 1
         assert "No space left on device" in told[0]
         assert "free up space" in told[0]
         obstacle.unlink()
-        until(lambda: node.leads("full"), "it leads")
+        until(lambda: node.leads("full"), "the node leads")
 
 
-def test_a_disk_that_fills_up_does_not_end_a_leadership(
+def test_full_disk_does_not_end_an_existing_leadership(
     shared_tcp: LocalRedisServers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """What is held goes on being renewed; only new claims need the disk."""
+    """Only new claims need the disk; renewals do not."""
     with standalone_node(Settings(shared_tcp.urls, elections={"filling": 100})) as node:
-        put_on_a_bad_disk(monkeypatch, node)
+        enable_disk_faults(monkeypatch, node)
         node.start()
-        until(lambda: node.leads("filling"), "it leads")
+        until(lambda: node.leads("filling"), "the node leads")
         term = term_of(node, "filling")
-        spoil(node, "full")
-        always(lambda: node.leads("filling"), "it leads", LEASE_S * 1.5)
+        inject_disk_fault(node, "full")
+        always(lambda: node.leads("filling"), "the node leads", LEASE_S * 1.5)
         assert term_of(node, "filling") == term
 
 
-def test_a_hung_disk_keeps_a_node_from_claiming_and_from_nothing_else(
+def test_hung_disk_prevents_election_but_not_api_reload_or_stop(
     shared_tcp: LocalRedisServers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A write that never ends holds up neither the answers, nor a reload, nor the end of the agent."""
+    """The write of the term never returns."""
     with standalone_node(Settings(shared_tcp.urls, elections={"hung": 100})) as node:
-        put_on_a_bad_disk(monkeypatch, node)
-        spoil(node, "hung")
+        enable_disk_faults(monkeypatch, node)
+        inject_disk_fault(node, "hung")
         node.start()
-        until(lambda: "the state directory cannot be written" in node.reason("hung"), "status says so")
+        until(
+            lambda: "the state directory cannot be written" in node.reason("hung"),
+            "the status shows the problem",
+        )
         assert node.run("is-leader", "hung").code == 1
         node.signal(signal.SIGHUP)
-        until(lambda: node.log().count("agent starts") == 2, "it takes its own place")
-        until(node.answers, "it answers")
+        until(lambda: node.log().count("agent starts") == 2, "the agent reloads")
+        until(node.answers, "the agent responds")
         assert node.stop() == 0
 
 
-def test_a_damaged_file_of_terms_is_78_and_stays_as_it_is(shared_tcp: LocalRedisServers) -> None:
-    """The highest terms are not guessed: the sentence says what to do, and nothing is overwritten."""
+def test_corrupt_terms_file_exits_78_and_is_not_overwritten(shared_tcp: LocalRedisServers) -> None:
+    """The agent does not guess the highest terms, and the error names a remedy."""
     with standalone_node(Settings(shared_tcp.urls)) as node:
         for text in ("{", "[]", '{"test": {"default": "many"}}', '{"test": 3}', '{"test": {"default": -1}}'):
             node.state.mkdir(exist_ok=True)
@@ -109,8 +112,8 @@ def test_a_damaged_file_of_terms_is_78_and_stays_as_it_is(shared_tcp: LocalRedis
 
 
 @pytest.mark.needs("root", "unshare", "mount")
-def test_a_read_only_state_directory_is_one_sentence(shared_tcp: LocalRedisServers) -> None:
-    """The agent cannot lock it, so it does not start, and says so."""
+def test_read_only_state_directory_fails_with_one_error_line(shared_tcp: LocalRedisServers) -> None:
+    """The agent cannot lock the directory, so it does not start."""
     with standalone_node(Settings(shared_tcp.urls)) as node:
         node.state.mkdir()
         script = 'mount --bind "$1" "$1" && mount -o remount,ro,bind "$1" && shift && exec "$@"'
@@ -130,8 +133,8 @@ def test_a_read_only_state_directory_is_one_sentence(shared_tcp: LocalRedisServe
 
 
 @pytest.mark.needs("root", "unshare", "mount")
-def test_a_full_file_system_of_the_state_directory_is_told(shared_tcp: LocalRedisServers) -> None:
-    """As above, with a real file system that is full: the agent runs, answers, and does not claim."""
+def test_full_state_file_system_is_logged_and_prevents_election(shared_tcp: LocalRedisServers) -> None:
+    """A real file system is full. The agent runs and responds."""
     with standalone_node(Settings(shared_tcp.urls, elections={"tiny": 100})) as node:
         node.state.mkdir()
         script = (
@@ -147,16 +150,16 @@ def test_a_full_file_system_of_the_state_directory_is_told(shared_tcp: LocalRedi
                 stderr=log,
                 process_group=node._group.id,
             )
-        until(lambda: "No space left on device" in node.log(), "the log says so")
+        until(lambda: "No space left on device" in node.log(), "the error is logged")
         assert node.run("is-leader", "tiny").code == 1
         assert node.stop() == 0
 
 
-def test_a_runtime_directory_that_fills_up_ends_nothing(shared_tcp: LocalRedisServers) -> None:
-    """The file of holders cannot be written: no resume after a restart, and the leadership goes on."""
+def test_unwritable_holders_file_does_not_end_the_leadership(shared_tcp: LocalRedisServers) -> None:
+    """It only prevents resuming after a restart."""
     with standalone_node(Settings(shared_tcp.urls, elections={"runtime": 100})) as node:
         (node.directory / "holders.new").mkdir()
         node.start()
-        until(lambda: node.leads("runtime"), "it leads")
+        until(lambda: node.leads("runtime"), "the node leads")
         node.tells("the holders file cannot be written")
-        always(lambda: node.leads("runtime"), "it leads", LEASE_S)
+        always(lambda: node.leads("runtime"), "the node leads", LEASE_S)

@@ -1,4 +1,4 @@
-"""What people get wrong: one sentence with the remedy, and the right exit code.
+"""User mistakes produce the right exit code and a one-line error with a remedy.
 
 The agent goes on wherever it safely can.
 """
@@ -56,8 +56,8 @@ URLS = ("redis://10.0.0.1:6379", "redis://10.0.0.2:6379", "redis://10.0.0.3:6379
         "no TOML",
     ],
 )
-def test_a_configuration_that_breaks_a_rule_is_78_with_one_sentence(settings: Settings, words: str) -> None:
-    """The sentence names file, key, value and rule; the agent does not start, and leaves nothing."""
+def test_invalid_configuration_exits_78_with_one_error_line(settings: Settings, words: str) -> None:
+    """The agent and `config check` print the same line, and the agent leaves no socket."""
     with standalone_node(settings) as node:
         ended = node.run_agent()
         assert ended.code == BAD_CONFIGURATION
@@ -68,7 +68,7 @@ def test_a_configuration_that_breaks_a_rule_is_78_with_one_sentence(settings: Se
         assert (checked.code, only_error_line(checked)) == (BAD_CONFIGURATION, only_error_line(ended))
 
 
-def test_a_server_behind_two_names_is_78_at_the_start() -> None:
+def test_server_listed_under_two_addresses_exits_78() -> None:
     """The agent identifies a server by its process, and the error names both addresses."""
     # The servers are not shared, because other tests leave a lease on those.
     with quorum_of(2, transport="tcp") as quorum, wall(quorum.urls[:1]) as proxies:
@@ -86,10 +86,10 @@ def test_a_server_behind_two_names_is_78_at_the_start() -> None:
 
 
 @pytest.mark.parametrize("difference", ["lease", "list"])
-def test_a_node_with_another_configuration_is_refused_by_name_and_disturbs_nobody(
+def test_node_with_different_quorum_settings_cannot_lead_and_says_why(
     pair: Cluster, shared_tcp: LocalRedisServers, difference: str
 ) -> None:
-    """Another lease, or another list: the node does not claim, and says whose configuration is in force.
+    """With another lease or server list, it names the node whose settings apply, and disturbs no leader.
 
     Source: symfony docs#8847: nodes with different lists of servers, and nothing noticed.
     """
@@ -104,12 +104,12 @@ def test_a_node_with_another_configuration_is_refused_by_name_and_disturbs_nobod
         odd.start()
         reason = until(
             lambda: odd.reason() if "different server list, lease or generation" in odd.reason() else "",
-            "it is told",
+            "the status shows the reason",
         )
         assert f"written by node {leader.name}: give all nodes the same [quorum]" in reason
         assert "`leader quorum`" in reason
         until(lambda: reason in " ".join(odd.run("status", "default").output.split()), "the status shows it")
-        always(lambda: not odd.leads(), "it does not lead", LEASE_S * 2)
+        always(lambda: not odd.leads(), "the node does not lead", LEASE_S * 2)
         assert odd.run("is-leader").code == 1
         (told,) = [line for line in odd.log().splitlines() if "this node cannot become leader" in line]
         assert f"has a different server list, lease or generation, written by node {leader.name}" in told
@@ -128,7 +128,7 @@ def test_a_node_with_another_configuration_is_refused_by_name_and_disturbs_nobod
 # Sockets, elections, commands.
 
 
-def test_an_unknown_election_is_2_and_names_those_that_exist(pair: Cluster) -> None:
+def test_unknown_election_exits_2_and_lists_existing_elections(pair: Cluster) -> None:
     """A typo in a crontab must not look like "another node leads"."""
     node = pair.settle()
     for command in ("is-leader", "status", "wait"):
@@ -137,8 +137,8 @@ def test_an_unknown_election_is_2_and_names_those_that_exist(pair: Cluster) -> N
         assert "there is: default" in only_error_line(ended)
 
 
-def test_a_socket_without_an_agent_is_3(pair: Cluster) -> None:
-    """There is none, or none any more: unknown is not "no"."""
+def test_is_leader_exits_3_without_an_agent(pair: Cluster) -> None:
+    """An unknown result differs from "not the leader"."""
     node = pair.settle()
     for path in (
         node.directory / "nowhere.sock",
@@ -151,8 +151,8 @@ def test_a_socket_without_an_agent_is_3(pair: Cluster) -> None:
 
 
 @pytest.mark.parametrize("command", [("is-leader",), ("status",), ("wait", "--timeout", "1s")])
-def test_a_socket_path_that_is_too_long_is_told(command: Sequence[str]) -> None:
-    """The kernel takes 107 bytes; the sentence says so, and the code is not 0 or 1."""
+def test_client_reports_overlong_socket_path(command: Sequence[str]) -> None:
+    """The kernel's limit is 107 bytes. The exit code is neither 0 nor 1."""
     with standalone_node(Settings(URLS)) as node:
         path = node.directory / ("x" * 120)
         ended = node.run(*command, "--socket", str(path))
@@ -160,8 +160,8 @@ def test_a_socket_path_that_is_too_long_is_told(command: Sequence[str]) -> None:
         assert "107" in only_error_line(ended)
 
 
-def test_an_agent_with_a_socket_path_that_is_too_long_is_78() -> None:
-    """It says how long it may be, and how to name another."""
+def test_agent_exits_78_on_overlong_socket_path() -> None:
+    """The error names the limit."""
     with standalone_node(Settings(URLS)) as node:
         node.environment["LEADER_SOCKET"] = str(node.directory / ("x" * 120))
         ended = node.run_agent()
@@ -169,8 +169,8 @@ def test_an_agent_with_a_socket_path_that_is_too_long_is_78() -> None:
     assert "107" in only_error_line(ended)
 
 
-def test_an_agent_does_not_replace_a_file_that_is_no_socket() -> None:
-    """Whatever stands at its place may be of value."""
+def test_agent_does_not_replace_a_regular_file_at_its_socket_path() -> None:
+    """The file may be valuable."""
     with standalone_node(Settings(URLS)) as node:
         node.socket.write_text("precious")
         ended = node.run_agent()
@@ -180,22 +180,22 @@ def test_an_agent_does_not_replace_a_file_that_is_no_socket() -> None:
 
 
 @pytest.mark.needs("root")
-def test_a_socket_that_one_may_not_open_is_3(pair: Cluster) -> None:
-    """The user may not search its directory: the sentence says what to widen, and the answer is not "no"."""
+def test_is_leader_exits_3_without_permission_for_the_socket(pair: Cluster) -> None:
+    """The user may not search the socket's directory, which must not look like "not the leader"."""
     node = pair.settle()
     node.directory.parent.chmod(0o755)
     node.directory.chmod(0o700)
     try:
-        assert asked_by_nobody(node).returncode == UNKNOWN
-        assert "this user may not open" in asked_by_nobody(node).stderr
+        assert run_is_leader_as_nobody(node).returncode == UNKNOWN
+        assert "this user may not open" in run_is_leader_as_nobody(node).stderr
     finally:
         node.directory.chmod(0o755)
-    assert asked_by_nobody(node).returncode == 0
+    assert run_is_leader_as_nobody(node).returncode == 0
 
 
-def asked_by_nobody(node: Node) -> "subprocess.CompletedProcess[str]":
-    """`is-leader`, asked by the user who may do the least."""
-    # loaded before it becomes that user, for the interpreter may stand where only root may read
+def run_is_leader_as_nobody(node: Node) -> "subprocess.CompletedProcess[str]":
+    """Run `is-leader` as the user nobody."""
+    # Import before dropping privileges, because only root may be able to read the interpreter's files.
     ask = "import sys; from leader.fastpath import is_leader; sys.exit(is_leader(sys.argv[1:]))"
     drop = "import os; os.setgid(65534); os.setgroups([]); os.setuid(65534);"
     return subprocess.run(

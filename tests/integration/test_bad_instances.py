@@ -1,4 +1,4 @@
-"""Instances that cannot vote: status and log say why, with the remedy; the agent leads with the others."""
+"""Status and log explain why a Redis server cannot vote, and the agent leads with the others."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -15,7 +15,7 @@ pytestmark = pytest.mark.xdist_group("bad-instances")
 
 
 def problem_of(node: Node, index: int) -> str:
-    """What is wrong with one instance, once the agent has noticed; it leads with the other two meanwhile."""
+    """Wait for a server's problem and return it, checking that the node leads with the other two."""
 
     def named() -> str:
         said: str = list(node.problems().values())[index]
@@ -30,74 +30,74 @@ def problem_of(node: Node, index: int) -> str:
 
 
 @contextmanager
-def with_third(quorum: LocalRedisServers, url: str, more: str = "") -> Iterator[Node]:
-    """A node whose third instance is another one."""
+def node_with_third_server(quorum: LocalRedisServers, url: str, more: str = "") -> Iterator[Node]:
+    """Run a node on two servers of the quorum and the server at `url`."""
     with standalone_node(Settings([*quorum.urls[:2], url], more=more)) as node:
         node.start()
         yield node
 
 
 @pytest.fixture(scope="module")
-def twins() -> Iterator[LocalRedisServers]:
-    """Three more servers, whose data no other test uses."""
+def module_servers() -> Iterator[LocalRedisServers]:
+    """Run three servers for this module alone."""
     with quorum_of(3, transport="tcp") as servers:
         yield servers
 
 
 @pytest.fixture
-def two_good(twins: LocalRedisServers) -> LocalRedisServers:
-    """Two servers that are as new, and a third one to be spoilt."""
+def two_good(module_servers: LocalRedisServers) -> LocalRedisServers:
+    """Return the servers, emptied. Tests use two of them as the healthy majority."""
     for index in range(3):
-        twins.flush(index)
-    return twins
+        module_servers.flush(index)
+    return module_servers
 
 
 @contextmanager
-def spoilt(*options: str) -> Iterator[LocalRedisServers]:
-    """One server with these options."""
+def server_with_options(*options: str) -> Iterator[LocalRedisServers]:
+    """Run one server with these options."""
     with quorum_of(1, transport="tcp", options=options) as server:
         yield server
 
 
-def test_a_replica_does_not_vote(two_good: LocalRedisServers) -> None:
-    """A writable one would answer OK to every write."""
-    with spoilt("--replica-read-only", "no") as server:
+def test_replica_cannot_vote(two_good: LocalRedisServers) -> None:
+    """A writable replica would accept every write."""
+    with server_with_options("--replica-read-only", "no") as server:
         host, port = two_good.urls[2].removeprefix("redis://").removesuffix("/0").split(":")
         assert server.execute(0, "REPLICAOF", host, port).startswith(b"+OK")
-        with with_third(two_good, server.urls[0]) as node:
+        with node_with_third_server(two_good, server.urls[0]) as node:
             problem = problem_of(node, 2)
     assert "is a replica, so it cannot vote" in problem
     assert "REPLICAOF NO ONE" in problem
 
 
-def test_a_cluster_node_does_not_vote(two_good: LocalRedisServers) -> None:
-    """It forgets writes at a fail-over."""
+def test_redis_cluster_node_cannot_vote(two_good: LocalRedisServers) -> None:
+    """It can lose writes in a failover."""
     bus = free_port()  # by default it is 10,000 above the server's own port, which may be too high
-    with spoilt("--cluster-enabled", "yes", "--cluster-port", str(bus)) as server:
+    with server_with_options("--cluster-enabled", "yes", "--cluster-port", str(bus)) as server:
         slots = [str(slot) for slot in range(16_384)]
         assert server.execute(0, "CLUSTER", "ADDSLOTS", *slots).startswith(b"+OK")
-        with with_third(two_good, server.urls[0]) as node:
+        with node_with_third_server(two_good, server.urls[0]) as node:
             problem = problem_of(node, 2)
     assert "is a node of a Redis Cluster" in problem
     assert "list an independent server instead" in problem
 
 
-def test_an_instance_that_evicts_leases_does_not_vote(two_good: LocalRedisServers) -> None:
-    """With a limit and allkeys-*, nothing survives; the sentence names policy and cure, and that works."""
+def test_server_with_allkeys_eviction_cannot_vote_until_reconfigured(two_good: LocalRedisServers) -> None:
+    """The message names the policy and a remedy, which works."""
     options = ("--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru")
-    with spoilt(*options) as server, with_third(two_good, server.urls[0]) as node:
+    with server_with_options(*options) as server, node_with_third_server(two_good, server.urls[0]) as node:
         problem = problem_of(node, 2)
         assert "maxmemory-policy allkeys-lru" in problem
         assert "set maxmemory-policy noeviction" in problem
         assert server.execute(0, "CONFIG", "SET", "maxmemory-policy", "noeviction").startswith(b"+OK")
-        until(lambda: not any(node.problems().values()), "it votes again")
+        until(lambda: not any(node.problems().values()), "the server votes again")
 
 
-def test_a_wrong_password_is_told_without_the_password(two_good: LocalRedisServers) -> None:
-    """The instance refuses it; neither the log nor status shows it."""
-    with spoilt("--requirepass", "right") as server:
+def test_wrong_password_is_reported_without_revealing_it(two_good: LocalRedisServers) -> None:
+    """Neither the log nor the status contains the password."""
+    with server_with_options("--requirepass", "right") as server:
         url = server.urls[0].replace("redis://", "redis://:hunter2@")
-        with with_third(two_good, url) as node:
+        with node_with_third_server(two_good, url) as node:
             problem = problem_of(node, 2)
             assert "hunter2" not in node.log()
             assert "hunter2" not in node.run("status", "--json").output
@@ -105,30 +105,33 @@ def test_a_wrong_password_is_told_without_the_password(two_good: LocalRedisServe
     assert "correct username and password_file" in problem
 
 
-def test_a_missing_password_is_told(two_good: LocalRedisServers) -> None:
-    """The instance wants one, and the configuration has none."""
-    with spoilt("--requirepass", "right") as server, with_third(two_good, server.urls[0]) as node:
+def test_missing_password_is_reported(two_good: LocalRedisServers) -> None:
+    """The server requires one, and the configuration has none."""
+    with (
+        server_with_options("--requirepass", "right") as server,
+        node_with_third_server(two_good, server.urls[0]) as node,
+    ):
         assert "requires a password; set password_file" in problem_of(node, 2)
 
 
-def test_a_missing_right_is_told_with_the_line_that_grants_it(two_good: LocalRedisServers) -> None:
-    """An ACL user that may do all but one command: the sentence says which, and what to type."""
-    with spoilt() as server:
+def test_missing_acl_permission_is_reported_with_the_command_to_grant_it(two_good: LocalRedisServers) -> None:
+    """The user may run all commands but one."""
+    with server_with_options() as server:
         rights = ["resetkeys", "~leader:*", "resetchannels", "&leader:*", "+@all", "-hset"]
         assert server.execute(0, "ACL", "SETUSER", "agent", "on", ">pw", *rights).startswith(b"+OK")
         url = server.urls[0].replace("redis://", "redis://agent:pw@")
-        with with_third(two_good, url) as node:
+        with node_with_third_server(two_good, url) as node:
             problem = problem_of(node, 2)
             assert "does not let user agent run HSET" in problem
             assert "ACL SETUSER agent +hset" in problem
             assert server.execute(0, "ACL", "SETUSER", "agent", "+hset").startswith(b"+OK")
-            until(lambda: not any(node.problems().values()), "it votes")
+            until(lambda: not any(node.problems().values()), "the server votes")
 
 
-def test_a_key_that_another_program_uses_is_told_by_name(two_good: LocalRedisServers) -> None:
-    """The instance does not vote, and nothing foreign is overwritten."""
+def test_key_of_another_program_is_reported_and_not_overwritten(two_good: LocalRedisServers) -> None:
+    """That server cannot vote."""
     two_good.execute(2, "SET", "leader:test:election:default", "mine")
-    with with_third(two_good, two_good.urls[2]) as node:
+    with node_with_third_server(two_good, two_good.urls[2]) as node:
         problem = problem_of(node, 2)
     assert "DEL leader:test:election:default" in problem
     assert two_good.execute(2, "GET", "leader:test:election:default").endswith(b"mine\r\n")

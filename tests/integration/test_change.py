@@ -1,4 +1,4 @@
-"""The quorum changes while it runs: the manual's procedure, on real servers and agents, step by step."""
+"""The manual's procedure for changing the quorum of a running cluster, on real servers and agents."""
 
 import signal
 import time
@@ -17,26 +17,26 @@ pytestmark = pytest.mark.xdist_group("change")
 LEASE = "1s"
 
 
-def begin(settings: Settings, urls: Sequence[str], lease: str = LEASE) -> Settings:
-    """The step that begins a change to these instances and this lease."""
+def first_step(settings: Settings, urls: Sequence[str], lease: str = LEASE) -> Settings:
+    """Return the settings that begin a change to these servers and this lease."""
     return Settings(urls, lease, generation=settings.generation + 1, previous=settings)
 
 
-def end(settings: Settings) -> Settings:
-    """The step that ends the change."""
+def last_step(settings: Settings) -> Settings:
+    """Return the settings that complete the change."""
     return replace(settings, generation=settings.generation + 1, previous=None)
 
 
 @pytest.fixture(scope="module")
 def servers() -> Iterator[LocalRedisServers]:
-    """Seven servers; a quorum is some of them."""
+    """Run seven servers, of which each quorum uses some."""
     with quorum_of(7, transport="tcp") as servers:
         yield servers
 
 
 @pytest.fixture
 def first(servers: LocalRedisServers) -> Settings:
-    """The list before any change."""
+    """Empty the servers, and return the settings before any change."""
     servers.start()
     for index in range(7):
         servers.execute(index, "FLUSHALL")
@@ -45,14 +45,14 @@ def first(servers: LocalRedisServers) -> Settings:
 
 @pytest.fixture
 def cluster(first: Settings) -> Iterator[Cluster]:
-    """Three agents that run it, and one that leads."""
+    """Run three agents with the initial settings, one of which leads."""
     with short_directory() as directory, Cluster(directory, first) as cluster:
         cluster.settle()
         yield cluster
 
 
-def take(cluster: Cluster, step: Settings, watch: LeaderMonitor) -> None:
-    """Bring every node to this step, one after the other."""
+def apply_step(cluster: Cluster, step: Settings, watch: LeaderMonitor) -> None:
+    """Reload every node with these settings, one after the other."""
     for node in cluster.nodes.values():
         node.configure(step)
         watch.hands_over(node)
@@ -61,8 +61,8 @@ def take(cluster: Cluster, step: Settings, watch: LeaderMonitor) -> None:
         cluster.wait_for_leader()
 
 
-def told(cluster: Cluster) -> str:
-    """What `leader quorum` says at last, once nothing but time is in the way of the next step."""
+def wait_for_quorum_verdict(cluster: Cluster) -> str:
+    """Return the last line of `leader quorum`, once at most a waiting period blocks the next step."""
     node = next(iter(cluster.nodes.values()))
 
     def last_line() -> str | None:
@@ -73,22 +73,25 @@ def told(cluster: Cluster) -> str:
     return until(last_line, "a leader has renewed, and every node runs the step")
 
 
-def test_three_instances_become_five_and_a_dead_one_is_replaced(
+@pytest.mark.timeout(180)  # twelve reloads in a row, each with a full interpreter start
+def test_quorum_grows_to_five_servers_and_replaces_a_dead_one(
     cluster: Cluster, servers: LocalRedisServers, first: Settings, figures: Callable[[str], None]
 ) -> None:
-    """Never two leaders, and somebody leads again within a lease after each node."""
-    five = begin(first, servers.urls[:5])
+    """There are never two leaders, and there is a leader again after each node's reload."""
+    five = first_step(first, servers.urls[:5])
     with LeaderMonitor(cluster.nodes.values()) as watch:
-        take(cluster, five, watch)
-        assert "generation 3 may not begin yet: node c has run generation 2 for" in told(cluster)
-        take(cluster, end(five), watch)
-        assert told(cluster) == "generation 4 may begin"
+        apply_step(cluster, five, watch)
+        assert "generation 3 may not begin yet: node c has run generation 2 for" in wait_for_quorum_verdict(
+            cluster
+        )
+        apply_step(cluster, last_step(five), watch)
+        assert wait_for_quorum_verdict(cluster) == "generation 4 may begin"
         servers.kill(0)
-        replaced = begin(end(five), servers.urls[1:6])
-        take(cluster, replaced, watch)
-        told(cluster)
-        take(cluster, end(replaced), watch)
-        assert told(cluster) == "generation 6 may begin"
+        replaced = first_step(last_step(five), servers.urls[1:6])
+        apply_step(cluster, replaced, watch)
+        wait_for_quorum_verdict(cluster)
+        apply_step(cluster, last_step(replaced), watch)
+        assert wait_for_quorum_verdict(cluster) == "generation 6 may begin"
         leader = cluster.wait_for_leader()
         until(lambda: leader.status()["tolerates"] == 2, "the reloaded leader has reached all five servers")
         status = leader.status()
@@ -96,21 +99,21 @@ def test_three_instances_become_five_and_a_dead_one_is_replaced(
     figures(f"the longest time without a leader over 12 reloads: {watch.longest_gap_ns() / 1e6:.0f} ms")
 
 
-def told_at(node: Node, words: str) -> datetime:
-    """When its log last said this."""
+def last_logged_at(node: Node, words: str) -> datetime:
+    """Return when the node last logged this text."""
     return max(datetime.fromisoformat(line.split()[0]) for line in node.log().splitlines() if words in line)
 
 
 @pytest.mark.parametrize("apart_leases", [0, 1.3])
-def test_the_leader_leads_on_until_another_node_can(
+def test_leader_delays_its_quorum_reload_until_a_successor_is_ready(
     cluster: Cluster,
     servers: LocalRedisServers,
     first: Settings,
     figures: Callable[[str], None],
     apart_leases: float,
 ) -> None:
-    """Whatever the order and pace of the reloads: who follows has watched the new instances for a lease."""
-    five = begin(first, servers.urls[:5])
+    """At any pace of reloads, the successor has first observed the new servers for one lease."""
+    five = first_step(first, servers.urls[:5])
     leader = cluster.settle()
     others = cluster.others(leader)
     with LeaderMonitor(cluster.nodes.values()) as watch:
@@ -119,26 +122,29 @@ def test_the_leader_leads_on_until_another_node_can(
             watch.hands_over(node)
             node.signal(signal.SIGHUP)
             time.sleep(apart_leases)
-        until(lambda: all(node.status()["generation"] == 2 for node in cluster.nodes.values()), "all run it")
+        until(
+            lambda: all(node.status()["generation"] == 2 for node in cluster.nodes.values()),
+            "all nodes run the new generation",
+        )
         cluster.wait_for_leader()
     nodes = cluster.nodes.values()
-    last = max(told_at(node, "agent re-executes") for node in nodes)  # of whoever led by then
-    assert last - min(told_at(node, "agent starts") for node in nodes) >= timedelta(seconds=1)
+    last = max(last_logged_at(node, "agent re-executes") for node in nodes)  # of whoever led by then
+    assert last - min(last_logged_at(node, "agent starts") for node in nodes) >= timedelta(seconds=1)
     figures(f"without a leader for {watch.longest_gap_ns() / 1e6:.0f} ms")
 
 
-def test_all_move_to_new_hosts_with_another_lease(
+def test_quorum_moves_to_new_servers_with_a_different_lease(
     cluster: Cluster, servers: LocalRedisServers, first: Settings
 ) -> None:
-    """Both lists vote meanwhile; the shorter lease is counted on; then the old hosts may go."""
-    moved = begin(first, servers.urls[3:6], "2s")
+    """During the change both lists vote and the shorter lease applies. Then the old servers can go."""
+    moved = first_step(first, servers.urls[3:6], "2s")
     with LeaderMonitor(cluster.nodes.values()) as watch:
-        take(cluster, moved, watch)
+        apply_step(cluster, moved, watch)
         status = cluster.wait_for_leader().status()
         assert (len(status["instances"]), status["lease_ms"], status["generation"]) == (6, 1000, 2)
         assert "lease 1s to 2s" in status["changes"]
-        told(cluster)
-        take(cluster, end(moved), watch)
+        wait_for_quorum_verdict(cluster)
+        apply_step(cluster, last_step(moved), watch)
         for index in range(3):
             servers.kill(index)
         leader = cluster.wait_for_leader()
@@ -147,20 +153,22 @@ def test_all_move_to_new_hosts_with_another_lease(
         assert (len(status["instances"]), status["lease_ms"]) == (3, 2000)
 
 
-def test_a_node_that_missed_both_steps_is_refused_by_name(cluster: Cluster, first: Settings) -> None:
-    """It says what is wrong; it neither leads nor keeps the others from leading."""
+def test_node_that_missed_a_quorum_change_is_refused_and_named(cluster: Cluster, first: Settings) -> None:
+    """It reports why it cannot lead, and does not disturb the leader."""
     late = cluster.nodes["c"]
     late.stop()
     cluster.remove(late)
-    lease = begin(first, first.urls, "2s")
+    lease = first_step(first, first.urls, "2s")
     with LeaderMonitor(cluster.nodes.values()) as watch:
-        take(cluster, lease, watch)
-        told(cluster)
-        take(cluster, end(lease), watch)
+        apply_step(cluster, lease, watch)
+        wait_for_quorum_verdict(cluster)
+        apply_step(cluster, last_step(lease), watch)
         leader = cluster.wait_for_leader()
         with cluster.added("c", first) as node:
             node.start()
-            until(lambda: "different server list, lease or generation" in node.reason(), "it is refused")
+            until(
+                lambda: "different server list, lease or generation" in node.reason(), "the node is refused"
+            )
             line = leader.run("quorum", "--config", str(leader.config)).output.splitlines()[-1]
             assert line.startswith("generation 4 may not begin yet: node c runs generation 1")
             assert leader.leads()

@@ -1,4 +1,4 @@
-"""`leader wait`, `leader quorum` and `leader --version`, as a user of a running cluster has them."""
+"""`leader wait`, `leader quorum` and `leader --version` against a running cluster."""
 
 from dataclasses import replace
 
@@ -13,14 +13,14 @@ pytestmark = pytest.mark.xdist_group("commands")
 REACHED, TIMED_OUT, REFUSED, NO_ANSWER = 0, 1, 1, 3
 
 
-def test_the_version_is_the_packages(pair: Cluster) -> None:
+def test_version_prints_the_package_version(pair: Cluster) -> None:
     """One line, for bug reports."""
     asked = pair.settle().run("--version")
     assert (asked.code, asked.output) == (0, f"leader {__version__}\n")
 
 
-def test_wait_tells_by_its_exit_code_what_was_reached(pair: Cluster) -> None:
-    """This node leads, some node leads, the time is over: a script can tell, and nothing is said."""
+def test_wait_reports_its_result_by_exit_code_only(pair: Cluster) -> None:
+    """The cases are: this node leads, the wait times out, and any node leads."""
     leader = pair.settle()
     (follower,) = pair.others(leader)
     for node, options, code in (
@@ -32,8 +32,8 @@ def test_wait_tells_by_its_exit_code_what_was_reached(pair: Cluster) -> None:
         assert (asked.code, asked.output, asked.complaint) == (code, "", "")
 
 
-def test_wait_keeps_trying_while_there_is_no_agent_and_says_that_there_was_none(pair: Cluster) -> None:
-    """An agent that is being restarted is waited for; one that never comes is no "does not lead"."""
+def test_wait_exits_3_if_no_agent_appears_before_the_timeout(pair: Cluster) -> None:
+    """It keeps retrying, since the agent may be restarting. A missing agent is not "does not lead"."""
     (follower,) = pair.others(pair.settle())
     follower.stop()
     try:
@@ -44,10 +44,10 @@ def test_wait_keeps_trying_while_there_is_no_agent_and_says_that_there_was_none(
         follower.start()
 
 
-def test_quorum_shows_what_each_instance_keeps_and_who_is_registered(
+def test_quorum_lists_server_generations_and_registered_nodes(
     pair: Cluster, shared_tcp: LocalRedisServers
 ) -> None:
-    """Asked directly, so that it works where no agent runs."""
+    """It queries the servers directly, so it also works without an agent."""
     leader = pair.settle()
     asked = leader.run("quorum", "--config", str(leader.config))
     first, *lines, last = asked.output.splitlines()
@@ -65,8 +65,8 @@ def test_quorum_shows_what_each_instance_keeps_and_who_is_registered(
     ]
 
 
-def test_quorum_tells_of_an_instance_that_is_away_in_one_sentence(pair: Cluster) -> None:
-    """It names it once, and says what to do; no step may begin then."""
+def test_quorum_reports_an_unreachable_server_in_one_line(pair: Cluster) -> None:
+    """The line has a remedy, and the next generation may not begin."""
     leader = pair.settle()
     lonely = pair.directory / "lonely.toml"
     lonely.write_text(replace(pair.settings, urls=["redis://127.0.0.1:1/0"]).text("x"))
@@ -82,8 +82,8 @@ def test_quorum_tells_of_an_instance_that_is_away_in_one_sentence(pair: Cluster)
     )
 
 
-def test_a_purge_is_refused_while_agents_run(pair: Cluster) -> None:
-    """It would take the lease from under a leader: the sentence names who still runs."""
+def test_purge_is_refused_while_agents_run(pair: Cluster) -> None:
+    """It would delete a leader's lease. The error names the running agents."""
     leader = pair.settle()
     asked = leader.run("quorum", "--purge", "--config", str(leader.config))
     assert asked.code == REFUSED
@@ -91,10 +91,8 @@ def test_a_purge_is_refused_while_agents_run(pair: Cluster) -> None:
     assert leader.leads()
 
 
-def test_another_lease_takes_effect_by_stop_purge_change_and_start(
-    pair: Cluster, shared_tcp: LocalRedisServers
-) -> None:
-    """The manual's way for who can be without a leader meanwhile, word by word."""
+def test_lease_can_be_changed_by_stop_purge_and_restart(pair: Cluster, shared_tcp: LocalRedisServers) -> None:
+    """This is the manual's procedure for clusters that can be without a leader for a while."""
     leader = pair.settle()
     for node in pair.nodes.values():
         node.stop()

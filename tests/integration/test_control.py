@@ -1,4 +1,4 @@
-"""What an operator asks of an agent: to step down, to pause, to resume, to forget a node."""
+"""The operator commands `step-down`, `pause`, `resume` and `forget`."""
 
 import json
 import os
@@ -28,7 +28,7 @@ from tests.support.processes import Process
 
 pytestmark = pytest.mark.xdist_group("control")
 NOBODY = 65_534
-ASK = """
+POST_AS_USER = """
 import os, sys
 from leader.api.transport import send_request
 from leader.base.clock import now_ns
@@ -37,19 +37,19 @@ os.setgid(int(sys.argv[1]))
 os.setuid(int(sys.argv[1]))
 print(send_request(sys.argv[2], sys.argv[3], now_ns() + 10 * 10**9, b"{}")[1].decode())
 """
-"""Asks the socket at its second word, as another user."""
+"""A script that sends a POST request as another user. Its arguments are the uid, socket and path."""
 
 
 @contextmanager
-def nodes(quorum: LocalRedisServers, names: str = "abc") -> Iterator[Cluster]:
-    """A cluster of its own, settled."""
+def running_cluster(quorum: LocalRedisServers, names: str = "abc") -> Iterator[Cluster]:
+    """Run a new cluster, and yield it once it has settled."""
     with short_directory() as directory, Cluster(directory, Settings(quorum.urls), names, quorum) as cluster:
         cluster.settle()
         yield cluster
 
 
-def able(leader: Node, *others: Node) -> None:
-    """Wait until the leader sees that these could lead."""
+def wait_until_eligible(leader: Node, *others: Node) -> None:
+    """Wait until the leader sees that these nodes are eligible to lead."""
 
     def seen() -> bool:
         entries = {entry["name"]: entry for entry in leader.status()["nodes"]}
@@ -61,12 +61,12 @@ def able(leader: Node, *others: Node) -> None:
     until(seen, "the others are able to lead")
 
 
-def test_a_step_down_names_who_leads_next(quorum: LocalRedisServers) -> None:
-    """The one that was asked for, or the best; the old leader rests, and both are told and logged."""
-    with nodes(quorum) as cluster:
+def test_step_down_hands_over_to_the_requested_or_best_successor(quorum: LocalRedisServers) -> None:
+    """The output, the log and the history all show the hand-over."""
+    with running_cluster(quorum) as cluster:
         leader = cluster.wait_for_leader()
         heir = cluster.others(leader)[1]
-        able(leader, heir)
+        wait_until_eligible(leader, heir)
         # A named successor has a head start of only a tenth of the lease.
         with cluster.others(leader)[0].paused():
             done = leader.run("step-down", "--to", heir.name)
@@ -77,18 +77,21 @@ def test_a_step_down_names_who_leads_next(quorum: LocalRedisServers) -> None:
         assert heir.leads()
         leader.tells(f"uid={os.getuid()}")
         leader.tells("this node was asked to step down")
-        until(lambda: heir.client().history()["leaderships"][1]["cause"] == "handed-over", "it is told")
-        able(heir, *cluster.others(heir))
+        until(
+            lambda: heir.client().history()["leaderships"][1]["cause"] == "handed-over",
+            "the history shows the hand-over",
+        )
+        wait_until_eligible(heir, *cluster.others(heir))
         best = heir.client(WAIT_TIMEOUT_S).step_down()["successor"]
         assert cluster.wait_for_leader(other_than=heir).name == best
 
 
-def test_a_step_down_is_refused_in_one_sentence_and_changes_nothing(quorum: LocalRedisServers) -> None:
-    """Where this node does not lead, nobody is like that, or nobody else is able; `--force` does it then."""
-    with nodes(quorum, "ab") as cluster:
+def test_step_down_is_refused_on_a_follower_or_without_valid_successor(quorum: LocalRedisServers) -> None:
+    """A refusal keeps the term. `--force` steps down without an eligible successor."""
+    with running_cluster(quorum, "ab") as cluster:
         leader = cluster.wait_for_leader()
         other = cluster.others(leader)[0]
-        able(leader, other)
+        wait_until_eligible(leader, other)
         term = term_of(leader)
         elsewhere = other.run("step-down")
         assert elsewhere.code == 1
@@ -107,7 +110,7 @@ def test_a_step_down_is_refused_in_one_sentence_and_changes_nothing(quorum: Loca
             "leader: there is no election 'reprots'; there is: default\n",
         )
         assert other.run("pause", "--reason", "no power").code == 0
-        until(lambda: entry_of(leader, other)["paused"], "it is seen")
+        until(lambda: entry_of(leader, other)["paused"], "the leader sees the pause")
         alone = leader.run("step-down")
         assert alone.code == 1
         assert "no other node is able to lead" in alone.complaint
@@ -118,20 +121,22 @@ def test_a_step_down_is_refused_in_one_sentence_and_changes_nothing(quorum: Loca
         forced = leader.run("step-down", "--force")
         assert forced.code == 0
         assert "named nobody" in forced.output
-        until(lambda: leader.leads() and term_of(leader) > term, "after its rest it leads again")
+        until(lambda: leader.leads() and term_of(leader) > term, "the node leads again after its cooldown")
 
 
-def test_a_drain_waits_for_the_jobs_that_run_and_starts_no_leader_run(quorum: LocalRedisServers) -> None:
-    """Of `run` and of `once`; meanwhile the node leads on, and when both have ended it hands over."""
-    with nodes(quorum, "ab") as cluster:
+def test_drain_waits_for_running_jobs_and_blocks_new_leader_run(quorum: LocalRedisServers) -> None:
+    """The node leads until the jobs of both `run` and `once` have ended, and then hands over."""
+    with running_cluster(quorum, "ab") as cluster:
         leader = cluster.wait_for_leader()
         other = cluster.others(leader)[0]
-        able(leader, other)
+        wait_until_eligible(leader, other)
         gate = leader.directory / "gate"
         wait = f"while test -e {leader.directory} && ! test -e {gate}; do sleep 0.05; done"
         run = leader.begin("run", "--", "/bin/sh", "-c", wait)
         once = leader.begin("once", "drained", "--", "/bin/sh", "-c", wait)
-        until(lambda: "drained" in leader.client().work() and "run" in leader.client().work(), "both run")
+        until(
+            lambda: "drained" in leader.client().work() and "run" in leader.client().work(), "both jobs run"
+        )
         drain = leader.begin("step-down", "--drain")
         wait_for_drain(leader)
         assert drain.poll() is None
@@ -141,11 +146,11 @@ def test_a_drain_waits_for_the_jobs_that_run_and_starts_no_leader_run(quorum: Lo
         assert cluster.wait_for_leader(other_than=leader) is other
 
 
-def test_runs_that_come_due_during_a_drain_start(quorum: LocalRedisServers) -> None:
-    """A plain one outlives the drain, even of the same job. One that a hand-over would stop is awaited."""
-    with nodes(quorum, "ab") as cluster:
+def test_scheduled_runs_still_start_during_a_drain(quorum: LocalRedisServers) -> None:
+    """The drain does not wait for a new plain run, even of the same job, but does for `--stop-on-loss`."""
+    with running_cluster(quorum, "ab") as cluster:
         leader = cluster.wait_for_leader()
-        able(leader, *cluster.others(leader))
+        wait_until_eligible(leader, *cluster.others(leader))
 
         def start(name: str, *arguments: str) -> Process:
             file = leader.directory / name
@@ -167,19 +172,19 @@ def test_runs_that_come_due_during_a_drain_start(quorum: LocalRedisServers) -> N
         assert plain.wait(30) == 0
 
 
-def test_a_drain_waits_for_a_job_that_an_agent_before_this_one_started(quorum: LocalRedisServers) -> None:
-    """It runs on while the agent is away, and has perhaps not met the new one yet."""
-    with nodes(quorum, "ab") as cluster:
+def test_drain_waits_for_a_job_started_before_an_agent_restart(quorum: LocalRedisServers) -> None:
+    """The job may not have reconnected to the new agent yet."""
+    with running_cluster(quorum, "ab") as cluster:
         leader = cluster.wait_for_leader()
-        able(leader, *cluster.others(leader))
+        wait_until_eligible(leader, *cluster.others(leader))
         gate = leader.directory / "gate"
         wait = f"while test -e {leader.directory} && ! test -e {gate}; do sleep 0.05; done"
         job = leader.begin("once", "drained-late", "--", "/bin/sh", "-c", wait)
-        until(lambda: "drained-late" in leader.client().work(), "it runs")
+        until(lambda: "drained-late" in leader.client().work(), "the job runs")
         with cluster.alone(leader):  # so that it resumes, however slow its start is
             leader.kill()
             leader.start()
-            until(leader.leads, "it has resumed")
+            until(leader.leads, "the leadership is resumed")
             drain = leader.run("step-down", "--force", "--drain", "--timeout", "1s")
         assert drain.code == 1
         assert "the drain is still waiting for" in drain.complaint
@@ -188,18 +193,18 @@ def test_a_drain_waits_for_a_job_that_an_agent_before_this_one_started(quorum: L
         assert job.wait(30) == 0
 
 
-def test_a_drain_does_not_wait_for_the_job_that_asks_for_it(quorum: LocalRedisServers) -> None:
-    """Be it of `run` or of `once`; it waits for the others, and then hands over."""
-    with nodes(quorum, "ab") as cluster:
+def test_drain_does_not_wait_for_the_job_that_requested_it(quorum: LocalRedisServers) -> None:
+    """This holds for `run` and `once`. The drain waits for other jobs, and then hands over."""
+    with running_cluster(quorum, "ab") as cluster:
         for job in (("run",), ("once", "leaves")):
             leader = cluster.wait_for_leader()
             (other,) = cluster.others(leader)
-            able(leader, other)
+            wait_until_eligible(leader, other)
             gate = leader.directory / "gate"
             gate.unlink(missing_ok=True)
             wait = f"while test -e {leader.directory} && ! test -e {gate}; do sleep 0.05; done"
             beside = leader.begin("run", "--", "/bin/sh", "-c", wait)
-            until(leader.client().work, "another one runs")
+            until(leader.client().work, "another job runs")
             asking = leader.begin(*job, "--", *leader.command("step-down", "--drain"))
             wait_for_drain(leader)
             assert leader.leads()
@@ -209,14 +214,14 @@ def test_a_drain_does_not_wait_for_the_job_that_asks_for_it(quorum: LocalRedisSe
             asking.wait(30)
 
 
-def test_a_drain_that_is_given_up_changes_nothing(quorum: LocalRedisServers) -> None:
-    """By its time-out, or because the operator goes away: jobs begin as before."""
-    with nodes(quorum, "ab") as cluster:
+def test_timed_out_or_interrupted_drain_keeps_the_leadership(quorum: LocalRedisServers) -> None:
+    """New jobs start again afterwards."""
+    with running_cluster(quorum, "ab") as cluster:
         leader = cluster.wait_for_leader()
-        able(leader, *cluster.others(leader))
+        wait_until_eligible(leader, *cluster.others(leader))
         term = term_of(leader)
         job = leader.begin("run", "--", "/bin/sleep", "60")
-        until(leader.client().work, "it runs")
+        until(leader.client().work, "the job runs")
         late = leader.run("step-down", "--drain", "--timeout", "300ms")
         assert late.code == 1
         assert late.complaint.endswith(
@@ -227,19 +232,19 @@ def test_a_drain_that_is_given_up_changes_nothing(quorum: LocalRedisServers) -> 
         wait_for_drain(leader, number=2)
         waiting.send_signal(signal.SIGINT)
         assert waiting.wait(30) == 130
-        until(lambda: late_start(leader) == 0, "jobs begin again")
+        until(lambda: try_short_job(leader) == 0, "jobs begin again")
         leader.tells("the drain is cancelled: the command that requested it has exited election=default")
         assert term_of(leader) == term
         job.terminate()
         job.wait(30)
 
 
-def test_a_pause_lasts_over_a_crash_and_is_shown_with_its_reason(quorum: LocalRedisServers) -> None:
-    """The node hands over, contends for nothing, and contends again when it is resumed."""
-    with nodes(quorum, "ab") as cluster:
+def test_pause_survives_a_crash_and_status_shows_its_reason(quorum: LocalRedisServers) -> None:
+    """The node hands over, and is no candidate until it is resumed."""
+    with running_cluster(quorum, "ab") as cluster:
         leader = cluster.wait_for_leader()
         other = cluster.others(leader)[0]
-        able(leader, other)
+        wait_until_eligible(leader, other)
         paused = leader.run("pause", "--reason", "new disk")
         assert (paused.code, paused.complaint) == (0, "")
         assert cluster.wait_for_leader(other_than=leader) is other
@@ -258,11 +263,11 @@ def test_a_pause_lasts_over_a_crash_and_is_shown_with_its_reason(quorum: LocalRe
         leader.tells(f"uid={os.getuid()}")
 
 
-def test_a_pause_for_a_time_ends_by_itself_and_warns_if_nobody_else_is_there(
+def test_timed_pause_expires_and_warns_if_no_other_node_can_lead(
     quorum: LocalRedisServers,
 ) -> None:
     """A later pause replaces an earlier one."""
-    with nodes(quorum, "a") as cluster:
+    with running_cluster(quorum, "a") as cluster:
         node = cluster.nodes["a"]
         first = node.run("pause", "--for", "1h", "--reason", "long")
         assert first.code == 0
@@ -271,21 +276,21 @@ def test_a_pause_for_a_time_ends_by_itself_and_warns_if_nobody_else_is_there(
         assert not node.leads()
         second = node.run("pause", "--for", "300ms")
         assert second.code == 0
-        until(node.leads, "it leads again")
+        until(node.leads, "the node leads again")
         node.tells("the pause expired")
         assert node.status()["pause"] is None
         assert node.run("pause", "--for", "0s").code == 2
         assert node.run("pause", "--for", "soon").code == 2
 
 
-def test_who_may_not_change_anything_is_refused_and_told_what_to_do(quorum: LocalRedisServers) -> None:
-    """Another user may look; the refusal is in the log, with that user's uid."""
-    with nodes(quorum, "a") as cluster:
+def test_unprivileged_operator_request_is_refused_and_logged(quorum: LocalRedisServers) -> None:
+    """The response has a remedy, and the log has the user's uid."""
+    with running_cluster(quorum, "a") as cluster:
         node = cluster.nodes["a"]
         cluster.directory.chmod(0o755)
         for command in (["pause"], ["resume"], ["step-down"], ["forget", "b"]):
             done = subprocess.run(
-                [sys.executable, "-c", ASK, str(NOBODY), str(node.socket), path_of(command)],
+                [sys.executable, "-c", POST_AS_USER, str(NOBODY), str(node.socket), path_of(command)],
                 capture_output=True,
                 text=True,
                 cwd=PROJECT,
@@ -293,11 +298,11 @@ def test_who_may_not_change_anything_is_refused_and_told_what_to_do(quorum: Loca
             )
             assert "adduser" in json.loads(done.stdout)["error"]
         assert node.leads()
-        until(lambda: node.log().count(f"uid={NOBODY}") == 4, "each is logged")
+        until(lambda: node.log().count(f"uid={NOBODY}") == 4, "each refusal is logged")
 
 
 def path_of(command: list[str]) -> str:
-    """Where the command asks."""
+    """Return the API route of a command."""
     return {
         "pause": "/v1/pause",
         "resume": "/v1/resume",
@@ -306,10 +311,10 @@ def path_of(command: list[str]) -> str:
     }[command[0]]
 
 
-def test_only_a_node_that_is_gone_is_forgotten() -> None:
-    """One that lives would come back at once; one that never was is a mistake."""
+def test_forget_is_refused_for_live_or_unknown_node_or_without_majority() -> None:
+    """A live node would reappear at once."""
     # The servers are not shared, because other tests can leave nodes in the registry.
-    with quorum_of(3) as quorum, nodes(quorum, "ab") as cluster:
+    with quorum_of(3) as quorum, running_cluster(quorum, "ab") as cluster:
         gone, left = cluster.nodes["a"], cluster.nodes["b"]
         until(lambda: "a" in {entry["name"] for entry in left.status()["nodes"]}, "b has seen a")
         alive = left.run("forget", "a")
@@ -323,7 +328,7 @@ def test_only_a_node_that_is_gone_is_forgotten() -> None:
         def seen_ms_ago() -> int:
             return next(int(e["seen_ms_ago"]) for e in left.status()["nodes"] if e["name"] == "a")
 
-        until(lambda: seen_ms_ago() > LEASE_S * 1000, "it is seen no more")
+        until(lambda: seen_ms_ago() > LEASE_S * 1000, "the node counts as dead")
         quorum.hang(0)
         quorum.hang(1)
         late = left.run("forget", "a")
@@ -333,16 +338,16 @@ def test_only_a_node_that_is_gone_is_forgotten() -> None:
         assert "a could not be removed from a majority of the Redis servers" in late.complaint
 
 
-def test_a_node_is_forgotten_while_a_server_is_down() -> None:
-    """Every agent drops it, although that server keeps its entry and returns with it."""
-    with quorum_of(3, save=True) as quorum, nodes(quorum) as cluster:
+def test_forget_works_while_a_server_is_down() -> None:
+    """Every agent drops the node, although that server later returns with its entry."""
+    with quorum_of(3, save=True) as quorum, running_cluster(quorum) as cluster:
         gone, *others = cluster.nodes.values()
 
         def is_forgotten() -> bool:
             return all(entry["name"] != "a" for node in others for entry in node.status()["nodes"])
 
         gone.kill()
-        until(lambda: entry_of(others[0], gone)["seen_ms_ago"] > LEASE_S * 1000, "it is no longer alive")
+        until(lambda: entry_of(others[0], gone)["seen_ms_ago"] > LEASE_S * 1000, "the node counts as dead")
         quorum.save_now(0)
         quorum.kill(0)
         assert others[0].run("forget", "a").output == "a is forgotten\n"
@@ -354,21 +359,21 @@ def test_a_node_is_forgotten_while_a_server_is_down() -> None:
         until(lambda: not is_forgotten(), "it can join again")
 
 
-def test_a_pause_reason_keeps_typographic_spaces_and_joiners(quorum: LocalRedisServers) -> None:
+def test_pause_reason_keeps_typographic_spaces_and_joiners(quorum: LocalRedisServers) -> None:
     """Other nodes show it unchanged too."""
     reason = "disque\u00a0: 交換\u3000中 \u0645\u06cc\u200c\u0634\u0648\u062f"
-    with nodes(quorum, "ab") as cluster:
+    with running_cluster(quorum, "ab") as cluster:
         paused, other = cluster.nodes.values()
         assert paused.run("pause", "--reason", reason).code == 0
         until(lambda: reason in entry_of(other, paused)["reason"], "the other node has the reason")
         assert reason in paused.run("status").output
 
 
-def test_two_step_downs_at_once_hand_over_once(quorum: LocalRedisServers) -> None:
-    """One is carried out, the other hears that this node does not lead, or of the same hand-over."""
-    with nodes(quorum, "ab") as cluster:
+def test_concurrent_step_downs_hand_over_once(quorum: LocalRedisServers) -> None:
+    """The second is refused, or reports the same hand-over."""
+    with running_cluster(quorum, "ab") as cluster:
         leader = cluster.wait_for_leader()
-        able(leader, *cluster.others(leader))
+        wait_until_eligible(leader, *cluster.others(leader))
         both = [leader.begin("step-down") for _ in range(2)]
         codes = sorted(process.wait(30) for process in both)
         assert codes in ([0, 1], [0, 0])
@@ -376,14 +381,14 @@ def test_two_step_downs_at_once_hand_over_once(quorum: LocalRedisServers) -> Non
         assert leader.log().count("no longer leads") == 1
 
 
-def test_a_stop_during_a_drain_ends_the_agent(quorum: LocalRedisServers) -> None:
-    """SIGTERM hands over as always, and the jobs with it."""
-    with nodes(quorum, "ab") as cluster:
+def test_sigterm_during_a_drain_stops_agent_and_jobs(quorum: LocalRedisServers) -> None:
+    """The agent hands over as usual, and the drain fails."""
+    with running_cluster(quorum, "ab") as cluster:
         leader = cluster.wait_for_leader()
         other = cluster.others(leader)[0]
-        able(leader, other)
+        wait_until_eligible(leader, other)
         job = leader.begin("run", "--", "/bin/sleep", "60")
-        until(leader.client().work, "it runs")
+        until(leader.client().work, "the job runs")
         drain = leader.begin("step-down", "--drain")
         wait_for_drain(leader)
         assert leader.stop() == 0
@@ -393,14 +398,14 @@ def test_a_stop_during_a_drain_ends_the_agent(quorum: LocalRedisServers) -> None
 
 
 @pytest.mark.parametrize(("number", "why"), [("SIGHUP", "is reloading"), ("SIGTERM", "is stopping")])
-def test_whoever_waits_for_a_drain_is_told_that_the_agent_goes(
+def test_drain_exits_1_if_the_agent_reloads_or_stops(
     quorum: LocalRedisServers, number: str, why: str
 ) -> None:
-    """In a sentence, and with 1; the drain and its end are in the log, with who asked for it."""
-    with nodes(quorum, "a") as cluster:
+    """The error says why, and the log shows who requested the drain."""
+    with running_cluster(quorum, "a") as cluster:
         leader = cluster.wait_for_leader()
         job = leader.begin("run", "--", "/bin/sleep", "60")
-        until(leader.client().work, "it runs")
+        until(leader.client().work, "the job runs")
         said = leader.directory / "said"
         drain = leader.begin("step-down", "--force", "--drain", output=said)
         until(lambda: "draining: " in leader.log(), "the drain has begun")
@@ -416,7 +421,7 @@ def test_whoever_waits_for_a_drain_is_told_that_the_agent_goes(
 
 
 def entry_of(seen_by: Node, node: Node) -> dict[str, Any]:
-    """What one node knows of another."""
+    """Return one node's entry in another node's status."""
     return next(entry for entry in seen_by.status()["nodes"] if entry["name"] == node.name)
 
 
@@ -424,9 +429,9 @@ def wait_for_drain(node: Node, number: int = 1) -> None:
     """Wait until the agent's drain with this number has begun and blocks new jobs."""
     # Check the log first: on a busy machine, a short job can also time out without a drain.
     until(lambda: node.log().count("draining: ") >= number, "the drain has begun")
-    until(lambda: late_start(node) == 75, "new jobs are blocked")
+    until(lambda: try_short_job(node) == 75, "new jobs are blocked")
 
 
-def late_start(node: Node) -> int:
-    """How a short job under `leader run` ends that is started now."""
+def try_short_job(node: Node) -> int:
+    """Run a short job under `leader run`, and return its exit code."""
     return node.run("run", "--timeout", "500ms", "--", "/bin/true").code

@@ -1,4 +1,4 @@
-"""`leader doctor` on real servers and agents that something is wrong with: found, and mended as told."""
+"""`leader doctor` finds faults of real servers and agents, and its remedies work."""
 
 import json
 import os
@@ -26,67 +26,67 @@ NOBODY = 65_534
 pytestmark = pytest.mark.xdist_group("doctor")
 WELL, WRONG, BROKEN = 0, 1, 78
 LEASE = "3s"
-OF_THIS_MACHINE = ("host-", "configuration-note", "instance-slow", "agent-frozen")
-"""What the machine that runs the tests may have, whatever a test plants: it may be busy with others."""
+HOST_FINDINGS = ("host-", "configuration-note", "instance-slow", "agent-frozen")
+"""Prefixes of findings that a busy or unusual test machine can cause in any test."""
 
 Findings = dict[str, list[dict[str, str]]]
 
 
-def examined(node: Node, *options: str) -> Findings:
-    """By code, what the doctor finds on this node, the machine of the tests left out."""
+def run_doctor(node: Node, *options: str) -> Findings:
+    """Run the doctor on this node, and return its findings by code, without those about the host."""
     asked = node.run("doctor", "--json", "--config", str(node.config), *options)
     assert asked.complaint == ""
-    return planted(asked.output)
+    return findings_by_code(asked.output)
 
 
-def planted(output: str) -> Findings:
-    """By code, what was found."""
+def findings_by_code(output: str) -> Findings:
+    """Parse the doctor's JSON output, leaving out the findings about the host."""
     found: Findings = {}
     for finding in json.loads(output)["findings"]:
-        if not finding["code"].startswith(OF_THIS_MACHINE):
+        if not finding["code"].startswith(HOST_FINDINGS):
             found.setdefault(finding["code"], []).append(finding)
     return found
 
 
 @contextmanager
 def lone_node(settings: Settings) -> Iterator[Node]:
-    """A node whose agent does not run."""
+    """Yield a node whose agent is not running."""
     with short_directory() as directory:
         yield Cluster(directory, settings, "a").nodes["a"]
 
 
-def test_a_sound_system_gets_one_line_that_says_what_was_checked() -> None:
-    """Two agents on three servers: nothing is found, and what was measured is told."""
+def test_healthy_cluster_has_no_findings_and_lists_the_checks() -> None:
+    """Two agents run on three servers."""
     with quorum_of() as quorum, short_directory() as directory:
         with Cluster(directory, Settings(quorum.urls, LEASE), "ab", quorum) as cluster:
             node = cluster.settle()
             (other,) = cluster.others(node)
             asked = node.run("doctor", "--json", "--config", str(node.config))
-            assert planted(asked.output) == {}
+            assert findings_by_code(asked.output) == {}
             instances, nodes, *others = json.loads(asked.output)["checked"]
             assert instances.startswith("3 Redis servers (slowest answer ")
             assert (nodes, others) == (f"other nodes: {other}", ["the agent", "this machine"])
 
 
-def test_on_a_terminal_it_says_what_it_does_meanwhile() -> None:
-    """It watches for a little longer than a beat, and what was found comes at the end."""
+def test_doctor_shows_progress_on_a_terminal() -> None:
+    """It observes the cluster for a little over one heartbeat, and prints the findings afterwards."""
     with quorum_of(1) as quorum, lone_node(Settings(quorum.urls, LEASE)) as node:
         with on_terminal(node.command("doctor", "--config", str(node.config)), node.places()) as terminal:
             terminal.shows("Watching the Redis servers and the other nodes for 2 s")
             terminal.shows("Checked: ")
 
 
-def test_examining_changes_nothing_and_needs_no_agent() -> None:
-    """Not a key is left on empty servers; the agent that is missing is told with how to start it."""
+def test_doctor_writes_no_keys_and_works_without_an_agent() -> None:
+    """The missing agent is reported with a remedy."""
     with quorum_of() as quorum, lone_node(Settings(quorum.urls, "1s")) as node:
-        found = examined(node)
+        found = run_doctor(node)
         assert found.keys() == {"agent-absent"}
         assert "start" in found["agent-absent"][0]["remedy"]
         assert [quorum.execute(index, "DBSIZE") for index in range(3)] == [b":0\r\n"] * 3
 
 
-def test_each_fault_of_an_instance_is_told_with_a_remedy_that_mends_it() -> None:
-    """Nine instances, with nearly as many faults at once; mended as the text says, they are gone."""
+def test_each_server_fault_is_reported_with_a_working_remedy() -> None:
+    """Nine servers have different faults at once, which disappear when the remedies are applied."""
     with quorum_of(8, transport="tcp") as quorum:
         quorum.execute(0, "CONFIG", "SET", "bind", "127.0.0.1 127.0.0.2")
         urls = [*quorum.urls, quorum.urls[0].replace("127.0.0.1", "127.0.0.2")]
@@ -105,7 +105,7 @@ def test_each_fault_of_an_instance_is_told_with_a_remedy_that_mends_it() -> None
             lambda: b"connected_slaves:1" in quorum.execute(3, "INFO", "replication"), "the replica is there"
         )
         with lone_node(Settings(urls, "1s")) as node:
-            found = examined(node)
+            found = run_doctor(node)
             assert found.keys() - {"agent-absent"} == {
                 "instance-duplicate",
                 "instance-rights",
@@ -121,31 +121,31 @@ def test_each_fault_of_an_instance_is_told_with_a_remedy_that_mends_it() -> None
                 "2 of 9 Redis servers vote: this node cannot lead without 3 more"
                 in found["instance-refused"][0]["why"]
             )
-            mend(quorum, found)
+            apply_remedies(quorum, found)
             urls.pop()
             node.configure(replace(node.settings, urls=urls))
-            assert examined(node).keys() == {"agent-absent"}
+            assert run_doctor(node).keys() == {"agent-absent"}
 
 
 @pytest.mark.parametrize(
     ("rules", "said"),
     [(("resetpass", ">other"), "refuses the password"), (("off",), "has disabled that user")],
 )
-def test_an_instance_that_lets_nobody_in_is_told_by_what_it_says(rules: tuple[str, ...], said: str) -> None:
-    """Every further connection is refused there as well; the others are examined all the same."""
+def test_failed_authentication_is_reported_with_its_cause(rules: tuple[str, ...], said: str) -> None:
+    """That server refuses every connection, and the others are still checked."""
     with quorum_of(3) as quorum:
         urls = [url.replace("unix://", "unix://agent:pw@") for url in quorum.urls]
         for index in range(3):
             quorum.execute(index, "ACL", "SETUSER", "agent", "on", ">pw", "allkeys", "allchannels", "+@all")
         quorum.execute(1, "ACL", "SETUSER", "agent", *rules)
         with lone_node(Settings(urls, "1s")) as node:
-            found = examined(node)
+            found = run_doctor(node)
         assert found.keys() == {"agent-absent", "instance-wrong-password"}
         assert said in found["instance-wrong-password"][0]["what"]
 
 
-def mend(quorum: LocalRedisServers, found: Findings) -> None:
-    """Do what the remedies say, each checked to say it."""
+def apply_remedies(quorum: LocalRedisServers, found: Findings) -> None:
+    """Check the text of each remedy, and apply it."""
     (rights,) = found["instance-rights"]
     command = rights["remedy"].partition("there: ")[2].partition(" (")[0]
     assert command == f"ACL SETUSER agent ~leader:{CLUSTER}:* &leader:{CLUSTER}:* +evalsha +publish"
@@ -168,8 +168,8 @@ def mend(quorum: LocalRedisServers, found: Findings) -> None:
     until(lambda: b"connected_slaves:0" in quorum.execute(3, "INFO", "replication"), "the replica is gone")
 
 
-def test_what_other_nodes_registered_is_compared() -> None:
-    """Another list, another server under one address, another version, no majority, a name used twice."""
+def test_differences_between_registered_nodes_are_reported() -> None:
+    """The nodes differ in elections, servers, version, connectivity, pause and liveness."""
     with quorum_of(transport="tcp") as quorum, lone_node(Settings(quorum.urls, LEASE)) as node:
         known = "{}:{}/0".format(*quorum.urls[0].removeprefix("redis://").removesuffix("/0").split(":"))
         sound = NodeRegistryEntry(
@@ -181,7 +181,7 @@ def test_what_other_nodes_registered_is_compared() -> None:
         register(quorum, "old", replace(sound, version="0.0.1", sees_majority=False))
         register(quorum, "aside", replace(sound, paused=True, reason="backup"))
         register(quorum, "gone", sound, ago_ms=60_000)
-        found = examined(node)
+        found = run_doctor(node)
         assert {
             code: finding[0]["what"].split()[1] for code, finding in found.items() if "node-" in code
         } == {
@@ -197,8 +197,8 @@ def test_what_other_nodes_registered_is_compared() -> None:
         assert 'cluster = "…" in the file of stranger' in found["node-unknown"][0]["remedy"]
 
 
-def test_a_node_with_another_clusters_name_is_told_by_log_status_and_doctor() -> None:
-    """It leads beside the leader of those that it belongs to; they, who are two, are told nothing."""
+def test_cluster_name_typo_is_reported_by_log_status_and_doctor() -> None:
+    """The stray node leads a cluster of its own. The two correct nodes report nothing."""
     with quorum_of() as quorum, short_directory() as directory:
         with Cluster(directory, Settings(quorum.urls), "ab", quorum) as cluster:
             stray = cluster.add("c")
@@ -208,15 +208,15 @@ def test_a_node_with_another_clusters_name_is_told_by_log_status_and_doctor() ->
             alone = f"this node is alone in cluster typo, and its Redis servers also serve {CLUSTER}"
             stray.tells(alone)
             assert alone in stray.run("status").output
-            until(stray.leads, "it leads, too")
-            told = examined(stray)["node-other-cluster"][0]
+            until(stray.leads, "the stray node also leads")
+            told = run_doctor(stray)["node-other-cluster"][0]
             assert told["what"].endswith(f"cluster typo, and its Redis servers also serve {CLUSTER}")
             assert leader.status()["other_clusters"] == []
-            assert "node-other-cluster" not in examined(leader)
+            assert "node-other-cluster" not in run_doctor(leader)
 
 
-def test_nothing_is_said_of_other_clusters_where_the_user_may_not_ask() -> None:
-    """The rights that the manual names do not include it, and they are enough."""
+def test_other_clusters_are_not_reported_without_pubsub_permission() -> None:
+    """The minimal ACL lacks that permission, and must still cause no finding."""
     with quorum_of() as quorum, short_directory() as directory:
         rights = MINIMAL_ACL.format(cluster="typo").split()
         for index in range(3):
@@ -227,16 +227,16 @@ def test_nothing_is_said_of_other_clusters_where_the_user_may_not_ask() -> None:
             stray.config.write_text(stray.config.read_text().replace(f'"{CLUSTER}"', '"typo"'))
             stray.start()
             refused = b"pubsub"
-            until(lambda: refused in quorum.execute(0, "ACL", "LOG").lower(), "it has asked")
+            until(lambda: refused in quorum.execute(0, "ACL", "LOG").lower(), "the agent has tried PUBSUB")
             assert stray.status()["other_clusters"] == []
             assert "alone" not in stray.log()
-            assert examined(stray) == {}
+            assert run_doctor(stray) == {}
 
 
 def register(quorum: LocalRedisServers, node: str, entry: NodeRegistryEntry, ago_ms: int = -AHEAD_MS) -> None:
-    """Let one server keep this entry, as if that node had written it; without a word, while it is first read.
+    """Write a node's registry entry to one server. By default, the node counts as just seen.
 
-    One from the future, which a clock that was set back leaves behind, counts from when it is read.
+    An entry from the future, as left by a clock that was set back, ages from when it is first read.
     """
     text = encode(entry)
     quorum.execute(1, "HSET", f"leader:{CLUSTER}:about", node, text)
@@ -245,16 +245,16 @@ def register(quorum: LocalRedisServers, node: str, entry: NodeRegistryEntry, ago
     )
 
 
-def test_two_agents_of_one_name_and_a_file_that_the_agent_does_not_go_by_are_told() -> None:
-    """A cloned machine; and another lease and priority written meanwhile, which the quorum does not have."""
+def test_duplicate_node_name_and_unapplied_configuration_are_reported() -> None:
+    """A machine is cloned, and the file gets a new lease and priority without a reload."""
     with quorum_of() as quorum, short_directory() as here, short_directory() as there:
         settings = Settings(quorum.urls, "2s")
         with Cluster(here, settings, "a") as cluster:
             node = cluster.wait_for_leader()
             with Cluster(there, settings, "a") as clone:
-                put_out_of_step(quorum, clone.nodes["a"])
+                offset_heartbeats(quorum, clone.nodes["a"])
                 node.configure(replace(settings, lease="3s", elections={"default": 7}))
-                found = examined(node)
+                found = run_doctor(node)
             assert found.keys() == {
                 "node-twin",
                 "agent-configuration",
@@ -268,8 +268,8 @@ def test_two_agents_of_one_name_and_a_file_that_the_agent_does_not_go_by_are_tol
             assert "(generation 1, lease 2s)" in found["instance-other-configuration"][0]["remedy"]
 
 
-def put_out_of_step(quorum: LocalRedisServers, clone: Node) -> None:
-    """Let a clone register while its twin is between two beats, some time after the last one."""
+def offset_heartbeats(quorum: LocalRedisServers, clone: Node) -> None:
+    """Make the clone register between two heartbeats of the original agent."""
     began_ms = wall_ms()
 
     def between() -> bool:
@@ -281,8 +281,8 @@ def put_out_of_step(quorum: LocalRedisServers, clone: Node) -> None:
         until(between, "the twin registered a moment ago")
 
 
-def test_a_broken_configuration_is_told_and_the_rest_examined_all_the_same() -> None:
-    """With the exit code of a broken configuration; a crontab is read too."""
+def test_invalid_configuration_exits_78_and_other_checks_still_run() -> None:
+    """The agent and the crontab are checked too."""
     with lone_node(Settings(["nonsense"])) as node:
         crontab = node.directory / "crontab"
         crontab.write_text("* * * * * leader is-leader && date +%s\n")
@@ -293,8 +293,8 @@ def test_a_broken_configuration_is_told_and_the_rest_examined_all_the_same() -> 
 
 
 @pytest.mark.needs("root")
-def test_who_may_not_read_a_file_is_sent_to_who_may(tmp_path: Path) -> None:
-    """The agent is another user, or root, and starts all the same."""
+def test_unreadable_configuration_names_the_users_who_may_read_it(tmp_path: Path) -> None:
+    """The agent may still start, as root or as another user."""
     file = tmp_path / "leader.toml"
     file.write_text('cluster = "prod"\nquorum.instances = ["redis://10.0.0.11"]\n')
     file.chmod(0o600)
@@ -309,8 +309,8 @@ def test_who_may_not_read_a_file_is_sent_to_who_may(tmp_path: Path) -> None:
     assert check_configuration(str(file))[0] is not None
 
 
-def test_more_files_without_the_option_are_refused() -> None:
-    """A file that is named by mistake is not passed over in silence."""
+def test_file_argument_without_crontab_option_is_refused() -> None:
+    """A file that is named by mistake is not silently ignored."""
     with lone_node(Settings(["redis://127.0.0.1:1"])) as node:
         asked = node.run("doctor", "/etc/crontab")
         assert asked.code == 2

@@ -1,4 +1,4 @@
-"""The doctor's word on crontabs against who decides: real crons, and real nodes that run the lines."""
+"""The doctor's crontab checks, compared with real cron daemons and real nodes."""
 
 import json
 import re
@@ -62,44 +62,54 @@ FIELDS = (
     ),
     *("*,5", "1,,2", "1,", "*x", "**"),
 )
-NAMED = ("@daily", "@Daily", "@every 5m", "@reboot", "@hourly", "@", "@midnight", "@weekly", "@annually")
+NAMED_SCHEDULES = (
+    "@daily",
+    "@Daily",
+    "@every 5m",
+    "@reboot",
+    "@hourly",
+    "@",
+    "@midnight",
+    "@weekly",
+    "@annually",
+)
 NAMES = ("X", "MAILTO", "'X'", '"X Y"', "X Y", "export X", "", "'X", "é", "A.B", "#X", "//X", "\ufeffX")
 VALUES = ("", "a", "a b", '""', '"a"', "'a b' ", '"a" b', "'a", 'a"b', "a=b", "=", "a\r", "  ", "/a # b")
 USERS = ("root", "www-data", "nobody-here", "*", "")
 COMMANDS = ("true", "", "* x", "a % b", "\\", "x" * 998, "x" * 999)
-SOUND = "* * * * * root leader is-leader && true\n"
-WHOLE = {
-    "no newline": SOUND[:-1],
-    "a comment without newline": f"{SOUND}# end",
-    "blanks without newline": f"{SOUND}  ",
-    "an empty line of CR LF": f"{SOUND}\r\n{SOUND}",
-    "a line that goes on": f"* * * * * root true && \\\n   true\n{SOUND}",
-    "many lines": "\n" * 10_002 + SOUND,
-    "too many lines": "\n" * 10_003 + SOUND,
-    "a merge": f"<<<<<<< HEAD\n{SOUND}",
+VALID_LINE = "* * * * * root leader is-leader && true\n"
+WHOLE_FILES = {
+    "no newline": VALID_LINE[:-1],
+    "a comment without newline": f"{VALID_LINE}# end",
+    "blanks without newline": f"{VALID_LINE}  ",
+    "an empty line of CR LF": f"{VALID_LINE}\r\n{VALID_LINE}",
+    "a line that goes on": f"* * * * * root true && \\\n   true\n{VALID_LINE}",
+    "many lines": "\n" * 10_002 + VALID_LINE,
+    "too many lines": "\n" * 10_003 + VALID_LINE,
+    "a merge": f"<<<<<<< HEAD\n{VALID_LINE}",
 }
 
 
 def crontabs() -> dict[str, str]:
-    """Files of one line that is odd, and a sound one."""
+    """Return crontabs by name, most with one unusual line and one valid line."""
     schedules = [" ".join(["*"] * at + [word] + ["*"] * (4 - at)) for at in range(5) for word in FIELDS]
     lines = [
         *(f"{schedule} root true" for schedule in schedules),
         *(
             f"{schedule}{user}"
-            for schedule, user in product(NAMED, (" root true", "\troot", " true", "", " "))
+            for schedule, user in product(NAMED_SCHEDULES, (" root true", "\troot", " true", "", " "))
         ),
         *(f"* * * * * {user} {command}" for user, command in product(USERS, COMMANDS)),
         *(f"{name}{sign}{value}" for name, sign, value in product(NAMES, ("=", " = ", " "), VALUES)),
     ]
-    return {f"line-{at}": f"{line}\n{SOUND}" for at, line in enumerate(lines)} | {
-        name.replace(" ", "-"): text for name, text in WHOLE.items()
+    return {f"line-{at}": f"{line}\n{VALID_LINE}" for at, line in enumerate(lines)} | {
+        name.replace(" ", "-"): text for name, text in WHOLE_FILES.items()
     }
 
 
 @pytest.mark.needs("root", "cron", "unshare", "mount")
-def test_the_doctor_calls_lost_what_debians_cron_ignores_and_nothing_else() -> None:
-    """Some nine hundred files in one start of the real cron: schedules, settings, users, commands, ends."""
+def test_doctor_reports_exactly_the_files_that_debian_cron_ignores() -> None:
+    """Real cron reads some 900 files with unusual schedules, variables, users, commands and endings."""
     files = crontabs()
     refused = refused_by_debian({name: text.encode() for name, text in files.items()}, {})
     host = doctor_host()
@@ -107,28 +117,28 @@ def test_the_doctor_calls_lost_what_debians_cron_ignores_and_nothing_else() -> N
     wrong = {
         name: (text[:80], name in refused)
         for name, text in files.items()
-        if (name in refused) != is_lost(f"/etc/cron.d/{name}", text, host)
+        if (name in refused) != is_reported_as_ignored(f"/etc/cron.d/{name}", text, host)
     }
     assert wrong == {}
     assert len(refused) > len(files) // 4
 
 
-def is_lost(name: str, text: str, host: CronHostEnvironment) -> bool:
-    """Whether the doctor says that cron ignores this file."""
+def is_reported_as_ignored(name: str, text: str, host: CronHostEnvironment) -> bool:
+    """Return whether the doctor says that cron ignores this file."""
     found = check_text(name, text, (), host)
     return any("ignores the whole file" in finding.why for finding in found)
 
 
 @pytest.mark.needs("root", "cron", "unshare", "mount")
-def test_the_doctor_knows_which_modes_debians_cron_refuses(tmp_path: Path) -> None:
-    """Who else may write a file of cron.d could run what they like as root."""
+def test_doctor_reports_the_file_modes_that_debian_cron_refuses(tmp_path: Path) -> None:
+    """Anyone who can write a file in cron.d could run commands as root."""
     modes = {f"mode-{mode:o}": mode for mode in (0o600, 0o640, 0o644, 0o664, 0o646, 0o666, 0o755, 0o400)}
-    refused = refused_by_debian(dict.fromkeys(modes, SOUND.encode()), modes)
+    refused = refused_by_debian(dict.fromkeys(modes, VALID_LINE.encode()), modes)
     folder = tmp_path / "cron.d"
     folder.mkdir()
     for name, mode in modes.items():
         file = folder / name
-        file.write_text(SOUND)
+        file.write_text(VALID_LINE)
         file.chmod(mode)
         found = {finding.code for finding in check_file(str(file), (), doctor_host())}
         assert ("crontab-permissions" in found) == (name in refused), name
@@ -142,8 +152,8 @@ NAMES_OF_FILES = (
 
 @pytest.mark.needs("root", "cron", "unshare", "mount")
 @pytest.mark.parametrize(("option", "cron"), [("", DEBIAN), ("-l", LSB_DEBIAN)])
-def test_the_doctor_knows_which_files_debians_cron_reads(option: str, cron: CronDialect) -> None:
-    """It complains of what stands in them; with -l it takes other names."""
+def test_file_name_rules_match_debian_cron(option: str, cron: CronDialect) -> None:
+    """Cron logs an error for each invalid file that it reads. With -l it accepts different names."""
     read = refused_by_debian(dict.fromkeys(NAMES_OF_FILES, b"no crontab\n"), {}, option)
     assert read == {name for name in NAMES_OF_FILES if cron.files.fullmatch(name)}
 
@@ -158,8 +168,8 @@ def test_the_doctor_knows_which_files_debians_cron_reads(option: str, cron: Cron
         ('EXTRA_OPTS="-L 5"', False),
     ],
 )
-def test_the_option_for_other_names_is_found(tmp_path: Path, line: str, *, takes: bool) -> None:
-    """Where the service takes its options from."""
+def test_lsb_names_option_is_detected_in_cron_defaults(tmp_path: Path, line: str, *, takes: bool) -> None:
+    """The service reads its options from that file."""
     file = tmp_path / "cron"
     file.write_text(f'READ_ENV="yes"\n{line}\n')
     assert uses_lsb_names(file) is takes
@@ -167,8 +177,8 @@ def test_the_option_for_other_names_is_found(tmp_path: Path, line: str, *, takes
 
 
 @pytest.mark.slow
-def test_busyboxs_crond_ticks_when_the_doctor_thinks_so() -> None:
-    """Each field in each form, by what the real crond makes of it. Needs a busybox that has one."""
+def test_schedule_parser_matches_busybox_crond() -> None:
+    """Each field is tested in each form. This needs a busybox with crond."""
     lines = [" ".join(["*"] * at + [word] + ["*"] * (4 - at)) for at in range(5) for word in FIELDS]
     lines = [line for line in lines if not re.match(r"\* \* \* 0", line)]  # a month before the first: never
     for line, fields in zip(lines, minutes_of_busybox([f"{line} true" for line in lines]), strict=True):
@@ -219,34 +229,34 @@ LINES = {
     "leader run --timeout 1ms -- echo a; echo b": "b",
     "leader run --timeout 10 -- echo a; true": "",
 }
-"""What each prints on a node that does not lead; `{}` is a job of its own."""
+"""Each command's output on a follower. `{}` is replaced by a unique job name."""
 
 
-def test_the_doctor_finds_what_runs_on_nodes_that_do_not_lead() -> None:
-    """Both nodes run each line at once: what the follower prints is what the doctor calls unguarded."""
+def test_doctor_reports_exactly_the_lines_that_run_on_followers() -> None:
+    """Both nodes run each line. It must be reported if and only if the follower prints something."""
     with quorum_of(3) as quorum, short_directory() as directory:
         with Cluster(directory, Settings(quorum.urls), "ab", quorum) as cluster:
             leader = cluster.settle()
             (follower,) = cluster.others(leader)
             for at, (form, expected) in enumerate(LINES.items()):
                 line = form.replace("{}", f"job-{at}")
-                with started(leader, line), started(follower, line) as there:
+                with start_line(leader, line), start_line(follower, line) as there:
                     assert "".join(there.communicate()[0].split()) == expected, line
                 found = check_text("stdin", f"* * * * * {line}\n", (), doctor_host())
                 loose = [finding for finding in found if finding.code.startswith("crontab-guard-")]
                 assert len(loose) == bool(expected), line
 
 
-def started(node: Node, line: str) -> subprocess.Popen[str]:
-    """The line, run on that node by the shell that cron takes."""
+def start_line(node: Node, line: str) -> subprocess.Popen[str]:
+    """Start a crontab command on this node, in the shell that cron uses."""
     environment = node.places() | {"PATH": f"{Path(sys.executable).parent}:/usr/bin:/bin"}
     return subprocess.Popen(
         ["/bin/sh", "-c", line], env=environment, cwd=node.directory, stdout=subprocess.PIPE, text=True
     )
 
 
-def test_a_crontab_is_judged_on_a_machine_that_is_no_node(tmp_path: Path) -> None:
-    """Without an agent and a configuration only the crontab is told of, and decides on the exit code."""
+def test_crontab_is_checked_without_agent_or_configuration(tmp_path: Path) -> None:
+    """Only the crontab is reported, and it determines the exit code."""
     for line, code in (("leader is-leader && job >x", 0), ("leader is-leader; job >x", 1)):
         file = tmp_path / "jobs"
         file.write_text(f"PATH={Path(sys.executable).parent}\n* * * * * {line}\n")
@@ -259,8 +269,8 @@ def test_a_crontab_is_judged_on_a_machine_that_is_no_node(tmp_path: Path) -> Non
         assert [finding["code"] for finding in told["findings"]] == ["crontab-guard-not-joined"] * code
 
 
-def test_the_crontabs_of_this_machine_are_looked_at_if_they_name_leader(tmp_path: Path) -> None:
-    """Those that cron reads: no comment, no copy that was put aside, no file of a user who is gone."""
+def test_only_active_crontabs_that_mention_leader_are_found(tmp_path: Path) -> None:
+    """Comments, backup copies and files of deleted users are skipped."""
     texts = {
         "etc/crontab": "# leader is-leader\n* * * * * root true\n",
         "etc/cron.d/jobs": "* * * * * root leader is-leader && job\n",

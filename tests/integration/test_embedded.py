@@ -1,4 +1,4 @@
-"""Real servers of one's own: started at once, each for itself, gone with their owner however that ends."""
+"""`LocalRedisServers` starts independent servers, which end with their owner however it ends."""
 
 import os
 import signal
@@ -35,13 +35,13 @@ time.sleep(600)
 
 @pytest.fixture
 def directory() -> Iterator[Path]:
-    """A directory whose path is short."""
+    """Provide a directory whose path is short enough for Unix sockets."""
     with short_directory() as one:
         yield one
 
 
 def is_alive(pid: int) -> bool:
-    """Whether it runs; one that waits to be buried does not."""
+    """Return whether the process exists and is not a zombie."""
     try:
         return psutil.Process(pid).status() != psutil.STATUS_ZOMBIE
     except psutil.NoSuchProcess:
@@ -50,8 +50,8 @@ def is_alive(pid: int) -> bool:
 
 @pytest.mark.parametrize("program", PROGRAMS)
 @pytest.mark.parametrize("transport", ["unix", "tcp"])
-def test_each_instance_is_a_server_of_its_own(program: str, transport: SocketKind) -> None:
-    """Five processes, five data sets, nothing on disk."""
+def test_local_servers_are_independent_and_not_persistent(program: str, transport: SocketKind) -> None:
+    """Five processes have five data sets, and write nothing to disk."""
     with servers(program, 5, transport) as quorum:
         assert len(set(quorum.urls)) == 5
         run_ids = {admin(quorum, "INFO", "server", index=index)["run_id"] for index in range(5)}
@@ -62,7 +62,7 @@ def test_each_instance_is_a_server_of_its_own(program: str, transport: SocketKin
         assert admin(quorum, "CONFIG", "GET", "appendonly")["appendonly"] == "no"
 
 
-def test_five_servers_start_in_a_moment(directory: Path, tmp_path: Path) -> None:
+def test_servers_start_concurrently(directory: Path, tmp_path: Path) -> None:
     """Each server waits until all five have been spawned, so a sequential start would fail."""
     spawned, program = tmp_path / "spawned", tmp_path / "server"
     program.write_text(
@@ -76,8 +76,8 @@ def test_five_servers_start_in_a_moment(directory: Path, tmp_path: Path) -> None
         assert [quorum.execute(index, "PING") for index in range(5)] == [b"+PONG\r\n"] * 5
 
 
-def test_one_can_be_killed_hung_resumed_emptied_and_restarted(directory: Path) -> None:
-    """The others go on."""
+def test_one_server_can_be_killed_hung_resumed_flushed_and_restarted(directory: Path) -> None:
+    """The other servers are unaffected."""
     with LocalRedisServers(directory, 3) as quorum:
         for index in range(3):
             admin(quorum, "SET", "k", "v", index=index)
@@ -98,7 +98,7 @@ def test_one_can_be_killed_hung_resumed_emptied_and_restarted(directory: Path) -
         assert admin(quorum, "GET", "k", index=2) == "v"
 
 
-def test_a_hung_one_can_be_killed_and_restarted(directory: Path) -> None:
+def test_hung_server_can_be_restarted(directory: Path) -> None:
     """SIGKILL ends a stopped process too."""
     with LocalRedisServers(directory, 1) as quorum:
         quorum.hang(0)
@@ -106,8 +106,8 @@ def test_a_hung_one_can_be_killed_and_restarted(directory: Path) -> None:
         assert quorum.execute(0, "PING") == b"+PONG\r\n"
 
 
-def test_a_restart_goes_back_to_the_last_snapshot_or_to_nothing(directory: Path) -> None:
-    """What was written after the snapshot is lost."""
+def test_restart_restores_the_last_snapshot_or_starts_empty(directory: Path) -> None:
+    """Writes after the snapshot are lost."""
     with LocalRedisServers(directory, 1, save=True) as quorum:
         admin(quorum, "SET", "k", "old")
         quorum.save_now(0)
@@ -118,8 +118,8 @@ def test_a_restart_goes_back_to_the_last_snapshot_or_to_nothing(directory: Path)
         assert admin(quorum, "GET", "k") is None
 
 
-def test_stopping_leaves_no_process(directory: Path) -> None:
-    """Nor does leaving the block by an exception."""
+def test_exception_in_the_with_block_stops_all_servers(directory: Path) -> None:
+    """This includes a suspended server."""
     quorum = LocalRedisServers(directory, 3)
 
     def fail() -> None:
@@ -136,8 +136,8 @@ def test_stopping_leaves_no_process(directory: Path) -> None:
 
 
 @pytest.mark.parametrize("ending", [signal.SIGKILL, signal.SIGTERM, signal.SIGINT, signal.SIGHUP])
-def test_the_servers_end_with_their_owner(directory: Path, ending: signal.Signals) -> None:
-    """Also after `kill -9` of the owner, and also those that are stopped."""
+def test_servers_exit_when_their_owner_is_killed(directory: Path, ending: signal.Signals) -> None:
+    """This holds for SIGKILL, and for suspended servers."""
     owner = subprocess.Popen(
         [sys.executable, "-c", OWNER, str(directory), str(server_program("valkey"))],
         cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True,
@@ -157,8 +157,8 @@ def test_the_servers_end_with_their_owner(directory: Path, ending: signal.Signal
                 os.kill(pid, signal.SIGKILL)
 
 
-def test_a_server_that_cannot_start_says_why(directory: Path) -> None:
-    """With the last line of its log, and those that did start are gone."""
+def test_server_that_cannot_start_raises_an_error(directory: Path) -> None:
+    """Its port is in use."""
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         taken.listen()
@@ -168,8 +168,8 @@ def test_a_server_that_cannot_start_says_why(directory: Path) -> None:
             quorum.start()
 
 
-def test_another_server_on_its_port_is_not_taken_for_it(directory: Path) -> None:
-    """It answers too, but it is not ours."""
+def test_other_server_on_the_same_port_is_not_mistaken_for_ours(directory: Path) -> None:
+    """That server responds too."""
     with LocalRedisServers(directory / "theirs", 1, "tcp") as theirs:
         port = theirs.urls[0].rpartition(":")[2].partition("/")[0]
         ours = LocalRedisServers(directory / "ours", 1, "tcp", options=("--port", port))
@@ -178,7 +178,7 @@ def test_another_server_on_its_port_is_not_taken_for_it(directory: Path) -> None
             ours.start()
 
 
-def test_a_path_too_long_for_a_socket_is_refused_before_anything_starts(directory: Path) -> None:
-    """The kernel would cut it, or say something that nobody understands."""
+def test_overlong_socket_path_is_refused_before_start(directory: Path) -> None:
+    """Otherwise the path would be truncated, or the error would be obscure."""
     with pytest.raises(RedisServerUnusableError, match="too long for a Unix socket"):
         LocalRedisServers(directory / ("d" * 100), 1)

@@ -1,4 +1,4 @@
-"""The quorum that all `--dev` agents share: the first starts it, the last ends it, however they end."""
+"""The servers that all `--dev` agents share: the first agent starts them, and the last stops them."""
 
 import os
 import signal
@@ -34,7 +34,7 @@ time.sleep(600)
 
 @pytest.fixture
 def directory() -> Iterator[Path]:
-    """Where the quorum is to be: not there yet. Afterwards nothing of it may be left."""
+    """Provide a path for the quorum's directory, and check afterwards that no process is left."""
     with short_directory() as parent:
         try:
             yield parent / "dev"
@@ -45,7 +45,7 @@ def directory() -> Iterator[Path]:
 
 
 def processes_in(directory: Path) -> list[psutil.Process]:
-    """All processes whose command line names that directory: supervisor and servers."""
+    """Return the live processes whose command line names this directory."""
     return [
         process
         for process in psutil.process_iter(["cmdline", "status"])
@@ -55,7 +55,7 @@ def processes_in(directory: Path) -> list[psutil.Process]:
 
 
 def start_agent(directory: Path) -> "subprocess.Popen[str]":
-    """A process that joined."""
+    """Start a process that joins the quorum."""
     agent = subprocess.Popen(
         [sys.executable, "-c", AGENT, str(directory)],
         cwd=ROOT, stdout=subprocess.PIPE, text=True, start_new_session=True,
@@ -65,15 +65,15 @@ def start_agent(directory: Path) -> "subprocess.Popen[str]":
     return agent
 
 
-def end(agent: "subprocess.Popen[str]", by: signal.Signals) -> None:
-    """End it, with its whole process group, as a terminal does."""
+def signal_group(agent: "subprocess.Popen[str]", by: signal.Signals) -> None:
+    """Signal the agent's process group, as a terminal does, and wait for it to exit."""
     with agent:
         os.killpg(agent.pid, by)
         agent.wait(10)
 
 
-def test_the_first_starts_it_and_the_last_ends_it(directory: Path) -> None:
-    """Two share one; with the second its servers, its supervisor and its directory go."""
+def test_dev_quorum_starts_with_first_client_and_stops_with_last(directory: Path) -> None:
+    """The servers, the supervisor and the directory are then removed."""
     first, second = join_dev_quorum(directory), join_dev_quorum(directory)
     assert len(first.urls) == 3
     assert second.urls == first.urls
@@ -85,14 +85,14 @@ def test_the_first_starts_it_and_the_last_ends_it(directory: Path) -> None:
 
 
 def join_and_leave(directory: Path) -> list[str]:
-    """The URLs that a third agent is told."""
+    """Join the quorum, leave it, and return its URLs."""
     quorum = join_dev_quorum(directory)
     quorum.close()
     return quorum.urls
 
 
-def test_it_can_be_joined_again_while_it_ends(directory: Path) -> None:
-    """Whoever comes as the last one leaves gets the old one or a new one, never one that is about to end."""
+def test_dev_quorum_can_be_joined_while_it_shuts_down(directory: Path) -> None:
+    """A new client gets the old servers or new ones, but never servers that are about to stop."""
     for _ in range(10):
         quorum = join_dev_quorum(directory, count=1)
         quorum.close()
@@ -102,8 +102,8 @@ def test_it_can_be_joined_again_while_it_ends(directory: Path) -> None:
     until(lambda: not directory.exists(), "the directory is removed")
 
 
-def test_agents_that_start_at_once_share_one(directory: Path) -> None:
-    """The lock lets one of them start it."""
+def test_concurrent_clients_share_one_dev_quorum(directory: Path) -> None:
+    """The lock lets only one of them start it."""
     joined: list[DevRedisServersHandle] = []
     threads = [threading.Thread(target=lambda: joined.append(join_dev_quorum(directory))) for _ in range(8)]
     for thread in threads:
@@ -117,20 +117,18 @@ def test_agents_that_start_at_once_share_one(directory: Path) -> None:
 
 
 @pytest.mark.parametrize("by", [signal.SIGINT, signal.SIGKILL])
-def test_the_end_of_the_agent_that_started_it_does_not_end_it_for_others(
-    directory: Path, by: signal.Signals
-) -> None:
-    """Ctrl-C in its terminal reaches its process group, and the supervisor is in another."""
+def test_dev_quorum_outlives_the_agent_that_started_it(directory: Path, by: signal.Signals) -> None:
+    """Ctrl-C reaches the agent's process group, but the supervisor has its own."""
     first = start_agent(directory)
     second = start_agent(directory)
-    end(first, by)
+    signal_group(first, by)
     assert len(processes_in(directory)) == 5
-    end(second, signal.SIGKILL)
+    signal_group(second, signal.SIGKILL)
     until(lambda: not directory.exists(), "the directory is removed")
 
 
-def test_a_killed_supervisor_takes_its_servers_along_and_the_next_agent_starts_anew(directory: Path) -> None:
-    """What it left in the directory is in nobody's way."""
+def test_killed_supervisor_stops_its_servers_and_next_client_restarts_them(directory: Path) -> None:
+    """Files left in the directory do not prevent the restart."""
     with_old = join_dev_quorum(directory)
     (supervisor,) = (process for process in processes_in(directory) if "-c" in process.cmdline())
     supervisor.kill()
@@ -141,8 +139,8 @@ def test_a_killed_supervisor_takes_its_servers_along_and_the_next_agent_starts_a
     quorum.close()
 
 
-def test_a_terminated_supervisor_takes_its_servers_along(directory: Path) -> None:
-    """Whoever ends it by hand leaves no server."""
+def test_terminated_supervisor_stops_its_servers(directory: Path) -> None:
+    """No server is left after SIGTERM."""
     quorum = join_dev_quorum(directory)
     (supervisor,) = (process for process in processes_in(directory) if "-c" in process.cmdline())
     supervisor.terminate()
@@ -150,22 +148,24 @@ def test_a_terminated_supervisor_takes_its_servers_along(directory: Path) -> Non
     quorum.close()
 
 
-def test_what_keeps_it_from_starting_is_said(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The supervisor's last words reach the agent."""
+def test_server_start_failure_is_raised_to_the_client(
+    directory: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The supervisor passes its error on."""
     monkeypatch.setattr(dev, "find_server", lambda: Path("/bin/false"))
     with pytest.raises(RedisServerUnusableError, match="did not start: "):
         join_dev_quorum(directory)
 
 
-def test_an_unusable_directory_is_told(tmp_path: Path) -> None:
-    """A file stands where it should be."""
+def test_unusable_directory_raises_an_error(tmp_path: Path) -> None:
+    """A regular file is at its path."""
     (tmp_path / "dev").write_text("")
     with pytest.raises(RedisServerUnusableError, match="cannot be used"):
         join_dev_quorum(tmp_path / "dev")
 
 
-def test_the_lock_survives_a_directory_that_comes_and_goes(directory: Path) -> None:
-    """The one that ends removes it at any moment: a lock is then taken on the next one."""
+def test_lock_tolerates_concurrent_removal_of_its_directory(directory: Path) -> None:
+    """A supervisor that shuts down can remove the directory at any moment."""
     vanish = "import shutil, sys\nwhile True: shutil.rmtree(sys.argv[1], ignore_errors=True)"
     with running([sys.executable, "-c", vanish, str(directory)]):
         for _ in range(5000):

@@ -1,4 +1,4 @@
-"""An agent as the first process of a container: it sees to what others leave, and stops as ever."""
+"""The agent as PID 1 of a container."""
 
 import signal
 import subprocess
@@ -14,27 +14,29 @@ CONTAINER = ("unshare", "--pid", "--fork", "--mount-proc", "--kill-child")
 pytestmark = [pytest.mark.needs("root", "unshare", "nsenter"), pytest.mark.xdist_group("agent-process")]
 
 
-def first_of(node: Node) -> psutil.Process:
-    """The first process of the container."""
+def pid_1_of(node: Node) -> psutil.Process:
+    """Return the container's first process."""
     (first,) = until(psutil.Process(node.pid).children, "the container has a process")
     return first
 
 
-def test_what_others_leave_in_the_container_does_not_stay(cluster: Cluster) -> None:
-    """A job whose parent has ended leaves no zombie; signals reach the agent, which ends as it does alone."""
+def test_agent_as_pid_1_reaps_orphans_and_forwards_signals(cluster: Cluster) -> None:
+    """An orphaned job leaves no zombie, and reload and stop work as usual."""
     with cluster.added("contained") as node:
         node.entrance = CONTAINER
         node.start()
-        first = first_of(node)
+        first = pid_1_of(node)
         (agent,) = first.children()
         inside = ["nsenter", "--target", str(first.pid), "--pid", "--mount", "sh", "-c", "sleep 600 &"]
         subprocess.run(inside, check=True)
-        (orphan,) = until(lambda: [one for one in first.children() if one != agent], "it has a new parent")
+        (orphan,) = until(
+            lambda: [one for one in first.children() if one != agent], "PID 1 has adopted the orphan"
+        )
         orphan.kill()
-        until(lambda: not psutil.pid_exists(orphan.pid), "nothing is left of it")
+        until(lambda: not psutil.pid_exists(orphan.pid), "the orphan is reaped")
         first.send_signal(signal.SIGHUP)
         node.tells("agent re-executes")
-        until(node.answers, "it answers again")
+        until(node.answers, "the agent responds again")
         assert is_alive(str(node.socket))
         first.send_signal(signal.SIGTERM)
         assert node.wait() == 0

@@ -1,4 +1,4 @@
-"""Unfit nodes do not lead: by the operator's command, and by limits on what the machine has left."""
+"""Nodes that fail their health check, a command or a resource limit, do not lead."""
 
 import json
 import signal
@@ -19,8 +19,10 @@ FAST = 'interval = "100ms"\ntimeout = "5s"\nrise = 2\nfall = 2'
 
 
 @contextmanager
-def checked(quorum: LocalRedisServers, fitness: str, names: str = "ab") -> Iterator[Cluster]:
-    """Nodes with this under [fitness], started one after the other; nobody need lead."""
+def cluster_with_health_check(
+    quorum: LocalRedisServers, fitness: str, names: str = "ab"
+) -> Iterator[Cluster]:
+    """Start nodes with these `[fitness]` settings one by one, without waiting for a leader."""
     with short_directory() as directory:
         cluster = Cluster(directory, Settings(quorum.urls, more=f"[fitness]\n{FAST}\n{fitness}"), names)
         try:
@@ -31,17 +33,17 @@ def checked(quorum: LocalRedisServers, fitness: str, names: str = "ab") -> Itera
             cluster.__exit__()
 
 
-def says(word: str, node: Node) -> bool:
-    """Whether this node's agent has logged it."""
+def has_logged(word: str, node: Node) -> bool:
+    """Return whether this node's agent has logged the text."""
     return word in node.log()
 
 
-def test_a_leader_that_turns_unfit_hands_over_and_may_lead_again_when_it_is_fit(
+def test_unhealthy_leader_hands_over_and_can_lead_again_after_recovery(
     quorum: LocalRedisServers, tmp_path: Path
 ) -> None:
-    """The command's last words are shown to all; each change is logged once, however often it is checked."""
+    """All nodes show the command's last output line, and each change is logged once."""
     command = ["/bin/sh", "-c", f'echo "$LEADER_NODE is ill" >&2; ! test -e {tmp_path}/$LEADER_NODE']
-    with checked(quorum, f"command = {json.dumps(command)}") as cluster:
+    with cluster_with_health_check(quorum, f"command = {json.dumps(command)}") as cluster:
         leader = cluster.wait_for_leader()
         illness = tmp_path / leader.name
         illness.touch()
@@ -57,21 +59,21 @@ def test_a_leader_that_turns_unfit_hands_over_and_may_lead_again_when_it_is_fit(
         until(shown, "the other node shows it")
         assert leader.status()["nodes"][0]["vitals"]["memory_percent"] > 0
         illness.unlink()
-        until(lambda: says("is healthy again", leader), "it is fit again")
+        until(lambda: has_logged("is healthy again", leader), "the node is healthy again")
         assert leader.log().count("is unhealthy") == 1
         assert not leader.status()["unfit"]
         other.stop()
         cluster.wait_for_leader(other_than=other)
 
 
-def test_a_leader_keeps_what_it_leads_over_a_reload(quorum: LocalRedisServers) -> None:
-    """The first check after a restart has not ended yet: that is no reason to hand over."""
-    with checked(quorum, 'command = ["/bin/sleep", "2"]\n', names="a") as cluster:
+def test_leader_keeps_its_term_while_first_check_after_reload_is_pending(quorum: LocalRedisServers) -> None:
+    """A pending check is no reason to hand over."""
+    with cluster_with_health_check(quorum, 'command = ["/bin/sleep", "2"]\n', names="a") as cluster:
         leader = cluster.wait_for_leader()
         before = leader.leadership()
         leader.signal(signal.SIGHUP)
-        until(lambda: leader.log().count("resumed the leadership") == 1, "it has resumed")
-        after = until(leader.leadership, "it answers")
+        until(lambda: leader.log().count("resumed the leadership") == 1, "the leadership is resumed")
+        after = until(leader.leadership, "the agent responds")
         assert before
         assert (after.leader, after.term) == (True, before.term)
         assert "no longer leads" not in leader.log()
@@ -88,7 +90,7 @@ def test_a_leader_keeps_what_it_leads_over_a_reload(quorum: LocalRedisServers) -
         ('required_mounts = ["/no/such/mount"]', "nothing is mounted at /no/such/mount"),
     ],
 )
-def test_a_node_whose_first_check_fails_never_leads_and_says_why(
+def test_node_whose_first_check_fails_never_leads_and_says_why(
     quorum: LocalRedisServers, fitness: str, reason: str
 ) -> None:
     """A broken machine must not take the lead at its boot."""
@@ -99,21 +101,21 @@ def test_a_node_whose_first_check_fails_never_leads_and_says_why(
         try:
             node.start()
             assert "health check" in node.reason() or reason in node.reason()
-            until(lambda: reason in node.reason(), "it says why")
+            until(lambda: reason in node.reason(), "the status shows the reason")
             assert "this node leads" not in node.log()
         finally:
             cluster.__exit__()
 
 
-def test_when_all_nodes_are_unfit_nobody_leads_and_status_says_why_for_each(
+def test_status_shows_each_reason_when_all_nodes_are_unhealthy(
     quorum: LocalRedisServers,
 ) -> None:
-    """An operator sees at once that it is not the quorum, and on which node to mend what."""
+    """An operator sees that the quorum is not the cause, and what to repair on each node."""
     command = ["/bin/sh", "-c", 'echo "the array of $LEADER_NODE is gone"; exit 3']
-    with checked(quorum, f"command = {json.dumps(command)}") as cluster:
+    with cluster_with_health_check(quorum, f"command = {json.dumps(command)}") as cluster:
         node = cluster.nodes["a"]
         until(lambda: [e["fit"] for e in node.status()["nodes"]] == [False, False], "both are known unfit")
-        until(lambda: all("gone" in e["reason"] for e in node.status()["nodes"]), "and why")
+        until(lambda: all("gone" in e["reason"] for e in node.status()["nodes"]), "both reasons are shown")
         # the record of a node that an earlier test has killed counts for up to one lease
         until(lambda: (answer := node.leadership()) and not answer.holder, "nobody leads")
         shown = subprocess.run(
@@ -130,24 +132,29 @@ def test_when_all_nodes_are_unfit_nobody_leads_and_status_says_why_for_each(
             assert row.endswith(f"  the health check /bin/sh exited with 3: the array of {name} is gone")
 
 
-def test_a_process_that_is_required_is_found_by_its_name(quorum: LocalRedisServers, tmp_path: Path) -> None:
-    """While it runs the node leads; when it has ended, it does not."""
+def test_node_leads_only_while_its_required_process_runs(quorum: LocalRedisServers, tmp_path: Path) -> None:
+    """The process is found by name."""
     program = tmp_path / "leader-payload"
     program.symlink_to("/bin/sleep")
-    with checked(quorum, 'required_processes = ["leader-payload"]', names="a") as cluster:
+    with cluster_with_health_check(quorum, 'required_processes = ["leader-payload"]', names="a") as cluster:
         node = cluster.nodes["a"]
-        until(lambda: "no process is called leader-payload" in node.reason(), "it is missed")
+        until(
+            lambda: "no process is called leader-payload" in node.reason(), "the missing process is reported"
+        )
         with running([program, "600"]) as process:
             cluster.wait_for_leader()
             process.kill()
-        until(lambda: "no process is called leader-payload" in node.reason(), "it is missed again")
+        until(
+            lambda: "no process is called leader-payload" in node.reason(),
+            "the missing process is reported again",
+        )
 
 
 @pytest.mark.parametrize("end", [Node.stop, Node.kill])
-def test_the_check_ends_with_its_agent(
+def test_running_health_check_is_killed_when_the_agent_exits(
     quorum: LocalRedisServers, tmp_path: Path, end: Callable[[Node], object]
 ) -> None:
-    """A stop does not wait for a check that takes long, and leaves nothing of it; nor does `kill -9`."""
+    """This holds for SIGTERM, which does not wait for the check, and for SIGKILL."""
     note = tmp_path / "pid"
     command = ["/bin/sh", "-c", f'trap "" TERM; echo $$ >{note}; exec sleep 600']
     with short_directory() as directory:
@@ -158,6 +165,6 @@ def test_the_check_ends_with_its_agent(
             node.start()
             pid = until(lambda: note.exists() and int(note.read_text() or 0), "the check runs")
             end(node)
-            until(lambda: not Path(f"/proc/{pid}").exists(), "it has ended")
+            until(lambda: not Path(f"/proc/{pid}").exists(), "the check has exited")
         finally:
             cluster.__exit__()

@@ -1,4 +1,4 @@
-"""A leader that stood still, or whose wall clock was set, leads under a new term: on real agents."""
+"""After a freeze or a wall clock jump, a real agent leads under a new term."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -23,16 +23,16 @@ clock.wall_ns = lambda: real() + int(shift.read_text())
 from leader.__main__ import main
 main()
 """
-"""Runs `leader` with a wall clock that is ahead by what a file says, nanoseconds."""
+"""A script that runs `leader` with its wall clock shifted by the nanoseconds in a file."""
 LONG_LEASE_S = 6
 """Leaves over half a second between the shortest stall that ends a term and the lease deadline."""
 
 
 class WallClock:
-    """The wall clock of one node, which can be set."""
+    """An adjustable wall clock for one node."""
 
     def __init__(self, directory: Path, node: Node) -> None:
-        """Let this node's agent, which does not run yet, read it."""
+        """Make the node's agent use this clock. The agent must not be running yet."""
         self._shift, script = directory / "shift", directory / "shifted.py"
         self._seconds = 0
         self._set()
@@ -41,7 +41,7 @@ class WallClock:
         node.command = lambda *words: [command()[0], str(script), str(self._shift), *words]
 
     def jump(self, seconds: int) -> None:
-        """Set it, ahead or back by so much."""
+        """Move the clock forward or back."""
         self._seconds += seconds
         self._set()
 
@@ -52,8 +52,8 @@ class WallClock:
 
 
 @contextmanager
-def alone(quorum: LocalRedisServers, lease_s: int = 2) -> Iterator[tuple[Node, WallClock]]:
-    """The only node of a cluster, which leads, and its wall clock."""
+def single_leader(quorum: LocalRedisServers, lease_s: int = 2) -> Iterator[tuple[Node, WallClock]]:
+    """Run a single node, and yield it with its wall clock once it leads."""
     with short_directory() as directory:
         cluster = Cluster(directory, Settings(quorum.urls, f"{lease_s}s"), "a", quorum)
         node = cluster.nodes["a"]
@@ -66,30 +66,30 @@ def alone(quorum: LocalRedisServers, lease_s: int = 2) -> Iterator[tuple[Node, W
             cluster.__exit__()
 
 
-def ended(node: Node, term: int) -> tuple[str, str]:
-    """By which cause the leadership of that term has ended, and why, as this node has it."""
+def end_of_term(node: Node, term: int) -> tuple[str, str]:
+    """Return the end cause and reason of a term in this node's history."""
     history: Any = node.client(5.0).history()
     return next(
         ((one["cause"], one["reason"]) for one in history["leaderships"] if one["term"] == term), ("", "")
     )
 
 
-def leads_anew(node: Node, term: int, cause: str) -> str:
-    """Why the leadership of that term ended, once it did so by that cause and this node leads again."""
-    until(lambda: node.leads() and term_of(node) > term, "it leads under a new term")
-    until(lambda: ended(node, term)[0] == cause, f"term {term} has ended by {cause}")
-    return ended(node, term)[1]
+def wait_for_new_term(node: Node, term: int, cause: str) -> str:
+    """Wait until the term has ended by this cause and the node leads again; return the reason."""
+    until(lambda: node.leads() and term_of(node) > term, "the node leads in a new term")
+    until(lambda: end_of_term(node, term)[0] == cause, f"term {term} has ended by {cause}")
+    return end_of_term(node, term)[1]
 
 
 @pytest.mark.parametrize(("seconds", "words"), [(30, "30.0 s ahead"), (-30, "30.0 s back")])
-def test_a_wall_clock_that_jumps_unseats_the_leader_which_wins_again(
+def test_wall_clock_jump_ends_the_term_and_leader_is_reelected(
     quorum: LocalRedisServers, seconds: int, words: str
 ) -> None:
-    """Either way, as after a freeze that stopped its clocks; history, log and metrics have the cause."""
-    with alone(quorum) as (node, clock):
+    """A jump in either direction may hide a freeze. History, log and metrics show the cause."""
+    with single_leader(quorum) as (node, clock):
         term = term_of(node)
         clock.jump(seconds)
-        assert leads_anew(node, term, "clock-jumped") == (
+        assert wait_for_new_term(node, term, "clock-jumped") == (
             f"the wall clock jumped {words}, and its lease may have expired on the other nodes' clocks"
         )
         node.tells(f"the wall clock jumped {words}")
@@ -99,57 +99,57 @@ def test_a_wall_clock_that_jumps_unseats_the_leader_which_wins_again(
         assert 'leader_clock_incidents_total{kind="clock-jumped"} 1.0' in told
 
 
-def test_a_clock_that_is_set_three_times_in_a_row_costs_as_many_terms_and_no_more(
+def test_three_clock_jumps_cost_exactly_three_terms(
     quorum: LocalRedisServers,
 ) -> None:
-    """As chrony may do after a boot; then the leadership stands."""
-    with alone(quorum) as (node, clock):
+    """Chrony may step the clock like this after a boot. Then the leadership is stable."""
+    with single_leader(quorum) as (node, clock):
         for seconds in (3600, -20, 2):
             term = term_of(node)
             clock.jump(seconds)
-            leads_anew(node, term, "clock-jumped")
-        always(node.leads, "it leads on", 2 * LEASE_S)
+            wait_for_new_term(node, term, "clock-jumped")
+        always(node.leads, "the node still leads", 2 * LEASE_S)
         history: Any = node.client(5.0).history()
         assert sum(one["cause"] == "clock-jumped" for one in history["leaderships"]) == 3
 
 
 @pytest.fixture(scope="module")
-def patient() -> Iterator[Node]:
-    """A node that leads alone, with a lease long enough to stop it for parts of it."""
-    with quorum_of(3) as quorum, alone(quorum, LONG_LEASE_S) as (node, _):
+def long_lease_leader() -> Iterator[Node]:
+    """Run a single leader whose lease is long enough to freeze it for a fraction of it."""
+    with quorum_of(3) as quorum, single_leader(quorum, LONG_LEASE_S) as (node, _):
         yield node
 
 
 @pytest.mark.parametrize(("share", "who"), [(0.77, "this agent"), (1.1, "this node")])
-def test_a_leader_that_was_stopped_for_most_of_its_lease_or_longer_leads_under_a_new_term(
-    patient: Node, share: float, who: str
+def test_leader_frozen_for_most_of_its_lease_gets_a_new_term(
+    long_lease_leader: Node, share: float, who: str
 ) -> None:
-    """SIGSTOP just after a renewal: the deadline, at 0.9 of the lease, is still to come, or has passed."""
-    term = stopped(patient, share)
-    reason = leads_anew(patient, term, "frozen")
+    """It is frozen just after a renewal, and continues before or after its deadline at 0.9 of the lease."""
+    term = freeze(long_lease_leader, share)
+    reason = wait_for_new_term(long_lease_leader, term, "frozen")
     assert reason.startswith(who)
     assert "stalled for" in reason
-    assert "INCIDENT" in patient.run("history").output
+    assert "INCIDENT" in long_lease_leader.run("history").output
 
 
-def test_a_leader_that_was_stopped_for_less_than_a_beat_leads_on(patient: Node) -> None:
-    """Its term stays: a beat that is lost is nothing."""
-    term = stopped(patient, 0.25)
-    always(patient.leads, "it leads", LONG_LEASE_S / 2)
-    assert term_of(patient) == term
+def test_leader_frozen_for_less_than_a_heartbeat_keeps_its_term(long_lease_leader: Node) -> None:
+    """One late heartbeat does no harm."""
+    term = freeze(long_lease_leader, 0.25)
+    always(long_lease_leader.leads, "the node leads", LONG_LEASE_S / 2)
+    assert term_of(long_lease_leader) == term
 
 
-def stopped(node: Node, share: float) -> int:
-    """Stop this leader right after a renewal, for a part of its lease; its term."""
-    until(lambda: sure_for_ms(node) > LONG_LEASE_S * 870, "it has just been renewed")
+def freeze(node: Node, share: float) -> int:
+    """Freeze the leader just after a renewal, for a fraction of its lease, and return its term."""
+    until(lambda: remaining_ms(node) > LONG_LEASE_S * 870, "the lease has just been renewed")
     term, wakes_ns = term_of(node), now_ns() + int(share * LONG_LEASE_S * NS_PER_S)
     with node.paused():
-        until(lambda: now_ns() > wakes_ns, "it has stood still for so long")
+        until(lambda: now_ns() > wakes_ns, "the freeze has lasted long enough")
     return term
 
 
 def scrape(node: Node) -> str:
-    """What its agent says to Prometheus."""
+    """Return the agent's metrics."""
     connection = UnixConnection(str(node.socket), now_ns() + int(WAIT_TIMEOUT_S * NS_PER_S))
     try:
         connection.request("GET", "/metrics")
@@ -158,7 +158,7 @@ def scrape(node: Node) -> str:
         connection.close()
 
 
-def sure_for_ms(node: Node) -> int:
-    """How long its lease is sure, as it says."""
+def remaining_ms(node: Node) -> int:
+    """Return the remaining lease time that the node reports."""
     answer = node.leadership()
     return answer.remaining_ms if answer else 0

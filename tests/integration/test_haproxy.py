@@ -1,4 +1,4 @@
-"""HAProxy, with the very file of `examples/`: traffic follows the leader."""
+"""With the configuration in `examples/`, HAProxy routes traffic to the leader."""
 
 import threading
 from collections.abc import Callable, Iterator
@@ -24,7 +24,7 @@ MOVED_WITHIN_S = 1.0
 
 @contextmanager
 def service(name: str) -> Iterator[int]:
-    """A web service that says its node's name; its port."""
+    """Run a web service that responds with its node's name, and yield its port."""
 
     class Answer(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
@@ -48,22 +48,22 @@ def service(name: str) -> Iterator[int]:
 
 @contextmanager
 def balancer(file: Path, text: str) -> Iterator[None]:
-    """HAProxy with that configuration."""
+    """Run HAProxy with this configuration."""
     file.write_text(text)
     with running(["haproxy", "-q", "-db", "-f", str(file)]):
         yield
 
 
 def replaced(text: str, *pairs: tuple[str, str]) -> str:
-    """The text with each of these replaced, all of which must be in it."""
+    """Apply these replacements, each of which must match."""
     for old, new in pairs:
         assert old in text, old
         text = text.replace(old, new)
     return text
 
 
-def reached(port: int) -> str:
-    """Whom the balancer sends a request to; empty if to nobody."""
+def backend_name(port: int) -> str:
+    """Return the name of the backend that serves a request, or "" if none does."""
     with suppress(OSError):
         answer = fetch(port, "/")
         return answer.body.decode() if answer.status == 200 else ""
@@ -71,13 +71,13 @@ def reached(port: int) -> str:
 
 
 def sends_to(port: int, name: str) -> bool:
-    """Whether the balancer sends a request there."""
-    return reached(port) == name
+    """Return whether the balancer sends a request to this backend."""
+    return backend_name(port) == name
 
 
 @pytest.fixture(scope="module")
 def quorum() -> Iterator[LocalRedisServers]:
-    """Three servers of these tests' own."""
+    """Run three Redis servers."""
     with short_directory() as directory, LocalRedisServers(directory, 3, "unix") as servers:
         yield servers
 
@@ -85,7 +85,7 @@ def quorum() -> Iterator[LocalRedisServers]:
 def test_traffic_follows_the_leader(quorum: LocalRedisServers, figures: Callable[[str], None]) -> None:
     """After a hand-over and after kill -9, requests reach the new leader within a second of its election.
 
-    Three balancers stand side by side, one for each method of the check.
+    There are three balancers, one for each HTTP method of the health check.
     """
     probes, fronts = {name: free_port() for name in "ab"}, {method: free_port() for method in METHODS}
     with ExitStack() as stack:
@@ -104,15 +104,17 @@ def test_traffic_follows_the_leader(quorum: LocalRedisServers, figures: Callable
                 ("10.0.0.12:80 port 8009", f"127.0.0.1:{web['b']} port {probes['b']}"),
             )
             stack.enter_context(balancer(directory / f"{method}.cfg", text))
-        moves = [moved(cluster, fronts, end) for end in (Node.stop, Node.kill, Node.stop)]
+        moves = [measure_failover(cluster, fronts, end) for end in (Node.stop, Node.kill, Node.stop)]
     for method in METHODS:
         took = [move[method] for move in moves]
         figures(f"{method}: from election to traffic: {', '.join(f'{s * 1000:.0f} ms' for s in took)}")
         assert min(took) < MOVED_WITHIN_S  # a loaded machine may delay any one of them
 
 
-def moved(cluster: Cluster, fronts: dict[str, int], end: Callable[[Node], object]) -> dict[str, float]:
-    """The seconds from the new leader's election to the first request that reaches it, after that end."""
+def measure_failover(
+    cluster: Cluster, fronts: dict[str, int], end: Callable[[Node], object]
+) -> dict[str, float]:
+    """End the leader, and return by method the seconds until traffic reaches its elected successor."""
     old = cluster.settle(instances=0)
     for front in fronts.values():
         until(partial(sends_to, front, old.name), "traffic reaches the leader")
@@ -122,7 +124,7 @@ def moved(cluster: Cluster, fronts: dict[str, int], end: Callable[[Node], object
 
     def all_moved() -> bool:
         for method in fronts.keys() - took.keys():
-            if reached(fronts[method]) == new.name:
+            if backend_name(fronts[method]) == new.name:
                 took[method] = (now_ns() - elected) / NS_PER_S
         return took.keys() == fronts.keys()
 

@@ -16,15 +16,15 @@ LOST = 75
 
 
 def only_line(ended: ProcessResult) -> str:
-    """The one line that it said, all on standard output."""
+    """Return the only line of stdout, and check that stderr is empty."""
     assert ended.complaint == ""
     lines = ended.output.splitlines()
     assert len(lines) == 1, ended.output
     return lines[0]
 
 
-def test_a_leader_and_a_standby_are_well(cluster: Cluster) -> None:
-    """Both say who leads, and how the quorum is, with performance data."""
+def test_health_is_ok_on_leader_and_follower(cluster: Cluster) -> None:
+    """Both name the leader and the quorum's state, with performance data."""
     leader = cluster.settle()
     for node, who in ((leader, "this node"), (cluster.others(leader)[0], leader.name)):
         until(lambda node=node: not any(node.problems().values()), "all servers respond")
@@ -38,12 +38,12 @@ def test_a_leader_and_a_standby_are_well(cluster: Cluster) -> None:
         assert node.run("health", "default").code == OK
 
 
-def test_no_majority_is_critical() -> None:
-    """A node that reaches no instance cannot tell who leads, and does not say that nobody does."""
+def test_health_is_critical_without_a_majority() -> None:
+    """A node that reaches no server reports the leader as unknown, not as absent."""
     nowhere = [f"redis://127.0.0.1:{free_port()}" for _ in range(3)]
     with standalone_node(Settings(nowhere)) as node:
         node.start()
-        until(lambda: all(node.problems().values()), "it is noticed")
+        until(lambda: all(node.problems().values()), "the outage is reported")
         ended = node.run("health")
     assert ended.code == CRITICAL
     assert only_line(ended).startswith("LEADER CRITICAL - no majority: 0 of 3 Redis servers respond")
@@ -61,8 +61,8 @@ def own_cluster() -> Iterator[Cluster]:
         yield cluster
 
 
-def test_a_missed_tick_is_a_warning(own_cluster: Cluster) -> None:
-    """Nobody claimed it, since the leader stood still: it is told until a run ends well, and for an hour."""
+def test_missed_run_is_a_warning_even_after_a_later_success(own_cluster: Cluster) -> None:
+    """The leader is frozen, so no node claims the run. The warning lasts for an hour."""
     leader = own_cluster.settle()
     standby = own_cluster.others(leader)[0]
     with leader.paused():
@@ -70,13 +70,13 @@ def test_a_missed_tick_is_a_warning(own_cluster: Cluster) -> None:
     gap_end = now_ns() + 2 * SECOND_NS
     leader = own_cluster.settle()
 
-    def tells(words: str) -> bool:
+    def warns(words: str) -> bool:
         return only_line(standby.run("health")).startswith(f"LEADER WARNING - {words}")
 
-    until(lambda: tells("job report was missed "), "it is told")
+    until(lambda: warns("job report was missed "), "the missed run is reported")
     until(lambda: now_ns() > gap_end, "a new call is no longer a late start of the missed run")
     assert leader.run("once", "report", "--gap", "0s", "--", "true").code == OK
-    until(lambda: tells("job report had 1 missed run in the last hour"), "it is still told")
+    until(lambda: warns("job report had 1 missed run in the last hour"), "the missed run is still reported")
 
 
 @pytest.mark.parametrize(
@@ -88,16 +88,16 @@ def test_a_missed_tick_is_a_warning(own_cluster: Cluster) -> None:
         (("a", "b"), "takes one election, not 'b'"),
     ],
 )
-def test_what_is_asked_wrongly_is_unknown(cluster: Cluster, arguments: tuple[str, ...], said: str) -> None:
-    """Not 2, which would tell of a failed cluster: usage errors are 3, told where monitoring reads."""
+def test_usage_error_is_unknown(cluster: Cluster, arguments: tuple[str, ...], said: str) -> None:
+    """Exit code 2 would mean CRITICAL, so it is 3. The error goes to stdout, which monitoring reads."""
     ended = cluster.nodes["a"].run("health", *arguments)
     assert ended.code == UNKNOWN
     assert only_line(ended).startswith("LEADER UNKNOWN - ")
     assert said.lower() in ended.output.lower()
 
 
-def test_an_agent_that_is_down_or_hangs_is_unknown(cluster: Cluster) -> None:
-    """Nobody knows how well it is; `--timeout` says how long to be patient."""
+def test_stopped_or_frozen_agent_is_unknown(cluster: Cluster) -> None:
+    """`--timeout` limits the wait for a frozen agent."""
     follower = cluster.others(cluster.settle())[0]
     with follower.paused():
         assert follower.run("health", "--timeout", "300ms").code == UNKNOWN
@@ -110,8 +110,8 @@ def test_an_agent_that_is_down_or_hangs_is_unknown(cluster: Cluster) -> None:
     follower.environment.clear()
 
 
-def test_an_instance_down_is_a_warning_with_its_name_and_remedy(cluster: Cluster) -> None:
-    """Nothing is lost yet."""
+def test_one_server_down_is_a_warning(cluster: Cluster) -> None:
+    """The majority remains."""
     assert cluster.quorum is not None
     leader = cluster.settle()
     cluster.quorum.kill(0)

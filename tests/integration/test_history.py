@@ -1,4 +1,4 @@
-"""Who led when and why no longer: real agents agree on it, and notice what befalls themselves."""
+"""Real agents record who led when and why it ended, and agree on it."""
 
 import json
 import re
@@ -21,15 +21,15 @@ pytestmark = pytest.mark.xdist_group("history")
 
 
 @contextmanager
-def nodes(quorum: LocalRedisServers, names: str = "ab") -> Iterator[Cluster]:
-    """A cluster of its own, settled."""
+def running_cluster(quorum: LocalRedisServers, names: str = "ab") -> Iterator[Cluster]:
+    """Run a new cluster, and yield it once it has settled."""
     with short_directory() as directory, Cluster(directory, Settings(quorum.urls), names, quorum) as cluster:
         cluster.settle()
         yield cluster
 
 
 def leaderships(node: Node, since: int = 0) -> list[dict[str, Any]]:
-    """What this node remembers of the election from that term on, by its command, the newest first."""
+    """Return the entries of `leader history` from term `since` on, newest first."""
     document = json.loads(node.run("history", "default", "--json").output)
     check(document, "history")
     found: list[dict[str, Any]] = document["leaderships"]
@@ -37,14 +37,14 @@ def leaderships(node: Node, since: int = 0) -> list[dict[str, Any]]:
 
 
 def cause_of(node: Node, term: int) -> str:
-    """Why the leadership of that term ended, as this node has it."""
+    """Return the end cause of a term in this node's history."""
     history: Any = node.client(5.0).history()
     found = [one for one in history["leaderships"] if one["term"] == term]
     return str(found[0]["cause"]) if found else "unknown"
 
 
-def agree(cluster: Cluster, term: int, cause: str) -> None:
-    """Wait until every node that runs has this cause."""
+def wait_for_cause(cluster: Cluster, term: int, cause: str) -> None:
+    """Wait until every running node has recorded this end cause."""
     running = [node for node in cluster.nodes.values() if node.runs]
     until(
         lambda: all(cause_of(node, term) == cause for node in running),
@@ -52,26 +52,26 @@ def agree(cluster: Cluster, term: int, cause: str) -> None:
     )
 
 
-def test_a_stop_and_a_crash_are_told_apart_and_survive_a_restart(quorum: LocalRedisServers) -> None:
-    """Released with the agent's stop, expired after `kill -9`; the gap is how long nobody led."""
-    with nodes(quorum) as cluster:
+def test_history_distinguishes_stop_from_crash_and_survives_a_restart(quorum: LocalRedisServers) -> None:
+    """A stop is "released" and a crash is "expired". The gap is the time without a leader."""
+    with running_cluster(quorum) as cluster:
         first = cluster.wait_for_leader()
         second = cluster.others(first)[0]
         stopped = term_of(first)
         first.stop()
         cluster.wait_for_leader(other_than=first)
-        agree(cluster, stopped, "released")
+        wait_for_cause(cluster, stopped, "released")
         first.start()
         cluster.settle()
         killed = term_of(second)
         file = second.state / "history.jsonl"
         until(
             lambda: file.exists() and str(killed) in file.read_text(),
-            "what it leads is on its disk, a moment later",
+            "the leadership is saved in the history file",
         )
         second.kill()
         cluster.wait_for_leader(other_than=second)
-        agree(cluster, killed, "expired")
+        wait_for_cause(cluster, killed, "expired")
         second.start()
         until(
             lambda: len(leaderships(second, stopped)) == 3,
@@ -100,9 +100,9 @@ def test_a_stop_and_a_crash_are_told_apart_and_survive_a_restart(quorum: LocalRe
         first.tells(f"{second} leads")
 
 
-def test_a_frozen_leader_says_for_how_long_and_all_learn_it(quorum: LocalRedisServers) -> None:
-    """The others see it expire; what it says of itself when it goes on is better known."""
-    with nodes(quorum) as cluster:
+def test_frozen_leader_reports_its_stall_to_all_nodes(quorum: LocalRedisServers) -> None:
+    """The other node first records an expiry, and then adopts the leader's more precise cause."""
+    with running_cluster(quorum) as cluster:
         leader = cluster.wait_for_leader()
         other = cluster.others(leader)[0]
         term = term_of(leader)
@@ -110,7 +110,7 @@ def test_a_frozen_leader_says_for_how_long_and_all_learn_it(quorum: LocalRedisSe
             cluster.wait_for_leader(other_than=leader)
             agree_there = until(lambda: cause_of(other, term) == "expired", "the other saw it expire")
             assert agree_there
-        agree(cluster, term, "frozen")
+        wait_for_cause(cluster, term, "frozen")
         incident = until(lambda: leader.client().history()["incidents"], "the incident is kept")
         assert "stalled for" in incident[0]["sentence"]
         assert re.search(r"stalled for \d+\.\d s", leaderships(other, term)[1]["reason"])
@@ -118,25 +118,25 @@ def test_a_frozen_leader_says_for_how_long_and_all_learn_it(quorum: LocalRedisSe
         assert "INCIDENT" in leader.run("history").output
 
 
-def test_a_leader_whose_quorum_is_gone_says_so(tmp_path: Path) -> None:
-    """Nobody else can lead meanwhile; the same node leads again with another term."""
+def test_lost_majority_is_recorded_as_quorum_lost(tmp_path: Path) -> None:
+    """The same node leads again afterwards, in a new term."""
     with (
         LocalRedisServers(tmp_path / "q", 3) as quorum,
-        nodes(quorum, "a") as cluster,
+        running_cluster(quorum, "a") as cluster,
     ):
         node = cluster.nodes["a"]
         term = term_of(node)
         for index in (0, 1):
             quorum.hang(index)
-        until(node.leads_no_more, "it leads no more")
+        until(node.leads_no_more, "the node no longer leads")
         for index in (0, 1):
             quorum.resume(index)
         cluster.wait_for_leader()
-        agree(cluster, term, "quorum-lost")
+        wait_for_cause(cluster, term, "quorum-lost")
 
 
-def test_a_node_that_is_cut_off_or_down_for_a_while_ends_nobodys_leadership() -> None:
-    """What it could not see it does not know; what it saw again and then saw die has expired."""
+def test_follower_outage_does_not_end_the_leadership_in_its_history() -> None:
+    """The leadership is "unseen" during a partition, and "expired" only after the leader really dies."""
     with (
         quorum_of(3) as quorum,
         short_directory() as directory,
@@ -148,7 +148,7 @@ def test_a_node_that_is_cut_off_or_down_for_a_while_ends_nobodys_leadership() ->
         term = term_of(leader)
         until(lambda: cause_of(other, term) == "", "the other has seen it begin")
         proxies.misbehave(Fault.SWALLOW_ALL, 0, 1, 2, pid=other.pid)
-        until(lambda: cause_of(other, term) == "unseen", "the other sees nothing any more")
+        until(lambda: cause_of(other, term) == "unseen", "the follower has lost contact")
         proxies.mend()
         until(lambda: cause_of(other, term) == "", "the other sees it go on")
         assert [one["ended"] for one in leaderships(other, term)] == [""]
@@ -159,13 +159,13 @@ def test_a_node_that_is_cut_off_or_down_for_a_while_ends_nobodys_leadership() ->
         until(lambda: [one["cause"] for one in leaderships(other, term)] == [""], "the leadership is open")
         leader.kill()
         until(other.leads, "the other takes over")
-        until(lambda: cause_of(other, term) == "expired", "it saw it die")
+        until(lambda: cause_of(other, term) == "expired", "the expiry is recorded")
         assert leaderships(other, term)[1]["gap_ms"] > LEASE_S * 500
 
 
-def test_a_damaged_file_ends_neither_the_agent_nor_its_answers(quorum: LocalRedisServers) -> None:
-    """A line that says nonsense is passed over, and the node leads and tells its history."""
-    with nodes(quorum, "a") as cluster:
+def test_corrupt_history_line_is_skipped(quorum: LocalRedisServers) -> None:
+    """The node leads, and serves the rest of its history."""
+    with running_cluster(quorum, "a") as cluster:
         node = cluster.nodes["a"]
         term = term_of(node)
         node.stop()
@@ -179,19 +179,19 @@ def test_a_damaged_file_ends_neither_the_agent_nor_its_answers(quorum: LocalRedi
         assert cause_of(node, 1) == "unknown"
 
 
-def test_a_resumed_leadership_is_one(quorum: LocalRedisServers) -> None:
+def test_resumed_leadership_is_one_history_entry(quorum: LocalRedisServers) -> None:
     """A reload neither ends it nor begins another."""
-    with nodes(quorum, "a") as cluster:
+    with running_cluster(quorum, "a") as cluster:
         node = cluster.nodes["a"]
         term = term_of(node)
         node.signal(signal.SIGHUP)
-        until(lambda: "resumed the leadership" in node.log() and node.leads(), "it has resumed")
+        until(lambda: "resumed the leadership" in node.log() and node.leads(), "the leadership is resumed")
         until(lambda: [one["cause"] for one in leaderships(node, term)] == [""], "the leadership is open")
 
 
-def test_mistakes_of_a_user_get_one_sentence(quorum: LocalRedisServers) -> None:
-    """An election that there is not, a limit below nothing."""
-    with nodes(quorum, "a") as cluster:
+def test_history_rejects_unknown_election_and_invalid_limit(quorum: LocalRedisServers) -> None:
+    """Each exits with 2 and one error line."""
+    with running_cluster(quorum, "a") as cluster:
         node = cluster.nodes["a"]
         unknown = node.run("history", "reprots")
         assert (unknown.code, unknown.complaint) == (

@@ -1,4 +1,4 @@
-"""`on_gained` and `on_lost`: in order, never two at once, within their time, and waited for.
+"""`on_gained` and `on_lost` run in order, one at a time, with a timeout, and are awaited.
 
 Source: keepalived#996, #568: hooks fired unordered and unbounded, and were not waited for at the stop.
 """
@@ -31,28 +31,28 @@ pytestmark = pytest.mark.xdist_group("hooks")
 ELECTION = "hooked"
 
 
-class Diary:
-    """What hooks wrote down, a line each: the event, the node, the term, the reason."""
+class HookLog:
+    """A file to which each hook appends its event, node, term and reason."""
 
     def __init__(self, directory: Path) -> None:
         self.file = directory / "diary"
         self.file.touch()
 
     def hook(self, before: str = "") -> str:
-        """A command that writes a line, after something else."""
+        """Return a command that runs `before`, and then appends a line."""
         return f'{before}echo "$LEADER_EVENT $LEADER_NODE $LEADER_TERM $LEADER_REASON" >>{self.file}'
 
     def lines(self) -> list[list[str]]:
-        """The lines, in words."""
+        """Return the fields of each line."""
         return [line.split(maxsplit=3) for line in self.file.read_text().splitlines()]
 
     def events(self) -> list[str]:
-        """The events with their nodes."""
+        """Return the event and node of each line."""
         return [f"{words[0]} {words[1]}" for words in self.lines()]
 
 
 @contextmanager
-def hooked(
+def cluster_with_hooks(
     quorum: LocalRedisServers,
     gained: list[str],
     lost: list[str],
@@ -61,7 +61,7 @@ def hooked(
     *,
     lease_s: float = LEASE_S,
 ) -> Iterator[Cluster]:
-    """Nodes with these hooks, the first of which leads before the others start."""
+    """Run nodes with these hooks. The first leads before the others start."""
     more = f'on_gained = {json.dumps(gained)}\non_lost = {json.dumps(lost)}\nhook_timeout = "{timeout}"'
     settings = Settings(quorum.urls, f"{lease_s:g}s", elections={ELECTION: 100}, more=more)
     with short_directory() as directory:
@@ -69,147 +69,155 @@ def hooked(
         try:
             for node in cluster.nodes.values():
                 node.start()
-                until(lambda: cluster.leader(ELECTION), "one leads")
+                until(lambda: cluster.leader(ELECTION), "a node leads")
             yield cluster
         finally:
             cluster.__exit__()
 
 
 @pytest.fixture
-def diary(tmp_path: Path) -> Diary:
-    """An empty one."""
-    return Diary(tmp_path)
+def hook_log(tmp_path: Path) -> HookLog:
+    """Provide an empty hook log."""
+    return HookLog(tmp_path)
 
 
-def other_leads(cluster: Cluster, leader: Node) -> Node:
-    """The next leader, as soon as there is one."""
+def wait_for_successor(cluster: Cluster, leader: Node) -> Node:
+    """Wait for another node to lead, and return it."""
     return cluster.wait_for_leader(ELECTION, other_than=leader)
 
 
-def test_a_hand_over_runs_on_lost_here_before_on_gained_there(
-    quorum: LocalRedisServers, diary: Diary
+def test_handover_runs_on_lost_before_the_successors_on_gained(
+    quorum: LocalRedisServers, hook_log: HookLog
 ) -> None:
-    """The release waits for `on_lost`, and the agent for its end; each hook knows term and reason."""
-    with hooked(quorum, [diary.hook()], [diary.hook("sleep 0.3; ")]) as cluster:
-        until(lambda: diary.events() == ["gained a"], "on_gained has run")
+    """The release and the agent's exit wait for `on_lost`. Hooks get the term and the reason."""
+    with cluster_with_hooks(quorum, [hook_log.hook()], [hook_log.hook("sleep 0.3; ")]) as cluster:
+        until(lambda: hook_log.events() == ["gained a"], "on_gained has run")
         first = cluster.nodes["a"]
         term = term_of(first, ELECTION)
         assert first.stop() == 0
-        other_leads(cluster, first)
-        until(lambda: len(diary.lines()) == 3, "all hooks have run")
-        assert diary.events() == ["gained a", "lost a", "gained b"]
-    assert [int(words[2]) for words in diary.lines()[:2]] == [term, term]
-    assert diary.lines()[1][3] == "this node's agent is stopping"
+        wait_for_successor(cluster, first)
+        until(lambda: len(hook_log.lines()) == 3, "all hooks have run")
+        assert hook_log.events() == ["gained a", "lost a", "gained b"]
+    assert [int(words[2]) for words in hook_log.lines()[:2]] == [term, term]
+    assert hook_log.lines()[1][3] == "this node's agent is stopping"
 
 
-def test_hooks_of_one_election_run_one_after_the_other(quorum: LocalRedisServers, diary: Diary) -> None:
-    """All of a list, in its order; `on_lost` begins when a slow `on_gained` has ended."""
+def test_hooks_of_one_election_run_sequentially(quorum: LocalRedisServers, hook_log: HookLog) -> None:
+    """They run in list order, and `on_lost` waits for a slow `on_gained`."""
     gained = ["echo one >>{0}", "sleep 0.5; echo two >>{0}", "echo three >>{0}"]
-    with hooked(
-        quorum, [line.format(diary.file) for line in gained], [f"echo lost >>{diary.file}"]
+    with cluster_with_hooks(
+        quorum, [line.format(hook_log.file) for line in gained], [f"echo lost >>{hook_log.file}"]
     ) as cluster:
         assert cluster.nodes["a"].stop() == 0
-    assert diary.file.read_text().split()[:4] == ["one", "two", "three", "lost"]
+    assert hook_log.file.read_text().split()[:4] == ["one", "two", "three", "lost"]
 
 
-def test_a_hook_that_hangs_is_ended_in_time_and_delays_no_renewal(
-    quorum: LocalRedisServers, diary: Diary
+def test_hung_hook_is_killed_at_its_timeout_and_delays_no_renewal(
+    quorum: LocalRedisServers, hook_log: HookLog
 ) -> None:
-    """What ignores SIGTERM too; the leadership goes on meanwhile, and the log says which hook it was."""
-    hang = f"trap '' TERM; echo $$ >>{diary.file}; while :; do sleep 0.1; done"
-    with hooked(quorum, [hang], [], timeout="1s", names="a") as cluster:
+    """The hook ignores SIGTERM. The timeout is logged."""
+    hang = f"trap '' TERM; echo $$ >>{hook_log.file}; while :; do sleep 0.1; done"
+    with cluster_with_hooks(quorum, [hang], [], timeout="1s", names="a") as cluster:
         node = cluster.nodes["a"]
-        always(lambda: node.leads(ELECTION), "it leads", 1.5 * LEASE_S)
-        until(lambda: "it ran longer than hook_timeout" in node.log(), "the log says so")
-        (pid,) = diary.file.read_text().split()
-        until(lambda: not Path(f"/proc/{pid}").exists(), "it is gone")
+        always(lambda: node.leads(ELECTION), "the node leads", 1.5 * LEASE_S)
+        until(lambda: "it ran longer than hook_timeout" in node.log(), "the error is logged")
+        (pid,) = hook_log.file.read_text().split()
+        until(lambda: not Path(f"/proc/{pid}").exists(), "the hook has exited")
         assert node.leads(ELECTION)
 
 
-def test_a_hanging_on_lost_delays_a_hand_over_by_its_time_at_most() -> None:
-    """Then it is ended, and the lease is released."""
+def test_hung_on_lost_delays_handover_only_until_its_timeout() -> None:
+    """The hook is then killed, and the lease is released."""
     lease_s = 5
-    with quorum_of(3) as quorum, hooked(quorum, [], ["sleep 1000"], "500ms", lease_s=lease_s) as cluster:
+    with (
+        quorum_of(3) as quorum,
+        cluster_with_hooks(quorum, [], ["sleep 1000"], "500ms", lease_s=lease_s) as cluster,
+    ):
         first = cluster.nodes["a"]
         asked_at = now_ns()
         first.signal(signal.SIGTERM)
-        other_leads(cluster, first)
+        wait_for_successor(cluster, first)
         took_s = (now_ns() - asked_at) / NS_PER_S
         assert first.wait() == 0
     assert 0.4 < took_s < lease_s * 2 / 3, "an unreleased lease would last at least this long"
 
 
-def test_a_leadership_that_goes_on_after_a_restart_runs_no_hook(
-    quorum: LocalRedisServers, diary: Diary
-) -> None:
-    """A reload, and an agent that was killed and resumes: nothing was gained or lost."""
-    with hooked(quorum, [diary.hook()], [diary.hook()], names="a") as cluster:
+def test_resumed_leadership_runs_no_hook(quorum: LocalRedisServers, hook_log: HookLog) -> None:
+    """Neither a reload nor a restart after a crash gains or loses the leadership."""
+    with cluster_with_hooks(quorum, [hook_log.hook()], [hook_log.hook()], names="a") as cluster:
         node = cluster.nodes["a"]
         term = term_of(node, ELECTION)
         node.signal(signal.SIGHUP)
-        until(lambda: node.log().count("agent starts") == 2, "it has taken its own place")
-        until(lambda: node.leads(ELECTION), "it leads again")
+        until(lambda: node.log().count("agent starts") == 2, "the agent has reloaded")
+        until(lambda: node.leads(ELECTION), "the node leads again")
         node.kill()
         node.start()
-        until(lambda: node.leads(ELECTION), "it leads again")
+        until(lambda: node.leads(ELECTION), "the node leads again")
         assert term_of(node, ELECTION) == term
-        assert diary.events() == ["gained a"]
+        assert hook_log.events() == ["gained a"]
 
 
-def test_a_leadership_that_a_restart_cannot_resume_was_lost(quorum: LocalRedisServers, diary: Diary) -> None:
-    """What `on_gained` set up has to be taken down, although the process that led is gone."""
-    with hooked(quorum, [diary.hook()], [diary.hook()]) as cluster:
-        until(lambda: diary.events() == ["gained a"], "on_gained has run")
+def test_failed_resume_after_restart_runs_on_lost(quorum: LocalRedisServers, hook_log: HookLog) -> None:
+    """The effects of `on_gained` must be undone, although the process that led is gone."""
+    with cluster_with_hooks(quorum, [hook_log.hook()], [hook_log.hook()]) as cluster:
+        until(lambda: hook_log.events() == ["gained a"], "on_gained has run")
         first = cluster.nodes["a"]
         first.kill()
-        other_leads(cluster, first)
+        wait_for_successor(cluster, first)
         first.start()
-        until(lambda: len(diary.lines()) == 3, "on_lost has run")
-        assert diary.events() == ["gained a", "gained b", "lost a"]
-        assert diary.lines()[2][3] == "it could not be resumed after a restart"
+        until(lambda: len(hook_log.lines()) == 3, "on_lost has run")
+        assert hook_log.events() == ["gained a", "gained b", "lost a"]
+        assert hook_log.lines()[2][3] == "it could not be resumed after a restart"
 
 
-def test_a_hook_that_fails_is_logged_and_harms_nothing(quorum: LocalRedisServers) -> None:
-    """One line with what it ended with."""
-    with hooked(quorum, ["exit 7", "no-such-command-at-all"], [], names="a") as cluster:
+def test_failed_hook_is_logged_and_keeps_the_leadership(quorum: LocalRedisServers) -> None:
+    """The log has the exit code, and the next hook still runs."""
+    with cluster_with_hooks(quorum, ["exit 7", "no-such-command-at-all"], [], names="a") as cluster:
         node = cluster.nodes["a"]
-        until(lambda: "the hook exit 7 exited with 7" in node.log(), "the log says so")
-        until(lambda: "the hook no-such-command-at-all exited with 127" in node.log(), "and of the next one")
+        until(lambda: "the hook exit 7 exited with 7" in node.log(), "the error is logged")
+        until(
+            lambda: "the hook no-such-command-at-all exited with 127" in node.log(),
+            "the second failure is logged",
+        )
         assert node.leads(ELECTION)
 
 
-def test_a_hook_gets_letters_that_the_agents_locale_lacks(quorum: LocalRedisServers, diary: Diary) -> None:
-    """In its own text and in the reason: as UTF-8, and the agent goes on."""
-    more = f"on_lost = [{json.dumps(diary.hook('echo Tschüß; '))}]"
+def test_hook_gets_non_ascii_text_as_utf8_in_the_c_locale(
+    quorum: LocalRedisServers, hook_log: HookLog
+) -> None:
+    """This applies to the command and to the reason."""
+    more = f"on_lost = [{json.dumps(hook_log.hook('echo Tschüß; '))}]"
     with standalone_node(Settings(quorum.urls, elections={"letters": 100}, more=more)) as node:
         node.environment = {"LC_ALL": "C", "PYTHONUTF8": "0"}
         node.start()
-        until(lambda: node.leads("letters"), "it leads")
+        until(lambda: node.leads("letters"), "the node leads")
         node.client().pause("Kühlung fällt aus")
-        until(lambda: node.answers() and diary.lines(), "on_lost has run")
-        assert diary.lines()[0][3].endswith(": Kühlung fällt aus")
+        until(lambda: node.answers() and hook_log.lines(), "on_lost has run")
+        assert hook_log.lines()[0][3].endswith(": Kühlung fällt aus")
         assert node.stop() == 0
 
 
-def test_a_reload_during_a_hand_over_does_not_take_it_back(quorum: LocalRedisServers, diary: Diary) -> None:
-    """`on_lost` has begun, so the next leadership is a new one, whose `on_gained` runs."""
-    reload = f'kill -HUP "$(cat {diary.file}.pid)"; '
-    with hooked(quorum, [diary.hook()], [diary.hook(reload)], names="a") as cluster:
+def test_reload_during_on_lost_does_not_resume_the_old_term(
+    quorum: LocalRedisServers, hook_log: HookLog
+) -> None:
+    """The next leadership is a new one, so `on_gained` runs again."""
+    reload = f'kill -HUP "$(cat {hook_log.file}.pid)"; '
+    with cluster_with_hooks(quorum, [hook_log.hook()], [hook_log.hook(reload)], names="a") as cluster:
         node = cluster.nodes["a"]
-        Path(f"{diary.file}.pid").write_text(str(node.pid))
-        until(lambda: diary.events() == ["gained a"], "on_gained has run")
+        Path(f"{hook_log.file}.pid").write_text(str(node.pid))
+        until(lambda: hook_log.events() == ["gained a"], "on_gained has run")
         node.run("step-down", ELECTION, "--force")
-        until(lambda: len(diary.lines()) == 3, "it leads anew")
-        until(lambda: node.log().count("agent starts") == 2, "it was reloaded once")
-        assert diary.events() == ["gained a", "lost a", "gained a"]
-    assert int(diary.lines()[2][2]) > int(diary.lines()[0][2])
+        until(lambda: len(hook_log.lines()) == 3, "the node leads in a new term")
+        until(lambda: node.log().count("agent starts") == 2, "the agent has reloaded once")
+        assert hook_log.events() == ["gained a", "lost a", "gained a"]
+    assert int(hook_log.lines()[2][2]) > int(hook_log.lines()[0][2])
 
 
-def test_a_reload_that_waits_for_a_hook_holds_up_no_tick(quorum: LocalRedisServers, tmp_path: Path) -> None:
-    """The node leads meanwhile, so nobody else could start it."""
+def test_jobs_start_while_a_reload_waits_for_a_hook(quorum: LocalRedisServers, tmp_path: Path) -> None:
+    """The node still leads, so no other node could start them."""
     begun, goes_on = tmp_path / "begun", tmp_path / "goes-on"
     gained = f"touch {begun}; while [ ! -e {goes_on} ]; do sleep 0.05; done"
-    with hooked(quorum, [gained], [], timeout="1m", names="a") as cluster:
+    with cluster_with_hooks(quorum, [gained], [], timeout="1m", names="a") as cluster:
         node = cluster.nodes["a"]
         until(begun.exists, "on_gained runs")
         notes = node.log().count("are all on this machine")
@@ -221,13 +229,13 @@ def test_a_reload_that_waits_for_a_hook_holds_up_no_tick(quorum: LocalRedisServe
         assert "agent re-executes" not in node.log().partition("a scheduled run was claimed")[0]
 
 
-def test_a_second_signal_ends_an_agent_whose_reload_waits_for_a_hook(
+def test_second_signal_ends_agent_while_reload_waits_for_a_hook(
     quorum: LocalRedisServers, tmp_path: Path
 ) -> None:
-    """At once, as at any other time."""
+    """It exits immediately, as at any other time."""
     begun = tmp_path / "begun"
     gained = f"touch {begun}; while [ -e {begun} ]; do sleep 0.05; done"
-    with hooked(quorum, [gained], [], timeout="1h", names="a") as cluster, ExitStack() as stack:
+    with cluster_with_hooks(quorum, [gained], [], timeout="1h", names="a") as cluster, ExitStack() as stack:
         node = cluster.nodes["a"]
         until(begun.exists, "on_gained runs")
         stack.callback(begun.unlink)
@@ -239,39 +247,41 @@ def test_a_second_signal_ends_an_agent_whose_reload_waits_for_a_hook(
         assert node.wait() in {128 + signal.SIGTERM, 128 + signal.SIGINT}
 
 
-def test_a_restart_during_a_hand_over_does_not_take_it_back(quorum: LocalRedisServers, diary: Diary) -> None:
-    """`on_lost` has begun when the agent is killed: what it took down is set up again by `on_gained`."""
-    kill = f'kill -KILL "$(cat {diary.file}.pid)"; '
-    with hooked(quorum, [diary.hook()], [diary.hook(kill)], names="a") as cluster:
+def test_crash_during_on_lost_does_not_resume_the_old_term(
+    quorum: LocalRedisServers, hook_log: HookLog
+) -> None:
+    """`on_gained` runs again, to restore what `on_lost` has undone."""
+    kill = f'kill -KILL "$(cat {hook_log.file}.pid)"; '
+    with cluster_with_hooks(quorum, [hook_log.hook()], [hook_log.hook(kill)], names="a") as cluster:
         node = cluster.nodes["a"]
-        Path(f"{diary.file}.pid").write_text(str(node.pid))
-        until(lambda: diary.events() == ["gained a"], "on_gained has run")
+        Path(f"{hook_log.file}.pid").write_text(str(node.pid))
+        until(lambda: hook_log.events() == ["gained a"], "on_gained has run")
         node.run("step-down", ELECTION, "--force")
-        until(lambda: diary.events() == ["gained a", "lost a"], "on_lost has run")
+        until(lambda: hook_log.events() == ["gained a", "lost a"], "on_lost has run")
         node.wait()
         node.start()
-        until(lambda: len(diary.lines()) == 3, "it leads anew")
-        assert diary.events() == ["gained a", "lost a", "gained a"]
-    assert int(diary.lines()[2][2]) > int(diary.lines()[0][2])
+        until(lambda: len(hook_log.lines()) == 3, "the node leads in a new term")
+        assert hook_log.events() == ["gained a", "lost a", "gained a"]
+    assert int(hook_log.lines()[2][2]) > int(hook_log.lines()[0][2])
 
 
-def test_an_election_that_is_taken_out_of_the_file_is_handed_over(
-    quorum: LocalRedisServers, diary: Diary
+def test_election_removed_by_reload_runs_on_lost_and_is_released(
+    quorum: LocalRedisServers, hook_log: HookLog
 ) -> None:
-    """By a reload: `on_lost` runs, deaf to no signal, and then every instance may give the lease away."""
-    tell_mask = f"grep SigBlk /proc/self/status >{diary.file}.mask; "
-    with hooked(quorum, [diary.hook()], [diary.hook(tell_mask)], names="a") as cluster:
+    """The hook runs with no signal blocked."""
+    tell_mask = f"grep SigBlk /proc/self/status >{hook_log.file}.mask; "
+    with cluster_with_hooks(quorum, [hook_log.hook()], [hook_log.hook(tell_mask)], names="a") as cluster:
         node = cluster.nodes["a"]
-        until(lambda: diary.events() == ["gained a"], "on_gained has run")
+        until(lambda: hook_log.events() == ["gained a"], "on_gained has run")
         until(
             lambda: all(record_of(quorum, i, ELECTION).get("state") == "held" for i in range(3)),
             "all servers vote for it",
         )
         node.configure(replace(cluster.settings, elections={"other": 100}, more=""))
         node.reload()
-        assert diary.events() == ["gained a", "lost a"]
+        assert hook_log.events() == ["gained a", "lost a"]
         until(
             lambda: {record_of(quorum, index, ELECTION)["state"] for index in range(3)} == {"released"},
             "all servers have the release",
         )
-    assert int(Path(f"{diary.file}.mask").read_text().split()[1], 16) == 0
+    assert int(Path(f"{hook_log.file}.mask").read_text().split()[1], 16) == 0

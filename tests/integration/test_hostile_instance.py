@@ -1,4 +1,4 @@
-"""One instance of three is hostile: the agents go on with the other two, as if it were not there."""
+"""One of three servers sends malicious replies, and the agents carry on with the other two."""
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -23,28 +23,28 @@ pytestmark = pytest.mark.xdist_group("hostile-instance")
 
 LEASE = "3s"
 FOR_S = 1.0
-MOST_MB = 160
-MOST_LINES = 60
+MAX_MB = 160
+MAX_LOG_LINES = 60
 TEN_YEARS_MS = 10 * 366 * 24 * 3600 * 1000
 
 
 @pytest.fixture(scope="module")
 def honest() -> Iterator[LocalRedisServers]:
-    """Two good servers."""
+    """Run two real servers."""
     with quorum_of(2) as servers:
         yield servers
 
 
 @pytest.fixture(scope="module")
 def hostile() -> Iterator[MisbehavingServer]:
-    """The third."""
+    """Run the malicious server."""
     with short_directory() as directory, hostile_server(directory / "evil.sock") as server:
         yield server
 
 
 @pytest.fixture(scope="module")
 def pair(honest: LocalRedisServers, hostile: MisbehavingServer) -> Iterator[Cluster]:
-    """Two nodes on the three."""
+    """Run two nodes on the three servers."""
     with short_directory() as directory:
         settings = Settings([*honest.urls, hostile.url], lease=LEASE)
         with Cluster(directory, settings, "ab") as cluster:
@@ -53,40 +53,42 @@ def pair(honest: LocalRedisServers, hostile: MisbehavingServer) -> Iterator[Clus
 
 
 def resident_mb(node: Node) -> float:
-    """The memory of the agent, in megabytes."""
+    """Return the agent's resident memory in megabytes."""
     words = Path(f"/proc/{node.pid}/status").read_text().partition("VmRSS:")[2].split()
     return int(words[0]) / 1000
 
 
-@pytest.mark.parametrize("deed", REPLY_GENERATORS, ids=lambda deed: deed.__name__)
-def test_whatever_one_instance_does_one_node_leads_with_the_others(
-    pair: Cluster, hostile: MisbehavingServer, deed: ReplyGenerator, figures: Callable[[str], None]
+@pytest.mark.parametrize("generator", REPLY_GENERATORS, ids=lambda generator: generator.__name__)
+def test_malicious_server_does_not_affect_the_leadership(
+    pair: Cluster, hostile: MisbehavingServer, generator: ReplyGenerator, figures: Callable[[str], None]
 ) -> None:
-    """No second leader, no lost lease, no crash; memory and log stay small."""
+    """There is no second leader, lost lease or crash, and memory and log stay small."""
     leader = pair.wait_for_leader()
     term, lines = term_of(leader), {node: len(node.log().splitlines()) for node in pair.nodes.values()}
     commands, sent = hostile.commands, hostile.sent_bytes
-    hostile.turn_to(deed)
-    until(lambda: hostile.commands > commands + 2, "it was asked")
-    always(lambda: [n for n in pair.nodes.values() if n.leads()] == [leader], "it alone leads", FOR_S)
+    hostile.turn_to(generator)
+    until(lambda: hostile.commands > commands + 2, "the malicious server has received requests")
+    always(lambda: [n for n in pair.nodes.values() if n.leads()] == [leader], "only this node leads", FOR_S)
     assert term_of(leader) == term < clock.wall_ms() + TEN_YEARS_MS
     for node in pair.nodes.values():
-        assert resident_mb(node) < MOST_MB
-        assert len(node.log().splitlines()) - lines[node] < MOST_LINES
+        assert resident_mb(node) < MAX_MB
+        assert len(node.log().splitlines()) - lines[node] < MAX_LOG_LINES
         assert all(line.isprintable() for line in node.log().splitlines())
         assert "Traceback" not in node.log()
     memory = max(resident_mb(node) for node in pair.nodes.values())
-    figures(f"{deed.__name__}: {(hostile.sent_bytes - sent) / 1e6:.1f} MB sent, {memory:.0f} MB resident")
+    figures(
+        f"{generator.__name__}: {(hostile.sent_bytes - sent) / 1e6:.1f} MB sent, {memory:.0f} MB resident"
+    )
 
 
 @pytest.mark.parametrize("command", ["status", "history", "jobs", "doctor"])
-def test_nothing_that_it_says_steers_a_terminal(
+def test_malicious_server_cannot_inject_control_characters_into_output(
     pair: Cluster, hostile: MisbehavingServer, command: str
 ) -> None:
-    """Whatever it calls nodes, jobs and versions: of what is printed, each line can be printed."""
+    """It forges the names of nodes, jobs and versions."""
     commands = hostile.commands
     hostile.turn_to(lies)
-    until(lambda: hostile.commands > commands + 2, "it was asked")
+    until(lambda: hostile.commands > commands + 2, "the malicious server has received requests")
     node = pair.nodes["a"]
     words = ["--config", str(node.config)] if command == "doctor" else []
     ended = node.run(command, *words)
@@ -95,13 +97,13 @@ def test_nothing_that_it_says_steers_a_terminal(
     assert ended.output.isascii() or "\u202e" not in ended.output
 
 
-def test_its_lies_neither_hold_up_the_next_leader_nor_raise_the_term_out_of_reach(
+def test_forged_terms_neither_block_failover_nor_inflate_the_term(
     pair: Cluster, hostile: MisbehavingServer
 ) -> None:
-    """After it has claimed every term there is: the other node leads, with a term near the clocks."""
-    for deed in REPLY_GENERATORS[:2]:
+    """The successor's term stays close to the clock."""
+    for generator in REPLY_GENERATORS[:2]:
         leader = pair.wait_for_leader()
-        hostile.turn_to(deed)
+        hostile.turn_to(generator)
         term = term_of(leader)
         leader.kill()
         next_leader = pair.wait_for_leader(other_than=leader)
@@ -109,40 +111,40 @@ def test_its_lies_neither_hold_up_the_next_leader_nor_raise_the_term_out_of_reac
         leader.start()
 
 
-def reload_beside(pair: Cluster, hostile: MisbehavingServer, deed: ReplyGenerator) -> Node:
-    """The leader, after it has taken its own place while the third instance answers like that."""
+def reload_leader(pair: Cluster, hostile: MisbehavingServer, generator: ReplyGenerator) -> Node:
+    """Reload the leader while the malicious server uses this reply generator, and return the leader."""
     leader = pair.wait_for_leader()
     with pair.alone(leader):
-        hostile.turn_to(deed)
+        hostile.turn_to(generator)
         leader.reload()
-        until(leader.leads, "it leads again")
+        until(leader.leads, "the node leads again")
     return leader
 
 
 def since_reload(node: Node) -> str:
-    """What the agent has logged since it took its own place."""
+    """Return the agent's log since its last reload."""
     return node.log().rpartition("agent re-executes")[2]
 
 
-def test_an_instance_that_speaks_as_another_ends_no_agent_that_reloads(
+def test_server_impersonating_another_does_not_end_a_reloaded_agent(
     pair: Cluster, hostile: MisbehavingServer
 ) -> None:
-    """Both have one vote together, and one sentence says so."""
+    """The two servers share one vote, which is logged once."""
     hostile.turn_to(silence)
     for node in pair.nodes.values():
-        node.reload()  # one that has just been started refuses a server behind two names
+        node.reload()  # at its first start, unlike after a reload, an agent exits on a duplicate server
     instances = pair.wait_for_leader().status()["instances"]
     process = next(one["process"] for one in instances if one["process"])
-    leader = reload_beside(pair, hostile, identifies_as(process))
-    until(lambda: since_reload(leader).count("lists one server twice") == 1, "the log says so")
+    leader = reload_leader(pair, hostile, identifies_as(process))
+    until(lambda: since_reload(leader).count("lists one server twice") == 1, "the error is logged")
     hostile.turn_to(lies)
 
 
 @pytest.mark.parametrize("process", ["", "x" * 100_000, 7, None, ["1"]], ids=lambda said: str(said)[:5])
-def test_an_instance_that_is_no_process_has_no_vote_after_a_reload(
+def test_server_with_invalid_process_id_cannot_vote_after_a_reload(
     pair: Cluster, hostile: MisbehavingServer, process: object
 ) -> None:
-    """A sentence says why, and the agent goes on."""
-    leader = reload_beside(pair, hostile, identifies_as(process))
-    until(lambda: sum(map(bool, leader.problems().values())) == 1, "it has no vote, and status says why")
+    """The status shows a problem, and the node keeps leading."""
+    leader = reload_leader(pair, hostile, identifies_as(process))
+    until(lambda: sum(map(bool, leader.problems().values())) == 1, "the status shows the server's problem")
     assert "lists one server twice" not in since_reload(leader)

@@ -40,7 +40,7 @@ def start(cluster: Cluster, name: str, lines: str, zone: str = "Etc/UTC") -> tup
     return node, crontab
 
 
-def test_nodes_share_inventories_and_the_doctor_checks_them(cluster: Cluster) -> None:
+def test_nodes_share_inventories_and_doctor_checks_them(cluster: Cluster) -> None:
     """An edit in place reaches the other node, and commands never reach Redis."""
     line = "@daily root leader once report -- echo hunter2\n"
     a, crontab = start(cluster, "a", line)
@@ -60,7 +60,7 @@ def test_nodes_share_inventories_and_the_doctor_checks_them(cluster: Cluster) ->
 
 
 @pytest.mark.slow
-def test_stored_inventories_are_restored_repaired_and_collected(cluster: Cluster) -> None:
+def test_stored_inventories_are_restored_repaired_and_garbage_collected(cluster: Cluster) -> None:
     """The server ends up with exactly the inventories in use."""
     a, crontab = start(cluster, "a", "@daily root leader once report -- true\n")
     digest = inventory_of(a)["inventory"]
@@ -80,7 +80,7 @@ def test_stored_inventories_are_restored_repaired_and_collected(cluster: Cluster
 
 
 @pytest.mark.slow
-def test_a_hung_or_killed_scanner_does_not_affect_leadership(cluster: Cluster) -> None:
+def test_hung_or_killed_scanner_does_not_affect_leadership(cluster: Cluster) -> None:
     """The inventory is stale, then incomplete; a stop kills a scanner that still runs."""
     node, crontab = start(cluster, "a", "@daily root leader is-leader && true\n" * 500)
 
@@ -106,7 +106,7 @@ def test_a_hung_or_killed_scanner_does_not_affect_leadership(cluster: Cluster) -
 
 @pytest.mark.slow
 @needs_cron_cluster
-def test_the_inventory_agrees_with_real_cron() -> None:
+def test_inventory_agrees_with_real_cron() -> None:
     """Job names match, and neither cron's children nor another user's `cron` pass for the daemon."""
     commands = ["sleep 200", r"echo \%F", "cat %input", r"echo a\\b \n", r"cat \\%input", "echo é\t # note  "]
     crontab = 'MAILTO=""\nSHELL=/usr/bin/leader-once\n' + "".join(f"* * * * * root {c}\n" for c in commands)
@@ -126,5 +126,5 @@ def test_the_inventory_agrees_with_real_cron() -> None:
         registration = ("HGET", f"leader:{CLUSTER}:about", node.name)
         until(
             lambda: b'"clock_stepped_ms":null' not in cluster.quorum.execute(0, *registration),
-            "a step is seen",
+            "the clock step is registered",
         )

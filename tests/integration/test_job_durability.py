@@ -21,7 +21,7 @@ DAY_MS = 86_400_000
 
 @pytest.fixture
 def cluster() -> Iterator[Cluster]:
-    """One agent on three servers of its own."""
+    """Run one agent on three new servers."""
     with quorum_of(3) as quorum, short_directory() as directory:
         settings = Settings(quorum.urls, "4s", more="[jobs]\nkeep_output = true")
         with Cluster(directory, settings, "a", quorum) as cluster:
@@ -50,7 +50,7 @@ def wait_for_states(node: Node, job: str, *states: str) -> None:
     until(lambda: status_of(node, job).get("recent") == list(states), f"{job} shows {states}", 40)
 
 
-def test_jobs_survive_a_reboot_of_everything_and_then_a_new_machine(cluster: Cluster) -> None:
+def test_job_history_survives_full_reboot_and_node_replacement(cluster: Cluster) -> None:
     """The state directory restores the servers, and they restore the new machine."""
     old = cluster.nodes["a"]
     claim(old, "cut-off")
@@ -68,7 +68,7 @@ def test_jobs_survive_a_reboot_of_everything_and_then_a_new_machine(cluster: Clu
 
 @pytest.mark.slow
 @pytest.mark.timeout(180)
-def test_jobs_survive_replacing_each_machine_with_its_server(cluster: Cluster) -> None:
+def test_job_history_survives_replacing_each_node_and_server(cluster: Cluster) -> None:
     """In the end no original copy is left."""
     create_jobs(cluster.nodes["a"])
     for index, (old, new) in enumerate(("ab", "bc", "cd")):
@@ -80,7 +80,7 @@ def test_jobs_survive_replacing_each_machine_with_its_server(cluster: Cluster) -
 
 @pytest.mark.slow
 @pytest.mark.timeout(300)
-def test_the_job_limit_evicts_only_unimportant_jobs_and_warns_first(cluster: Cluster) -> None:
+def test_job_limit_evicts_only_unimportant_jobs_and_warns(cluster: Cluster) -> None:
     """Gap and overlap hold although the servers have evicted those runs."""
     node = cluster.nodes["a"]
     create_jobs(node)
@@ -96,7 +96,7 @@ def test_the_job_limit_evicts_only_unimportant_jobs_and_warns_first(cluster: Clu
 
 @pytest.mark.slow
 @pytest.mark.timeout(180)
-def test_jobs_that_outlive_their_agent_get_their_real_states(cluster: Cluster, tmp_path: Path) -> None:
+def test_jobs_that_outlive_their_agent_are_recorded_correctly(cluster: Cluster, tmp_path: Path) -> None:
     """One ends during a long outage, and the other is still running after it."""
     node, other = cluster.nodes["a"], cluster.add("b")
     other.start()
@@ -116,7 +116,7 @@ def test_jobs_that_outlive_their_agent_get_their_real_states(cluster: Cluster, t
 
 @pytest.mark.slow
 @pytest.mark.needs("root", "unshare")
-def test_a_full_disk_stops_no_job_and_is_reported(cluster: Cluster) -> None:
+def test_full_disk_stops_no_job_and_is_reported(cluster: Cluster) -> None:
     """Saving resumes when there is space again."""
     node = cluster.nodes["a"]
     node.stop()
@@ -137,7 +137,7 @@ def test_a_full_disk_stops_no_job_and_is_reported(cluster: Cluster) -> None:
 @pytest.mark.slow
 @pytest.mark.needs("git")
 @pytest.mark.timeout(180)
-def test_released_agents_and_clients_work_beside_the_new_data(cluster: Cluster, tmp_path: Path) -> None:
+def test_released_agents_and_clients_work_with_the_job_history(cluster: Cluster, tmp_path: Path) -> None:
     """An old client honours a disabled job, and an old agent's runs enter the history."""
     new, old = cluster.nodes["a"], cluster.add("b", Settings(cluster.quorum.urls, "4s"))
     old.program = install_release(tmp_path, "c08ba84").command

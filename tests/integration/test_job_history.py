@@ -19,7 +19,7 @@ from tests.support.polling import until
 
 @pytest.fixture
 def cluster() -> Iterator[Cluster]:
-    """A cluster with one node, which is not started yet."""
+    """Provide a cluster with one node, which is not started yet."""
     with (
         quorum_of(3) as quorum,
         short_directory() as directory,
@@ -89,7 +89,7 @@ def test_followers_record_a_skip_once_if_the_leader_gets_no_call(cluster: Cluste
         assert status_of(node, "job")["skipped_total"] == 1
 
 
-def test_a_start_before_the_clock_was_set_back_suppresses_runs_only_for_its_gap(cluster: Cluster) -> None:
+def test_run_before_clock_was_set_back_suppresses_runs_only_for_its_gap(cluster: Cluster) -> None:
     """The corrected clock shows the start's time again, when only the history remembers it."""
     node, tick_ms = cluster.settle(), clock.wall_ms() + DAY_MS
     assert fail_at(node, "job", tick_ms) == "yours"
@@ -102,7 +102,7 @@ def test_a_start_before_the_clock_was_set_back_suppresses_runs_only_for_its_gap(
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("survives", "decision"), [(False, "yours"), (True, "overlaps")])
-def test_a_restored_run_blocks_the_next_only_if_it_still_runs(
+def test_restored_run_blocks_the_next_only_if_it_still_runs(
     cluster: Cluster, decision: str, *, survives: bool
 ) -> None:
     """The call arrives before the restarted agent can know."""
@@ -118,7 +118,7 @@ def test_a_restored_run_blocks_the_next_only_if_it_still_runs(
 
 
 @pytest.mark.slow
-def test_a_rerun_does_not_overlap_a_manual_run(cluster: Cluster) -> None:
+def test_rerun_does_not_overlap_a_manual_run(cluster: Cluster) -> None:
     """An operator has already restarted the interrupted job."""
     node = cluster.settle()
     claim(node, "job")
@@ -130,7 +130,7 @@ def test_a_rerun_does_not_overlap_a_manual_run(cluster: Cluster) -> None:
 
 
 @pytest.mark.slow
-def test_the_library_delivers_a_result_when_the_agent_is_back(cluster: Cluster) -> None:
+def test_library_reports_its_result_after_the_agent_restarts(cluster: Cluster) -> None:
     """The block has long returned by then."""
     node = cluster.settle()
     with node.client(10).once("job") as tick:

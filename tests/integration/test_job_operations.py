@@ -22,7 +22,7 @@ NOBODY, DAEMON = 65_534, 1
 
 @pytest.fixture(scope="module")
 def shared_cluster(quorum: LocalRedisServers) -> Iterator[Cluster]:
-    """Two agents that keep output."""
+    """Run two agents that keep job output."""
     settings = Settings(quorum.urls, "4s", more='[jobs]\nkeep_output = true\nusers = ["nobody", "daemon"]')
     with short_directory() as directory, Cluster(directory, settings, "ab", quorum) as cluster:
         directory.chmod(0o755)
@@ -31,17 +31,17 @@ def shared_cluster(quorum: LocalRedisServers) -> Iterator[Cluster]:
 
 @pytest.fixture
 def leader(cluster: Cluster) -> Node:
-    """The leading node."""
+    """Return the leader."""
     return cluster.wait_for_leader()
 
 
 @pytest.fixture
 def follower(cluster: Cluster, leader: Node) -> Node:
-    """The other node."""
+    """Return the other node."""
     return cluster.others(leader)[0]
 
 
-def test_a_failure_is_diagnosed_and_cleared_on_another_node(leader: Node, follower: Node) -> None:
+def test_failure_can_be_inspected_and_cleared_on_a_follower(leader: Node, follower: Node) -> None:
     """Clearing does not hide the next failure."""
     run_job(leader, "backup", 3, b"x" * 9000 + b"\x1b[31mdisk full\xff\n")
     until(lambda: status_of(follower, "backup").get("has_output"), "the output arrives")
@@ -57,12 +57,15 @@ def test_a_failure_is_diagnosed_and_cleared_on_another_node(leader: Node, follow
     assert not operate(leader, "backup", "logs")["is_last_failure"]
 
 
-def test_a_disabled_job_is_skipped_on_all_nodes(leader: Node, follower: Node) -> None:
-    """Manual runs remain possible, and a time limit ends the order."""
+def test_disabled_job_is_skipped_on_all_nodes(leader: Node, follower: Node) -> None:
+    """Manual runs remain possible, and a time limit enables the job again."""
     run_job(leader, "mail")
     until(lambda: status_of(follower, "mail"), "the job is known")
     operate(follower, "mail", "disable", reason="Umzug\u00a0für 🙂")
-    assert until(lambda: status_of(leader, "mail")["disabled"], "it arrives")["reason"] == "Umzug\u00a0für 🙂"
+    assert (
+        until(lambda: status_of(leader, "mail")["disabled"], "the change arrives")["reason"]
+        == "Umzug\u00a0für 🙂"
+    )
     for node in (leader, follower):
         response, _ = claim(node, "mail", gap_ms=45_000)
         assert (response["leader-claim"], response["leader-disabled"]) == ("taken", "true")
@@ -87,7 +90,7 @@ def test_manual_and_scheduled_runs_do_not_suppress_each_other(leader: Node, foll
 
 
 @pytest.mark.parametrize("manual", [False, True])
-def test_overlap_applies_to_both_kinds_of_run(leader: Node, *, manual: bool) -> None:
+def test_overlap_policy_applies_to_manual_and_scheduled_runs(leader: Node, *, manual: bool) -> None:
     """Skips are counted, and the overtaken run's failure is kept."""
     job = f"long-{manual}"
     _, run = claim(leader, job, manual=manual)
@@ -102,7 +105,7 @@ def test_overlap_applies_to_both_kinds_of_run(leader: Node, *, manual: bool) -> 
     assert run_job(leader, job, overlap="skip") == "yours"
 
 
-def test_an_unknown_name_gets_the_closest_matches(leader: Node) -> None:
+def test_unknown_job_name_returns_the_closest_matches(leader: Node) -> None:
     """Both a part of a name and a typing error are matched."""
     run_job(leader, "python3-5ge4jrtqge")
     for path, body in (("/v1/job-status/Python", None), ("/v1/jobs/python3-5ge4jrtqeg/disable", {})):
@@ -122,8 +125,10 @@ def test_an_unknown_name_gets_the_closest_matches(leader: Node) -> None:
         ("end", {"nonce": "n", "output": "?"}, 400),
     ],
 )
-def test_a_bad_request_changes_nothing(leader: Node, action: str, body: dict | None, status: int) -> None:
-    """The status tells the kind of mistake."""
+def test_invalid_job_request_changes_nothing(
+    leader: Node, action: str, body: dict | None, status: int
+) -> None:
+    """The HTTP status identifies the kind of error."""
     run_job(leader, "steady")
     before = status_of(leader, "steady")
     assert request(leader, f"/v1/jobs/steady/{action}", body)[0] == status
@@ -131,7 +136,7 @@ def test_a_bad_request_changes_nothing(leader: Node, action: str, body: dict | N
 
 
 @pytest.mark.needs("root", "curl")
-def test_only_operators_change_a_job_and_its_user_also_reads_the_output(leader: Node) -> None:
+def test_only_operators_change_jobs_and_job_user_can_read_output(leader: Node) -> None:
     """Other users and web pages get nothing."""
 
     def post(uid: int, action: str, body: str = "{}", *options: str) -> int:
@@ -147,7 +152,7 @@ def test_only_operators_change_a_job_and_its_user_also_reads_the_output(leader: 
     assert not any(text in public for text in ("secret", "c2VjcmV0"))
 
 
-def test_jobs_are_joined_with_the_crontabs_of_all_nodes(cluster: Cluster, leader: Node) -> None:
+def test_job_status_includes_crontab_lines_of_all_nodes(cluster: Cluster, leader: Node) -> None:
     """Jobs that never ran and is-leader lines are listed too."""
     with cluster.added("c") as node:
         tree = CrontabTree(node.directory / "root")

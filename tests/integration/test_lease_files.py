@@ -1,4 +1,4 @@
-"""The lease files of real agents: what the shell says by them is true as long as it says so."""
+"""The shell's `is-leader`, which reads real agents' lease files, confirms only a valid leadership."""
 
 import subprocess
 import threading
@@ -13,12 +13,12 @@ from tests.support.agents import Cluster, Node, Settings, quorum_of, short_direc
 from tests.support.polling import always, until
 
 LEASE_S = 4
-"""Longer than a new process takes to begin on a busy machine."""
+"""Longer than an agent takes to start on a busy machine."""
 
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
-    """Two agents on three servers."""
+    """Run two agents on three servers."""
     with quorum_of(3) as quorum, short_directory() as directory:
         settings = Settings(quorum.urls, f"{LEASE_S}s", elections={"default": 100, "reports": 100})
         with Cluster(directory, settings, "ab", quorum) as cluster:
@@ -27,33 +27,33 @@ def cluster() -> Iterator[Cluster]:
 
 @pytest.fixture
 def leader(cluster: Cluster) -> Node:
-    """The node that leads, and goes on leading."""
+    """Return the leader of the settled cluster."""
     return cluster.settle()
 
 
 @pytest.fixture
 def script(tmp_path: Path) -> Script:
-    """The script beside a stand-in for Python."""
+    """Provide the shell script, with a stub in place of Python."""
     return Script(tmp_path)
 
 
-def says_yes(
+def is_confirmed(
     script: Script, node: Node, election: str = "default", shell: tuple[str, ...] = SHELLS[0]
 ) -> bool:
-    """Whether the script says so, of this node."""
+    """Return whether the shell script confirms from the lease file that this node leads."""
     return script("is-leader", election, by=shell, LEADER_SOCKET=str(node.socket)).said_yes
 
 
-def leases(node: Node) -> Path:
-    """Where a node's lease files are."""
+def lease_directory(node: Node) -> Path:
+    """Return the directory of the node's lease files."""
     return node.directory / "leader.sock.leases"
 
 
-def told(node: Node) -> tuple[int, int]:
-    """The term that the file of the default election tells, and the deadline, in hundredths of a second."""
+def read_lease_file(node: Node) -> tuple[int, int]:
+    """Return the term and the deadline, in hundredths of a second, of the default election's file."""
 
     def read() -> tuple[int, int]:
-        (file,) = leases(node).glob("default:*")
+        (file,) = lease_directory(node).glob("default:*")
         _, term, _, _, deadline, _, _ = file.name.split(":")
         return int(term), int(deadline)
 
@@ -61,8 +61,8 @@ def told(node: Node) -> tuple[int, int]:
     return until(read, "there is exactly one lease file", 1)
 
 
-def let_lead(cluster: Cluster, node: Node) -> None:
-    """Have this one lead, as soon as the leader knows that it could."""
+def hand_over_to(cluster: Cluster, node: Node) -> None:
+    """Hand the leadership over to this node, as soon as it is eligible."""
 
     def has_handed_over() -> bool:
         return node.leads() or cluster.settle().run("step-down", "--to", node.name).code == 0
@@ -73,100 +73,98 @@ def let_lead(cluster: Cluster, node: Node) -> None:
 
 @pytest.mark.needs("dash", "bash", "busybox")
 @pytest.mark.parametrize("shell", SHELLS, ids=lambda shell: shell[0])
-def test_the_leader_alone_is_a_yes(
+def test_lease_file_confirms_only_the_leader(
     cluster: Cluster, leader: Node, script: Script, shell: tuple[str, ...]
 ) -> None:
-    """In each shell; of an election that is not there, no shell says anything."""
-    until(lambda: says_yes(script, leader, shell=shell), "the shell says yes")
+    """This holds in each shell. An unknown election is never confirmed."""
+    until(lambda: is_confirmed(script, leader, shell=shell), "the lease file confirms the leader")
     for other in cluster.others(leader):
-        assert not says_yes(script, other, shell=shell)
-    assert not says_yes(script, leader, "nope", shell=shell)
+        assert not is_confirmed(script, other, shell=shell)
+    assert not is_confirmed(script, leader, "nope", shell=shell)
 
 
-def test_the_yes_goes_on_while_the_lease_is_renewed(leader: Node, script: Script) -> None:
-    """For more than a lease; the file is new each time, and each says a later end."""
-    until(lambda: says_yes(script, leader), "the shell says yes")
-    seen = [told(leader)]
+def test_lease_file_deadline_advances_with_each_renewal(leader: Node, script: Script) -> None:
+    """The file is observed for longer than one lease."""
+    until(lambda: is_confirmed(script, leader), "the lease file confirms the leader")
+    seen = [read_lease_file(leader)]
 
     def is_later() -> bool:
-        """Whether the file says no earlier end than before."""
-        seen.append(told(leader))
+        """Return whether the deadline has not moved back."""
+        seen.append(read_lease_file(leader))
         return seen[-1] >= seen[-2]
 
-    always(is_later, "the end only moves on", 1.2 * LEASE_S)
+    always(is_later, "the deadline never moves back", 1.2 * LEASE_S)
     assert len(set(seen)) >= 3
 
 
-def test_a_stopped_leader_is_a_yes_until_its_deadline_and_no_longer(
+def test_frozen_leader_is_confirmed_only_until_its_deadline(
     cluster: Cluster, leader: Node, script: Script
 ) -> None:
-    """Rule R3 lets it: nobody else can lead before. From then on the agent is asked, which is silent: 3."""
-    until(lambda: says_yes(script, leader), "the shell says yes")
+    """No other node can lead before then (R3). Afterwards the agent is asked, and times out."""
+    until(lambda: is_confirmed(script, leader), "the lease file confirms the leader")
     (other,) = cluster.others(leader)
     with leader.paused():
-        _, ends = told(leader)
-        assert says_yes(script, leader)
+        _, ends = read_lease_file(leader)
+        assert is_confirmed(script, leader)
         until(other.leads, "the other one leads")
         assert now_ns() // 10_000_000 > ends
-        assert not says_yes(script, leader)
+        assert not is_confirmed(script, leader)
         assert leader.run("is-leader", "--timeout", "100ms").code == 3
 
 
-def test_a_killed_leader_is_no_yes_any_more(leader: Node, script: Script) -> None:
-    """Though its file is still there."""
-    until(lambda: says_yes(script, leader), "the shell says yes")
+def test_killed_leader_is_not_confirmed(leader: Node, script: Script) -> None:
+    """Its lease file still exists."""
+    until(lambda: is_confirmed(script, leader), "the lease file confirms the leader")
     leader.kill()
-    assert told(leader)
-    assert not says_yes(script, leader)
+    assert read_lease_file(leader)
+    assert not is_confirmed(script, leader)
 
 
-def test_a_paused_leader_is_no_yes_any_more(leader: Node, script: Script) -> None:
-    """From the moment in which the command has ended, and of all elections."""
-    until(lambda: says_yes(script, leader), "the shell says yes")
+def test_paused_leader_is_not_confirmed(leader: Node, script: Script) -> None:
+    """This holds for all elections as soon as `leader pause` returns."""
+    until(lambda: is_confirmed(script, leader), "the lease file confirms the leader")
     try:
         assert leader.run("pause").code == 0
-        assert not says_yes(script, leader)
-        assert not says_yes(script, leader, "reports")
+        assert not is_confirmed(script, leader)
+        assert not is_confirmed(script, leader, "reports")
     finally:
         leader.run("resume")
 
 
-def test_a_leader_that_ends_leaves_no_file(leader: Node, script: Script) -> None:
-    """Nor their directory."""
-    until(lambda: says_yes(script, leader), "the shell says yes")
+def test_stopped_agent_removes_its_lease_files(leader: Node, script: Script) -> None:
+    """Their directory is removed too."""
+    until(lambda: is_confirmed(script, leader), "the lease file confirms the leader")
     leader.stop()
-    assert not leases(leader).exists()
+    assert not lease_directory(leader).exists()
 
 
-def test_a_leader_that_takes_its_own_place_goes_on_being_a_yes(
+def test_leader_is_confirmed_with_the_same_term_after_a_reload(
     cluster: Cluster, leader: Node, script: Script
 ) -> None:
-    """SIGHUP: the new process shows what it has resumed."""
-    until(lambda: says_yes(script, leader), "the shell says yes")
-    term, _ = told(leader)
+    """The new process writes a file for the lease that it has resumed."""
+    until(lambda: is_confirmed(script, leader), "the lease file confirms the leader")
+    term, _ = read_lease_file(leader)
     with cluster.alone(leader):
         leader.reload()
-        until(lambda: says_yes(script, leader), "the shell says yes again")
-    assert told(leader)[0] == term
+        until(lambda: is_confirmed(script, leader), "the lease file confirms the leader again")
+    assert read_lease_file(leader)[0] == term
 
 
-def test_no_question_that_begins_after_a_new_leader_leads_is_a_yes_of_the_old_one(
-    cluster: Cluster, script: Script
-) -> None:
-    """Planned hand-overs, again and again, while the old leader's shell is asked without a pause."""
+def test_old_leader_is_never_confirmed_after_its_successor_leads(cluster: Cluster, script: Script) -> None:
+    """The old leader's lease file is checked continuously during five planned hand-overs."""
     for _ in range(5):
         leader = cluster.settle()
-        until(lambda: says_yes(script, leader), "the shell says yes")  # noqa: B023 - it is called at once
+        until(lambda: is_confirmed(script, leader), "the lease file confirms the leader")  # noqa: B023 - it is called at once
         (other,) = cluster.others(leader)
         led_since: list[int] = []
-        watcher = threading.Thread(target=watch, args=(other, led_since))
+        watcher = threading.Thread(target=record_takeover, args=(other, led_since))
         watcher.start()
-        order = threading.Thread(target=let_lead, args=(cluster, other))
+        order = threading.Thread(target=hand_over_to, args=(cluster, other))
         order.start()
         late, asked_late = 0, 0
         while asked_late < 20:
             began = now_ns()
-            answer = says_yes(script, leader)
+            answer = is_confirmed(script, leader)
             if led_since and began > led_since[0]:
                 asked_late += 1
                 late += answer
@@ -175,15 +173,15 @@ def test_no_question_that_begins_after_a_new_leader_leads_is_a_yes_of_the_old_on
         assert not late
 
 
-def watch(node: Node, led_since: list[int]) -> None:
-    """Note when this node was first known to lead."""
+def record_takeover(node: Node, led_since: list[int]) -> None:
+    """Record when this node is first seen to lead."""
     until(node.leads, f"{node} leads")
     led_since.append(now_ns())
 
 
 @pytest.mark.needs("root", "unshare", "nsenter")
-def test_a_leader_that_cannot_remove_its_file_does_not_release(cluster: Cluster, script: Script) -> None:
-    """Its file goes on to say yes, so nobody else may lead before the deadline that stands there."""
+def test_leader_that_cannot_remove_its_lease_file_does_not_release(cluster: Cluster, script: Script) -> None:
+    """The file stays valid, so no other node may lead before its deadline."""
     leader = cluster.settle()
     leader.stop()
     leader.entrance = ("unshare", "--mount")
@@ -196,29 +194,31 @@ def test_a_leader_that_cannot_remove_its_file_does_not_release(cluster: Cluster,
 
 
 def check_unremovable(cluster: Cluster, leader: Node, script: Script) -> None:
-    """Let the other one hand over to it, make its files unremovable, and let it hand over in turn."""
+    """Make the node the leader, make its lease files unremovable, and pause it."""
     (other,) = cluster.others(leader)
-    let_lead(cluster, leader)
-    until(lambda: says_yes(script, leader), "the shell says yes")
-    place = leases(leader)
+    hand_over_to(cluster, leader)
+    until(lambda: is_confirmed(script, leader), "the lease file confirms the leader")
+    place = lease_directory(leader)
     mount = f"mount --bind {place} {place} && mount -o remount,bind,ro {place}"
     subprocess.run(["nsenter", "-t", str(leader.pid), "-m", "sh", "-c", mount], check=True)
     order = threading.Thread(target=leader.run, args=("pause",))  # else it may be the first to lead again
     order.start()
-    until(leader.leads_no_more, "it does not lead in its own eyes")
-    _, ends = told(leader)
-    assert says_yes(script, leader) or now_ns() // 10_000_000 >= ends
+    until(leader.leads_no_more, "the agent no longer reports leadership")
+    _, ends = read_lease_file(leader)
+    assert is_confirmed(script, leader) or now_ns() // 10_000_000 >= ends
     until(other.leads, "the other one leads")
     assert now_ns() // 10_000_000 > ends
-    assert not says_yes(script, leader)
+    assert not is_confirmed(script, leader)
     order.join()
     leader.tells("cannot be removed (Read-only file system): this node's lease expires")
     assert leader.run("resume").code == 0
 
 
 @pytest.mark.needs("root", "unshare")
-def test_an_agent_whose_uptime_is_made_up_has_no_file(cluster: Cluster, leader: Node, script: Script) -> None:
-    """A container with lxcfs: what a shell would compare with means nothing there."""
+def test_agent_with_virtualized_uptime_writes_no_lease_file(
+    cluster: Cluster, leader: Node, script: Script
+) -> None:
+    """In a container with lxcfs, a shell cannot compare a deadline with /proc/uptime."""
     for other in cluster.others(leader):
         other.stop()
         uptime = other.directory / "uptime"
@@ -227,16 +227,16 @@ def test_an_agent_whose_uptime_is_made_up_has_no_file(cluster: Cluster, leader: 
         other.entrance = ("unshare", "--mount", "sh", "-ec", change, "sh")
         try:
             other.start()
-            let_lead(cluster, other)
-            assert not list(leases(other).iterdir())
-            assert not says_yes(script, other)
+            hand_over_to(cluster, other)
+            assert not list(lease_directory(other).iterdir())
+            assert not is_confirmed(script, other)
         finally:
             other.kill()
             other.entrance = ()
 
 
-def test_who_may_not_ask_the_agent_is_told_nothing_by_a_file(cluster: Cluster, leader: Node) -> None:
-    """`[api] socket_mode`: the file would tell them."""
+def test_restricted_socket_mode_disables_lease_files(cluster: Cluster, leader: Node) -> None:
+    """The files would inform users whom `[api] socket_mode` excludes."""
     settings = leader.settings
     leader.configure(
         Settings(settings.urls, settings.lease, settings.elections, '[api]\nsocket_mode = "0660"')
@@ -244,8 +244,8 @@ def test_who_may_not_ask_the_agent_is_told_nothing_by_a_file(cluster: Cluster, l
     try:
         with cluster.alone(leader):
             leader.reload()
-            until(leader.leads, "it leads")
-        assert not list(leases(leader).iterdir())
+            until(leader.leads, "the node leads")
+        assert not list(lease_directory(leader).iterdir())
     finally:
         leader.configure(settings)
         leader.reload()

@@ -1,4 +1,4 @@
-"""Programs that work under a leadership of real agents: told in time, whatever happens to agent and quorum.
+"""`run_while_leader` on real agents: work is stopped in time after any agent or quorum fault.
 
 Each test holds for threads and for tasks.
 """
@@ -39,18 +39,18 @@ STEADY_VALIDITY_S = STEADY_LEASE_S * 0.9
 MIN_EXPIRY_S = STEADY_LEASE_S * 2 / 3
 """An unreleased lease lasts at least this long, so a faster takeover proves a release."""
 
-Harm = Callable[[Node, LocalRedisServers], None]
+FaultInjector = Callable[[Node, LocalRedisServers], None]
 
 
 @pytest.fixture(params=KINDS)
 def kind(request: pytest.FixtureRequest) -> type[Worker]:
-    """A worker of each kind."""
+    """Provide each worker class."""
     return KINDS[request.param]
 
 
 @pytest.fixture(scope="module")
 def steady() -> Iterator[Cluster]:
-    """Two agents with a lease that a loaded machine does not outrun."""
+    """Run two agents with a lease that tolerates a busy machine."""
     with quorum_of(3) as servers, short_directory() as directory:
         settings = Settings(servers.urls, lease=f"{STEADY_LEASE_S}s")
         with Cluster(directory, settings, "ab", quorum=servers) as cluster:
@@ -58,28 +58,30 @@ def steady() -> Iterator[Cluster]:
 
 
 def hang_all(_node: Node, quorum: LocalRedisServers) -> None:
-    """No instance answers any more."""
+    """Suspend all servers."""
     for index in range(3):
         quorum.hang(index)
 
 
 def kill(node: Node, _quorum: LocalRedisServers) -> None:
-    """The agent is gone for good."""
+    """Kill the agent."""
     node.kill()
 
 
 def nobody_else_leads(cluster: Cluster, leader: Node, worker: Worker) -> bool:
-    """Whether a hand-over waits for the work, as long as the deadline that it knows has not passed."""
+    """Return whether no other node leads, or the worker's deadline has passed."""
     return not any(node.leads() for node in cluster.others(leader)) or seconds() > worker.deadline_s
 
 
-@pytest.mark.parametrize("harm", [hang_all, kill])
-def test_work_is_told_to_end_before_the_deadline(steady: Cluster, kind: type[Worker], harm: Harm) -> None:
-    """With most of the grace left; and no other node leads before the deadline that it knew."""
+@pytest.mark.parametrize("inject", [hang_all, kill])
+def test_work_is_cancelled_before_the_lease_deadline(
+    steady: Cluster, kind: type[Worker], inject: FaultInjector
+) -> None:
+    """Most of the grace period remains, and no other node leads before the deadline."""
     leader = steady.settle()
     with working(kind, leader.socket) as worker:
         struck_s = seconds()
-        harm(leader, steady.quorum)
+        inject(leader, steady.quorum)
         try:
             assert worker.lost_in_time()
         finally:
@@ -88,17 +90,17 @@ def test_work_is_told_to_end_before_the_deadline(steady: Cluster, kind: type[Wor
     assert worker.told_s - struck_s < STEADY_VALIDITY_S - STEADY_LEASE_S / 6
     assert isinstance(worker.error, LeadershipLost)
     assert all(reason in str(worker.error) for reason in worker.reasons)
-    if harm is kill:
+    if inject is kill:
         steady.wait_for_leader(other_than=leader)
         assert seconds() > worker.deadline_s
 
 
-def test_a_planned_hand_over_waits_for_the_block(steady: Cluster, kind: type[Worker]) -> None:
-    """No longer: the next node leads as soon as it is left, and not a lease later."""
+def test_planned_handover_waits_until_the_block_exits(steady: Cluster, kind: type[Worker]) -> None:
+    """The successor then leads at once, not a lease later."""
     leader = steady.settle()
     with working(kind, leader.socket, stubborn=True) as worker:
         asked = now_ns()
-        cluster_end(leader)
+        send_sigterm(leader)
         assert worker.lost_in_time()
         always(lambda: nobody_else_leads(steady, leader, worker), "nobody leads", 0.3)
         worker.may_leave.set()
@@ -111,19 +113,19 @@ def test_a_planned_hand_over_waits_for_the_block(steady: Cluster, kind: type[Wor
     assert 0.3 < took_s < MIN_EXPIRY_S
 
 
-def cluster_end(node: Node) -> None:
-    """End its agent as a service manager does, and do not wait for it."""
+def send_sigterm(node: Node) -> None:
+    """Send the agent SIGTERM, without waiting for it to exit."""
     assert node.process is not None
     node.process.terminate()
 
 
-def test_a_block_that_does_not_end_is_waited_for_until_the_deadline(
+def test_handover_waits_for_a_stuck_block_only_until_the_deadline(
     cluster: Cluster, kind: type[Worker]
 ) -> None:
-    """It was told, and knew the deadline; after it another node leads."""
+    """The block was notified in time. After the deadline another node leads."""
     leader = cluster.settle()
     with working(kind, leader.socket, stubborn=True) as worker:
-        cluster_end(leader)
+        send_sigterm(leader)
         assert worker.lost_in_time()
         cluster.wait_for_leader(other_than=leader)
         assert worker.works
@@ -132,8 +134,10 @@ def test_a_block_that_does_not_end_is_waited_for_until_the_deadline(
 
 
 @pytest.mark.parametrize("how", ["killed and started again", "reloaded"])
-def test_an_agent_that_resumes_in_time_is_not_noticed(steady: Cluster, kind: type[Worker], how: str) -> None:
-    """The same term goes on, and a hand-over waits for the work as before."""
+def test_agent_restart_or_reload_does_not_interrupt_work(
+    steady: Cluster, kind: type[Worker], how: str
+) -> None:
+    """The term stays, and a later hand-over still waits for the block."""
     leader = steady.settle()
     term = term_of(leader)
     with working(kind, leader.socket, stubborn=True, grace=0.2) as worker:
@@ -141,13 +145,13 @@ def test_an_agent_that_resumes_in_time_is_not_noticed(steady: Cluster, kind: typ
             if how == "reloaded":
                 starts = leader.log().count("agent starts")
                 leader.signal(signal.SIGHUP)
-                until(lambda: leader.log().count("agent starts") > starts, "it has taken its own place")
+                until(lambda: leader.log().count("agent starts") > starts, "the agent has reloaded")
             else:
                 leader.kill()
                 leader.start()
             assert leader.client(5).check(term=term).term == term
             always(lambda: not worker.told.is_set(), "the work goes on", LEASE_S)
-        cluster_end(leader)
+        send_sigterm(leader)
         assert worker.lost_in_time()
         always(lambda: nobody_else_leads(steady, leader, worker), "nobody leads", 0.3)
         worker.may_leave.set()
@@ -156,12 +160,14 @@ def test_an_agent_that_resumes_in_time_is_not_noticed(steady: Cluster, kind: typ
     assert worker.term == term
 
 
-def test_work_that_ends_by_itself_leaves_without_a_word(steady: Cluster, kind: type[Worker]) -> None:
-    """And the agent leads on, and hands over at once when it is asked to."""
+def test_finished_work_raises_nothing_and_does_not_delay_handover(
+    steady: Cluster, kind: type[Worker]
+) -> None:
+    """The agent keeps its term until it is stopped."""
     leader = steady.settle()
     with working(kind, leader.socket) as worker:
         worker.may_end.set()
-        until(lambda: worker.left_s, "it has ended")
+        until(lambda: worker.left_s, "the work has ended")
     assert worker.error is None
     assert worker.term == term_of(leader)
     asked = now_ns()
@@ -170,8 +176,8 @@ def test_work_that_ends_by_itself_leaves_without_a_word(steady: Cluster, kind: t
     assert (now_ns() - asked) / NS_PER_S < MIN_EXPIRY_S
 
 
-def test_who_may_not_work_is_told_why(cluster: Cluster) -> None:
-    """Another node leads, there is no such election, there is no agent."""
+def test_run_while_leader_raises_on_follower_unknown_election_or_no_agent(cluster: Cluster) -> None:
+    """Each case has its own exception."""
     leader = cluster.settle()
     other = cluster.others(leader)[0]
     with pytest.raises(TimeoutError, match=f"{leader} leads it"):
@@ -183,8 +189,8 @@ def test_who_may_not_work_is_told_why(cluster: Cluster) -> None:
         Client(leader.directory / "nowhere.sock").run_while_leader(timeout=0.1).__enter__()
 
 
-def test_a_job_checks_its_own_term(cluster: Cluster) -> None:
-    """Under `leader run`; an older term is refused, and so is any where another node leads."""
+def test_check_accepts_only_the_current_term_on_the_leader(cluster: Cluster) -> None:
+    """A job under `leader run` checks its own term. An older term or a follower is refused."""
     leader = cluster.settle()
     code = "import leader; print(leader.term(), leader.check(for_s=0.01).term)"
     job = leader.run("run", "--", sys.executable, "-c", code)
@@ -196,12 +202,14 @@ def test_a_job_checks_its_own_term(cluster: Cluster) -> None:
 
 
 @contextmanager
-def programs(example: str, nodes: Iterable[Node], diary: Path) -> Iterator[list["subprocess.Popen[bytes]"]]:
-    """That example, started on each of the nodes; all write into one diary."""
-    with diary.open("a") as file:
+def running_example(
+    example: str, nodes: Iterable[Node], output: Path
+) -> Iterator[list["subprocess.Popen[bytes]"]]:
+    """Run an example on each of the nodes, with all output going to one file."""
+    with output.open("a") as file:
         started = [
             subprocess.Popen(
-                [sys.executable, EXAMPLES / example], env=program(node), stdout=file, cwd=PROJECT
+                [sys.executable, EXAMPLES / example], env=program_environment(node), stdout=file, cwd=PROJECT
             )
             for node in nodes
         ]
@@ -214,19 +222,17 @@ def programs(example: str, nodes: Iterable[Node], diary: Path) -> Iterator[list[
 
 
 @pytest.mark.parametrize("example", ["python/while_leader.py", "python/while_leader_async.py"])
-def test_the_example_works_on_one_node_after_the_other(
-    cluster: Cluster, tmp_path: Path, example: str
-) -> None:
-    """Started on every node; the term of what it does only grows, and what is stopped contends again."""
+def test_example_moves_its_work_to_the_next_leader(cluster: Cluster, tmp_path: Path, example: str) -> None:
+    """It runs on every node. Its terms only increase, and a stopped instance waits to lead again."""
     first = cluster.settle()
-    diary = tmp_path / "diary"
-    with programs(example, cluster.nodes.values(), diary) as started:
-        until(lambda: f"{first} does piece 2" in diary.read_text(), "the leader's works")
+    output = tmp_path / "output"
+    with running_example(example, cluster.nodes.values(), output) as started:
+        until(lambda: f"{first} does piece 2" in output.read_text(), "the leader's program works")
         first.stop()
         second = cluster.wait_for_leader(other_than=first)
-        until(lambda: f"{second} does piece 2" in diary.read_text(), "the next leader's works")
+        until(lambda: f"{second} does piece 2" in output.read_text(), "the successor's program works")
         assert all(process.poll() is None for process in started)
-    lines = diary.read_text().splitlines()
+    lines = output.read_text().splitlines()
     assert sum("stopped" in line for line in lines) == 1
     terms = [int(line.rpartition(" ")[2]) for line in lines if "does piece" in line]
     assert terms == sorted(terms)
@@ -234,28 +240,30 @@ def test_the_example_works_on_one_node_after_the_other(
 
 
 @pytest.mark.parametrize("example", ["python/while_leader.py", "python/while_leader_async.py"])
-def test_a_program_that_stood_still_ends_its_work_as_soon_as_it_goes_on(
+def test_frozen_program_stops_its_work_as_soon_as_it_continues(
     cluster: Cluster, tmp_path: Path, example: str
 ) -> None:
-    """Stopped over the deadline (SIGSTOP), while another node took over."""
+    """It is suspended past the deadline, while another node takes over."""
     leader = cluster.settle()
-    diary = tmp_path / "diary"
-    with programs(example, [leader], diary) as (process,):
-        until(lambda: f"{leader} does piece 1" in diary.read_text(), "it works")
+    output = tmp_path / "output"
+    with running_example(example, [leader], output) as (process,):
+        until(lambda: f"{leader} does piece 1" in output.read_text(), "the program works")
         process.send_signal(signal.SIGSTOP)
         leader.stop()
         cluster.wait_for_leader(other_than=leader)
         process.send_signal(signal.SIGCONT)
-        until(lambda: "stopped: the leadership of default" in diary.read_text(), "it ends its work")
+        until(
+            lambda: "stopped: the leadership of default" in output.read_text(), "the program stops its work"
+        )
 
 
-def program(node: Node) -> dict[str, str]:
-    """The environment of a program that asks this node's agent."""
+def program_environment(node: Node) -> dict[str, str]:
+    """Return the environment of a program that uses this node's agent."""
     return node.places() | {"PYTHONPATH": os.pathsep.join([str(PROJECT), os.environ.get("PYTHONPATH", "")])}
 
 
-def test_the_guides_programs_run(cluster: Cluster) -> None:
-    """Word by word, on the node that leads, and as a job of it."""
+def test_python_examples_in_the_guide_run(cluster: Cluster) -> None:
+    """Each runs verbatim on the leader, under `leader run`."""
     leader = cluster.settle()
     programs = blocks("python")
     assert programs

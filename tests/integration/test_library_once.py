@@ -1,4 +1,4 @@
-"""Programs whose blocks run once per tick, on real agents: what they are given, and what the ledger shows.
+"""The library's `once` block on real agents: which node runs it, and what the job history records.
 
 Each test holds for threads and for tasks, where they differ.
 """
@@ -21,33 +21,33 @@ from tests.support.polling import WAIT_TIMEOUT_S, always, until
 
 pytestmark = pytest.mark.xdist_group("library-once")
 RETURN_S = 6
-"""Longer than an agent waits for the program of a run to come back."""
+"""Longer than an agent waits for a run's program to reconnect."""
 
 
 @pytest.fixture(params=BLOCKS)
 def block(request: pytest.FixtureRequest) -> Block:
-    """A block of each kind."""
+    """Provide each kind of block."""
     return BLOCKS[request.param]
 
 
 @pytest.fixture
 def job(request: pytest.FixtureRequest) -> str:
-    """A job of this test's own."""
+    """Provide a job name that is unique to this test."""
     return "".join(char for char in request.node.name if char.isalnum() or char in "._-")[-60:]
 
 
-def ledger(node: Node, job: str) -> list[dict[str, Any]]:
-    """The last ticks of a job as a node shows them."""
+def runs_of(node: Node, job: str) -> list[dict[str, Any]]:
+    """Return a job's recent runs as this node shows them."""
     return [run for entry in node.client(5).jobs(job) for run in entry["runs"]]
 
 
 def states(node: Node, job: str) -> list[str]:
-    """Their states."""
-    return [run["state"] for run in ledger(node, job)]
+    """Return the states of a job's recent runs."""
+    return [run["state"] for run in runs_of(node, job)]
 
 
-def called_on(nodes: list[Node], block: Block, job: str) -> list[ClaimedTick | None]:
-    """What the blocks on these nodes were given, all called now."""
+def call_concurrently(nodes: list[Node], block: Block, job: str) -> list[ClaimedTick | None]:
+    """Run the block on these nodes concurrently, and return the tick that each received."""
     given: list[ClaimedTick | None] = []
     with ThreadPoolExecutor(len(nodes)) as pool:
         for ended in [pool.submit(block, node.socket, given.append, job) for node in nodes]:
@@ -55,15 +55,15 @@ def called_on(nodes: list[Node], block: Block, job: str) -> list[ClaimedTick | N
     return given
 
 
-def test_of_three_nodes_that_call_at_the_same_tick_one_runs(cluster: Cluster, block: Block, job: str) -> None:
-    """The one that leads; all nodes show the same."""
-    given = called_on(list(cluster.nodes.values()), block, job)
+def test_block_runs_on_exactly_one_of_three_nodes(cluster: Cluster, block: Block, job: str) -> None:
+    """It runs on the leader, and all nodes show the same run."""
+    given = call_concurrently(list(cluster.nodes.values()), block, job)
     leader = cluster.wait_for_leader()
     (tick,) = [tick for tick in given if tick is not None]
     assert len(given) == len(cluster.nodes)
     assert (tick.job, tick.election, tick.node, tick.term) == (job, "default", leader.name, term_of(leader))
     for node in cluster.nodes.values():
-        (run,) = ledger(node, job)
+        (run,) = runs_of(node, job)
         assert (run["state"], run["node"], run["term"], run["tick"]) == (
             "done",
             tick.node,
@@ -72,18 +72,18 @@ def test_of_three_nodes_that_call_at_the_same_tick_one_runs(cluster: Cluster, bl
         )
 
 
-def test_a_block_that_raises_has_failed(cluster: Cluster, block: Block, job: str) -> None:
-    """Its exception goes on; the tick is not started again within the gap."""
+def test_exception_in_block_is_recorded_as_failure(cluster: Cluster, block: Block, job: str) -> None:
+    """The exception propagates, and the run is not repeated within the gap."""
     leader = cluster.wait_for_leader()
     with pytest.raises(ZeroDivisionError):
         block(leader.socket, lambda _tick: 1 / 0, job)
-    (run,) = ledger(leader, job)
+    (run,) = runs_of(leader, job)
     assert (run["state"], run["code"]) == ("failed", 1)
-    assert called_on([leader], block, job) == [None]
+    assert call_concurrently([leader], block, job) == [None]
 
 
-def test_a_block_can_ask_whether_its_leadership_stands(cluster: Cluster, job: str) -> None:
-    """With the term of its tick."""
+def test_block_can_check_its_leadership(cluster: Cluster, job: str) -> None:
+    """It uses the term of its tick."""
     leader = cluster.wait_for_leader()
     client = leader.client(WAIT_TIMEOUT_S)
     with client.once(job) as tick:
@@ -91,8 +91,8 @@ def test_a_block_can_ask_whether_its_leadership_stands(cluster: Cluster, job: st
         assert client.check(tick.election, term=tick.term).term == tick.term
 
 
-def test_an_agent_that_is_killed_and_started_again_interrupts_no_block(cluster: Cluster) -> None:
-    """Its next process hears of the runs in time, and of their ends."""
+def test_agent_restart_does_not_interrupt_running_blocks(cluster: Cluster) -> None:
+    """The new process learns of the runs in time, and later of their results."""
     leader = cluster.wait_for_leader()
 
     def all_are(state: str) -> bool:
@@ -100,17 +100,17 @@ def test_an_agent_that_is_killed_and_started_again_interrupts_no_block(cluster: 
 
     with ExitStack() as stack:
         for kind, block in BLOCKS.items():
-            stack.enter_context(held(leader, block, f"long-{kind}"))
+            stack.enter_context(running_block(leader, block, f"long-{kind}"))
         leader.kill()
         leader.start()
         until(lambda: all_are("running"), "the new process shows them")
-        always(lambda: all_are("running"), "they go on", RETURN_S)
+        always(lambda: all_are("running"), "the blocks keep running", RETURN_S)
     assert all_are("done")
 
 
 @contextmanager
-def held(node: Node, block: Block, job: str) -> Iterator[None]:
-    """A block that has begun on a node, and goes on until it is let go."""
+def running_block(node: Node, block: Block, job: str) -> Iterator[None]:
+    """Keep a block running on this node for the duration of the context."""
     begun, may_end = threading.Event(), threading.Event()
 
     def work(tick: ClaimedTick | None) -> None:
@@ -128,13 +128,13 @@ def held(node: Node, block: Block, job: str) -> Iterator[None]:
         ended.result(WAIT_TIMEOUT_S)
 
 
-def test_a_tick_in_a_leaderless_moment_is_run_by_the_next_leader(
+def test_block_called_without_a_leader_runs_on_the_next_leader(
     cluster: Cluster, block: Block, job: str
 ) -> None:
-    """Called on those that are left, which wait; one of them runs it."""
+    """The remaining nodes wait, and one of them runs it."""
     leader = cluster.wait_for_leader()
     leader.kill()
-    given = called_on(cluster.others(leader), block, job)
+    given = call_concurrently(cluster.others(leader), block, job)
     (tick,) = [tick for tick in given if tick is not None]
     assert tick.node != leader.name
     assert states(cluster.wait_for_leader(), job) == ["done"]
@@ -164,46 +164,49 @@ except Refused as refused:
 """
 
 
-def started(node: Node, *words: str) -> "subprocess.Popen[str]":
-    """A Python program that asks this node's agent."""
+def start_python(node: Node, *words: str) -> "subprocess.Popen[str]":
+    """Start a Python program that uses this node's agent."""
     path = os.pathsep.join([str(PROJECT), os.environ.get("PYTHONPATH", "")])
     environment = node.places() | {"PYTHONPATH": path}
     return subprocess.Popen([sys.executable, *words], env=environment, stdout=subprocess.PIPE, text=True)
 
 
-def test_a_program_that_is_killed_is_shown_as_interrupted(cluster: Cluster) -> None:
-    """Nobody can tell any more how its block would have ended."""
+def test_killed_program_is_recorded_as_interrupted(cluster: Cluster) -> None:
+    """The block's result can no longer be known."""
     leader = cluster.wait_for_leader()
     programs = {"killed-thread": PROGRAM, "killed-task": ASYNC_PROGRAM}
-    running = [started(leader, "-c", code, job) for job, code in programs.items()]
+    running = [start_python(leader, "-c", code, job) for job, code in programs.items()]
     try:
-        until(lambda: all(states(leader, job) == ["running"] for job in programs), "they run")
+        until(lambda: all(states(leader, job) == ["running"] for job in programs), "both programs run")
     finally:
         for program in running:
             program.kill()
             program.communicate()
-    until(lambda: all(states(leader, job) == ["interrupted"] for job in programs), "it is written down")
+    until(
+        lambda: all(states(leader, job) == ["interrupted"] for job in programs),
+        "the runs are recorded as interrupted",
+    )
 
 
-def test_a_user_who_may_not_claim_is_told_what_to_do(cluster: Cluster, job: str) -> None:
-    """Which group would let it; nothing is claimed."""
+def test_unprivileged_user_is_refused_with_a_remedy(cluster: Cluster, job: str) -> None:
+    """The error names the required group, and nothing is claimed."""
     leader = cluster.wait_for_leader()
     leader.directory.parent.chmod(0o755)
-    with started(leader, "-c", AS_NOBODY, job) as program:
+    with start_python(leader, "-c", AS_NOBODY, job) as program:
         told, _ = program.communicate(timeout=WAIT_TIMEOUT_S)
     assert "group" in told, told
     assert len(told.splitlines()) == 1
-    assert not ledger(leader, job)
+    assert not runs_of(leader, job)
 
 
-def test_the_example_works_on_one_node_per_tick(cluster: Cluster) -> None:
-    """Started on every node; what it says it did is what the ledger shows.
+def test_example_runs_on_one_node_per_tick(cluster: Cluster) -> None:
+    """It runs on every node, and its output must match the job history.
 
-    With so short a period there is no patience: who looks before the leader has claimed, says so.
+    With so short a period, followers do not wait for the leader's claim and may report a skip.
     """
     example = str(PROJECT / "examples" / "python" / "once.py")
     leader = cluster.wait_for_leader()
-    programs = [started(node, example, "2") for node in cluster.nodes.values()]
+    programs = [start_python(node, example, "2") for node in cluster.nodes.values()]
     try:
         until(lambda: states(leader, "example").count("done") >= 2, "two ticks are done")
     finally:
@@ -211,7 +214,7 @@ def test_the_example_works_on_one_node_per_tick(cluster: Cluster) -> None:
             program.kill()
     lines = [line for program in programs for line in program.communicate()[0].splitlines()]
     said = [line for line in lines if not line.startswith("not done here: ")]
-    kept = ledger(leader, "example")
+    kept = runs_of(leader, "example")
     done, begun = (
         {
             f"{run['node']} does {run['tick']} with term {run['term']}"
@@ -221,4 +224,7 @@ def test_the_example_works_on_one_node_per_tick(cluster: Cluster) -> None:
         for states in (("done",), ("done", "running", "interrupted"))
     )
     assert len(said) == len(set(said))
-    assert done <= set(said) <= begun, (lines, kept)  # what was killed may have been claimed, and no more
+    assert done <= set(said) <= begun, (
+        lines,
+        kept,
+    )  # a killed program may have claimed a run without printing

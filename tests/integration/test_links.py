@@ -1,4 +1,4 @@
-"""Links that another user has planted where the agent writes: what they point at stays as it is."""
+"""The agent never writes through a link that another user has planted."""
 
 import os
 import stat
@@ -24,9 +24,9 @@ AS_ROOT = pytest.mark.needs("root")
 
 
 @pytest.fixture
-def precious(tmp_path: Path) -> Path:
-    """A file that must not be touched."""
-    file = tmp_path / "precious"
+def target(tmp_path: Path) -> Path:
+    """Provide a file that must not change."""
+    file = tmp_path / "target"
     file.write_text(PRECIOUS)
     file.chmod(0o600)
     return file
@@ -34,15 +34,15 @@ def precious(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def place(tmp_path: Path) -> Path:
-    """The directory where links are planted."""
+    """Provide the directory in which links are planted."""
     directory = tmp_path / "place"
     directory.mkdir()
     return directory
 
 
-def is_untouched(precious: Path) -> bool:
-    """Whether the file is what it was, with the mode that it had."""
-    return precious.read_text() == PRECIOUS and stat.S_IMODE(precious.stat().st_mode) == 0o600
+def is_untouched(target: Path) -> bool:
+    """Return whether the file has its original content and mode."""
+    return target.read_text() == PRECIOUS and stat.S_IMODE(target.stat().st_mode) == 0o600
 
 
 WRITERS: dict[str, Callable[[Path], object]] = {
@@ -56,42 +56,42 @@ WRITERS: dict[str, Callable[[Path], object]] = {
 
 @pytest.mark.parametrize("name", WRITERS)
 @pytest.mark.parametrize("kind", ["link", "hard link"])
-def test_a_link_in_the_place_of_a_temporary_file_is_taken_away(
-    place: Path, precious: Path, name: str, kind: str
+def test_link_at_a_temporary_path_is_removed_not_followed(
+    place: Path, target: Path, name: str, kind: str
 ) -> None:
-    """The file is written all the same, under a name that was made for it."""
+    """The write succeeds with a newly created file."""
     planted = place / name
-    planted.symlink_to(precious) if kind == "link" else planted.hardlink_to(precious)
+    planted.symlink_to(target) if kind == "link" else planted.hardlink_to(target)
     WRITERS[name](place)
-    assert is_untouched(precious)
+    assert is_untouched(target)
     assert not planted.exists()
 
 
 @pytest.mark.parametrize("kind", ["link", "hard link", "pipe"])
-def test_a_lock_is_no_link_and_no_pipe(place: Path, precious: Path, kind: str) -> None:
-    """The process id would be written over what it points at."""
+def test_lock_file_refuses_links_and_pipes(place: Path, target: Path, kind: str) -> None:
+    """Otherwise the process ID would overwrite the link's target."""
     planted = place / "lock"
     if kind == "pipe":
         os.mkfifo(planted)
     else:
-        planted.symlink_to(precious) if kind == "link" else planted.hardlink_to(precious)
+        planted.symlink_to(target) if kind == "link" else planted.hardlink_to(target)
     with pytest.raises(Refused, match=r"the lock .*/lock cannot be opened"):
         FileLock(place)
-    assert is_untouched(precious)
+    assert is_untouched(target)
 
 
-def test_history_is_not_appended_to_what_a_link_points_at(place: Path, precious: Path) -> None:
-    """The history is lost, and the agent goes on."""
-    (place / "history.jsonl").symlink_to(precious)
+def test_history_is_not_appended_through_a_symlink(place: Path, target: Path) -> None:
+    """The entry is lost, and no error is raised."""
+    (place / "history.jsonl").symlink_to(target)
     history_file = LeadershipHistoryFile(place)
     history_file.add({"line": "leadership"})
     history_file.close()
-    assert is_untouched(precious)
+    assert is_untouched(target)
 
 
 @AS_ROOT
-def test_a_fence_does_not_follow_a_link_of_another_user(place: Path, precious: Path) -> None:
-    """It would make a file, or read one, where that user likes; a link of one's own is followed."""
+def test_fence_does_not_follow_another_users_symlink(place: Path, target: Path) -> None:
+    """That user could choose which file is created or read. The user's own symlink is followed."""
     planted = place / "term"
     planted.symlink_to(place / "elsewhere")
     os.lchown(planted, NOBODY, NOBODY)
@@ -101,10 +101,10 @@ def test_a_fence_does_not_follow_a_link_of_another_user(place: Path, precious: P
     os.lchown(planted, 0, 0)
     HighestFencingTokenFile(str(planted)).admit(7)
     assert (place / "elsewhere").read_text() == "7\n"
-    assert is_untouched(precious)
+    assert is_untouched(target)
 
 
-def test_a_file_of_ones_own_is_opened_again(place: Path) -> None:
+def test_existing_regular_file_can_be_reopened(place: Path) -> None:
     """Only links are refused."""
     for _ in range(2):
         os.close(open_regular_file(place / "file", os.O_RDWR | os.O_CREAT))
@@ -120,10 +120,10 @@ def test_a_file_of_ones_own_is_opened_again(place: Path) -> None:
     ],
     ids=["another user's", "everybody's", "everybody's, sticky"],
 )
-def test_a_directory_where_others_decide_what_stands_in_it_is_78_with_one_sentence(
+def test_state_directory_controlled_by_other_users_exits_78(
     spoil: Callable[[Path], None], words: str
 ) -> None:
-    """They could put a file of holders there that makes this agent lead."""
+    """They could plant a holders file that makes this agent lead."""
     with standalone_node(Settings(["redis://10.0.0.1:6379"])) as node:
         node.state.mkdir()
         spoil(node.state)
@@ -134,8 +134,8 @@ def test_a_directory_where_others_decide_what_stands_in_it_is_78_with_one_senten
 
 
 @AS_ROOT
-def test_a_directory_that_is_another_users_link_is_refused(place: Path) -> None:
-    """As `/tmp/leader-dev-0` may be, for `leader agent --dev`."""
+def test_directory_that_is_another_users_symlink_is_refused(place: Path) -> None:
+    """This can happen to `/tmp/leader-dev-0`, which `leader agent --dev` uses."""
     planted = place / "dev"
     planted.symlink_to(place)
     os.lchown(planted, NOBODY, NOBODY)
@@ -150,7 +150,7 @@ def _use_dev(directory: Path) -> None:
 
 
 @pytest.mark.parametrize("mode", [0o666, 0o660, 0o600])
-def test_a_socket_has_its_mode_from_the_first_moment(place: Path, mode: int) -> None:
-    """Nothing is set by name afterwards."""
+def test_socket_is_created_with_its_final_mode(place: Path, mode: int) -> None:
+    """A later chmod by path could follow a link."""
     bind_socket(place / "s", mode).close()
     assert stat.S_IMODE((place / "s").stat().st_mode) == mode

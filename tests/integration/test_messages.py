@@ -1,4 +1,4 @@
-"""Messages about jobs in trouble, from real agents to real receivers: one in the whole cluster, none lost."""
+"""Job failure notifications from real agents to real receivers: one per cluster, and none lost."""
 
 import json
 import signal
@@ -27,14 +27,14 @@ LONG_TIMEOUT_S = 3600
 
 @pytest.fixture
 def quorum() -> Iterator[LocalRedisServers]:
-    """Servers that know the jobs of no other test."""
+    """Run new servers, which have no jobs from other tests."""
     with quorum_of(3) as servers:
         yield servers
 
 
 @pytest.fixture
 def chat() -> Iterator[Receiver]:
-    """A server that keeps what it is sent."""
+    """Run an HTTP receiver."""
     with receiver() as found:
         yield found
 
@@ -43,7 +43,7 @@ def chat() -> Iterator[Receiver]:
 def alerting_cluster(
     quorum: LocalRedisServers, commands: Sequence[str], names: str = "abc", **options: Any
 ) -> Iterator[tuple[Cluster, Node]]:
-    """Agents of which each has these commands, and the one that leads."""
+    """Run agents with these alert commands, and yield the cluster and its leader."""
     settings = Settings(quorum.urls, LEASE, more=f"[jobs]\non_trouble = {json.dumps(list(commands))}")
     with short_directory() as directory:
         cluster = Cluster(directory, settings, names, quorum)
@@ -52,15 +52,15 @@ def alerting_cluster(
 
 
 def once(nodes: Sequence[Node], job: str, *command: str) -> set[int]:
-    """Call a job on these nodes at the same time, as cron does; the exit codes."""
+    """Call a job on these nodes concurrently, as cron does, and return the exit codes."""
     with ThreadPoolExecutor(len(nodes)) as pool:
         return {ended.code for ended in pool.map(lambda node: node.run("once", job, "--", *command), nodes)}
 
 
-def test_one_message_in_the_whole_cluster_for_each_kind_of_receiver(
+def test_each_receiver_gets_one_failure_and_one_recovery_notification(
     quorum: LocalRedisServers, chat: Receiver, tmp_path: Path
 ) -> None:
-    """When a job fails, and when it has recovered: by HTTP, by mail, and to a command."""
+    """Three nodes call the job. The receivers use HTTP, mail and a file."""
     file = tmp_path / "told"
     with ExitStack() as stack:
         box = stack.enter_context(mail_server())
@@ -72,7 +72,7 @@ def test_one_message_in_the_whole_cluster_for_each_kind_of_receiver(
         cluster, leader = stack.enter_context(alerting_cluster(quorum, commands))
         nodes = list(cluster.nodes.values())
         assert once(nodes, "report", "sh", "-c", "exit 3") == {0, 3}
-        until(lambda: chat.heard and box.letters() and file.read_text(), "all are told")
+        until(lambda: chat.heard and box.letters() and file.read_text(), "all receivers are notified")
         assert chat.heard[0].startswith(f"report failed on {leader.name} with exit code 3 at 20")
         assert box.letters()[0]["Subject"] == chat.heard[0]
         assert file.read_text().startswith(f"test report failed on {leader.name} with exit code 3")
@@ -80,31 +80,31 @@ def test_one_message_in_the_whole_cluster_for_each_kind_of_receiver(
         assert "WARNING - job report failed" in nodes[0].run("health").output
 
         assert leader.run("once", "report", "--gap", "1s", "--", "true").code == 0
-        until(lambda: len(chat.heard) == 2, "they are told that it is well")
+        until(lambda: len(chat.heard) == 2, "the recovery notification arrives")
         assert chat.heard[1] == "report has recovered"
         until(lambda: len(box.letters()) == len(file.read_text().splitlines()) == 2, "all get the recovery")
-        always(lambda: len(chat.heard) == 2, "nothing more is told", 3)
+        always(lambda: len(chat.heard) == 2, "no further notification arrives", 3)
         assert len(box.letters()) == len(file.read_text().splitlines()) == 2
         until(lambda: nodes[0].run("health").code == 0, "the node is healthy")
 
 
-def test_a_tick_that_nobody_started_is_told(quorum: LocalRedisServers, chat: Receiver) -> None:
+def test_missed_run_is_notified(quorum: LocalRedisServers, chat: Receiver) -> None:
     """Only a follower calls the job."""
     with alerting_cluster(quorum, [POST_SUMMARY.format(chat.url)], "ab") as (cluster, leader):
         (standby,) = cluster.others(leader)
         assert standby.run("once", "report", "--wait", "0s", "--", "true").code == 75
-        until(lambda: chat.heard, "it is told")
+        until(lambda: chat.heard, "the notification arrives")
         assert chat.heard[0].startswith("report was missed while ")
 
 
-def test_a_node_that_dies_while_it_runs_a_job_is_told_by_the_next_leader(
+def test_next_leader_notifies_of_interrupted_run_and_unsent_failure(
     quorum: LocalRedisServers, chat: Receiver, tmp_path: Path
 ) -> None:
-    """So is what the dead one had still to tell."""
+    """The old leader dies during a job, before it has sent an earlier failure."""
     with alerting_cluster(quorum, [POST_SUMMARY.format(chat.url)], minute_s=3) as (cluster, leader):
         begun = tmp_path / "begun"
         running = leader.begin("once", "long", "--", "sh", "-c", f"touch {begun}; exec sleep 60")
-        until(begun.exists, "it runs")
+        until(begun.exists, "the job runs")
         assert once([leader], "report", "false") == {1}
         leader.kill()
         running.kill()
@@ -114,7 +114,7 @@ def test_a_node_that_dies_while_it_runs_a_job_is_told_by_the_next_leader(
         assert successor.run("jobs", "long").output.count("interrupted") == 1
 
 
-def test_many_jobs_that_fail_within_a_minute_are_one_message(
+def test_failures_within_a_minute_are_batched_into_one_notification(
     quorum: LocalRedisServers, tmp_path: Path
 ) -> None:
     """The text has one line per job, and the summary stays short."""
@@ -139,7 +139,7 @@ def test_many_jobs_that_fail_within_a_minute_are_one_message(
     assert [line.split()[0] for line in text.read_text().splitlines()] == jobs
 
 
-def test_a_receiver_that_hangs_or_refuses_delays_nobody_and_loses_nothing(
+def test_hung_or_failing_receiver_is_retried_and_loses_no_alert(
     quorum: LocalRedisServers, chat: Receiver, tmp_path: Path
 ) -> None:
     """The node keeps its term, `leader health` reports the failure, and a retry delivers all alerts."""
@@ -168,9 +168,7 @@ def hang_once(pid_file: Path, received: Path) -> str:
     return f'if [ ! -e {pid_file} ]; then {hang}; fi; echo "$LEADER_NODE" >>{received}'
 
 
-def test_a_hand_over_does_not_wait_for_a_receiver_that_hangs(
-    quorum: LocalRedisServers, tmp_path: Path
-) -> None:
+def test_handover_does_not_wait_for_a_hung_receiver(quorum: LocalRedisServers, tmp_path: Path) -> None:
     """The agent's exit does not wait either, and the next leader sends the notification."""
     pid_file, received = tmp_path / "pid", tmp_path / "received"
     commands = [hang_once(pid_file, received)]
@@ -182,7 +180,7 @@ def test_a_hand_over_does_not_wait_for_a_receiver_that_hangs(
         assert until(received.read_text, "the notification arrives") == f"{successor}\n"
 
 
-def test_a_reload_does_not_wait_for_a_receiver_that_hangs(quorum: LocalRedisServers, tmp_path: Path) -> None:
+def test_reload_does_not_wait_for_a_hung_receiver(quorum: LocalRedisServers, tmp_path: Path) -> None:
     """The command is killed, the node keeps its term, and the new process sends the notification."""
     pid_file, received = tmp_path / "pid", tmp_path / "received"
     commands = [hang_once(pid_file, received)]

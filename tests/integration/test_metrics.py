@@ -1,4 +1,4 @@
-"""`/metrics` of real agents, and what `examples/` makes of it: names that are there, rules that are sound."""
+"""`/metrics` of real agents, and the Prometheus rules and Grafana dashboard in `examples/`."""
 
 import json
 import re
@@ -18,12 +18,12 @@ from tests.support.unix import UnixConnection
 pytestmark = pytest.mark.xdist_group("metrics")
 PROMETHEUS = PROJECT / "examples" / "prometheus"
 DASHBOARD = PROJECT / "examples" / "grafana" / "leader.json"
-OF_PROMETHEUS = {"up"}
-"""Metrics that are not the agent's."""
+PROMETHEUS_METRICS = {"up"}
+"""Metrics that Prometheus itself adds."""
 
 
 def scrape(node: Node, method: str = "GET") -> str:
-    """What the agent says to Prometheus."""
+    """Return the agent's response to a scrape."""
     connection = UnixConnection(str(node.socket), now_ns() + int(WAIT_TIMEOUT_S * NS_PER_S))
     try:
         connection.request(method, "/metrics")
@@ -36,12 +36,12 @@ def scrape(node: Node, method: str = "GET") -> str:
 
 
 def metrics(node: Node) -> dict[str, Metric]:
-    """By name, as Prometheus has it."""
+    """Return the parsed metrics by name."""
     return {metric.name: metric for metric in text_string_to_metric_families(scrape(node))}
 
 
 def value(node: Node, name: str, /, **labels: str) -> float:
-    """One sample."""
+    """Return the value of the only sample with this name and these labels."""
     samples = [
         sample.value
         for metric in metrics(node).values()
@@ -53,12 +53,12 @@ def value(node: Node, name: str, /, **labels: str) -> float:
 
 
 def promtool(*arguments: str, given: str = "") -> subprocess.CompletedProcess[str]:
-    """What promtool makes of it."""
+    """Run promtool, with `given` as its input."""
     return subprocess.run(["promtool", *arguments], input=given, capture_output=True, text=True, check=False)
 
 
-def test_a_leader_and_a_standby_say_what_they_are(cluster: Cluster) -> None:
-    """One leads, with a term and a lease; the other sees the same term, and the same votes."""
+def test_metrics_show_role_term_and_quorum_on_leader_and_follower(cluster: Cluster) -> None:
+    """Only the leader has remaining lease time. Both see the same term and votes."""
     leader = cluster.settle()
     standby = cluster.others(leader)[0]
     assert [value(node, "leader_is_leader", election="default") for node in (leader, standby)] == [1, 0]
@@ -78,26 +78,29 @@ def test_a_leader_and_a_standby_say_what_they_are(cluster: Cluster) -> None:
         assert value(node, "leader_build_info", node=node.name, cluster="test") == 1
 
 
-def test_transitions_round_trips_and_jobs_are_counted(cluster: Cluster) -> None:
-    """A leadership gained, one lost and its cause, calls to each instance, a tick and its result."""
+def test_transitions_round_trips_and_job_runs_are_counted(cluster: Cluster) -> None:
+    """A lost leadership is counted by cause, and a run by result."""
     old = cluster.settle()
     assert value(old, "leader_leaderships_lost_total", election="default", cause="quorum-lost") == 0
     with old.paused():
         new = cluster.wait_for_leader(other_than=old)
         assert value(new, "leader_leaderships_gained_total", election="default") >= 1
         assert new.run("once", "counted", "--", "true").code == 0
-        until(lambda: value(new, "leader_job_runs_total", leader_job="counted", result="done") == 1, "a run")
+        until(
+            lambda: value(new, "leader_job_runs_total", leader_job="counted", result="done") == 1,
+            "the run is counted",
+        )
         assert value(new, "leader_job_runs_total", leader_job="counted", result="missed") == 0
         assert value(new, "leader_job_in_trouble", leader_job="counted") == 0
         assert new.run("once", "counted", "--gap", "0s", "--", "false").code == 1
-        until(lambda: value(new, "leader_job_in_trouble", leader_job="counted") == 1, "it is in trouble")
+        until(lambda: value(new, "leader_job_in_trouble", leader_job="counted") == 1, "the job is in trouble")
     lost = until(
         lambda: {
             sample.labels["cause"]
             for sample in metrics(old)["leader_leaderships_lost"].samples
             if sample.value
         },
-        "the one that stood still says why it leads no more",
+        "the frozen node counts its lost leadership",
     )
     assert lost <= {"frozen", "quorum-lost", "clock-jumped"}
     trips = metrics(new)["leader_round_trip_seconds"].samples
@@ -106,22 +109,22 @@ def test_transitions_round_trips_and_jobs_are_counted(cluster: Cluster) -> None:
     assert min(counts) > 1
 
 
-def test_head_has_no_body(cluster: Cluster) -> None:
+def test_head_request_for_metrics_has_no_body(cluster: Cluster) -> None:
     """As with every other route."""
     assert scrape(cluster.settle(), "HEAD") == ""
 
 
 @pytest.mark.needs("promtool")
-def test_the_metrics_keep_prometheus_conventions(cluster: Cluster) -> None:
-    """Names, units, help: `promtool check metrics` has nothing to say."""
+def test_metrics_pass_promtool_check(cluster: Cluster) -> None:
+    """It checks names, units and help texts."""
     checked = promtool("check", "metrics", given=scrape(cluster.settle()))
     assert (checked.returncode, checked.stdout, checked.stderr) == (0, "", "")
 
 
 @pytest.mark.needs("promtool")
 @pytest.mark.timeout(300)  # 7 s of pure computation, on cores that all other tests share
-def test_the_rules_are_sound_and_each_alert_fires_when_it_should() -> None:
-    """`promtool` checks them, and runs the tests beside them, which have each alert fire and not fire."""
+def test_alert_rules_are_valid_and_pass_their_promtool_tests() -> None:
+    """Each alert has a case in which it fires, and one in which it does not."""
     rules, tests = PROMETHEUS / "alerts.yml", PROMETHEUS / "alerts_test.yml"
     checked, tested = promtool("check", "rules", str(rules)), promtool("test", "rules", str(tests))
     assert checked.returncode == 0, checked.stderr
@@ -133,7 +136,7 @@ def test_the_rules_are_sound_and_each_alert_fires_when_it_should() -> None:
 
 
 def expressions() -> Iterator[str]:
-    """Every query of the rules and the dashboard."""
+    """Yield every query of the rules and the dashboard."""
     text = (PROMETHEUS / "alerts.yml").read_text()
     found = re.findall(r"expr: (?:\|\n((?: {10}.*\n)+)|(.*\n))", text)
     yield from (block or line for block, line in found)
@@ -142,8 +145,8 @@ def expressions() -> Iterator[str]:
 
 
 @pytest.mark.needs("promtool")
-def test_the_dashboards_queries_are_queries(tmp_path: Path) -> None:
-    """Prometheus understands each of them."""
+def test_example_queries_are_valid_promql(tmp_path: Path) -> None:
+    """This covers the dashboard and the alert rules."""
     queries = [query.replace("$cluster", "prod") for query in expressions()]
     rules = [{"record": f"query:{number}", "expr": query} for number, query in enumerate(queries)]
     file = tmp_path / "queries.json"
@@ -153,8 +156,8 @@ def test_the_dashboards_queries_are_queries(tmp_path: Path) -> None:
     assert f"{len(queries)} rules found" in checked.stdout
 
 
-def test_every_metric_that_an_example_names_is_there(cluster: Cluster) -> None:
-    """Rules and dashboard ask for nothing that an agent does not say."""
+def test_every_metric_used_by_the_examples_exists(cluster: Cluster) -> None:
+    """The rules and the dashboard query only metrics that an agent exports."""
     leader = cluster.settle()
     assert leader.run("once", "named", "--", "true").code == 0
     told = {
@@ -165,15 +168,15 @@ def test_every_metric_that_an_example_names_is_there(cluster: Cluster) -> None:
     asked = {name for text in expressions() for name in re.findall(r"\b(?:leader|process)_\w+|\bup\b", text)}
     assert len(asked) > 15
     labels = {"leader_job"}
-    assert asked - labels <= told | OF_PROMETHEUS
+    assert asked - labels <= told | PROMETHEUS_METRICS
 
 
-def test_an_instance_that_fails_is_counted_by_kind(cluster: Cluster) -> None:
-    """It is down, its errors grow, and one more failure would cost the majority."""
+def test_server_outage_shows_in_up_error_and_tolerance_metrics(cluster: Cluster) -> None:
+    """One more failure would cost the majority."""
     assert cluster.quorum is not None
     leader = cluster.settle()
     cluster.quorum.kill(0)
-    until(lambda: value(leader, "leader_tolerated_failures") == 0, "it is noticed")
+    until(lambda: value(leader, "leader_tolerated_failures") == 0, "the outage is reported")
     until(
         lambda: sorted(sample.value for sample in metrics(leader)["leader_instance_up"].samples) == [0, 1, 1],
         "exactly one server is down",

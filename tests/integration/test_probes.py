@@ -1,4 +1,4 @@
-"""The agent on TCP, as load balancers and monitoring see it: read-only, and no harm to the leader."""
+"""The agent's TCP listener for load balancers and monitoring: read-only, and safe for the leader."""
 
 import asyncio
 import signal
@@ -19,30 +19,30 @@ pytestmark = pytest.mark.xdist_group("probes")
 BAD_CONFIGURATION = 78
 LEASE = "3s"
 FLOOD_S = 6.0
-"""Some renewals, which follow each other by a third of that."""
+"""Long enough for several renewals."""
 SCRAPES = ("/v1/status", "/metrics", "/v1/jobs", "/v1/events")
 
 
 def listening(settings: Settings, address: str) -> Settings:
-    """The same, with the read-only part on TCP as well."""
+    """Return the settings with a TCP listener at this address."""
     return replace(settings, more=f'[api]\nlisten = "{address}"')
 
 
 def refuses(port: int) -> bool:
-    """Whether nobody listens there."""
+    """Return whether nothing listens on this port."""
     with socket.socket() as probe:
         return probe.connect_ex(("127.0.0.1", port)) != 0
 
 
 @pytest.fixture(scope="module")
 def ports() -> dict[str, int]:
-    """A port for each node."""
+    """Provide a port for each node."""
     return {name: free_port() for name in "ab"}
 
 
 @pytest.fixture(scope="module")
 def shared_probed(shared_tcp: LocalRedisServers, ports: dict[str, int]) -> Iterator[Cluster]:
-    """Two agents that listen on TCP as well."""
+    """Run two agents that also listen on TCP."""
     settings = Settings(shared_tcp.urls, LEASE)
     with short_directory() as directory:
         cluster = Cluster(directory, settings, "", shared_tcp)
@@ -54,15 +54,13 @@ def shared_probed(shared_tcp: LocalRedisServers, ports: dict[str, int]) -> Itera
 
 @pytest.fixture
 def probed(shared_probed: Cluster) -> Cluster:
-    """The same two, sound again."""
+    """Return the two agents once they have recovered from the previous test."""
     shared_probed.settle()
     return shared_probed
 
 
-def test_what_is_read_is_answered_on_tcp_and_nothing_is_changed(
-    probed: Cluster, ports: dict[str, int]
-) -> None:
-    """All that only reads is there; what changes something or is waited for is refused in a sentence."""
+def test_tcp_listener_serves_reads_and_refuses_writes(probed: Cluster, ports: dict[str, int]) -> None:
+    """Requests that change state or hold a guard are refused with an explanation."""
     leader = probed.settle()
     port = ports[leader.name]
     for path in (
@@ -88,8 +86,8 @@ def test_what_is_read_is_answered_on_tcp_and_nothing_is_changed(
     assert leader.run("jobs", "report").code == 1
 
 
-def test_it_is_off_unless_it_is_asked_for_and_a_reload_moves_it(shared_tcp: LocalRedisServers) -> None:
-    """SIGHUP opens the port, moves it, closes it; where it cannot, the agent goes on as it was."""
+def test_reload_opens_moves_and_closes_the_tcp_listener(shared_tcp: LocalRedisServers) -> None:
+    """It is off by default. If the new port is in use, the old one stays open."""
     first, second = free_port(), free_port()
     settings = Settings(shared_tcp.urls, LEASE, elections={"moved": 100})
 
@@ -101,25 +99,25 @@ def test_it_is_off_unless_it_is_asked_for_and_a_reload_moves_it(shared_tcp: Loca
     with standalone_node(settings) as node:
         node.start()
         assert refuses(first)
-        until(lambda: node.leads("moved"), "it leads")
+        until(lambda: node.leads("moved"), "the node leads")
         term = term_of(node, "moved")
         reload(f"127.0.0.1:{first}")
         until(lambda: not refuses(first), "the first port is open")
         reload(f"127.0.0.1:{second}")
-        until(lambda: not refuses(second) and refuses(first), "it has moved")
+        until(lambda: not refuses(second) and refuses(first), "the listener has moved")
         with socket.create_server(("127.0.0.1", first)):
             node.configure(listening(settings, f"127.0.0.1:{first}"))
             node.signal(signal.SIGHUP)
-            until(lambda: f"cannot listen at 127.0.0.1:{first}" in node.log(), "it says why not")
+            until(lambda: f"cannot listen at 127.0.0.1:{first}" in node.log(), "the error is logged")
         assert fetch(second, "/livez").status == 200
         reload("")
-        until(lambda: refuses(second), "it is closed")
-        until(lambda: node.leads("moved"), "it leads")
+        until(lambda: refuses(second), "the port is closed")
+        until(lambda: node.leads("moved"), "the node leads")
         assert term_of(node, "moved") == term
 
 
-def test_a_reload_refuses_nobody_on_tcp(probed: Cluster, ports: dict[str, int]) -> None:
-    """The port stays open while the process takes its own place."""
+def test_tcp_listener_stays_open_during_a_reload(probed: Cluster, ports: dict[str, int]) -> None:
+    """Every request during the reload succeeds."""
     leader = probed.settle()
     starts = leader.log().count("agent starts")
     leader.signal(signal.SIGHUP)
@@ -129,10 +127,8 @@ def test_a_reload_refuses_nobody_on_tcp(probed: Cluster, ports: dict[str, int]) 
 
 
 @pytest.mark.parametrize("what", ["taken", "elsewhere"])
-def test_an_address_that_cannot_be_had_is_a_configuration_error(
-    shared_tcp: LocalRedisServers, what: str
-) -> None:
-    """Another program has the port, or another machine the address: 78, and a sentence that names it."""
+def test_unavailable_listen_address_exits_78(shared_tcp: LocalRedisServers, what: str) -> None:
+    """The port is in use, or the address is not local. The error names it."""
     with ExitStack() as stack:
         address = "192.0.2.1:80"
         if what == "taken":
@@ -146,8 +142,8 @@ def test_an_address_that_cannot_be_had_is_a_configuration_error(
 
 
 @pytest.mark.skipif(not socket.has_dualstack_ipv6(), reason="the machine has no IPv6")
-def test_it_listens_on_ipv6(shared_tcp: LocalRedisServers) -> None:
-    """An address in brackets is one of IPv6."""
+def test_tcp_listener_supports_ipv6(shared_tcp: LocalRedisServers) -> None:
+    """The address is written in brackets."""
     port = free_port("::1")
     with standalone_node(
         listening(Settings(shared_tcp.urls, LEASE, elections={"six": 100}), f"[::1]:{port}")
@@ -156,8 +152,8 @@ def test_it_listens_on_ipv6(shared_tcp: LocalRedisServers) -> None:
         assert fetch(port, "/livez", host="::1").status == 200
 
 
-def test_alive_and_ready_are_told_apart(shared_tcp: LocalRedisServers) -> None:
-    """Without a majority the agent's loops still turn, and it is not ready; HEAD and OPTIONS say so too."""
+def test_livez_succeeds_and_readyz_fails_without_a_majority(shared_tcp: LocalRedisServers) -> None:
+    """This holds for GET, HEAD and OPTIONS."""
     port = free_port()
     nowhere = [f"redis://127.0.0.1:{free_port()}" for _ in range(2)]
     settings = Settings([shared_tcp.urls[0], *nowhere], LEASE, elections={"alone": 100})
@@ -174,11 +170,11 @@ def test_alive_and_ready_are_told_apart(shared_tcp: LocalRedisServers) -> None:
         assert health.output.startswith("LEADER CRITICAL - no majority: 1 of 3 Redis servers respond")
 
 
-# Strangers who mean harm.
+# Abusive clients.
 
 
-async def slow(port: int) -> None:
-    """Begins a request, byte by byte, and never ends it."""
+async def slow_client(port: int) -> None:
+    """Send a request byte by byte, and never finish it."""
     while True:
         with suppress(OSError):
             reader, writer = await asyncio.open_connection("127.0.0.1", port)
@@ -192,8 +188,8 @@ async def slow(port: int) -> None:
                 writer.close()
 
 
-async def greedy(port: int, path: str) -> None:
-    """Asks for what costs most, again and again, and does not wait for the end of the answer."""
+async def expensive_client(port: int, path: str) -> None:
+    """Send expensive requests repeatedly, without reading the whole response."""
     while True:
         with suppress(OSError, asyncio.IncompleteReadError):
             reader, writer = await asyncio.open_connection("127.0.0.1", port)
@@ -205,31 +201,31 @@ async def greedy(port: int, path: str) -> None:
 
 
 async def flood(port: int, ends: "asyncio.Future[None]") -> None:
-    """Hundreds of strangers at once, until that is done."""
-    strangers = [asyncio.ensure_future(slow(port)) for _ in range(500)]
-    strangers += [asyncio.ensure_future(greedy(port, path)) for path in SCRAPES * 10]
+    """Run hundreds of abusive clients until `ends` is done."""
+    clients = [asyncio.ensure_future(slow_client(port)) for _ in range(500)]
+    clients += [asyncio.ensure_future(expensive_client(port, path)) for path in SCRAPES * 10]
     await ends
-    for stranger in strangers:
-        stranger.cancel()
-    await asyncio.gather(*strangers, return_exceptions=True)
+    for client in clients:
+        client.cancel()
+    await asyncio.gather(*clients, return_exceptions=True)
 
 
-def renewals(leader: Node) -> int:
-    """How many leases' worth of votes are fresh: all instances have lately written that it leads."""
+def votes_for(leader: Node) -> int:
+    """Return the number of servers that name this node as the lease holder."""
     return sum(vote["holder"] == leader.name for vote in leader.votes())
 
 
-async def test_strangers_on_the_network_do_not_unseat_the_leader(
-    probed: Cluster, ports: dict[str, int]
-) -> None:
-    """Slow, many and greedy ones: it renews, leads on with its term, and answers on its socket."""
+async def test_tcp_flood_does_not_end_the_leadership(probed: Cluster, ports: dict[str, int]) -> None:
+    """Among many slow and expensive clients, the leader renews its lease and responds on its socket."""
     leader = await asyncio.to_thread(probed.settle)
     term = await asyncio.to_thread(term_of, leader)
     log_start = len(leader.log())
     watching = asyncio.ensure_future(
-        asyncio.to_thread(always, lambda: leader.leadership(timeout_s=5) is not None, "it answers", FLOOD_S)
+        asyncio.to_thread(
+            always, lambda: leader.leadership(timeout_s=5) is not None, "the agent responds", FLOOD_S
+        )
     )
     await flood(ports[leader.name], watching)
     assert await asyncio.to_thread(term_of, leader) == term
     assert "this node no longer leads" not in leader.log()[log_start:]
-    assert await asyncio.to_thread(renewals, leader) == 3
+    assert await asyncio.to_thread(votes_for, leader) == 3

@@ -28,7 +28,7 @@ HOUR_MS = 3_600_000
 
 @pytest.fixture(scope="module")
 def servers() -> Iterator[LocalRedisServers]:
-    """Three servers for the cluster, a spare one, and one that is down."""
+    """Run three servers for the cluster and a spare one. A fifth is down."""
     with quorum_of(5, transport="tcp") as servers:
         servers.kill(4)
         yield servers
@@ -36,7 +36,7 @@ def servers() -> Iterator[LocalRedisServers]:
 
 @pytest.fixture
 def cluster(servers: LocalRedisServers) -> Iterator[Cluster]:
-    """Two agents, one of which leads."""
+    """Run two agents, one of which leads."""
     for index in range(4):
         servers.execute(index, "FLUSHALL")
     with short_directory() as directory, Cluster(directory, Settings(servers.urls[:3]), "ab") as cluster:
@@ -93,7 +93,7 @@ def test_reloads_that_would_stop_or_split_the_cluster_are_refused(cluster: Clust
     assert node.status()["lease_ms"] == 2000
 
 
-def test_the_same_command_on_each_node_changes_the_lease(cluster: Cluster) -> None:
+def test_quorum_lease_command_on_each_node_changes_the_lease(cluster: Cluster) -> None:
     """Each call names the nodes that are left. The last step cannot be undone."""
     a, b = cluster.nodes.values()
     a.config.chmod(0o640)
@@ -106,7 +106,7 @@ def test_the_same_command_on_each_node_changes_the_lease(cluster: Cluster) -> No
     assert a.config.stat().st_mode & 0o777 == 0o640
 
 
-def test_a_copied_run_keeps_a_job_with_a_long_gap_from_repeating(
+def test_run_copied_to_new_servers_still_enforces_the_gap(
     cluster: Cluster, servers: LocalRedisServers
 ) -> None:
     """The run's node is gone, so no agent would rewrite it."""
@@ -128,7 +128,7 @@ def test_a_copied_run_keeps_a_job_with_a_long_gap_from_repeating(
 
 @pytest.mark.slow
 @pytest.mark.timeout(300)
-def test_external_servers_are_replaced_after_several_mistakes(
+def test_server_replacement_succeeds_after_refused_and_aborted_attempts(
     cluster: Cluster, servers: LocalRedisServers
 ) -> None:
     """A server that is down, a change that is undone, a live node to forget, and a dead node."""

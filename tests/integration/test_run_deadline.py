@@ -1,4 +1,4 @@
-"""`leader run` ends a job's whole tree before the deadline, whatever happens to agent, quorum or itself.
+"""`leader run` kills a job's process tree before the lease deadline, whatever fails.
 
 Source: consul#9788, #1843 (the child learns of the lost lock 30 s to 5 min too late); consul#2022 (only the
 shell is killed, not its children); `etcdctl lock` (the child is never killed).
@@ -40,8 +40,8 @@ MIN_EXPIRY_S = STEADY_LEASE_S * 2 / 3
 
 @contextmanager
 def running(node: Node, job: StubbornJob, *options: str) -> Iterator[Process]:
-    """`leader run` with that job, once all of its processes are there; what it says is beside their ids."""
-    said = job.pids_file.with_name("said")
+    """Start the job under `leader run`, and wait for all its processes. Output goes to the file "output"."""
+    said = job.pids_file.with_name("output")
     process = node.begin("run", *options, "--", *job.command, output=said)
     try:
         until(job.has_begun, "the job has begun")
@@ -49,82 +49,86 @@ def running(node: Node, job: StubbornJob, *options: str) -> Iterator[Process]:
     finally:
         process.kill()
         process.wait()
-        until(lambda: not job.alive(), "nothing is left")
+        until(lambda: not job.alive(), "all of the job's processes have exited")
 
 
 def child_of(pid: int) -> int:
-    """The watcher of a `leader run`, the only child that it has."""
+    """Return the only child of `leader run`, which is its watcher."""
     return int(Path(f"/proc/{pid}/task/{pid}/children").read_text().split()[0])
 
 
 @pytest.fixture(scope="module")
 def steady() -> Iterator[Cluster]:
-    """Three agents with a longer lease, on servers of their own."""
+    """Run three agents with a longer lease, on their own servers."""
     with quorum_of(3) as servers, short_directory() as directory:
         settings = Settings(servers.urls, lease=f"{STEADY_LEASE_S}s")
         with Cluster(directory, settings, quorum=servers) as cluster:
             yield cluster
 
 
-Harm = Callable[[Node, LocalRedisServers], None]
+FaultInjector = Callable[[Node, LocalRedisServers], None]
 
 
 def hang_all(quorum: LocalRedisServers) -> None:
-    """No instance answers any more."""
+    """Suspend all servers."""
     for index in range(3):
         quorum.hang(index)
 
 
-def heal_all(quorum: LocalRedisServers) -> None:
-    """All of them go on."""
+def resume_all(quorum: LocalRedisServers) -> None:
+    """Resume all servers."""
     for index in range(3):
         quorum.resume(index)
 
 
-HARMS: dict[str, Harm] = {
+FAULTS: dict[str, FaultInjector] = {
     "the quorum hangs": lambda _node, quorum: hang_all(quorum),
     "the agent is killed": lambda node, _quorum: node.kill(),
     "the agent is stopped": lambda node, _quorum: node.signal(signal.SIGSTOP),
 }
 
 
-@pytest.mark.parametrize("harm", HARMS.values(), ids=HARMS.keys())
-def test_nothing_of_the_job_lives_past_the_deadline(steady: Cluster, tmp_path: Path, harm: Harm) -> None:
-    """What ignores SIGTERM is killed, in the group and outside of it, and the code is 75."""
+@pytest.mark.parametrize("inject", FAULTS.values(), ids=FAULTS.keys())
+def test_whole_process_tree_is_killed_before_the_lease_deadline(
+    steady: Cluster, tmp_path: Path, inject: FaultInjector
+) -> None:
+    """This includes processes that ignore SIGTERM or leave the group. The exit code is 75."""
     leader = steady.settle()
     job = StubbornJob(tmp_path, "job")
     with running(leader, job) as process:
         struck_at = now_ns()
-        harm(leader, steady.quorum)
+        inject(leader, steady.quorum)
         try:
-            until(lambda: not job.alive(), "all of it has ended")
+            until(lambda: not job.alive(), "all of the job's processes have exited")
             took_s = (now_ns() - struck_at) / NS_PER_S
         finally:
-            heal_all(steady.quorum)
+            resume_all(steady.quorum)
             if leader.runs:
                 leader.signal(signal.SIGCONT)
         assert process.wait(30) == STOPPED
-    assert took_s < STEADY_VALIDITY_S, "a renewal that was sent before the harm lasts so long at most"
-    assert (tmp_path / "said").read_text().startswith("leader run: the command was stopped: ")
+    assert took_s < STEADY_VALIDITY_S, "no renewal from before the fault lasts longer"
+    assert (tmp_path / "output").read_text().startswith("leader run: the command was stopped: ")
 
 
 @pytest.mark.parametrize("which", ["leader run", "its watcher"])
-def test_the_job_dies_with_either_of_its_guards(steady: Cluster, tmp_path: Path, which: str) -> None:
-    """`kill -9` of one of the two processes: the other one ends all of the job at once."""
+def test_job_is_killed_if_leader_run_or_its_watcher_is_killed(
+    steady: Cluster, tmp_path: Path, which: str
+) -> None:
+    """The surviving process kills the whole job at once."""
     leader = steady.settle()
     job = StubbornJob(tmp_path, "job")
     with running(leader, job) as process:
         os.kill(process.pid if which == "leader run" else child_of(process.pid), signal.SIGKILL)
         struck_at = now_ns()
-        until(lambda: not job.alive(), "all of it has ended")
+        until(lambda: not job.alive(), "all of the job's processes have exited")
         took_s = (now_ns() - struck_at) / NS_PER_S
         code = process.wait(30)
     assert took_s < STEADY_LEASE_S / 2, "long before any deadline"
     assert code == (-signal.SIGKILL if which == "leader run" else STOPPED)
 
 
-def test_a_planned_hand_over_waits_until_all_of_the_job_is_gone(steady: Cluster, tmp_path: Path) -> None:
-    """The next node's command starts when nothing of this one's runs any more, and not a lease later."""
+def test_planned_handover_waits_until_the_whole_job_has_exited(steady: Cluster, tmp_path: Path) -> None:
+    """The successor's command starts right afterwards, not a lease later."""
     leader = steady.settle()
     job = StubbornJob(tmp_path, "job")
     survivors = tmp_path / "survivors"
@@ -147,8 +151,8 @@ def test_a_planned_hand_over_waits_until_all_of_the_job_is_gone(steady: Cluster,
     assert 0.25 < took_s < MIN_EXPIRY_S, "SIGTERM came first, and then SIGKILL after the grace"
 
 
-def test_a_job_that_ends_at_sigterm_lets_the_hand_over_go_on_at_once(steady: Cluster, tmp_path: Path) -> None:
-    """The release waits for the job and not for its grace."""
+def test_handover_does_not_wait_out_the_grace_period_if_job_exits(steady: Cluster, tmp_path: Path) -> None:
+    """The job exits on SIGTERM."""
     leader = steady.settle()
     started = tmp_path / "started"
     job = leader.begin("run", "--", "sh", "-c", f"touch {started}; exec sleep 1000")
@@ -162,20 +166,20 @@ def test_a_job_that_ends_at_sigterm_lets_the_hand_over_go_on_at_once(steady: Clu
     assert leader.wait() == 0
 
 
-def test_a_lost_beat_of_the_whole_quorum_does_not_stop_a_job(steady: Cluster, tmp_path: Path) -> None:
-    """The lease is still sure for longer than the grace, and the next beat renews it."""
+def test_one_lost_heartbeat_does_not_stop_a_job(steady: Cluster, tmp_path: Path) -> None:
+    """More than the grace period remains of the lease, and the next heartbeat renews it."""
     leader = steady.settle()
     job = StubbornJob(tmp_path, "job")
     with running(leader, job, "--grace", "200ms") as process:
         hang_all(steady.quorum)
-        always(leader.leads, "it leads", STEADY_LEASE_S / 3)
-        heal_all(steady.quorum)
+        always(leader.leads, "the node leads", STEADY_LEASE_S / 3)
+        resume_all(steady.quorum)
         always(lambda: process.poll() is None and len(job.alive()) == 4, "the job runs", MIN_EXPIRY_S)
 
 
 @pytest.mark.parametrize("how", ["killed and started again", "reloaded"])
-def test_an_agent_that_resumes_in_time_does_not_stop_a_job(steady: Cluster, tmp_path: Path, how: str) -> None:
-    """The same term goes on, the guard joins the new process, and a hand-over waits for it as before.
+def test_agent_restart_or_reload_does_not_stop_a_job(steady: Cluster, tmp_path: Path, how: str) -> None:
+    """The term stays, the guard reconnects, and a later hand-over still waits for the job.
 
     The lease is longer: a loaded machine may take 2 s to start an agent, and then the job
     has to end although the leadership is resumed.
@@ -189,11 +193,11 @@ def test_an_agent_that_resumes_in_time_does_not_stop_a_job(steady: Cluster, tmp_
             if how == "reloaded":
                 starts = leader.log().count("agent starts")
                 leader.signal(signal.SIGHUP)
-                until(lambda: leader.log().count("agent starts") > starts, "it has taken its own place")
+                until(lambda: leader.log().count("agent starts") > starts, "the agent has reloaded")
             else:
                 leader.kill()
                 leader.start()
-            until(leader.leads, "it leads again")
+            until(leader.leads, "the node leads again")
             assert term_of(leader) == term
             always(lambda: len(job.alive()) == 4, "the job runs", LEASE_S)
         leader.signal(signal.SIGTERM)
@@ -203,8 +207,8 @@ def test_an_agent_that_resumes_in_time_does_not_stop_a_job(steady: Cluster, tmp_
         assert leader.wait() == 0
 
 
-def test_once_stops_its_job_at_a_loss_and_not_at_a_restart(steady: Cluster, tmp_path: Path) -> None:
-    """With --stop-on-loss: an agent that was killed and resumes leaves the job alone, a hand-over ends it."""
+def test_stop_on_loss_stops_job_on_handover_but_not_on_agent_restart(steady: Cluster, tmp_path: Path) -> None:
+    """The restarted agent resumes the same term."""
     leader = steady.settle()
     term, began = term_of(leader), tmp_path / "began"
     words = ("once", "report", "--stop-on-loss", "--", "sh", "-c", f"touch {began}; exec sleep 1000")
@@ -214,7 +218,7 @@ def test_once_stops_its_job_at_a_loss_and_not_at_a_restart(steady: Cluster, tmp_
         with steady.alone(leader):
             leader.kill()
             leader.start()
-            until(leader.leads, "it leads again")
+            until(leader.leads, "the node leads again")
             assert term_of(leader) == term
             always(lambda: job.poll() is None, "the job runs", 2 * HEARTBEAT_S)
         assert leader.stop() == 0
@@ -224,27 +228,27 @@ def test_once_stops_its_job_at_a_loss_and_not_at_a_restart(steady: Cluster, tmp_
         job.wait()
 
 
-def test_leader_run_that_stood_still_does_not_stop_a_job(cluster: Cluster, tmp_path: Path) -> None:
-    """SIGSTOP and SIGCONT of it alone: its watcher went on, and says so."""
+def test_suspending_leader_run_does_not_stop_its_job(cluster: Cluster, tmp_path: Path) -> None:
+    """Its watcher process keeps tracking the lease meanwhile."""
     leader = cluster.settle()
     done = tmp_path / "done"
     script = f"while [ ! -e {done} ]; do sleep 0.05; done; exit 7"
     run = leader.begin("run", "--", "sh", "-c", script)
-    watcher = until(lambda: Path(f"/proc/{run.pid}/task/{run.pid}/children").read_text(), "it runs")
+    watcher = until(lambda: Path(f"/proc/{run.pid}/task/{run.pid}/children").read_text(), "the watcher runs")
     until(
         lambda: Path(f"/proc/{watcher.strip()}/task/{watcher.strip()}/children").read_text(),
-        "the job, too",
+        "the job runs",
     )
     run.send_signal(signal.SIGSTOP)
-    always(leader.leads, "it leads", 1.5 * LEASE_S)
+    always(leader.leads, "the node leads", 1.5 * LEASE_S)
     run.send_signal(signal.SIGCONT)
     always(lambda: run.poll() is None, "the job runs", HEARTBEAT_S)
     done.touch()
     assert run.wait(30) == 7
 
 
-def test_sigterm_comes_once(cluster: Cluster, tmp_path: Path) -> None:
-    """To each process: a second one means to many programs that they end at once."""
+def test_job_receives_sigterm_only_once(cluster: Cluster, tmp_path: Path) -> None:
+    """Many programs exit immediately on a second SIGTERM."""
     leader = cluster.settle()
     notes = tmp_path / "notes"
     script = f"trap 'echo TERM >>{notes}' TERM; echo begun >>{notes}; while :; do :; done"
@@ -255,8 +259,8 @@ def test_sigterm_comes_once(cluster: Cluster, tmp_path: Path) -> None:
     assert notes.read_text() == "begun\nTERM\n"
 
 
-def test_forever_ends_when_it_is_told_to(cluster: Cluster, tmp_path: Path) -> None:
-    """A service manager's SIGTERM goes to the command, and nothing is started again."""
+def test_forever_does_not_restart_the_command_after_sigterm(cluster: Cluster, tmp_path: Path) -> None:
+    """The signal is forwarded to the command."""
     leader = cluster.settle()
     started = tmp_path / "started"
     script = f"trap '' TERM; echo x >>{started}; while :; do sleep 0.05; done"
@@ -268,8 +272,8 @@ def test_forever_ends_when_it_is_told_to(cluster: Cluster, tmp_path: Path) -> No
     assert started.read_text() == "x\n"
 
 
-def test_forever_contends_again_and_starts_the_command_anew(cluster: Cluster, tmp_path: Path) -> None:
-    """A service bound to the leadership: stopped when it ends, started with the next one's term."""
+def test_forever_restarts_the_command_in_each_new_term(cluster: Cluster, tmp_path: Path) -> None:
+    """The command is stopped when a leadership ends, and started on the next leader."""
     leader = cluster.settle()
     terms = tmp_path / "terms"
     terms.touch()
@@ -282,7 +286,7 @@ def test_forever_contends_again_and_starts_the_command_anew(cluster: Cluster, tm
         leader.start()
         second = cluster.wait_for_leader()
         second.stop()
-        until(lambda: len(terms.read_text().split()) == 3, "a third one runs")
+        until(lambda: len(terms.read_text().split()) == 3, "the command starts a third time")
         second.start()
         assert all(service.poll() is None for service in services)
     finally:
@@ -293,8 +297,8 @@ def test_forever_contends_again_and_starts_the_command_anew(cluster: Cluster, tm
     assert written == sorted(set(written))
 
 
-def test_forever_outlives_a_reload_without_its_election(tmp_path: Path) -> None:
-    """It waits as long as the configuration lacks it, and starts the command again when it is back."""
+def test_forever_waits_while_its_election_is_not_configured(tmp_path: Path) -> None:
+    """It starts the command again when a reload restores the election."""
     terms, complaints = tmp_path / "terms", tmp_path / "complaints"
     terms.touch()
     with quorum_of(3) as quorum, standalone_node(Settings(quorum.urls)) as node:
@@ -307,7 +311,10 @@ def test_forever_outlives_a_reload_without_its_election(tmp_path: Path) -> None:
             node.configure(Settings(quorum.urls, elections={"another": 100}))
             node.reload()
             waits = "waiting to lead: there is no election 'default' here"
-            until(lambda: waits in complaints.read_text() or service.poll() is not None, "it waits")
+            until(
+                lambda: waits in complaints.read_text() or service.poll() is not None,
+                "the command waits for its election",
+            )
             assert service.poll() is None, complaints.read_text()
             before = len(terms.read_text())
             node.configure(Settings(quorum.urls))

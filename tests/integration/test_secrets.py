@@ -1,7 +1,7 @@
-"""No password shows anywhere, wherever it was given: a word that stands in all of them is looked for.
+"""No password is ever revealed. All test passwords contain one marker word, which is searched for.
 
-Real agents, with each way to give a password, whose instances refuse them, go away and come back, and whose
-configuration is broken meanwhile; then all that was printed, logged, answered, written or handed to children.
+Real agents use each way to supply a password. Their servers refuse them, fail and return, and their
+configuration becomes invalid. Then all output, logs, responses, files and child processes are searched.
 """
 
 import asyncio
@@ -32,8 +32,8 @@ from tests.support.unix import UnixConnection
 WORD = "kanarienvogel"
 IN_URL, IN_VARIABLE, IN_FILE, IN_CREDENTIAL = (f"{WORD}/@:{number}#%" for number in range(4))
 PASSWORDS = (IN_URL, IN_VARIABLE, IN_FILE, IN_CREDENTIAL)
-DISGUISED = "".join(f"%{ord(letter):02x}" for letter in WORD)
-GIVEN = ("leader.toml", "password", "leader.password")
+ENCODED_WORD = "".join(f"%{ord(letter):02x}" for letter in WORD)
+PASSWORD_FILES = ("leader.toml", "password", "leader.password")
 """The files that have to hold a password."""
 
 DUMP = "tr '\\\\0' '\\\\n' </proc/$$/environ >{0}.environ; tr '\\\\0' ' ' </proc/$$/cmdline >{0}.cmdline"
@@ -44,11 +44,11 @@ password = "{IN_FILE}"
 pasword = "{IN_FILE}"
 instances = ["redis://default:{WORD}", "redis://h?password={WORD}", "rdis://:{WORD}@h"]
 """
-IN_TROUBLE = (
+COMMANDS_DURING_OUTAGE = (
     *("config check", "config show", "quorum", "doctor", "status", "status default", "status --json"),
     *("history --json", "jobs --json", "health", "--help", "agent --help"),
 )
-WHEN_BROKEN = ("config check", "config show", "quorum", "doctor --json", "agent")
+COMMANDS_WITH_INVALID_CONFIG = ("config check", "config show", "quorum", "doctor --json", "agent")
 ROUTES = (
     "/metrics",
     "/v1/status",
@@ -61,33 +61,33 @@ ROUTES = (
 )
 
 
-def guard(quorum: LocalRedisServers, index: int) -> None:
-    """Let a server ask for a password, and take any of ours."""
+def require_password(quorum: LocalRedisServers, index: int) -> None:
+    """Make a server require a password, and accept any of ours."""
     assert quorum.execute(index, "ACL", "SETUSER", "root", "on", "nopass", "+@all") == b"+OK\r\n"
-    let_in(quorum, index, *PASSWORDS)
+    set_passwords(quorum, index, *PASSWORDS)
 
 
-def let_in(quorum: LocalRedisServers, index: int, *passwords: str) -> None:
-    """Let a server take these passwords and no others, of whoever is connected, too."""
+def set_passwords(quorum: LocalRedisServers, index: int, *passwords: str) -> None:
+    """Make a server accept only these passwords, and disconnect its clients."""
     path = quorum.urls[index].removeprefix("unix://")
     with redis.Redis(unix_socket_path=path, username="root", password="any") as client:
         client.execute_command("ACL", "SETUSER", "default", "resetpass", *(f">{each}" for each in passwords))
         client.client_kill_filter(user="default")
 
 
-def disguised(text: str) -> str:
-    """The text as it may stand in a URL, every letter of it escaped."""
+def percent_encoded(text: str) -> str:
+    """Return the text with every byte percent-encoded."""
     return "".join(f"%{byte:02x}" for byte in text.encode())
 
 
 def with_password(urls: list[str], escaped: str) -> list[str]:
-    """The URLs, the first ones with a password, as it is written there."""
+    """Return the URLs with this encoded password in all but the last."""
     return [*(url.replace("unix://", f"unix://:{escaped}@") for url in urls[:-1]), urls[-1]]
 
 
 @contextlib.contextmanager
-def nodes(quorum: LocalRedisServers) -> Iterator[Cluster]:
-    """Three nodes: passwords in URLs of the file, in variables, and from files; each logs in another way."""
+def running_cluster(quorum: LocalRedisServers) -> Iterator[Cluster]:
+    """Run three nodes that get passwords from URLs, variables and files, and log in different modes."""
     with short_directory() as directory:
         more = (
             f'on_gained = ["{DUMP.format(directory / "$LEADER_NODE.hook")}"]\n[fitness]\ninterval = "500ms"\n'
@@ -99,7 +99,7 @@ def nodes(quorum: LocalRedisServers) -> Iterator[Cluster]:
         urls = with_password(quorum.urls, quote(IN_URL, safe=""))
         a.configure(replace(settings, urls=urls))
         a.environment["LEADER_PASSWORD_FILE"] = secret_file(a.directory / "password", IN_FILE)
-        b.environment["LEADER_QUORUM"] = " ".join(with_password(quorum.urls, disguised(IN_VARIABLE)))
+        b.environment["LEADER_QUORUM"] = " ".join(with_password(quorum.urls, percent_encoded(IN_VARIABLE)))
         b.environment["LEADER_PASSWORD_FILE"] = secret_file(b.directory / "password", IN_FILE)
         b.environment |= {"PYTHONASYNCIODEBUG": "1", "PYTHONDEVMODE": "1", "LEADER_TRACEBACK": "1"}
         secret_file(c.directory / "leader.password", IN_CREDENTIAL)
@@ -113,78 +113,83 @@ def nodes(quorum: LocalRedisServers) -> Iterator[Cluster]:
 
 
 def secret_file(path: Path, password: str) -> str:
-    """A file with a password, for everybody to read, so that a warning is due."""
+    """Write a world-readable password file, which causes a warning, and return its path."""
     path.write_text(password)
     path.chmod(0o644)
     return str(path)
 
 
-def test_no_password_shows_anywhere(
+def test_no_password_appears_in_logs_output_files_or_processes(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """In the log, in what commands and the API say, in files, and in what processes can be seen with."""
+    """Output covers both commands and the API."""
     with quorum_of(5) as quorum:
         for index in range(5):
-            guard(quorum, index)
-        with nodes(quorum) as cluster:
+            require_password(quorum, index)
+        with running_cluster(quorum) as cluster:
             cluster.wait_for_leader()
-            until(lambda: all(map(sees_all, cluster.nodes.values())), "each logs in everywhere")
-            spoil(cluster, quorum)
-            said = what_is_said(cluster, capsys, monkeypatch, IN_TROUBLE)
+            until(
+                lambda: all(map(sees_all, cluster.nodes.values())),
+                "each agent has authenticated with all servers",
+            )
+            break_servers(cluster, quorum)
+            said = collect_output(cluster, capsys, monkeypatch, COMMANDS_DURING_OUTAGE)
             break_configurations(cluster)
-            said |= what_is_said(cluster, capsys, monkeypatch, WHEN_BROKEN)
-            mend(cluster, quorum)
-            said |= what_is_said(cluster, capsys, monkeypatch, ())
+            said |= collect_output(cluster, capsys, monkeypatch, COMMANDS_WITH_INVALID_CONFIG)
+            repair(cluster, quorum)
+            said |= collect_output(cluster, capsys, monkeypatch, ())
             cluster.nodes["b"].signal(signal.SIGABRT)
             cluster.nodes["b"].wait()
-            said |= what_is_written(cluster.directory)
+            said |= collect_files(cluster.directory)
     assert "most recent call first" in said["b/log"]
     assert any("every user can read" in text for text in said.values())
     assert {f"{node}.fit.{kind}" for node in "abc" for kind in ("environ", "cmdline")} <= said.keys()
     assert any(where.endswith(".hook.environ") for where in said)
-    shown = {where for where, text in said.items() if WORD in text or DISGUISED in text.lower()}
+    shown = {where for where, text in said.items() if WORD in text or ENCODED_WORD in text.lower()}
     assert not shown, {where: said[where] for where in shown}
 
 
 def sees_all(node: Node) -> bool:
-    """Whether nothing is wrong with any instance."""
+    """Return whether no server has a problem."""
     return not any(node.problems().values())
 
 
-def spoil(cluster: Cluster, quorum: LocalRedisServers) -> None:
-    """One server refuses all passwords, one is gone."""
-    let_in(quorum, 0, "another")
+def break_servers(cluster: Cluster, quorum: LocalRedisServers) -> None:
+    """Make one server refuse all passwords, and kill another."""
+    set_passwords(quorum, 0, "another")
     quorum.kill(1)
     for node in cluster.nodes.values():
-        until(lambda node=node: sum(map(bool, node.problems().values())) == 2, "both are noticed")
+        until(
+            lambda node=node: sum(map(bool, node.problems().values())) == 2, "both server faults are reported"
+        )
 
 
 def break_configurations(cluster: Cluster) -> None:
-    """A reload is refused then."""
+    """Write invalid configurations, and wait until each reload is rejected."""
     for node in cluster.nodes.values():
         node.config.write_text(BROKEN)
         node.signal(signal.SIGHUP)
         until(lambda node=node: "not reloaded" in node.log(), "the reload is refused")
 
 
-def mend(cluster: Cluster, quorum: LocalRedisServers) -> None:
-    """Put all of it right, and reload."""
-    let_in(quorum, 0, *PASSWORDS)
+def repair(cluster: Cluster, quorum: LocalRedisServers) -> None:
+    """Repair the servers and configurations, and reload."""
+    set_passwords(quorum, 0, *PASSWORDS)
     quorum.restart(1, keep_data=False)
-    guard(quorum, 1)
+    require_password(quorum, 1)
     for node in cluster.nodes.values():
         node.configure(node.settings)
         node.signal(signal.SIGHUP)
-        until(lambda node=node: "agent re-executes" in node.log() and sees_all(node), "it reloads")
+        until(lambda node=node: "agent re-executes" in node.log() and sees_all(node), "the agent reloads")
 
 
-def what_is_said(
+def collect_output(
     cluster: Cluster,
     capsys: pytest.CaptureFixture[str],
     monkeypatch: pytest.MonkeyPatch,
     commands: Sequence[str],
 ) -> dict[str, str]:
-    """By place: what commands and the API say on each node, and what can be seen of its processes."""
+    """Return each node's command output, API responses and process details, by source."""
     said = {}
     for node in cluster.nodes.values():
         with monkeypatch.context() as patch:
@@ -201,7 +206,7 @@ def what_is_said(
 
 
 def body(node: Node, route: str) -> str:
-    """The API's answer, as text."""
+    """Return the API's response as text."""
     connection = UnixConnection(str(node.socket), now_ns() + 10 * NS_PER_S)
     with contextlib.closing(connection):
         connection.request("GET", route)
@@ -209,7 +214,7 @@ def body(node: Node, route: str) -> str:
 
 
 def processes(agent: int) -> dict[str, str]:
-    """The words of an agent and of all its children; of those their environment, too."""
+    """Return the command lines of an agent and its children, and the children's environments."""
     found = {"ps of the agent": " ".join(psutil.Process(agent).cmdline())}
     for child in psutil.Process(agent).children(recursive=True):
         with contextlib.suppress(psutil.Error):
@@ -217,10 +222,13 @@ def processes(agent: int) -> dict[str, str]:
     return found
 
 
-def what_is_written(directory: Path) -> dict[str, str]:
-    """By path: all files but those that have to hold a password."""
+def collect_files(directory: Path) -> dict[str, str]:
+    """Return the contents by path of all files, except those that must hold a password."""
     files = [
-        Path(folder, name) for folder, _, names in os.walk(directory) for name in names if name not in GIVEN
+        Path(folder, name)
+        for folder, _, names in os.walk(directory)
+        for name in names
+        if name not in PASSWORD_FILES
     ]
     contents = {}
     for file in filter(Path.is_file, files):
@@ -229,12 +237,12 @@ def what_is_written(directory: Path) -> dict[str, str]:
     return contents
 
 
-async def test_nothing_that_python_prints_of_a_connection_has_the_password() -> None:
-    """Of no object of ours or of the client's that lives meanwhile, no task, no error with all its causes."""
+async def test_no_password_appears_in_reprs_or_tracebacks() -> None:
+    """This covers all live `leader` and `redis` objects, all tasks, and an error with its causes."""
     with quorum_of(1) as quorum:
-        guard(quorum, 0)
+        require_password(quorum, 0)
         url = f"{quorum.urls[0]}?db=1"
-        good = url.replace("unix://", f"unix://:{disguised(IN_URL)}@")
+        good = url.replace("unix://", f"unix://:{percent_encoded(IN_URL)}@")
         async with (
             lease_client(good) as hand,
             lease_client(url, credentials=RedisCredentials("u", IN_FILE)) as refused,
@@ -257,4 +265,4 @@ async def test_nothing_that_python_prints_of_a_connection_has_the_password() -> 
     assert {"RedisConnection", "RedisServerClient", "RedisEndpoint", "RedisCredentials"} <= {
         type(each).__name__ for each in ours
     }
-    assert not [text for text in printed if WORD in text or DISGUISED in text.lower()]
+    assert not [text for text in printed if WORD in text or ENCODED_WORD in text.lower()]

@@ -1,4 +1,4 @@
-"""Who may ask an agent, and who may change something: by the socket's mode and group, and the kernel."""
+"""The socket's mode and group, and peer credentials, decide who may read and who may write."""
 
 import grp
 import os
@@ -19,14 +19,14 @@ pytestmark = [pytest.mark.needs("root", "setpriv"), pytest.mark.xdist_group("soc
 
 NOBODY = 65_534
 GROUP = grp.getgrgid(1)
-"""Any group that every system has: the agents' here, where nobody else is in it."""
+"""The agent's API group: one that exists on every system and has no other members."""
 
 READS = "-all,+dac_read_search"
-"""What lets another user run a Python that is root's own; a socket has to be opened for writing, too."""
+"""Lets another user run root's Python. It grants no socket access, which needs write permission."""
 
 
-def asked(node: Node, *words: str, groups: str = "") -> ProcessResult:
-    """A command that nobody runs, who is in no group beside these."""
+def run_as_nobody(node: Node, *words: str, groups: str = "") -> ProcessResult:
+    """Run a command as the user nobody, with only these supplementary groups."""
     who = [f"--reuid={NOBODY}", f"--regid={NOBODY}", f"--groups={groups}" if groups else "--clear-groups"]
     done = subprocess.run(
         ["setpriv", *who, f"--inh-caps={READS}", f"--ambient-caps={READS}", *node.command(*words)],
@@ -42,7 +42,7 @@ def asked(node: Node, *words: str, groups: str = "") -> ProcessResult:
 
 @pytest.fixture(scope="module")
 def node(quorum: LocalRedisServers) -> Iterator[Node]:
-    """A node that leads, whose agent's group is one that nobody is in."""
+    """Run a leader whose API group does not include the user nobody."""
     settings = Settings(quorum.urls, more=f'[api]\ngroup = "{GROUP.gr_name}"')
     with short_directory() as directory:
         directory.chmod(0o755)
@@ -51,49 +51,49 @@ def node(quorum: LocalRedisServers) -> Iterator[Node]:
 
 
 def reload(node: Node, settings: Settings) -> None:
-    """Let the agent read a changed file."""
+    """Reload the agent with these settings, and wait until it leads."""
     count = node.log().count("agent re-executes")
     node.configure(settings)
     node.signal(signal.SIGHUP)
-    until(lambda: node.log().count("agent re-executes") > count and node.leads(), "it has reloaded")
+    until(lambda: node.log().count("agent re-executes") > count and node.leads(), "the agent has reloaded")
 
 
-def test_any_user_may_ask_and_only_the_group_may_change_something(node: Node) -> None:
-    """By the default mode; a refusal is one sentence, with what to do."""
-    assert rights(node) == (0o666, 0, GROUP.gr_gid)
-    assert asked(node, "is-leader") == ProcessResult(0, "")
+def test_any_user_may_read_and_only_the_group_may_write(node: Node) -> None:
+    """This is the default mode. A refusal is one line with a remedy."""
+    assert socket_permissions(node) == (0o666, 0, GROUP.gr_gid)
+    assert run_as_nobody(node, "is-leader") == ProcessResult(0, "")
     for words in ("status", "history"):
-        ended = asked(node, *words.split())
+        ended = run_as_nobody(node, *words.split())
         assert (ended.code, ended.complaint) == (0, ""), words
     for words in ("pause", "step-down", "once report -- /bin/true"):
-        ended = asked(node, *words.split())
+        ended = run_as_nobody(node, *words.split())
         assert ended.code != 0
         assert ended.complaint.count("\n") == 1, ended.complaint
         assert f"put it in the group {GROUP.gr_name}: adduser nobody {GROUP.gr_name}" in ended.complaint
     assert node.leads()
-    assert asked(node, "pause", "--reason", "test", groups=GROUP.gr_name).code == 0
-    assert asked(node, "resume", groups=GROUP.gr_name).code == 0
-    until(node.leads, "it leads again")
+    assert run_as_nobody(node, "pause", "--reason", "test", groups=GROUP.gr_name).code == 0
+    assert run_as_nobody(node, "resume", groups=GROUP.gr_name).code == 0
+    until(node.leads, "the node leads again")
 
 
-def test_a_mode_without_others_leaves_the_group_alone_to_ask(node: Node) -> None:
-    """From the next reload on: the socket is the group's, so who is in it may ask and change."""
+def test_socket_mode_0660_restricts_reads_to_the_group(node: Node) -> None:
+    """The mode applies from the next reload."""
     before = node.settings
     reload(node, replace(before, more=f'{before.more}\nsocket_mode = "0660"'))
     try:
-        assert rights(node) == (0o660, 0, GROUP.gr_gid)
-        ended = asked(node, "is-leader")
+        assert socket_permissions(node) == (0o660, 0, GROUP.gr_gid)
+        ended = run_as_nobody(node, "is-leader")
         assert ended.code == 3
         assert "this user may not open" in ended.complaint
         assert "[api] socket_mode" in ended.complaint
-        assert asked(node, "is-leader", groups=GROUP.gr_name).code == 0
+        assert run_as_nobody(node, "is-leader", groups=GROUP.gr_name).code == 0
     finally:
         reload(node, before)
-    assert rights(node) == (0o666, 0, GROUP.gr_gid)
+    assert socket_permissions(node) == (0o666, 0, GROUP.gr_gid)
 
 
-def test_nothing_can_be_changed_over_tcp_not_even_by_root(node: Node) -> None:
-    """Nobody can tell who asks there."""
+def test_writes_over_tcp_are_refused_even_for_root(node: Node) -> None:
+    """TCP has no peer credentials."""
     before, port = node.settings, free_port()
     reload(node, replace(before, more=f'{before.more}\nlisten = "127.0.0.1:{port}"'))
     try:
@@ -108,8 +108,8 @@ def test_nothing_can_be_changed_over_tcp_not_even_by_root(node: Node) -> None:
 
 
 @pytest.mark.parametrize("mode", ["0666", "0660"])
-def test_a_socket_that_somebody_removed_is_told_at_a_reload(node: Node, mode: str) -> None:
-    """The agent goes on; whoever asks finds it again after a restart."""
+def test_reload_logs_an_error_if_the_socket_was_deleted(node: Node, mode: str) -> None:
+    """The agent keeps running, and is reachable again after a restart."""
     before, starts = node.settings, node.log().count("agent starts")
     told = node.log().count(f"the permissions of {node.socket} cannot be changed")
     reloads = node.log().count("agent re-executes")
@@ -124,15 +124,15 @@ def test_a_socket_that_somebody_removed_is_told_at_a_reload(node: Node, mode: st
     node.socket.unlink()
     node.config.write_text(text)
     node.config.unlink()
-    until(lambda: node.log().count("agent starts") > starts, "it goes on")
+    until(lambda: node.log().count("agent starts") > starts, "the new process starts")
     assert node.log().count(f"the permissions of {node.socket} cannot be changed") > told
     node.stop()
     node.configure(before)
     node.start()
-    until(node.leads, "it leads again")
+    until(node.leads, "the node leads again")
 
 
-def rights(node: Node) -> tuple[int, int, int]:
-    """The socket's mode, owner and group."""
+def socket_permissions(node: Node) -> tuple[int, int, int]:
+    """Return the socket's mode, owner and group."""
     found = node.socket.lstat()
     return stat.S_IMODE(found.st_mode), found.st_uid, found.st_gid

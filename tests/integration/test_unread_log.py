@@ -1,4 +1,4 @@
-"""A log that nobody reads costs its lines at most: neither leadership, nor answers, nor the agent's end."""
+"""A blocked log can lose lines, but affects neither leadership, nor the API, nor shutdown."""
 
 import os
 from collections.abc import Iterator
@@ -16,8 +16,8 @@ pytestmark = pytest.mark.xdist_group("unread-log")
 
 
 @pytest.fixture
-def full(tmp_path: Path) -> Iterator[Path]:
-    """A pipe that is full, and that nobody reads."""
+def full_pipe(tmp_path: Path) -> Iterator[Path]:
+    """Provide a full pipe that is never read."""
     pipe = tmp_path / "pipe"
     os.mkfifo(pipe)
     descriptor = os.open(pipe, os.O_RDWR | os.O_NONBLOCK)
@@ -36,17 +36,17 @@ def start_logging_to(pipe: Path, node: Node) -> None:
     until(node.answers, f"{node} answers")
 
 
-def test_an_agent_whose_log_nobody_reads_leads_answers_and_hands_over(
-    shared_tcp: LocalRedisServers, full: Path
+def test_agent_with_blocked_stderr_leads_responds_and_releases(
+    shared_tcp: LocalRedisServers, full_pipe: Path
 ) -> None:
-    """Its standard error takes not one line, as on a terminal after Ctrl-S."""
+    """Its standard error accepts nothing, like a terminal after Ctrl-S."""
     with standalone_node(Settings(shared_tcp.urls, elections={"unread": 100})) as node:
-        start_logging_to(full, node)
-        until(lambda: node.run("is-leader", "unread").code == 0, "it leads")
+        start_logging_to(full_pipe, node)
+        until(lambda: node.run("is-leader", "unread").code == 0, "the node leads")
         # The first server need not be in the majority that elected it.
         until(lambda: record_of(shared_tcp, 0, "unread").get("state") == "held", "that server votes for it")
         before = record_of(shared_tcp, 0, "unread")
-        until(lambda: record_of(shared_tcp, 0, "unread") != before, "it renews what it holds")
+        until(lambda: record_of(shared_tcp, 0, "unread") != before, "the lease is renewed")
         assert node.run("is-leader", "unread").code == 0
         assert record_of(shared_tcp, 0, "unread")["term"] == before["term"]
         assert node.stop() == 0

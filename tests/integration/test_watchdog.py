@@ -1,4 +1,4 @@
-"""A machine is reset if its agent stands still while it leads, and never else: on real agents.
+"""The hardware watchdog resets a machine if, and only if, its agent freezes while it leads.
 
 The device is a FIFO that counts down as the kernel's does (`tests/support/watchdogs.py`); a reset of the
 machine is SIGKILL for its agent. No real device was at hand: the kernel's own part is not tested.
@@ -27,13 +27,13 @@ STUBBORN = 'trap "" TERM; touch {}; while :; do sleep 9; done'
 
 @pytest.fixture(scope="module")
 def servers() -> Iterator[LocalRedisServers]:
-    """Three of them, which keep a lease of four seconds."""
+    """Run three servers for this module's lease."""
     with quorum_of(3) as quorum:
         yield quorum
 
 
 class Machine:
-    """One node with a device of its own."""
+    """A node with its own watchdog device."""
 
     def __init__(self, node: Node, directory: Path, stack: ExitStack) -> None:
         self.node = node
@@ -52,7 +52,7 @@ class Machine:
 def machines(
     quorum: LocalRedisServers, names: str = "a", mode: str = "required"
 ) -> Iterator[dict[str, Machine]]:
-    """Machines that are guarded; their agents do not run yet."""
+    """Yield machines with watchdogs, whose agents are not started yet."""
     with short_directory() as directory, ExitStack() as stack:
         cluster = Cluster(directory, Settings(quorum.urls, f"{LEASE_S}s"), names, quorum)
         stack.callback(cluster.__exit__)
@@ -64,20 +64,20 @@ def machines(
         yield made
 
 
-def leading(machine: Machine) -> Machine:
-    """It, once its agent runs and leads."""
+def ensure_leading(machine: Machine) -> Machine:
+    """Start the machine's agent if necessary, wait until it leads, and return the machine."""
     if not machine.node.runs:
         machine.node.start()
     until(machine.node.leads, f"{machine.node} leads")
     return machine
 
 
-def test_a_leader_keeps_the_device_alive_and_stops_it_when_it_hands_over(servers: LocalRedisServers) -> None:
-    """With three seconds for a lease of four; each gap is shorter; at the end stands the magic close."""
+def test_leader_feeds_the_watchdog_and_disarms_it_on_handover(servers: LocalRedisServers) -> None:
+    """The timeout is 3 s for a lease of 4 s. The magic close is written only at the end."""
     with machines(servers) as made:
-        machine = leading(made["a"])
+        machine = ensure_leading(made["a"])
         device, node = machine.device, machine.node
-        always(node.leads, "it leads", LEASE_S)
+        always(node.leads, "the node leads", LEASE_S)
         assert device.timeout_s == TIMEOUT_S
         assert b"V" not in device.written.rstrip(b"V")
         assert len(device.gaps_ns) >= 2
@@ -87,16 +87,16 @@ def test_a_leader_keeps_the_device_alive_and_stops_it_when_it_hands_over(servers
         assert answer.remaining_ms <= TIMEOUT_S * 1000 - LEASE_S * 100
         node.tells(f"the watchdog {device.path} (Stand-in) is armed")
         node.run("pause")
-        until(lambda: device.is_stopped, "it is stopped")
+        until(lambda: device.is_stopped, "the watchdog is disarmed")
         assert device.reset_at is None
 
 
-def test_a_machine_whose_agent_stands_still_is_reset_before_another_node_leads(
+def test_frozen_leader_is_reset_before_another_node_leads(
     servers: LocalRedisServers,
 ) -> None:
-    """The moment of the reset is before the other's first yes."""
+    """The reset precedes the successor's first confirmation."""
     with machines(servers, "ab") as made:
-        first = leading(made["a"])
+        first = ensure_leading(made["a"])
         made["b"].node.start()
         until(lambda: len(first.node.status()["nodes"]) == 2, "they know each other")
         first.node.signal(signal.SIGSTOP)
@@ -110,7 +110,7 @@ def test_a_machine_whose_agent_stands_still_is_reset_before_another_node_leads(
 
 @contextmanager
 def without_majority(quorum: LocalRedisServers) -> Iterator[None]:
-    """Two of three servers hang meanwhile."""
+    """Suspend two of the three servers during the block."""
     for index in (0, 1):
         quorum.hang(index)
     try:
@@ -120,109 +120,117 @@ def without_majority(quorum: LocalRedisServers) -> Iterator[None]:
             quorum.resume(index)
 
 
-def test_a_machine_that_loses_the_quorum_is_not_reset(servers: LocalRedisServers) -> None:
-    """It stops leading, and kills even a stubborn job, a margin before the device acts."""
+def test_lost_majority_does_not_reset_the_machine(servers: LocalRedisServers) -> None:
+    """The agent stops leading, and kills even a job that ignores SIGTERM, before the watchdog fires."""
     with machines(servers) as made, short_directory() as directory:
-        machine = leading(made["a"])
+        machine = ensure_leading(made["a"])
         began = directory / "began"
         job = machine.node.begin("run", "--", "sh", "-c", STUBBORN.format(began))
         until(began.exists, "the job runs")
         with without_majority(servers):
-            until(machine.node.leads_no_more, "it leads no more")
-            until(lambda: machine.device.is_stopped, "it is stopped")
+            until(machine.node.leads_no_more, "the node no longer leads")
+            until(lambda: machine.device.is_stopped, "the watchdog is disarmed")
             assert job.wait(WAIT_TIMEOUT_S) == 75
-        leading(machine)
+        ensure_leading(machine)
         assert machine.node.stop() == 0
-        until(lambda: machine.device.is_stopped, "it is stopped")
+        until(lambda: machine.device.is_stopped, "the watchdog is disarmed")
         assert machine.device.reset_at is None
 
 
-def test_a_reload_leaves_the_device_running_and_one_that_switches_it_off_stops_it(
+def test_reload_keeps_the_watchdog_armed_unless_it_is_turned_off(
     servers: LocalRedisServers,
 ) -> None:
-    """The new process finds it open: no magic close, and no gap that is too long."""
+    """The new process inherits the open device, without a magic close or a long gap."""
     with machines(servers) as made:
-        machine = leading(made["a"])
+        machine = ensure_leading(made["a"])
         node, device = machine.node, machine.device
         term = term_of(node)
         count = len(device.written)
         node.signal(signal.SIGHUP)
-        until(lambda: node.log().count("agent starts") == 2 and node.leads(), "it leads after the reload")
-        until(lambda: len(device.written) > count + 2, "it keeps it alive")
+        until(
+            lambda: node.log().count("agent starts") == 2 and node.leads(), "the node leads after the reload"
+        )
+        until(lambda: len(device.written) > count + 2, "the watchdog is fed")
         assert b"V" not in device.written[count:]
         assert term_of(node) == term
         machine.guard(servers, "off")
         node.signal(signal.SIGHUP)
-        until(lambda: device.is_stopped, "it is stopped")
-        until(lambda: node.log().count("agent starts") == 3 and node.leads(), "it leads without")
+        until(lambda: device.is_stopped, "the watchdog is disarmed")
+        until(
+            lambda: node.log().count("agent starts") == 3 and node.leads(),
+            "the node leads without a watchdog",
+        )
         assert device.reset_at is None
 
 
-def test_a_device_that_cannot_be_stopped_is_kept_alive_while_the_agent_runs(
+def test_nowayout_watchdog_is_fed_until_the_agent_exits(
     servers: LocalRedisServers,
 ) -> None:
-    """With nowayout, also while it does not lead; at its end the log says that the machine will be reset."""
+    """It is also fed while the node does not lead. At exit, the log warns of the reset."""
     with machines(servers) as made:
         machine = made["a"]
         machine.device.say("nowayout")
-        node, device = leading(machine).node, machine.device
+        node, device = ensure_leading(machine).node, machine.device
         node.run("pause")
-        until(lambda: "cannot be stopped (nowayout): it is kept alive" in node.log(), "it is told")
+        until(lambda: "cannot be stopped (nowayout): it is kept alive" in node.log(), "the warning is logged")
         count = len(device.written)
-        until(lambda: len(device.written) > count + 2, "it is kept alive")
+        until(lambda: len(device.written) > count + 2, "the watchdog is fed")
         assert max(device.gaps_ns) < TIMEOUT_S * NS_PER_S
         assert node.stop() == 0
         node.tells(f"keeps running, and resets this machine within {TIMEOUT_S} s")
-        until(lambda: device.reset_at, "it resets the machine")
+        until(lambda: device.reset_at, "the watchdog resets the machine")
         assert b"V" not in device.written
 
 
-def test_a_device_that_cannot_be_stopped_outlives_a_change_of_the_quorum(servers: LocalRedisServers) -> None:
+def test_nowayout_watchdog_is_fed_after_a_quorum_change(servers: LocalRedisServers) -> None:
     """The leadership is handed over, and the new process keeps the device alive."""
     with machines(servers) as made:
         machine = made["a"]
         machine.device.say("nowayout")
-        node = leading(machine).node
+        node = ensure_leading(machine).node
         machine.device.spare()
         old = node.settings
         node.configure(Settings(old.urls, f"{LEASE_S + 1}s", more=old.more, generation=2, previous=old))
         node.signal(signal.SIGHUP)
-        until(lambda: node.log().count("agent starts") == 2, "it has taken its own place")
+        until(lambda: node.log().count("agent starts") == 2, "the agent has reloaded")
         told = "cannot be stopped (nowayout): it is kept alive"
-        until(lambda: told in node.log().rpartition("agent starts")[2], "it is told")
+        until(lambda: told in node.log().rpartition("agent starts")[2], "the warning is logged")
 
 
-def test_a_node_without_the_device_that_it_needs_does_not_contend_and_says_why(
+def test_missing_watchdog_prevents_leading_only_if_required(
     servers: LocalRedisServers,
 ) -> None:
-    """It leads once the device is there; where it is only wished for, it leads without."""
+    """The node says why, and leads once the device exists. In automatic mode it leads without one."""
     with machines(servers) as made:
         machine, node = made["a"], made["a"].node
         absent = machine.device.path.with_name("absent")
         machine.guard(servers, device=str(absent))
         node.start()
         why = f"the watchdog {absent} cannot be opened: it is not there"
-        until(lambda: node.reason() == f"unfit: {why}", "it says why it does not lead")
+        until(lambda: node.reason() == f"unfit: {why}", "the status shows the reason")
         assert why in node.run("status").output
         assert "this node fails its health check: the watchdog" in node.run("health").output
         assert node.run("doctor", "--config", str(node.config)).output.count(why) >= 1
         machine.device.path.with_name("absent").symlink_to(machine.device.path)
-        leading(machine)
+        ensure_leading(machine)
         assert node.run("health").code == 0
         assert node.stop() == 0
         absent.unlink()
         machine.guard(servers, "automatic", device=str(absent))
-        leading(machine)
+        ensure_leading(machine)
         node.tells(f"{why}; this node leads without a watchdog")
 
 
-def test_a_device_that_fails_is_found_out_before_anything_is_claimed(
+def test_failing_watchdog_is_detected_before_claiming_the_lease(
     servers: LocalRedisServers,
 ) -> None:
-    """It is started first, and told that the agent is alive: /dev/full refuses."""
+    """The device is armed and fed first, and /dev/full refuses the write."""
     with machines(servers) as made:
         machine, node = made["a"], made["a"].node
         machine.guard(servers, device="/dev/full")
         node.start()
-        until(lambda: "the watchdog /dev/full cannot be kept alive" in node.reason(), "it says why")
+        until(
+            lambda: "the watchdog /dev/full cannot be kept alive" in node.reason(),
+            "the status shows the reason",
+        )
         assert "info    this node leads" not in node.log()
