@@ -146,6 +146,7 @@ class Node:
 
     def reload(self) -> None:
         """Send SIGHUP, and wait until the agent has re-executed itself and responds."""
+        self.tells("agent starts")  # otherwise the late line of the first start would count as the reload
         starts = self.log().count("agent starts")
         self.signal(signal.SIGHUP)
         until(lambda: self.log().count("agent starts") > starts, f"{self} starts again")

@@ -13,7 +13,12 @@ from tests.support.agents import Cluster, Node
 
 SHORT_DELAYS_SCRIPT = """
 import signal
-from leader.alerts import engine, notification_policy, notifications, service
+from leader import __version__
+if __version__.startswith("0.2."):  # the release in tests of mixed clusters
+    from leader.agent import alert_service as service, notifications
+    from leader.protocol import alert_engine as engine, notification_policy
+else:
+    from leader.alerts import engine, notification_policy, notifications, service
 engine.BOOT_MINUTES = {boot_minutes}
 notifications.NOTIFICATION_TIMEOUT_S = {timeout_s}
 
