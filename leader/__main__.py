@@ -24,9 +24,6 @@ def main() -> None:
             if "--dev" not in sys.argv:
                 block_sighup()
             fork_if_pid1()
-            from leader.cli.deferred_import import defer_metadata_import
-
-            defer_metadata_import()
         from leader.cli.main import main as command_line
 
         sys.exit(command_line())

@@ -1,7 +1,6 @@
 """The `/metrics` route, rendered on each scrape from the agent's state and counters.
 
-Names and units follow Prometheus conventions. There is no global registry. The library costs memory, so
-`routes` imports this module on the first scrape.
+Names and units follow Prometheus conventions. There is no global registry.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -16,31 +15,49 @@ from prometheus_client.metrics_core import (
 )
 from prometheus_client.registry import Collector
 
+from leader.agent.counters import INCIDENTS, AgentMetricCounters
 from leader.alerts.problems import EVENT_KINDS, FAILURE_KINDS, Problem, ProblemKind
 from leader.base.clock import SECOND_MS
+from leader.base.immutable import immutable
 from leader.base.snapshot import ClusterStatusView, ElectionView, RedisServerView
 from leader.election.rules.events import LeadershipEndCause
 from leader.job_history.status import JobStatus
 from leader.server.http import HttpResponse
-from leader.server.source import INCIDENTS, AgentMetricCounters, ApiBackendInterface
+from leader.server.router import FeatureRoutes
 
 INSTANCE, JOB = "redis_instance", "leader_job"
 """Label names; Prometheus reserves `instance` and `job`."""
 
 
-def render(source: ApiBackendInterface) -> HttpResponse:
+@immutable
+class MetricsSnapshot:
+    """The agent's state at the time of a scrape."""
+
+    view: ClusterStatusView
+    is_ready: bool
+    counters: AgentMetricCounters
+    problems: Sequence[Problem]
+    jobs: Sequence[JobStatus]
+
+
+def register_metrics_route(routes: FeatureRoutes, take_snapshot: Callable[[], MetricsSnapshot]) -> None:
+    """Register `/metrics`, which calls `take_snapshot` for each scrape."""
+    routes.get("/metrics", lambda _request: _scrape_response(take_snapshot()))
+
+
+def _scrape_response(snapshot: MetricsSnapshot) -> HttpResponse:
     """Build the response to a Prometheus scrape."""
     registry = CollectorRegistry()
     registry.register(ProcessCollector(registry=None))
-    registry.register(AgentMetricsCollector(source))
+    registry.register(AgentMetricsCollector(snapshot))
     return HttpResponse(200, generate_latest(registry), content_type=CONTENT_TYPE_PLAIN_0_0_4)
 
 
 class AgentMetricsCollector(Collector):
     """Prometheus collector for one scrape of the agent."""
 
-    def __init__(self, source: ApiBackendInterface) -> None:
-        self._source = source
+    def __init__(self, snapshot: MetricsSnapshot) -> None:
+        self._snapshot = snapshot
 
     def describe(self) -> list[Metric]:
         """Return no metric descriptions, so that the Prometheus registry skips its duplicate name check.
@@ -51,15 +68,15 @@ class AgentMetricsCollector(Collector):
 
     def collect(self) -> Iterator[Metric]:
         """Yield all metrics except the process metrics."""
-        view, counters = self._source.view(), self._source.counters()
-        yield from _agent(view, ready=not self._source.unready_reasons())
+        snapshot = self._snapshot
+        view, counters = snapshot.view, snapshot.counters
+        yield from _agent(view, ready=snapshot.is_ready)
         yield from _elections(view)
         yield from _transitions(view, counters)
         yield from _instances(view.instances, counters)
-        problems, jobs = self._source.problems().problems, self._source.job_operations().report().jobs
-        yield _problems(problems)
-        yield from _jobs(view, counters, problems)
-        yield from _job_status(jobs)
+        yield _problems(snapshot.problems)
+        yield from _jobs(view, counters, snapshot.problems)
+        yield from _job_status(snapshot.jobs)
         yield _counter(
             "leader_clock_incidents_total",
             "How often the agent stalled, or the wall clock jumped, by kind.",

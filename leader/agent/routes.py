@@ -1,194 +1,140 @@
-"""Routing of API requests to responses, independent of sockets and wire encoding."""
+"""Registration of each feature's routes with the agent's components.
 
-from dataclasses import asdict, fields
+The routes of the core hold their components. All others look theirs up in the agent for each request, so
+that a component can be replaced while the agent runs.
+"""
+
 from functools import partial
 
-from leader.alerts import routes as alert_routes
+from leader.agent import view
+from leader.agent.agent import Agent
+from leader.agent.counters import AgentEventCounters, AgentMetricCounters
+from leader.agent.election_routes import AgentIdentity, ElectionRoutes
+from leader.agent.metrics import MetricsSnapshot, register_metrics_route
+from leader.agent.page_route import register_page_route
+from leader.agent.status_routes import StatusRoutes
+from leader.alerts.routes import AlertRoutes
 from leader.base import clock
-from leader.base.snapshot import LeadershipStatus
-from leader.claims import routes as job_routes
-from leader.inventory.routes import inventory_document
-from leader.job_history.routes import job_status, route_job_control_request
-from leader.node.routes import route_control_request
-from leader.server.http import (
-    READ_METHODS,
-    HttpRequest,
-    HttpResponse,
-    deferred,
-    error_response,
-    json_line,
-    json_response,
-    no_such_election,
-    sanitize_header,
-    split_path,
+from leader.base.snapshot import JobView, LeadershipStatus
+from leader.claims.routes import ClaimRouteCallbacks, ClaimRoutes
+from leader.claims.runs import RunRecord
+from leader.claims.tick_claim import JobClaimRequest
+from leader.cron_failover.routes import register_uncertain_run_routes
+from leader.election.driver import ElectionDriver
+from leader.inventory.routes import register_inventory_routes
+from leader.job_history.routes import JobControlRoutes, JobListRoutes
+from leader.node.routes import OperatorRoutes, history_view, register_history_routes
+from leader.server.peers import PeerCredentials
+from leader.server.permissions import ApiPermissions
+from leader.server.router import Router
+from leader.tui.page import write_page
+
+SUGGESTED_PATHS = (
+    "/",
+    "/v1/status",
+    "/v1/history",
+    "/v1/jobs",
+    "/v1/events",
+    "/leader",
+    "/livez",
+    "/readyz",
+    "/metrics",
 )
-from leader.server.source import ApiBackendInterface
-
-MAX_REFRESH_S = 3600
-LEADERSHIP_FIELDS = tuple(field.name for field in fields(LeadershipStatus))
 
 
-def respond(source: ApiBackendInterface, request: HttpRequest) -> HttpResponse:
-    """Route a request and return its response."""
-    parts = split_path(request.target)
-    path = "/".join(parts)
-    if request.has_origin and request.method not in READ_METHODS:
-        message = "a web page may not make changes: send no Origin header"
-        return error_response(403, message, (("Leader-Error", message),))
-    change = (
-        job_routes.route_job_request(source, request, parts)
-        or route_job_control_request(source, request, parts)
-        or alert_routes.route_test_alert(source, request, path)
-        or route_control_request(source, request, parts)
+def make_router(agent: Agent, permissions: ApiPermissions) -> Router:
+    """Return a router with all routes. Call this before the agent runs, so that all events are counted."""
+    router = Router(SUGGESTED_PATHS)
+    _register_core(router, agent, permissions)
+    _register_features(router, agent, permissions)
+    return router
+
+
+def _register_core(router: Router, agent: Agent, permissions: ApiPermissions) -> None:
+    """Register the routes that report or decide the leadership and the start of jobs, and the status."""
+    config, driver = agent.config, agent.driver
+    identity = AgentIdentity(config.cluster, config.node.name, config.quorum.held_lease_ms)
+    election = ElectionRoutes(identity, driver, partial(_leadership, driver), agent.controller.is_draining)
+    election.register(router.feature("election"))
+    StatusRoutes(agent.status, agent.event_bus).register(router.feature("status"))
+    claims = ClaimRoutes(config, driver, agent.jobs, permissions, _claim_callbacks(agent))
+    claims.register(router.feature("claims"))
+    OperatorRoutes(agent.controller, driver.electors, permissions).register(router.feature("node"))
+
+
+def _register_features(router: Router, agent: Agent, permissions: ApiPermissions) -> None:
+    """Register the routes on which no election or claim depends."""
+    job_list = JobListRoutes(lambda: agent.job_service, partial(_read_jobs, agent))
+    job_list.register(router.feature("job_history"))
+    JobControlRoutes(lambda: agent.job_service, permissions).register(router.feature("job_control"))
+    alerts = AlertRoutes(lambda: agent.alerts, partial(_refresh_runs, agent), permissions)
+    alerts.register(router.feature("alerts"))
+    register_inventory_routes(
+        router.feature("inventory"),
+        agent.config.node.name,
+        lambda: agent.inventories.nodes(),  # noqa: PLW0108 - looks the component up for each request
     )
-    if change is not None:
-        return change
-    response = route_read_request(source, parts, request.target.partition("?")[2])
-    if response is None:
-        available = "/, /v1/status, /v1/history, /v1/jobs, /v1/events, /leader, /livez, /readyz, /metrics"
-        return error_response(404, f"there is no {path}: see {available}")
-    if request.method not in READ_METHODS:
-        return error_response(405, f"{path} is read-only: use GET", (("Allow", ", ".join(READ_METHODS)),))
-    return response
+    register_uncertain_run_routes(router.feature("cron_failover"), lambda: agent.uncertain_runs)
+    register_history_routes(router.feature("leadership_history"), lambda: agent.history)
+    events = AgentEventCounters(agent.event_bus)
+    register_metrics_route(router.feature("metrics"), partial(_metrics_snapshot, agent, events))
+    register_page_route(router.feature("page"), partial(_render_page, agent))
 
 
-def route_read_request(source: ApiBackendInterface, parts: list[str], query: str) -> HttpResponse | None:  # noqa: C901, PLR0911, PLR0912 - one for each route
-    """Return the response of a read-only route, or None if the path is unknown."""
-    match parts:
-        case ["", ""]:
-            return page(source, query)
-        case ["", "leader"]:
-            return leader(source, "default")
-        case ["", "v1", "elections", election, "leader"]:
-            return leader(source, election)
-        case ["", "v1", "elections", election]:
-            return one_election(source, election)
-        case ["", "v1", "status"]:
-            return json_response(200, source.view())
-        case ["", "v1", "quorum"]:
-            return json_response(200, source.running_quorum())
-        case ["", "v1", "history"]:
-            return json_response(200, source.history())
-        case ["", "v1", "inventory"]:
-            document = inventory_document(source.about().node, source.inventories(), clock.wall_ms())
-            return json_response(200, document)
-        case ["", "v1", "uncertain-runs"]:
-            return json_response(200, {"reports": source.uncertain_runs()})
-        case ["", "v1", "problems"]:
-            return alert_routes.problems(source, query)
-        case ["", "v1", "events"]:
-            return HttpResponse(200, json_line(snapshot(source)), subscribe=source.subscribe)
-        case ["", "v1", "elections", election, "guard"]:
-            return guard(source, election, for_claimed_run=query == "claimed")
-        case ["", "v1", "elections", election, "work"]:
-            return work(source, election)
-        case ["", "v1", "jobs"]:
-            return job_routes.jobs(source)
-        case ["", "v1", "jobs", job]:
-            return job_routes.one_job(source, job)
-        case ["", "v1", "job-status"]:
-            return job_status(source)
-        case ["", "v1", "job-status", job]:
-            return job_status(source, job)
-        case ["", "metrics"]:
-            return metrics(source)
-        case ["", "livez"]:
-            alive = source.alive()
-            return json_response(200 if alive else 503, {"alive": alive})
-        case ["", "readyz"]:
-            reasons = source.unready_reasons()
-            return json_response(503 if reasons else 200, {"ready": not reasons, "reasons": reasons})
-        case _:
-            return None
+def _leadership(driver: ElectionDriver, election: str) -> LeadershipStatus:
+    """Return this node's leadership status, computed now (rule R6 in DESIGN.md)."""
+    return view.leadership(driver.electors[election], clock.now_ns())
 
 
-def leader(source: ApiBackendInterface, election: str) -> HttpResponse:
-    """Respond with 200 if this node is the leader and 503 if not; wait if the agent does not know yet."""
-    if election not in source.elections():
-        return no_such_election(source.elections(), election)
-    if not source.is_known(election):
-        return deferred(partial(_leader_once_known, source, election))
-    leadership = source.leadership(election)
-    content = {name: getattr(leadership, name) for name in LEADERSHIP_FIELDS}
-    if not leadership.unknown:
-        del content["unknown"]
-    return json_response(200 if leadership.leader else 503, content, leadership_headers(leadership))
+def _claim_callbacks(agent: Agent) -> ClaimRouteCallbacks:
+    async def start_manual_run(request: JobClaimRequest) -> RunRecord:
+        return await agent.job_service.start_manual_run(request)
+
+    def store_output(run: RunRecord, data: bytes, peer: PeerCredentials, *, truncated: bool) -> None:
+        agent.job_service.store_output(run, data, peer, truncated=truncated)
+
+    return ClaimRouteCallbacks(partial(_explain_unclaimed, agent.driver), start_manual_run, store_output)
 
 
-async def _leader_once_known(source: ApiBackendInterface, election: str) -> HttpResponse:
-    """Wait until the agent knows whether this node is the leader, then respond with the result.
+def _explain_unclaimed(driver: ElectionDriver, election: str) -> str:
+    """Explain why no node claimed a scheduled job run in this election."""
+    now, elector = clock.now_ns(), driver.electors[election]
+    status = view.leadership(elector, now)
+    if status.leader:
+        return "no majority accepted the claim"
+    return view.explain_not_leader(elector, status, now)
 
-    A restarted agent may still recover its lease, so an immediate "not the leader" could be wrong.
-    """
-    await source.wait_until_known(election)
-    return leader(source, election)
+
+async def _refresh_runs(agent: Agent, job: str = "") -> None:
+    """Fetch the recent runs of all jobs, or of the named job, from Redis."""
+    await agent.jobs.runs.refresh(job)
 
 
-def leadership_headers(leadership: LeadershipStatus) -> tuple[tuple[str, str], ...]:
-    """Return the leadership state as headers, for clients that parse no JSON."""
-    return (
-        ("Leader-Remaining-Ms", str(leadership.remaining_ms)),
-        ("Leader-Term", str(leadership.term)),
-        ("Leader-Node", sanitize_header(leadership.node)),
-        ("Leader-Holder", sanitize_header(leadership.holder)),
-        *((("Leader-Unknown", leadership.unknown),) if leadership.unknown else ()),
+async def _read_jobs(agent: Agent, job: str) -> tuple[JobView, ...]:
+    await _refresh_runs(agent, job)
+    return agent.job_upkeep.views(job)
+
+
+def _metrics_snapshot(agent: Agent, events: AgentEventCounters) -> MetricsSnapshot:
+    runs = agent.job_upkeep.counts
+    counters = AgentMetricCounters(
+        gained=events.gained,
+        resumed=events.resumed,
+        lost=events.lost,
+        failed_claims=events.failed_claims,
+        incidents=events.incidents,
+        round_trips={worker.name: worker.round_trips.histogram for worker in agent.workers.values()},
+        runs={(job, str(state)): count for job, states in runs.items() for state, count in states.items()},
+    )
+    return MetricsSnapshot(
+        view=agent.status.view(),
+        is_ready=not agent.status.unready_reasons(),
+        counters=counters,
+        problems=agent.alerts.problems().problems,
+        jobs=agent.job_service.report().jobs,
     )
 
 
-def metrics(source: ApiBackendInterface) -> HttpResponse:
-    """Respond to a Prometheus scrape, importing the library (1.8 MB of memory) on first use."""
-    from leader.agent.metrics import render  # noqa: PLC0415 - saves memory until the first request
-
-    return render(source)
-
-
-def page(source: ApiBackendInterface, query: str) -> HttpResponse:
-    """Respond with the HTML status page; `/?every=10` makes it refresh every 10 seconds."""
-    from leader.tui.page import POLICY, write_page  # noqa: PLC0415 - as above
-
-    headers = [("Content-Security-Policy", POLICY)]
-    if query:
-        name, _, every = query.partition("=")
-        if name != "every" or not every.isdecimal() or not 0 < float(every) <= MAX_REFRESH_S:
-            return error_response(
-                400, f"/?{query} is not a page: use /, or /?every=10 for one that reloads itself"
-            )
-        headers.append(("Refresh", every))
-    text = write_page(source.view(), source.history(), source.job_operations().report(), source.problems())
-    return HttpResponse(200, text.encode(), tuple(headers), content_type="text/html; charset=utf-8")
-
-
-def guard(source: ApiBackendInterface, election: str, *, for_claimed_run: bool) -> HttpResponse:
-    """Open an event stream that tells a running job when to stop because this node's leadership ends.
-
-    A planned leadership hand-over waits for the stream to close. While a hand-over is waiting for jobs to
-    finish, new streams are rejected. `for_claimed_run` exempts a job that was already granted its run.
-    """
-    if election not in source.elections():
-        return no_such_election(source.elections(), election)
-    if source.control().is_draining(election) and not for_claimed_run:
-        return error_response(503, f"this node is about to hand {election} over, so no new job starts here")
-    about = {"event": "guarding", **asdict(source.about())}
-    return HttpResponse(200, json_line(about), subscribe=partial(source.guard, election))
-
-
-def one_election(source: ApiBackendInterface, election: str) -> HttpResponse:
-    """Respond with the details of one election."""
-    for view in source.view().elections:
-        if view.election == election:
-            return json_response(200, view)
-    return no_such_election(source.elections(), election)
-
-
-def work(source: ApiBackendInterface, election: str) -> HttpResponse:
-    """Respond with the jobs that are running on this node and depend on its leadership of `election`."""
-    if election not in source.elections():
-        return no_such_election(source.elections(), election)
-    running = source.control().work(election)
-    due = {"due_line": running.due_line} if running.due_line else {}
-    return json_response(200, {"election": election, "running": str(running) if running else "", **due})
-
-
-def snapshot(source: ApiBackendInterface) -> dict[str, object]:
-    """Return the first event of a stream: the agent's full state."""
-    return {"event": "snapshot", "status": source.view()}
+def _render_page(agent: Agent) -> str:
+    history = history_view(agent.history)
+    return write_page(agent.status.view(), history, agent.job_service.report(), agent.alerts.problems())

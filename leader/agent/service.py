@@ -18,10 +18,10 @@ from typing import NoReturn
 from leader import __version__
 from leader.agent import runtime_files
 from leader.agent.agent import Agent
-from leader.agent.api_backend import AgentApiBackend
 from leader.agent.descriptors import connection_limits, open_file_limit, raise_limit, restore_limit
-from leader.agent.interpreter import full_garbage_collections, tune_interpreter
+from leader.agent.interpreter import tune_interpreter
 from leader.agent.reload_check import check_reload
+from leader.agent.routes import make_router
 from leader.agent.runtime_files import AgentPaths, RuntimeFileRestorer, SocketsAndLocks
 from leader.agent.systemd import SystemdNotifier
 from leader.base.files import FileLock
@@ -33,6 +33,7 @@ from leader.election.store import directory_id
 from leader.errors import ConfigurationError, LeaderError, Refused
 from leader.redis_client.client import RedisServerClient
 from leader.server.binding import TcpListener, bind_socket, remove_socket
+from leader.server.permissions import ApiPermissions
 from leader.server.server import ApiServer
 
 INHERITED = "LEADER_INHERITED"
@@ -149,7 +150,8 @@ class AgentProcessRunner:
             self._config, self._paths.directories, self._paths.socket, self._make_instances(self._config)
         )
         limits, remote_limits = connection_limits(open_file_limit(), len(agent.workers))
-        server = ApiServer(AgentApiBackend(agent), limits)
+        permissions = ApiPermissions(self._config)
+        server = ApiServer(make_router(agent, permissions), permissions, limits)
         self._install_signal_handlers(agent, resources)
         tune_interpreter()
         runtime_files.warn_if_inaccessible(self._paths.socket, self._config.api)
@@ -177,8 +179,7 @@ class AgentProcessRunner:
             for work in (self._ping_systemd(agent), self._restore_files(agent, resources, server))
         ]
         try:
-            with full_garbage_collections():
-                await agent.run(server.drain, is_reloaded=resources.is_inherited)
+            await agent.run(server.drain, is_reloaded=resources.is_inherited)
         finally:
             for task in background:
                 task.cancel()

@@ -1,43 +1,57 @@
 """Routes for the list of problems and for test notifications."""
 
+from collections.abc import Awaitable, Callable
+
+from leader.alerts.service import AlertService
 from leader.errors import Refused
 from leader.server.http import HttpRequest, HttpResponse, deferred, error_response, json_response
-from leader.server.source import ApiBackendInterface
+from leader.server.permissions import ApiPermissions
+from leader.server.router import FeatureRoutes
 
-TEST_PATH = "/v1/test-alert"
 
+class AlertRoutes:
+    """The routes of the alert service, which is looked up for each request.
 
-def problems(source: ApiBackendInterface, query: str) -> HttpResponse:
-    """Answer an API request for the cluster's current problems, such as failed jobs.
-
-    With `?refresh`, first read the job runs from Redis, in case a Pub/Sub message was lost.
+    `refresh_runs` fetches the recent runs of all jobs from Redis.
     """
 
-    async def produce() -> HttpResponse:
-        await source.refresh_jobs()
-        return json_response(200, source.problems())
+    def __init__(
+        self,
+        service: Callable[[], AlertService],
+        refresh_runs: Callable[[], Awaitable[object]],
+        permissions: ApiPermissions,
+    ) -> None:
+        self._service = service
+        self._refresh_runs = refresh_runs
+        self._permissions = permissions
 
-    return deferred(produce) if query == "refresh" else json_response(200, source.problems())
+    def register(self, routes: FeatureRoutes) -> None:
+        """Register the routes."""
+        routes.get("/v1/problems", self._problems)
+        routes.post("/v1/test-alert", self._test_alert, reason="sends a message")
 
+    def _problems(self, request: HttpRequest) -> HttpResponse:
+        """Respond with the cluster's current problems, such as failed jobs.
 
-def route_test_alert(source: ApiBackendInterface, request: HttpRequest, path: str) -> HttpResponse | None:
-    """Handle an API request to send a test alert; return None if `path` is another endpoint.
+        With `?refresh`, first read the job runs from Redis, in case a Pub/Sub message was lost.
+        """
+        if request.query == "refresh":
+            return deferred(self._refreshed_problems)
+        return json_response(200, self._service().problems())
 
-    The caller's permission is checked at once, and the alert is sent asynchronously.
-    """
-    if path != TEST_PATH:
-        return None
-    if request.method != "POST":
-        return error_response(405, f"{path} sends a message: use POST", (("Allow", "POST"),))
-    if forbidden := source.control_denial_reason(request.peer):
-        source.control().log_denied(path, forbidden, request.peer)
-        return error_response(403, forbidden)
+    async def _refreshed_problems(self) -> HttpResponse:
+        await self._refresh_runs()
+        return json_response(200, self._service().problems())
 
-    async def produce() -> HttpResponse:
+    def _test_alert(self, request: HttpRequest) -> HttpResponse:
+        """Check the client's permission at once, and send a test alert asynchronously."""
+        if denial := self._permissions.control_denial_reason(request.peer):
+            return self._permissions.deny(request, denial)
+        return deferred(self._send_test_alert)
+
+    async def _send_test_alert(self) -> HttpResponse:
         try:
-            errors = await source.send_test_alert()
+            errors = await self._service().send_test()
         except Refused as error:
             return error_response(409, str(error))
         return json_response(200, {"results": [{"delivered": not text, "error": text} for text in errors]})
-
-    return deferred(produce)

@@ -5,11 +5,20 @@ from collections import deque
 from itertools import accumulate
 
 from leader.base.clock import SECOND_NS
-from leader.server.source import LatencyHistogram
+from leader.base.immutable import immutable
 
 MAX_SAMPLES = 200
 BUCKET_BOUNDS_S = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5)
 """Histogram buckets, from a local server up to the request timeout of a 25 s lease."""
+
+
+@immutable
+class LatencyHistogram:
+    """A Prometheus-style latency histogram with cumulative buckets, a sample count and a sum in seconds."""
+
+    at_most: tuple[tuple[float, int], ...]
+    count: int
+    total_s: float
 
 
 class RoundTripStats:

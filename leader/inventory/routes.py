@@ -1,9 +1,23 @@
 """`GET /v1/inventory`: each node's cron status, and each distinct inventory with its next runs."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
+from leader.base import clock
 from leader.inventory.model import CrontabInventory, NodeCronSnapshot
 from leader.inventory.schedule import TimeZone
+from leader.server.http import HttpRequest, HttpResponse, json_response
+from leader.server.router import FeatureRoutes
+
+
+def register_inventory_routes(
+    routes: FeatureRoutes, own_node: str, nodes: Callable[[], Mapping[str, NodeCronSnapshot]]
+) -> None:
+    """Register the route. `nodes` returns each node's current cron status and inventory."""
+
+    def inventory(_request: HttpRequest) -> HttpResponse:
+        return json_response(200, inventory_document(own_node, nodes(), clock.wall_ms()))
+
+    routes.get("/v1/inventory", inventory)
 
 
 def inventory_document(

@@ -1,4 +1,4 @@
-"""Routes for the status of jobs, for disabling, enabling and clearing them, and for reading their output.
+"""Routes that list jobs and their runs, disable, enable and clear jobs, and read their output.
 
 Output is read with a POST. Browsers add an Origin header to every POST, and those are rejected, so no web
 page can read it even through a proxy to the Unix socket.
@@ -6,70 +6,117 @@ page can read it even through a proxy to the Unix socket.
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
+from difflib import get_close_matches
+from functools import partial
 
 from leader.base.sanitize import MAX_NAME_LENGTH
+from leader.base.snapshot import JobView
 from leader.errors import Refused
+from leader.job_history.service import JobManagementService
 from leader.job_history.status import MAX_REASON_CHARS, JobStatus
 from leader.node.routes import MAX_PAUSE_MS
 from leader.server.http import HttpRequest, HttpResponse, deferred, error_response, json_response
-from leader.server.job_operations import JobControlInterface
 from leader.server.peers import PeerCredentials
+from leader.server.permissions import ApiPermissions
 from leader.server.request_body import BadRequestError, JsonRequestBody
-from leader.server.source import ApiBackendInterface
+from leader.server.router import FeatureRoutes
 
 MAX_MATCHES = 5
 JobAction = Callable[
-    [JobControlInterface, Sequence[JobStatus], JsonRequestBody, PeerCredentials], Awaitable[object]
+    [JobManagementService, Sequence[JobStatus], JsonRequestBody, PeerCredentials], Awaitable[object]
 ]
 
 
-def job_status(source: ApiBackendInterface, job: str = "") -> HttpResponse:
-    """Respond with the status of all jobs or, if `job` is given, the status and runs of that job."""
+class JobListRoutes:
+    """The read-only routes that list jobs. The service is looked up for each request.
 
-    async def produce() -> HttpResponse:
-        operations = source.job_operations()
-        await operations.wait_synced()
-        report = operations.report(job)
-        return json_response(200, report) if report.jobs or not job else _no_such_job(operations, job)
-
-    return deferred(produce)
-
-
-def route_job_control_request(
-    source: ApiBackendInterface, request: HttpRequest, parts: list[str]
-) -> HttpResponse | None:
-    """Route an operator's request about a job, such as disabling it; return None for other paths.
-
-    Permissions are checked at once; the action itself runs asynchronously.
+    `read_jobs` fetches the recent runs of the named job from Redis, or those of all jobs if the name is "".
     """
-    match parts:
-        case ["", "v1", "jobs", job, action] if job and action in ACTIONS:
-            path, peer = "/".join(parts), request.peer
-        case _:
-            return None
-    if request.method != "POST":
-        return error_response(405, f"{path} needs permission: use POST", (("Allow", "POST"),))
-    forbidden = source.control_denial_reason(peer)
-    if peer is None or (forbidden and action != "logs"):  # the job's own user may read its output
-        source.control().log_denied(path, forbidden, peer)
-        return error_response(403, forbidden)
 
-    async def produce() -> HttpResponse:
-        try:
-            return await _execute(source.job_operations(), ACTIONS[action], job, request.body, peer)
-        except BadRequestError as error:
-            return error_response(400, str(error))
-        except PermissionError as error:
-            source.control().log_denied(path, str(error), peer)
-            return error_response(403, str(error))
-        except Refused as error:
-            return error_response(409, str(error))
+    def __init__(
+        self,
+        service: Callable[[], JobManagementService],
+        read_jobs: Callable[[str], Awaitable[tuple[JobView, ...]]],
+    ) -> None:
+        self._service = service
+        self._read_jobs = read_jobs
 
-    return deferred(produce)
+    def register(self, routes: FeatureRoutes) -> None:
+        """Register the routes."""
+        routes.get("/v1/jobs", self._all_jobs)
+        routes.get("/v1/jobs/{job}", self._one_job)
+        routes.get("/v1/job-status", self._job_status)
+        routes.get("/v1/job-status/{job}", self._job_status)
+
+    def _all_jobs(self, _request: HttpRequest) -> HttpResponse:
+        """Respond with all jobs and their recent runs, freshly read from the Redis servers."""
+
+        async def produce() -> HttpResponse:
+            return json_response(200, {"jobs": await self._read_jobs("")})
+
+        # Concurrent requests share one read, so that they cannot delay lease renewals.
+        return replace(deferred(produce), is_shareable=True)
+
+    def _one_job(self, _request: HttpRequest, job: str) -> HttpResponse:
+        """Respond with one job and its recent runs."""
+
+        async def produce() -> HttpResponse:
+            found = await self._read_jobs(job)
+            if not found:
+                return error_response(404, f"no run of job {job!r} is known: see /v1/jobs")
+            return json_response(200, found[0])
+
+        return deferred(produce)
+
+    def _job_status(self, _request: HttpRequest, job: str = "") -> HttpResponse:
+        """Respond with the status of all jobs or, if `job` is given, the status and runs of that job."""
+
+        async def produce() -> HttpResponse:
+            service = self._service()
+            await service.wait_synced()
+            report = service.report(job)
+            if job and not report.jobs:
+                return _no_such_job(service, job)
+            return json_response(200, report)
+
+        return deferred(produce)
+
+
+class JobControlRoutes:
+    """The routes for an operator's actions on a job. The service is looked up for each request."""
+
+    def __init__(self, service: Callable[[], JobManagementService], permissions: ApiPermissions) -> None:
+        self._service = service
+        self._permissions = permissions
+
+    def register(self, routes: FeatureRoutes) -> None:
+        """Register the routes."""
+        for action in ACTIONS:
+            routes.post("/v1/jobs/{job+}/" + action, partial(self._act, action), reason="needs permission")
+
+    def _act(self, action: str, request: HttpRequest, job: str) -> HttpResponse:
+        """Check the client's permission at once, and run the action asynchronously."""
+        peer = request.peer
+        denial = self._permissions.control_denial_reason(peer)
+        # The job's own user may read its output, so the service checks the permission for `logs`.
+        if peer is None or (denial and action != "logs"):
+            return self._permissions.deny(request, denial)
+
+        async def produce() -> HttpResponse:
+            try:
+                return await _execute(self._service(), ACTIONS[action], job, request.body, peer)
+            except BadRequestError as error:
+                return error_response(400, str(error))
+            except PermissionError as error:
+                return self._permissions.deny(request, str(error))
+            except Refused as error:
+                return error_response(409, str(error))
+
+        return deferred(produce)
 
 
 async def _execute(
-    operations: JobControlInterface, action: JobAction, name: str, data: bytes, peer: PeerCredentials
+    service: JobManagementService, action: JobAction, name: str, data: bytes, peer: PeerCredentials
 ) -> HttpResponse:
     """Apply an operator's action, such as disabling, to the job called `name`.
 
@@ -77,23 +124,21 @@ async def _execute(
     """
     body = JsonRequestBody(data)
     election = body.name("election", "") if body.has("election") else None
-    await operations.wait_synced()
-    jobs = operations.report(name).jobs
+    await service.wait_synced()
+    jobs = service.report(name).jobs
     if not jobs:
-        return _no_such_job(operations, name)
+        return _no_such_job(service, name)
     if selected := [job for job in jobs if election in (None, job.election)]:
-        return json_response(200, await action(operations, selected, body, peer))
+        return json_response(200, await action(service, selected, body, peer))
     elections = ", ".join(job.election for job in jobs)
     message = f"election {election} has no job {name}: it is in {elections}"
     return json_response(404, {"error": message, "matches": []})
 
 
-def _no_such_job(operations: JobControlInterface, name: str) -> HttpResponse:
+def _no_such_job(service: JobManagementService, name: str) -> HttpResponse:
     """Build a 404 response for an unknown job that suggests similar job names, substring matches first."""
-    from difflib import get_close_matches  # noqa: PLC0415 - rarely needed; saves agent memory
-
     name = name[: MAX_NAME_LENGTH + 1]
-    names = sorted({job.job for job in operations.report().jobs})
+    names = sorted({job.job for job in service.report().jobs})
     containing = [other for other in names if name.lower() in other.lower()]
     matches = list(dict.fromkeys(containing + get_close_matches(name, names)))[:MAX_MATCHES]
     advice = f"did you mean {', '.join(matches)}?" if matches else "see leader jobs"
@@ -101,45 +146,43 @@ def _no_such_job(operations: JobControlInterface, name: str) -> HttpResponse:
 
 
 async def _disable(
-    operations: JobControlInterface, jobs: Sequence[JobStatus], body: JsonRequestBody, peer: PeerCredentials
+    service: JobManagementService, jobs: Sequence[JobStatus], body: JsonRequestBody, peer: PeerCredentials
 ) -> object:
     for_ms = body.number("for_ms", 0, MAX_PAUSE_MS) if body.has("for_ms") else None
     if for_ms == 0:
         raise BadRequestError(
             "for_ms must be more than 0: leave it out to disable the job until it is enabled"
         )
-    warning = await operations.disable(jobs, body.text("reason", MAX_REASON_CHARS), for_ms, peer)
-    return _change_result(operations, jobs, warning, changed=True)
+    warning = await service.disable(jobs, body.text("reason", MAX_REASON_CHARS), for_ms, peer)
+    return _change_result(service, jobs, warning, changed=True)
 
 
 async def _enable(
-    operations: JobControlInterface, jobs: Sequence[JobStatus], _body: JsonRequestBody, peer: PeerCredentials
+    service: JobManagementService, jobs: Sequence[JobStatus], _body: JsonRequestBody, peer: PeerCredentials
 ) -> object:
-    warning = await operations.enable(jobs, peer)
-    return _change_result(operations, jobs, warning, changed=any(job.disabled for job in jobs))
+    warning = await service.enable(jobs, peer)
+    return _change_result(service, jobs, warning, changed=any(job.disabled for job in jobs))
 
 
 async def _clear(
-    operations: JobControlInterface, jobs: Sequence[JobStatus], _body: JsonRequestBody, peer: PeerCredentials
+    service: JobManagementService, jobs: Sequence[JobStatus], _body: JsonRequestBody, peer: PeerCredentials
 ) -> object:
-    warning = await operations.clear(jobs, peer)
+    warning = await service.clear(jobs, peer)
     changed = any(job.failure or (job.running and job.skips_in_a_row) for job in jobs)
-    return _change_result(operations, jobs, warning, changed=changed)
+    return _change_result(service, jobs, warning, changed=changed)
 
 
 async def _logs(
-    operations: JobControlInterface, jobs: Sequence[JobStatus], _body: JsonRequestBody, peer: PeerCredentials
+    service: JobManagementService, jobs: Sequence[JobStatus], _body: JsonRequestBody, peer: PeerCredentials
 ) -> object:
-    return operations.output(jobs, peer)
+    return service.output(jobs, peer)
 
 
 def _change_result(
-    operations: JobControlInterface, jobs: Sequence[JobStatus], warning: str, *, changed: bool
+    service: JobManagementService, jobs: Sequence[JobStatus], warning: str, *, changed: bool
 ) -> object:
     elections = {job.election for job in jobs}
-    current = [
-        replace(job, runs=()) for job in operations.report(jobs[0].job).jobs if job.election in elections
-    ]
+    current = [replace(job, runs=()) for job in service.report(jobs[0].job).jobs if job.election in elections]
     return {"changed": changed, "warning": warning, "jobs": current}
 
 

@@ -18,6 +18,7 @@ from leader.base.event_bus import AgentEventBus
 from leader.base.immutable import immutable
 from leader.base.logs import log
 from leader.base.scheduling import run_in_thread, wait_for_event
+from leader.base.snapshot import NodePauseView
 from leader.claims.coordinator import JobCoordinator
 from leader.cron_failover.blackout_monitor import HandoverBlackoutMonitor
 from leader.cron_failover.readiness_monitor import CronReadinessMonitor
@@ -31,9 +32,9 @@ from leader.election.shutdown import ShutdownSignal
 from leader.errors import Refused
 from leader.node.membership import NodeRegistry
 from leader.node.pause import NodePause, PauseStore
-from leader.node.step_down import PendingStepDown, running_work
+from leader.node.step_down import PendingStepDown, RunningJobsSummary, StepDownRequest, running_work
 from leader.server.peers import PeerCredentials
-from leader.server.source import HandoverResult, NodePauseResult, RunningJobsSummary, StepDownRequest
+from leader.server.permissions import log_denied
 
 MAX_SLEEP_S = 60.0
 """The maximum interval between checks of a pause's expiry, since the wall clock may be set."""
@@ -46,6 +47,26 @@ ForgetNode = Callable[[str, int], Awaitable[dict[str, str]]]
 
 AnnounceHandover = Callable[[Mapping[str, str]], Awaitable[None]]
 """Notifies the successors, given by election, so that they can prepare for a handover."""
+
+
+@immutable
+class HandoverResult:
+    """The result of giving up leadership; `successor` is the node nominated to lead next, or ""."""
+
+    election: str
+    node: str
+    term: int
+    successor: str
+    warning: str = ""
+    """Set if the successor cannot start the cron jobs."""
+
+
+@immutable
+class NodePauseResult:
+    """The result of pausing a node; `warning` is set if no other node can become the leader."""
+
+    pause: NodePauseView
+    warning: str
 
 
 @immutable
@@ -146,7 +167,7 @@ class OperatorCommandHandler:
                     await self._components.announce({request.election: chosen})
                 holder, successor = self._hand_over(request, peer)
         except Refused as error:
-            self.log_denied(f"to step down from {request.election}", str(error), peer)
+            log_denied(f"to step down from {request.election}", str(error), peer)
             raise
         await self._components.driver.wait_ended(request.election, holder)
         warning = await parts.cron_follower.confirm_successor(
@@ -319,7 +340,7 @@ class OperatorCommandHandler:
             age_ms = (clock.now_ns() - nodes[node][0] - self._components.lease_ns) // clock.MILLISECOND_NS
             self._check_dropped(node, await self._components.forget(node, age_ms))
         except Refused as error:
-            self.log_denied(f"to forget {node}", str(error), peer)
+            log_denied(f"to forget {node}", str(error), peer)
             raise
         self._components.registry.drop(node)
         self._components.event_bus.publish(
@@ -343,17 +364,6 @@ class OperatorCommandHandler:
                 f"{node} could not be removed from a majority of the Redis servers, "
                 f"so try again later: {reason}"
             )
-
-    def log_denied(self, action: str, reason: str, peer: PeerCredentials | None) -> None:
-        """Log a refused command with the client's uid and pid."""
-        log.warning(
-            "refused %s: %s",
-            action,
-            reason,
-            extra={
-                "fields": {"uid": peer.uid if peer else "unknown", "pid": peer.pid if peer else "unknown"}
-            },
-        )
 
 
 def _pause_error_message(action: str, error: OSError) -> str:

@@ -1,10 +1,15 @@
-"""Routes for operators: POST requests from authorized users on the Unix socket."""
+"""Routes for operator commands, which need permission, and for the leadership history."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from dataclasses import asdict
 from functools import partial
 
+from leader.base import clock
+from leader.base.snapshot import LeadershipHistoryView
 from leader.errors import Refused
+from leader.node.history import LeadershipHistory
+from leader.node.operator_commands import OperatorCommandHandler
+from leader.node.step_down import StepDownRequest
 from leader.server.http import (
     HttpRequest,
     HttpResponse,
@@ -14,50 +19,106 @@ from leader.server.http import (
     no_such_election,
 )
 from leader.server.peers import PeerCredentials
+from leader.server.permissions import ApiPermissions
 from leader.server.request_body import MAX_DURATION_MS, BadRequestError, JsonRequestBody, validate_name
-from leader.server.source import ApiBackendInterface, StepDownRequest
+from leader.server.router import FeatureRoutes
 
 MAX_REASON_LENGTH = 200
 MAX_PAUSE_MS = 10 * 366 * 24 * 3600 * 1000
-ControlHandler = Callable[[ApiBackendInterface, JsonRequestBody, PeerCredentials], HttpResponse]
-"""Validates an operator's request, raising `BadRequestError`, and defers its execution."""
+CommandHandler = Callable[..., HttpResponse]
+"""Takes the body, the peer and the path's parameters. Raises `BadRequestError`, or defers the command."""
 
 
-def route_control_request(
-    source: ApiBackendInterface, request: HttpRequest, parts: list[str]
-) -> HttpResponse | None:
-    """Route a request to step down, pause, resume or forget a node; return None for other paths.
+class OperatorRoutes:
+    """The routes to step down, pause, resume, forget a node, and list the jobs that delay a step-down."""
 
-    Permissions and the body are checked at once; the action itself runs asynchronously.
-    """
-    handler = _find_handler(parts)
-    if handler is None:
-        return None
-    path = "/".join(parts)
-    if request.method != "POST":
-        return error_response(405, f"{path} changes state: use POST", (("Allow", "POST"),))
-    forbidden = source.control_denial_reason(request.peer)
-    if forbidden or request.peer is None:
-        source.control().log_denied(path, forbidden, request.peer)
-        return error_response(403, forbidden)
-    try:
-        return handler(source, JsonRequestBody(request.body), request.peer)
-    except BadRequestError as error:
-        return error_response(400, str(error))
+    def __init__(
+        self, commands: OperatorCommandHandler, elections: Collection[str], permissions: ApiPermissions
+    ) -> None:
+        self._commands = commands
+        self._elections = elections
+        self._permissions = permissions
 
+    def register(self, routes: FeatureRoutes) -> None:
+        """Register the routes."""
+        routes.post("/v1/elections/{election}/step-down", partial(self._authorize, self._step_down))
+        routes.post("/v1/pause", partial(self._authorize, self._pause))
+        routes.post("/v1/resume", partial(self._authorize, self._resume))
+        routes.post("/v1/nodes/{node}/forget", partial(self._authorize, self._forget))
+        routes.get("/v1/elections/{election}/work", self._work)
 
-def _find_handler(parts: list[str]) -> ControlHandler | None:
-    match parts:
-        case ["", "v1", "elections", election, "step-down"]:
-            return partial(step_down, election)
-        case ["", "v1", "pause"]:
-            return pause
-        case ["", "v1", "resume"]:
-            return resume
-        case ["", "v1", "nodes", node, "forget"]:
-            return partial(forget, node)
-        case _:
-            return None
+    def _authorize(self, handler: CommandHandler, request: HttpRequest, **parameters: str) -> HttpResponse:
+        """Check the permission and the body at once, so that a rejected request takes no waiting slot."""
+        denial = self._permissions.control_denial_reason(request.peer)
+        if denial or request.peer is None:
+            return self._permissions.deny(request, denial)
+        try:
+            return handler(JsonRequestBody(request.body), request.peer, **parameters)
+        except BadRequestError as error:
+            return error_response(400, str(error))
+
+    def _step_down(self, body: JsonRequestBody, peer: PeerCredentials, election: str) -> HttpResponse:
+        """Hand over the leadership, and respond once this node has stopped leading."""
+        request = StepDownRequest(
+            election,
+            to=body.name("to", "") if body.has("to") else None,
+            drains=body.flag("drain"),
+            is_forced=body.flag("force"),
+            timeout_ms=body.number("timeout_ms", MAX_DURATION_MS),
+            within_term=body.number("within_term", 0),
+            within_job=body.name("within_job", "") if body.has("within_job") else "",
+        )
+        if election not in self._elections:
+            return no_such_election(self._elections, election)
+
+        async def action() -> object:
+            result = asdict(await self._commands.step_down(request, peer))
+            if not result["warning"]:
+                del result["warning"]
+            return result
+
+        return _defer_action(action)
+
+    def _pause(self, body: JsonRequestBody, peer: PeerCredentials) -> HttpResponse:
+        """Handle an API request to pause this node, which prevents it from being the leader."""
+        reason = body.text("reason", MAX_REASON_LENGTH)
+        for_ms = body.number("for_ms", 0, MAX_PAUSE_MS) if body.has("for_ms") else None
+        if for_ms == 0:
+            raise BadRequestError(
+                "for_ms must be more than 0: leave it out for a pause that lasts until it is resumed"
+            )
+
+        async def action() -> object:
+            paused = await self._commands.pause(reason, for_ms, peer)
+            return {**asdict(paused.pause), "warning": paused.warning}
+
+        return _defer_action(action)
+
+    def _resume(self, _body: JsonRequestBody, peer: PeerCredentials) -> HttpResponse:
+        """Handle an API request to end this node's pause, so that it can become the leader again."""
+
+        async def action() -> object:
+            return {"resumed": await self._commands.resume(peer)}
+
+        return _defer_action(action)
+
+    def _forget(self, _body: JsonRequestBody, peer: PeerCredentials, node: str) -> HttpResponse:
+        """Remove a departed node from the cluster's list of known nodes."""
+        name = validate_name(node, "node")
+
+        async def action() -> object:
+            await self._commands.forget(name, peer)
+            return {"forgotten": True}
+
+        return _defer_action(action)
+
+    def _work(self, _request: HttpRequest, election: str) -> HttpResponse:
+        """Respond with the jobs that are running on this node and depend on its leadership of `election`."""
+        if election not in self._elections:
+            return no_such_election(self._elections, election)
+        running = self._commands.work(election)
+        due = {"due_line": running.due_line} if running.due_line else {}
+        return json_response(200, {"election": election, "running": str(running) if running else "", **due})
 
 
 def _defer_action(action: Callable[[], Awaitable[object]]) -> HttpResponse:
@@ -75,64 +136,11 @@ def _defer_action(action: Callable[[], Awaitable[object]]) -> HttpResponse:
     return deferred(execute)
 
 
-def step_down(
-    election: str, source: ApiBackendInterface, body: JsonRequestBody, peer: PeerCredentials
-) -> HttpResponse:
-    """Hand over the leadership, and respond once this node has stopped leading."""
-    request = StepDownRequest(
-        election,
-        to=body.name("to", "") if body.has("to") else None,
-        drains=body.flag("drain"),
-        is_forced=body.flag("force"),
-        timeout_ms=body.number("timeout_ms", MAX_DURATION_MS),
-        within_term=body.number("within_term", 0),
-        within_job=body.name("within_job", "") if body.has("within_job") else "",
-    )
-    if election not in source.elections():
-        return no_such_election(source.elections(), election)
-
-    async def action() -> object:
-        result = asdict(await source.control().step_down(request, peer))
-        if not result["warning"]:
-            del result["warning"]
-        return result
-
-    return _defer_action(action)
+def register_history_routes(routes: FeatureRoutes, history: Callable[[], LeadershipHistory]) -> None:
+    """Register the route of the leadership history. `history` is called for each request."""
+    routes.get("/v1/history", lambda _request: json_response(200, history_view(history())))
 
 
-def pause(source: ApiBackendInterface, body: JsonRequestBody, peer: PeerCredentials) -> HttpResponse:
-    """Handle an API request to pause this node, which prevents it from being the leader."""
-    reason = body.text("reason", MAX_REASON_LENGTH)
-    for_ms = body.number("for_ms", 0, MAX_PAUSE_MS) if body.has("for_ms") else None
-    if for_ms == 0:
-        raise BadRequestError(
-            "for_ms must be more than 0: leave it out for a pause that lasts until it is resumed"
-        )
-
-    async def action() -> object:
-        paused = await source.control().pause(reason, for_ms, peer)
-        return {**asdict(paused.pause), "warning": paused.warning}
-
-    return _defer_action(action)
-
-
-def resume(source: ApiBackendInterface, _body: JsonRequestBody, peer: PeerCredentials) -> HttpResponse:
-    """Handle an API request to end this node's pause, so that it can become the leader again."""
-
-    async def action() -> object:
-        return {"resumed": await source.control().resume(peer)}
-
-    return _defer_action(action)
-
-
-def forget(
-    node: str, source: ApiBackendInterface, _body: JsonRequestBody, peer: PeerCredentials
-) -> HttpResponse:
-    """Remove a departed node from the cluster's list of known nodes."""
-    name = validate_name(node, "node")
-
-    async def action() -> object:
-        await source.control().forget(name, peer)
-        return {"forgotten": True}
-
-    return _defer_action(action)
+def history_view(history: LeadershipHistory) -> LeadershipHistoryView:
+    """Return the past leaderships and the incidents that this node recorded."""
+    return LeadershipHistoryView(history.leaderships(clock.now_ns()), history.incidents())

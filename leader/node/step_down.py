@@ -18,9 +18,60 @@ from leader.election.rules.events import NS_PER_MS, Instant
 from leader.election.shutdown import ShutdownSignal, drain
 from leader.errors import Refused
 from leader.server.peers import PeerCredentials
-from leader.server.source import RunningJobsSummary, StepDownRequest
 
 ResultT = TypeVar("ResultT")
+
+
+@immutable
+class StepDownRequest:
+    """A request that this node give up its leadership of an election.
+
+    Attributes:
+        to: The node that should take over, or None for the best candidate.
+        drains: Whether to wait for this node's running jobs to finish first.
+        is_forced: Whether to proceed even if no node seems able to take over.
+        within_term: If a running job sent the request, its leadership term; otherwise 0.
+        within_job: That job's name, if it runs under `leader once`. The sender is never waited for.
+    """
+
+    election: str
+    to: str | None
+    drains: bool
+    is_forced: bool
+    timeout_ms: int
+    within_term: int = 0
+    within_job: str = ""
+
+
+@immutable
+class RunningJobsSummary:
+    """The jobs running on this node that must finish before it gracefully hands over an election.
+
+    `jobs` names the `leader once` jobs. `guarded` counts `leader run` commands and leader-only blocks of
+    code that use the Python library.
+    """
+
+    election: str
+    guarded: int
+    jobs: tuple[str, ...]
+    is_returning: bool = False
+    """Whether the agent has just restarted, so that earlier work may still reconnect."""
+    due_line: str = ""
+    """The location of an `is-leader` line that delays a step-down right now."""
+
+    def __bool__(self) -> bool:
+        """Return whether any job may still be running.
+
+        This is also true just after an agent restart, when running jobs may not have reconnected yet.
+        """
+        return bool(self.guarded or self.jobs or self.is_returning)
+
+    def __str__(self) -> str:
+        """List the running jobs for a message, for example "job backup and job report"."""
+        run = "a command or block" if self.guarded == 1 else f"{self.guarded} commands or blocks"
+        parts = [f"{run} under `leader run`"] if self.guarded else []
+        parts += ["what ran before the agent's restart"] if self.is_returning else []
+        return " and ".join([*parts, *(f"job {job}" for job in self.jobs)]) or "nothing"
 
 
 def running_work(election: str, driver: ElectionDriver, jobs: JobCoordinator) -> RunningJobsSummary:

@@ -1,1 +1,4 @@
-"""The HTTP server of the agent, on its Unix socket and its optional TCP port."""
+"""HTTP transport, limits and permissions of the agent's API. It knows no feature.
+
+Features register their routes with `router.py`. Read that file first, then `server.py`.
+"""

@@ -1,4 +1,4 @@
-"""One client's HTTP connection: h11 parses, this module enforces limits, and `routes` responds.
+"""One client's HTTP connection: h11 parses, this module enforces limits, and the router responds.
 
 Any input leads to a response or a disconnect, never to an exception in the event loop. Input is processed a
 few events at a time, taking turns with other clients.
@@ -8,16 +8,21 @@ import asyncio
 import contextlib
 import socket
 from collections.abc import Awaitable, Callable
-from functools import cached_property
 from typing import Protocol
 
 import h11
 
-from leader.server import probes
-from leader.server.http import HttpRequest, HttpResponse, encode_response, error_response, start_of_stream
+from leader.base.event_bus import EventListener
+from leader.server.http import (
+    HttpRequest,
+    HttpResponse,
+    Unsubscribe,
+    encode_response,
+    error_response,
+    start_of_stream,
+)
 from leader.server.limits import ClientId, FairRequestScheduler, HttpServerLimits
 from leader.server.peers import PeerCredentials, read_peer_credentials
-from leader.server.source import EventListener, Unsubscribe
 
 
 class HttpConnectionCallbacks(Protocol):
@@ -76,14 +81,8 @@ class HttpConnection(asyncio.BufferedProtocol):
         self._is_queued = False
         self._has_responded = False
         self._is_draining = False
-        self._may_bypass_h11 = True
-        """True until h11 has received data; only then may the probe parser be used."""
+        self._http = h11.Connection(h11.SERVER, max_incomplete_event_size=self._limits.header_bytes)
         self.streams = False
-
-    @cached_property
-    def _http(self) -> h11.Connection:
-        """The h11 HTTP parser, created lazily because simple leadership checks bypass it."""
-        return h11.Connection(h11.SERVER, max_incomplete_event_size=self._limits.header_bytes)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Limit the buffers, read the peer credentials and register with the listener."""
@@ -131,9 +130,6 @@ class HttpConnection(asyncio.BufferedProtocol):
         return limits.discard_bytes if self._discards else limits.header_bytes + limits.body_bytes
 
     def _receive(self, data: bytes) -> None:
-        if self._may_bypass_h11 and self._owner.turns.has_budget() and self._respond_to_probe(data):
-            return
-        self._may_bypass_h11 = False
         self._http.receive_data(data)
         if self._deferred is None and not self._is_queued:
             self._advance()
@@ -202,24 +198,6 @@ class HttpConnection(asyncio.BufferedProtocol):
         """Close the connection immediately."""
         self._is_paused = True
         self._transport.abort()
-
-    def _respond_to_probe(self, data: bytes) -> bool:
-        """Answer a simple request that asks whether this node leads, bypassing the full HTTP parser.
-
-        Return False if `data` is some other request or cannot be answered immediately.
-        """
-        probe = None if self._is_paused else probes.parse_probe(data)
-        if probe is None:
-            return False
-        response = self._owner.respond(HttpRequest(probe.method, probe.target, b"", self.peer))
-        if response.produce is not None:
-            return False
-        self._transport.write(probes.encode_probe_response(probe, response))
-        self._has_responded = True
-        self._owner.mark_idle(self)
-        if probe.closes or self._is_draining:
-            self.close()
-        return True
 
     def _advance(self) -> None:
         """Process a batch of the received HTTP input, leaving the rest for a later event loop iteration."""

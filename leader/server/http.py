@@ -10,12 +10,15 @@ from urllib.parse import unquote
 
 import h11
 
+from leader.base.event_bus import EventListener
 from leader.base.immutable import immutable
 from leader.server.peers import PeerCredentials
-from leader.server.source import EventListener, Unsubscribe
 
 READ_METHODS = ("GET", "HEAD", "OPTIONS")
 """Methods allowed on read-only routes; load balancers probe with HEAD or OPTIONS."""
+
+Unsubscribe = Callable[[], None]
+"""Cancels a subscription or registration."""
 
 
 @immutable
@@ -31,6 +34,16 @@ class HttpRequest:
     body: bytes = b""
     peer: PeerCredentials | None = None
     has_origin: bool = False
+
+    @property
+    def path(self) -> str:
+        """The decoded path, for messages and the log."""
+        return "/".join(split_path(self.target))
+
+    @property
+    def query(self) -> str:
+        """The query string, without the question mark."""
+        return self.target.partition("?")[2]
 
 
 @immutable

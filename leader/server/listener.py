@@ -6,13 +6,12 @@ little more than a descriptor.
 """
 
 import asyncio
-import contextlib
 import socket
 from collections.abc import Callable
 
-from leader.server import probes
+from leader.base.event_bus import EventListener
 from leader.server.connection import HttpConnection
-from leader.server.http import HttpRequest, HttpResponse
+from leader.server.http import HttpRequest, HttpResponse, Unsubscribe
 from leader.server.limits import (
     ClientId,
     ConnectionSlotsByClient,
@@ -21,7 +20,6 @@ from leader.server.limits import (
     identify_client,
 )
 from leader.server.peers import PeerCredentials
-from leader.server.source import EventListener, Unsubscribe
 from leader.server.streams import EventStreamSubscriptions
 
 
@@ -323,9 +321,9 @@ class HttpListener:
         connection.abort()
 
     def _receive(self, client: socket.socket, client_id: ClientId) -> None:
-        """Handle a new socket: answer a leadership check directly, start HTTP handling, or wait for data."""
+        """Handle a new socket: start HTTP handling if it has sent data, or else wait for data."""
         try:
-            payload = client.recv(probes.MAX_PROBE_BYTES, socket.MSG_PEEK | socket.MSG_DONTWAIT)
+            first_byte = client.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT)
         except BlockingIOError:
             pending = SocketAwaitingRequest(client, client_id, self)
             self._connections.add(pending)
@@ -333,33 +331,15 @@ class HttpListener:
         except OSError:
             client.close()  # the client has already disconnected
         else:
-            if not payload or self._respond_to_probe(client, payload):
-                client.close()
-            else:
+            if first_byte:
                 self._start_connection(client, client_id)
+            else:
+                client.close()  # the client has closed the connection without a request
 
     def promote(self, pending: SocketAwaitingRequest) -> None:
         """Start HTTP handling on an accepted socket that was waiting for the client's first data."""
         self._forget(pending)
         self._start_connection(pending.client, pending.client_id)
-
-    def _respond_to_probe(self, client: socket.socket, payload: bytes) -> bool:
-        """Answer a simple request that asks whether this node leads, by writing directly to the socket.
-
-        This takes half the time of an asyncio connection. Return False if `payload` is another request,
-        uses keep-alive or cannot be answered yet. The request then remains unread on the socket.
-        """
-        probe = probes.parse_probe(payload)
-        if probe is None or not probe.closes:
-            return False
-        response = self.respond(HttpRequest(probe.method, probe.target))
-        if response.produce is not None:
-            return False
-        encoded = probes.encode_probe_response(probe, response)
-        with contextlib.suppress(OSError):  # the client has already disconnected
-            client.recv(probes.MAX_PROBE_BYTES)  # closing with unread data would reset the connection
-            client.send(encoded)
-        return True
 
     def _start_connection(self, client: socket.socket, client_id: ClientId) -> None:
         task = self._loop.create_task(self._attach(client, client_id))

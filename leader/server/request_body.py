@@ -3,12 +3,9 @@
 import json
 from collections.abc import Mapping
 
-from leader.base import clock
 from leader.base.sanitize import NAME_RULE, is_printable, is_valid_name
-from leader.claims.gap import MAX_GAP_MS
 
 MAX_DURATION_MS = 2**53
-MAX_TIMESTAMP_NS = 2**63
 
 
 class BadRequestError(ValueError):
@@ -51,15 +48,6 @@ class JsonRequestBody:
         if value not in choices:
             raise BadRequestError(f"{name} must be one of {', '.join(choices)}")
         return str(value)
-
-    def called_at(self) -> int:
-        """Return the time at which the client's `leader once` command started, in nanoseconds since boot.
-
-        Fall back to the current time if the field is missing or implausible.
-        """
-        now = clock.now_ns()
-        reported = self.number("called_at_ns", now, MAX_TIMESTAMP_NS)
-        return reported if now - MAX_GAP_MS * clock.MILLISECOND_NS < reported <= now else now
 
     def text(self, name: str, max_length: int) -> str:
         """Return a field as one line of printable text, which defaults to empty."""

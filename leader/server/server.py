@@ -1,7 +1,6 @@
 """The agent's API server: HTTP/1.1 with event streams, on a Unix socket and optionally on TCP.
 
-This module connects `routes` and `listener` to an `ApiBackendInterface`, and restricts the routes available
-on TCP.
+This module connects the listeners to a router, and restricts the routes available on TCP.
 """
 
 import asyncio
@@ -10,11 +9,11 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Generic, TypeVar
 
-from leader.agent.routes import respond
-from leader.server.http import READ_METHODS, HttpRequest, HttpResponse, deferred, error_response, split_path
+from leader.server.http import READ_METHODS, HttpRequest, HttpResponse, deferred, error_response
 from leader.server.limits import TCP_LIMITS, HttpServerLimits
 from leader.server.listener import HttpListener, PrivilegeCheck
-from leader.server.source import ApiBackendInterface
+from leader.server.permissions import ApiPermissions
+from leader.server.router import Route, RouteCost, Router
 
 Result = TypeVar("Result")
 DEFAULT_LIMITS = HttpServerLimits()
@@ -48,8 +47,11 @@ class RequestCoalescer(Generic[Result]):
 class ApiServer:
     """Serve the agent's API on any number of listening sockets, which the caller must close."""
 
-    def __init__(self, source: ApiBackendInterface, limits: HttpServerLimits = DEFAULT_LIMITS) -> None:
-        self._source = source
+    def __init__(
+        self, router: Router, permissions: ApiPermissions, limits: HttpServerLimits = DEFAULT_LIMITS
+    ) -> None:
+        self._router = router
+        self._permissions = permissions
         self._limits = limits
         self._listeners: list[HttpListener] = []
         self._coalescer: RequestCoalescer[HttpResponse] = RequestCoalescer()
@@ -61,7 +63,10 @@ class ApiServer:
         Must be called on the running event loop.
         """
         self._serve(
-            listening, self._respond, self._limits, lambda peer: not self._source.control_denial_reason(peer)
+            listening,
+            self._respond,
+            self._limits,
+            lambda peer: not self._permissions.control_denial_reason(peer),
         )
 
     def serve_remotely(self, listening: socket.socket, limits: HttpServerLimits = TCP_LIMITS) -> None:
@@ -96,18 +101,18 @@ class ApiServer:
             listener.abort_all()
 
     def _respond(self, request: HttpRequest) -> HttpResponse:
-        response = respond(self._source, request)
+        response = self._router.respond(request)
         if response.is_shareable and response.produce is not None:
             return deferred(partial(self._coalescer.get, response.produce))
         return response
 
     def _respond_remotely(self, request: HttpRequest) -> HttpResponse:
         """Handle a TCP request, processing expensive ones one at a time."""
-        parts = split_path(request.target)
-        refused = check_remote_request(request, parts)
+        route, _ = self._router.find(request.target)
+        refused = check_remote_request(request, route)
         if refused is not None:
             return refused
-        if is_cheap(parts) or is_stream(request, parts):
+        if skips_queue(request, route):
             return self._respond(request)
         return deferred(partial(self._respond_serially, request))
 
@@ -127,7 +132,7 @@ class ApiServer:
 # `Host` is not checked; load balancers omit it or send arbitrary values.
 
 
-def check_remote_request(request: HttpRequest, parts: list[str]) -> HttpResponse | None:
+def check_remote_request(request: HttpRequest, route: Route | None) -> HttpResponse | None:
     """Return an error response if the request is not allowed over TCP, or else None."""
     if request.method not in READ_METHODS:
         return error_response(
@@ -135,24 +140,16 @@ def check_remote_request(request: HttpRequest, parts: list[str]) -> HttpResponse
             "Unix socket only: changes are not accepted over TCP, which has no authentication",
             (("Allow", ", ".join(READ_METHODS)),),
         )
-    match parts:
-        case ["", "v1", "elections", _, "guard"]:
-            return error_response(
-                403, "Unix socket only: a hand-over waits for guards, so they are on this machine"
-            )
-        case _:
-            return None
+    if route is not None and route.tcp_denial_reason:
+        return error_response(403, f"Unix socket only: {route.tcp_denial_reason}")
+    return None
 
 
-JOB_PATH_PREFIXES = (["", "v1", "jobs"], ["", "v1", "job-status"])
-"""A job name follows these, and it may equal the name of a probe."""
-
-
-def is_cheap(parts: list[str]) -> bool:
-    """Return whether the path is a health probe, which is cheap enough to need no rate limit."""
-    return parts[-1] in ("leader", "livez", "readyz") and parts[:-1] not in JOB_PATH_PREFIXES
-
-
-def is_stream(request: HttpRequest, parts: list[str]) -> bool:
-    """Return whether the request opens the event stream."""
-    return request.method != "HEAD" and parts == ["", "v1", "events"]
+def skips_queue(request: HttpRequest, route: Route | None) -> bool:
+    """Return whether a TCP request is answered at once: a health probe, or the start of a stream."""
+    if route is None:
+        return False
+    if route.cost is RouteCost.STREAM:
+        # A HEAD request builds the first event but takes no stream slot, so only the queue limits it.
+        return request.method != "HEAD"
+    return route.cost is RouteCost.CHEAP

@@ -3,10 +3,10 @@
 from collections.abc import Callable
 from functools import partial
 
+from leader.base.event_bus import AgentEvent, EventListener
 from leader.server.connection import HttpConnection
-from leader.server.http import json_line
+from leader.server.http import Unsubscribe, json_line
 from leader.server.limits import HttpServerLimits
-from leader.server.source import ChangeEvent, EventListener, Unsubscribe
 
 TOO_SLOW = json_line(
     {"event": "dropped", "reason": "this reader is too slow; connect again for a new snapshot"}
@@ -41,7 +41,7 @@ class EventStreamSubscriptions:
         for connection in tuple(self._subscriptions):
             self._end(connection, STOPPED)
 
-    def _send_event(self, connection: HttpConnection, change: ChangeEvent) -> None:
+    def _send_event(self, connection: HttpConnection, change: AgentEvent) -> None:
         """Send one event, or drop the reader if its buffer would exceed the limit."""
         data = json_line(change)
         if connection.is_closing:

@@ -34,10 +34,9 @@ from leader.node.membership import NodeRegistry
 from leader.node.registry_entry import NodeRegistryEntry, encode
 from leader.server.binding import bind_socket
 from leader.server.http import json_line
-from leader.server.server import ApiServer
 from leader.tui.page import write_page
 from tests.benchmarks.goals import check_max, exit_code
-from tests.unit.api.fakes import FakeSource
+from tests.unit.api.fakes import FakeSource, fake_server
 from tests.unit.tui.examples import large
 
 SIZES = ((50, 200, 400),)
@@ -152,7 +151,7 @@ class FixedViewSource(FakeSource):
 
 async def serve(path: Path, view: ClusterStatusView) -> None:
     """Serve the view until killed; print a line when ready."""
-    server = ApiServer(FixedViewSource(wait_until_known=view))
+    server = fake_server(FixedViewSource(wait_until_known=view))
     server.serve(bind_socket(path))
     print("serving", flush=True)
     await asyncio.Event().wait()

@@ -12,13 +12,12 @@ from typing import Any
 
 import h11
 
-from leader.agent.routes import respond
+from leader.base.event_bus import EventListener
 from leader.server.connection import HttpConnection
-from leader.server.http import HttpRequest, HttpResponse
+from leader.server.http import HttpRequest, HttpResponse, Unsubscribe
 from leader.server.limits import FairRequestScheduler, HttpServerLimits
 from leader.server.peers import PeerCredentials
-from leader.server.source import EventListener, Unsubscribe
-from tests.unit.api.fakes import FakeSource
+from leader.server.router import Router
 
 MAX_BUFFERED_BYTES = 200_000
 """Max bytes that one connection may buffer, for any input."""
@@ -176,8 +175,7 @@ class NoSocket:
 class Host:
     """A fake owner of connections that responds like the agent's HTTP server."""
 
-    source: FakeSource
-    respond_to: Callable[[FakeSource, HttpRequest], HttpResponse] = respond
+    router: Router
     limits: HttpServerLimits = field(default_factory=HttpServerLimits)
     turns: FairRequestScheduler = field(default_factory=lambda: FairRequestScheduler(1000))
     buffer: bytearray = field(default_factory=lambda: bytearray(16_384))
@@ -194,7 +192,7 @@ class Host:
             self.leaves.pop()()
 
     def respond(self, request: HttpRequest) -> HttpResponse:
-        return self.respond_to(self.source, request)
+        return self.router.respond(request)
 
     def may_defer(self, connection: HttpConnection) -> bool:  # noqa: ARG002 - required by the interface
         return True
@@ -227,9 +225,7 @@ async def run_session(host: Host, pieces: list[bytes], peer: PeerCredentials | N
                 if not (transport.paused or connection._deferred):
                     break
                 await asyncio.sleep(0)
-    kept = len(connection._body)
-    if "_http" in connection.__dict__:
-        kept += len(connection._http.trailing_data[0])
+    kept = len(connection._body) + len(connection._http.trailing_data[0])
     assert kept <= MAX_BUFFERED_BYTES, f"{kept} bytes are kept"
     transport.closed = True
     connection.connection_lost(None)

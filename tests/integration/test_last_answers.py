@@ -12,9 +12,9 @@ from leader.config.load import from_document
 from leader.demo.local_servers import LocalRedisServers
 from leader.election.rules.events import StepDownRequested
 from leader.election.shutdown import ShutdownPlan
+from leader.node.step_down import StepDownRequest
 from leader.redis_client.factory import make_instances
 from leader.server.peers import PeerCredentials
-from leader.server.source import StepDownRequest
 from tests.support.polling import eventually
 
 pytestmark = pytest.mark.xdist_group("last-answers")

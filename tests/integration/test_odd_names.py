@@ -9,19 +9,17 @@ from urllib.parse import quote
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from leader.agent.metrics import render
-from leader.agent.routes import respond
+from leader.agent.counters import AgentMetricCounters
 from leader.base.sanitize import is_valid_name
 from leader.base.snapshot import LeadershipStatus
 from leader.config.load import from_document
 from leader.errors import ConfigurationError
 from leader.server.http import HttpRequest, headers_of
 from leader.server.peers import PeerCredentials
-from leader.server.probes import LeadershipProbeRequest, encode_probe_response
-from leader.server.source import AgentMetricCounters
 from tests.support.agents import Node, Settings
 from tests.support.lone import standalone_node
-from tests.unit.api.fakes import FakeSource
+from tests.unit.api.fakes import FakeSource, respond, serving
+from tests.unit.api.talking import get
 
 ODD = [
     "\x1b[2J\x1b]0;owned\x07",
@@ -111,16 +109,15 @@ async def test_a_path_or_a_body_that_says_one_is_refused(
 
 
 @pytest.mark.parametrize("odd", ODD)
-def test_no_header_is_added_by_what_another_node_is_called(odd: str) -> None:
+async def test_no_header_is_added_by_what_another_node_is_called(tmp_path: Path, odd: str) -> None:
     """Should one ever come so far."""
 
     class Odd(FakeSource):
         def leadership(self, election: str) -> LeadershipStatus:
             return LeadershipStatus(election, odd, leader=False, term=4, holder=odd, remaining_ms=0)
 
-    answer = encode_probe_response(
-        LeadershipProbeRequest("GET", "/leader", closes=True), respond(Odd(), HttpRequest("GET", "/leader"))
-    )
+    async with serving(tmp_path / "s", Odd()):
+        answer = await get(tmp_path / "s", "/leader")
     head, _, body = answer.partition(b"\r\n\r\n")
     assert len(re.findall(rb"\r\nLeader-Term: ", head)) == 1
     assert head.isascii()
@@ -131,7 +128,8 @@ def test_no_header_is_added_by_what_another_node_is_called(odd: str) -> None:
 def test_no_label_is_added_by_what_a_job_is_called(odd: str) -> None:
     """Prometheus reads the name as it is, and no sample beside it."""
     source = FakeSource(counted=AgentMetricCounters(runs={(odd, "done"): 3}))
-    families = text_string_to_metric_families(render(source).body.decode())
+    response = respond(source, HttpRequest("GET", "/metrics"))
+    families = text_string_to_metric_families(response.body.decode())
     (runs,) = [family for family in families if family.name == "leader_job_runs"]
     assert [sample.labels["leader_job"] for sample in runs.samples] == [odd]
 

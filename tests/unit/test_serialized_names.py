@@ -32,10 +32,11 @@ from leader.election.rules.events import LeadershipEndCause, LeaseClaimBlockReas
 from leader.election.rules.resume import LeaseResumeScope
 from leader.inventory.model import CronGuardCommand
 from leader.node.history import LeadershipHistoryEntry, StallHistoryEntry
+from leader.node.operator_commands import HandoverResult, NodePauseResult
 from leader.node.pause import NodePause
 from leader.node.registry_entry import NodeRegistryEntry, PublishedLeadershipEndCause
+from leader.node.step_down import RunningJobsSummary
 from leader.redis_client.error_replies import RedisProblemKind
-from leader.server.source import AgentIdentity, HandoverResult, NodePauseResult, RunningJobsSummary
 
 FIELDS = {
     LeadershipStatus: "election node leader term holder remaining_ms unknown",

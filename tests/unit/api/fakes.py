@@ -1,22 +1,23 @@
-"""A fake data source for the API server, and helpers that serve it in this process or another.
+"""The state of a fake agent, and helpers that serve it through the real routes, in this process or another.
 
 `python -m tests.unit.api.fakes SOCKET [SETTINGS]`, with SETTINGS as JSON, serves until it is terminated.
 """
 
 import asyncio
 import json
+import os
 import signal
 import subprocess
 import sys
 import threading
-from collections.abc import AsyncIterator, Callable, Collection, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from leader.alerts.problem_rules import report_from_status
-from leader.alerts.problems import ProblemReport
+from leader.agent.counters import AgentMetricCounters
 from leader.api.transport import LeadershipResponse
+from leader.base.event_bus import AgentEvent, EventListener
 from leader.base.snapshot import (
     ClusterStatusView,
     ElectionRole,
@@ -24,77 +25,17 @@ from leader.base.snapshot import (
     JobView,
     LeadershipHistoryView,
     LeadershipStatus,
-    NodePauseView,
 )
-from leader.claims.run_cache import RunCache
 from leader.claims.runs import RunRecord
-from leader.claims.tick_claim import JobClaimDecision, JobClaimRequest, ScheduledRunClaimer
-from leader.cron_failover.uncertain_runs import PossiblyMissedRunsReport
-from leader.election.rules.quorum import JointQuorum
-from leader.errors import Refused
-from leader.inventory.model import NodeCronSnapshot
-from leader.job_history.status import JobStatusReport
+from leader.claims.tick_claim import JobClaimDecision, JobClaimRequest
 from leader.server.binding import bind_socket
+from leader.server.http import HttpRequest, HttpResponse
 from leader.server.limits import HttpServerLimits
-from leader.server.peers import PeerCredentials
 from leader.server.server import ApiServer
-from leader.server.source import (
-    AgentIdentity,
-    AgentMetricCounters,
-    ChangeEvent,
-    EventListener,
-    HandoverResult,
-    NodePauseResult,
-    RunningJobsSummary,
-    StepDownRequest,
-)
+from tests.support.polling import WAIT_TIMEOUT_S
+from tests.unit.api.fake_components import FakeControl, FakePermissions, fake_router
 
 PROJECT = Path(__file__).resolve().parents[3]
-
-
-@dataclass
-class FakeControl:
-    """Records control requests, or rejects them if `refusal` holds a message."""
-
-    refusal: str = ""
-    draining: bool = False
-    running: RunningJobsSummary = field(default_factory=lambda: RunningJobsSummary("default", 0, ()))
-    orders: list[object] = field(default_factory=list)
-    denied: list[str] = field(default_factory=list)
-    is_paused: bool = False
-
-    def _note(self, order: object) -> None:
-        if self.refusal:
-            raise Refused(self.refusal)
-        self.orders.append(order)
-
-    async def step_down(self, request: StepDownRequest, peer: PeerCredentials) -> HandoverResult:  # noqa: ARG002 - as in `Control`
-        self._note(request)
-        return HandoverResult(request.election, "web-1", 4610, request.to or "web-2")
-
-    async def pause(self, reason: str, for_ms: int | None, peer: PeerCredentials) -> NodePauseResult:
-        self._note((reason, for_ms))
-        self.is_paused = True
-        return NodePauseResult(
-            NodePauseView(reason, f"uid {peer.uid}, pid {peer.pid}", "2026-01-31T12:00:00Z", for_ms), ""
-        )
-
-    async def resume(self, peer: PeerCredentials) -> bool:  # noqa: ARG002 - as in `Control`
-        self._note("resume")
-        was_paused, self.is_paused = self.is_paused, False
-        return was_paused
-
-    async def forget(self, node: str, peer: PeerCredentials) -> None:  # noqa: ARG002 - as in `Control`
-        self._note(node)
-
-    def log_denied(self, action: str, reason: str, peer: PeerCredentials | None) -> None:  # noqa: ARG002 - as in `Control`
-        self.denied.append(action)
-
-    def work(self, election: str) -> RunningJobsSummary:  # noqa: ARG002 - as in `Control`
-        return self.running
-
-    def is_draining(self, election: str) -> bool:  # noqa: ARG002 - as in `Control`
-        return self.draining
 
 
 def already_set_event() -> asyncio.Event:
@@ -106,7 +47,7 @@ def already_set_event() -> asyncio.Event:
 
 @dataclass
 class FakeSource:
-    """A data source with configurable responses."""
+    """The settings and recorded calls of a fake agent. Subclasses override methods to vary the responses."""
 
     leads: bool = True
     remaining_ms: int = 8000
@@ -123,6 +64,7 @@ class FakeSource:
     wishes: list[JobClaimRequest] = field(default_factory=list)
     connected: list[RunRecord] = field(default_factory=list)
     ended: list[RunRecord] = field(default_factory=list)
+    outputs: list[tuple[bytes, bool]] = field(default_factory=list)
     job_views: tuple[JobView, ...] = ()
     writes: bool = True
     past: LeadershipHistoryView = field(default_factory=lambda: LeadershipHistoryView((), ()))
@@ -131,47 +73,8 @@ class FakeSource:
     decides: asyncio.Event = field(default_factory=asyncio.Event)
     resumed: asyncio.Event = field(default_factory=already_set_event)
 
-    def about(self) -> AgentIdentity:
-        return AgentIdentity("prod", self.node, self.lease_ms)
-
-    def control_denial_reason(self, peer: PeerCredentials | None) -> str:  # noqa: ARG002 - as in `Source`
-        return self.forbidden
-
-    def claim_denial_reason(self, peer: PeerCredentials | None) -> str:
-        return self.control_denial_reason(peer)
-
-    async def claim(self, request: JobClaimRequest) -> ScheduledRunClaimer | None:
-        self.wishes.append(request)
-        await self.decides.wait()
-        tick = ScheduledRunClaimer(request, JointQuorum((("1", "2", "3"),)), 10_000, 0, RunCache())
-        tick.decision, tick.term = self.decision, 4610
-        return tick if self.decision else None
-
-    def unclaimed_reason(self, election: str) -> str:
-        return f"nobody leads {election}"
-
-    def run_connected(self, run: RunRecord) -> Callable[[], None]:
-        self.connected.append(run)
-        return lambda: self.connected.remove(run)
-
-    def run_ended(self, run: RunRecord) -> asyncio.Event:
-        self.ended.append(run)
-        written = asyncio.Event()
-        if self.writes:
-            written.set()
-        return written
-
     async def jobs(self, only: str = "") -> tuple[JobView, ...]:
         return tuple(job for job in self.job_views if only in ("", job.job))
-
-    def elections(self) -> Collection[str]:
-        return self.names
-
-    def is_known(self, election: str) -> bool:  # noqa: ARG002 - as in `Source`
-        return self.resumed.is_set()
-
-    async def wait_until_known(self, election: str) -> None:  # noqa: ARG002 - as in `Source`
-        await self.resumed.wait()
 
     def leadership(self, election: str) -> LeadershipStatus:
         left = self.remaining_ms if self.leads else 0
@@ -189,40 +92,6 @@ class FakeSource:
             "prod", self.node, "0.1.0", self.lease_ms, 1, 2, 1, "well", None, "", elections, (), ()
         )
 
-    def inventories(self) -> dict[str, NodeCronSnapshot]:
-        return {self.about().node: NodeCronSnapshot(self.about().node)}
-
-    def problems(self) -> ProblemReport:
-        view = self.view()
-        return report_from_status(view, view.jobs, self.past.incidents, 1_800_000_000_000)
-
-    async def refresh_jobs(self) -> None:
-        """Do nothing, since there is no Redis server to read."""
-
-    def job_operations(self) -> "FakeSource":
-        return self
-
-    async def wait_synced(self) -> None:
-        """Return immediately, since there are no shared records."""
-
-    def report(self, _only: str = "") -> JobStatusReport:
-        return JobStatusReport(self.node, 1_800_000_000_000)
-
-    def uncertain_runs(self) -> tuple[PossiblyMissedRunsReport, ...]:
-        return ()
-
-    def history(self) -> LeadershipHistoryView:
-        return self.past
-
-    def keeps_output(self) -> bool:
-        return False
-
-    def control(self) -> FakeControl:
-        return self.operator
-
-    def counters(self) -> AgentMetricCounters:
-        return self.counted
-
     def unready_reasons(self) -> list[str]:
         return self.reasons
 
@@ -233,20 +102,25 @@ class FakeSource:
         self.listeners.append(listener)
         return lambda: self.listeners.remove(listener)
 
-    def guard(self, election: str, listener: EventListener) -> Callable[[], None]:
-        guards = self.guards.setdefault(election, [])
-        guards.append(listener)
-        return lambda: guards.remove(listener)
-
-    def notify_guards(self, change: ChangeEvent, election: str = "default") -> None:
+    def notify_guards(self, change: AgentEvent, election: str = "default") -> None:
         """Notify all guards of an election."""
         for listener in tuple(self.guards.get(election, ())):
             listener(change)
 
-    def publish(self, change: ChangeEvent) -> None:
+    def publish(self, change: AgentEvent) -> None:
         """Notify all listeners."""
         for listener in tuple(self.listeners):
             listener(change)
+
+
+def respond(source: FakeSource, request: HttpRequest) -> HttpResponse:
+    """Route a request to the fake agent, without a socket."""
+    return fake_router(source).respond(request)
+
+
+def fake_server(source: FakeSource, limits: HttpServerLimits | None = None) -> ApiServer:
+    """Return a real server for the fake agent."""
+    return ApiServer(fake_router(source), FakePermissions(source), limits or HttpServerLimits())
 
 
 def not_leader_response(election: str) -> LeadershipResponse:
@@ -275,7 +149,7 @@ async def serving(
     """Run a server on this event loop, and yield its data source."""
     source = source or FakeSource()
     listening = bind_socket(path)
-    server = ApiServer(source, limits or HttpServerLimits())
+    server = fake_server(source, limits)
     server.serve(listening)
     try:
         yield source
@@ -298,7 +172,7 @@ def thread(path: Path, source: FakeSource | None = None) -> Iterator["ServerThre
     server = threading.Thread(target=loop.run_until_complete, args=(serve(),))
     server.start()
     try:
-        assert begun.wait(10)
+        assert begun.wait(WAIT_TIMEOUT_S)
         yield ServerThread(source, loop)
     finally:
         loop.call_soon_threadsafe(ended.set)
@@ -313,7 +187,7 @@ class ServerThread:
     source: FakeSource
     loop: asyncio.AbstractEventLoop
 
-    def notify_guards(self, change: ChangeEvent) -> None:
+    def notify_guards(self, change: AgentEvent) -> None:
         """Notify all guards of the default election."""
         self.loop.call_soon_threadsafe(self.source.notify_guards, change)
 
@@ -338,6 +212,13 @@ def process(path: Path, **settings: object) -> "Iterator[subprocess.Popen[str]]"
             yield server
         finally:
             server.kill()
+
+
+def stop_process(server: "subprocess.Popen[str]") -> None:
+    """Send SIGSTOP to a server process, and wait until it has taken effect."""
+    server.send_signal(signal.SIGSTOP)
+    _, status = os.waitpid(server.pid, os.WUNTRACED)
+    assert os.WIFSTOPPED(status)
 
 
 async def serve_until_ended(path: Path, settings: dict[str, object]) -> None:

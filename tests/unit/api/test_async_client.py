@@ -9,25 +9,34 @@ from pathlib import Path
 import pytest
 
 import leader
-from leader import fastpath
-from leader.api import async_watch
 from leader.api.async_client import AsyncClient
 from leader.api.transport import LeadershipResponse
 from leader.base.clock import now_ns
 from leader.base.snapshot import LeadershipStatus
 from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection, UsageError
-from tests.support.polling import NS_PER_S, eventually, throughout
-from tests.unit.api.fakes import FakeSource, InitiallyExpiredSource, not_leader_response, process, serving
+from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, eventually, throughout
+from tests.unit.api.fakes import (
+    FakeSource,
+    InitiallyExpiredSource,
+    not_leader_response,
+    process,
+    serving,
+    stop_process,
+)
+from tests.unit.api.lease_clock import (
+    GRACE_S,
+    LEASE_S,
+    QUERY_INTERVAL_S,
+    RECONNECT_INTERVAL_S,
+    REMAINING_S,
+    LeaseClock,
+    extend_query_timeouts,
+    long_lease_source,
+)
 from tests.unit.api.talking import REQUEST_TIMEOUT_S
 from tests.unit.api.test_client import canned_response
 
-LEASE_MS = 1000
 MUST_END = {"event": "ends", "election": "default", "term": 4610}
-
-
-def short_lease_source(**settings: object) -> FakeSource:
-    """Return a fake agent with a short lease, most of which is always left."""
-    return FakeSource(lease_ms=LEASE_MS, remaining_ms=900, **settings)
 
 
 def guard_count(served: FakeSource) -> int:
@@ -35,56 +44,61 @@ def guard_count(served: FakeSource) -> int:
     return len(served.guards.get("default", ()))
 
 
-async def test_async_client_returns_the_same_results_as_sync_client(path: Path) -> None:
+async def test_async_client_returns_the_same_results_as_sync_client(path: Path, clock: LeaseClock) -> None:
     """This covers the remaining lease, the current holder, and unknown elections."""
-    async with serving(path) as served:
+    async with serving(path, long_lease_source()) as served:
         client = leader.AsyncClient(path)
         leadership = await client.leadership("reports")
         assert (leadership.leader, leadership.term, leadership.node) == (True, 4610, "web-1")
-        assert 7000 < leadership.remaining_ms <= 8000
+        assert REMAINING_S - WAIT_TIMEOUT_S < leadership.remaining_ms / 1000 <= REMAINING_S
         assert await client.is_leader()
         assert (await client.wait() or leadership).term == 4610
         assert await client.wait(any_node=True, timeout=0)
         served.leads = False
         assert await client.leadership() == LeadershipStatus("default", "web-1", False, 4610, "web-2", 0)
-        assert await client.wait(timeout=0.2) is None
+        clock.advance_after_each_response(client, 60)
+        assert await client.wait(timeout=100) is None
         for name in ("nope", "a/b c", "ü"):
             with pytest.raises(UnknownElection, match="there is: default, reports"):
                 await client.leadership(name)
 
 
 async def test_async_check_verifies_term_and_remaining_lease(
-    path: Path, monkeypatch: pytest.MonkeyPatch
+    path: Path, clock: LeaseClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The term defaults to LEADER_TERM, as in `Client.check`."""
     monkeypatch.setenv("LEADER_TERM", "4610")
-    client = AsyncClient(path, timeout=0.2)
+    client = AsyncClient(path, timeout=100)
     with pytest.raises(AgentUnreachable):
         await client.check()
-    async with serving(path) as served:
+    async with serving(path, long_lease_source()) as served:
         assert (await client.check(for_s=5)).term == 4610
         with pytest.raises(LeadershipLost, match="only for"):
-            await client.check(for_s=9)
+            await client.check(for_s=LEASE_S)
         with pytest.raises(LeadershipLost, match="but with 4610"):
             await client.check(term=4609)
         served.leads, served.node = False, "web-2"
+        clock.advance_after_each_response(client, 60)
         with pytest.raises(LeadershipLost, match="no longer"):
             await client.check()
 
 
 async def test_async_query_to_stopped_agent_times_out(path: Path) -> None:
-    """Other tasks keep running meanwhile."""
+    """SIGSTOP leaves the socket open and silent."""
     with process(path) as agent:
-        agent.send_signal(signal.SIGSTOP)
-        asked = asyncio.create_task(AsyncClient(path, timeout=0.3).is_leader())
-        turns = 0
-        while not asked.done():
-            turns += 1
-            await asyncio.sleep(0.01)
+        stop_process(agent)
         with pytest.raises(AgentUnreachable, match="in time"):
-            await asked
-        assert turns > 5
+            await AsyncClient(path, timeout=0.2).is_leader()
+
+
+async def test_async_query_to_stopped_agent_does_not_block_event_loop(path: Path) -> None:
+    """A blocking query would time out before this task could continue the agent."""
+    with process(path) as agent:
+        stop_process(agent)
+        query = asyncio.create_task(AsyncClient(path).status())
+        await throughout(lambda: not query.done(), 0.1)
         agent.send_signal(signal.SIGCONT)
+        assert (await query)["cluster"] == "prod"
 
 
 async def test_async_query_retries_full_backlog_until_timeout(path: Path) -> None:
@@ -131,15 +145,16 @@ async def test_async_client_retries_after_one_expired_response(path: Path) -> No
         assert await AsyncClient(path, REQUEST_TIMEOUT_S).is_leader()
 
 
-async def test_async_leader_block_exposes_term_and_advancing_deadline(path: Path) -> None:
+async def test_async_leader_block_exposes_term_and_advancing_deadline(path: Path, clock: LeaseClock) -> None:
     """The guard is registered while the block runs, and no task is left afterwards."""
-    async with serving(path, short_lease_source()) as served:
+    async with serving(path, long_lease_source()) as served:
         tasks = asyncio.all_tasks()
         async with AsyncClient(path).run_while_leader() as lead:
             assert (lead.election, lead.node, lead.term) == ("default", "web-1", 4610)
             assert guard_count(served) == 1
             deadline = lead.deadline
-            assert abs(deadline - lead.remaining() - now_ns() / NS_PER_S) < 0.5
+            assert 0 <= deadline - clock.now_ns() / NS_PER_S <= REMAINING_S
+            clock.advance(QUERY_INTERVAL_S)
             await eventually(lambda: lead.deadline > deadline)
             assert not lead.lost.is_set()
         await eventually(lambda: guard_count(served) == 0 and asyncio.all_tasks() <= tasks)
@@ -147,7 +162,7 @@ async def test_async_leader_block_exposes_term_and_advancing_deadline(path: Path
 
 async def test_handover_cancels_async_block_and_waits_for_its_exit(path: Path) -> None:
     """The cancellation becomes LeadershipLost when the block exits, and is then cleared."""
-    async with serving(path, short_lease_source()) as served:
+    async with serving(path, long_lease_source()) as served:
         with pytest.raises(LeadershipLost, match="this node hands") as caught:
             async with AsyncClient(path).run_while_leader() as lead:
                 served.notify_guards(MUST_END)
@@ -164,7 +179,7 @@ async def test_handover_cancels_async_block_and_waits_for_its_exit(path: Path) -
 
 async def test_leadership_loss_cancels_task_group_inside_block(path: Path) -> None:
     """All tasks end, and a single exception is raised."""
-    async with serving(path, short_lease_source()) as served:
+    async with serving(path, long_lease_source()) as served:
         cancelled: list[int] = []
 
         async def work(number: int) -> None:
@@ -184,7 +199,7 @@ async def test_leadership_loss_cancels_task_group_inside_block(path: Path) -> No
 
 async def test_external_cancellation_propagates_through_leader_block(path: Path) -> None:
     """This holds even during a leadership loss, and an enclosing timeout still raises TimeoutError."""
-    async with serving(path, short_lease_source()) as served:
+    async with serving(path, long_lease_source()) as served:
         for with_loss in (False, True):
             begun = asyncio.Event()
             task = asyncio.create_task(work_until_cancelled(path, begun))
@@ -197,23 +212,25 @@ async def test_external_cancellation_propagates_through_leader_block(path: Path)
                 await task
             await eventually(lambda: guard_count(served) == 0)
         with pytest.raises(TimeoutError):
-            async with asyncio.timeout(0.1):
-                await work_until_cancelled(path, asyncio.Event())
+            async with asyncio.timeout(None) as timeout, AsyncClient(path).run_while_leader():
+                timeout.reschedule(0)  # expires inside the block, however long entering it took
+                await asyncio.Event().wait()
 
 
 async def work_until_cancelled(path: Path, begun: asyncio.Event) -> None:
-    """Work as leader until cancelled, then take a moment to clean up."""
-    async with AsyncClient(path).run_while_leader():
+    """Work as leader until cancelled. After a leadership loss, clean up until cancelled again."""
+    async with AsyncClient(path).run_while_leader() as lead:
         begun.set()
         try:
             await asyncio.Event().wait()
         finally:
-            await asyncio.sleep(0.05)
+            if lead.lost.is_set():
+                await asyncio.Event().wait()
 
 
 async def test_block_that_suppresses_cancellation_still_raises_leadership_lost(path: Path) -> None:
     """The block exited normally, but its work may be incomplete."""
-    async with serving(path, short_lease_source()) as served:
+    async with serving(path, long_lease_source()) as served:
         with pytest.raises(LeadershipLost):
             async with AsyncClient(path).run_while_leader():
                 served.notify_guards(MUST_END)
@@ -224,7 +241,7 @@ async def test_block_that_suppresses_cancellation_still_raises_leadership_lost(p
 
 async def test_exception_in_async_leader_block_propagates_unchanged(path: Path) -> None:
     """This holds whether or not leadership was lost."""
-    async with serving(path, short_lease_source()) as served:
+    async with serving(path, long_lease_source()) as served:
         with pytest.raises(ZeroDivisionError):
             async with AsyncClient(path).run_while_leader():
                 raise ZeroDivisionError
@@ -237,32 +254,37 @@ async def test_exception_in_async_leader_block_propagates_unchanged(path: Path) 
                     raise ZeroDivisionError from None
 
 
-async def test_async_block_is_cancelled_before_deadline_when_agent_exits(path: Path) -> None:
+async def test_async_block_is_cancelled_before_deadline_when_agent_exits(
+    path: Path, clock: LeaseClock
+) -> None:
     """The connection closes, and no agent is left to confirm the lease."""
-    agent = serving(path, short_lease_source())
+    agent = serving(path, long_lease_source())
     await agent.__aenter__()
     left_s = 0.0
     with pytest.raises(LeadershipLost, match="no longer certain"):
-        async with AsyncClient(path).run_while_leader(grace=0.2) as lead:
+        async with AsyncClient(path).run_while_leader(grace=GRACE_S) as lead:
             await agent.__aexit__(None, None, None)
+            clock.advance(REMAINING_S - GRACE_S)
             try:
                 await asyncio.Event().wait()
             finally:
                 left_s = lead.remaining()
-    assert 0 < left_s <= 0.2
+    assert 0 < left_s <= GRACE_S
 
 
-async def test_async_block_survives_quick_agent_restart(path: Path) -> None:
+async def test_async_block_survives_quick_agent_restart(path: Path, clock: LeaseClock) -> None:
     """The guard reconnects, so a handover still waits for the block."""
-    agent = serving(path, short_lease_source())
+    agent = serving(path, long_lease_source())
     await agent.__aenter__()
-    async with AsyncClient(path).run_while_leader(grace=0.1) as lead:
+    async with AsyncClient(path).run_while_leader() as lead:
         await agent.__aexit__(None, None, None)
-        async with serving(path, short_lease_source()) as served:
+        async with serving(path, long_lease_source()) as served:
+            clock.advance(RECONNECT_INTERVAL_S)
             await eventually(lambda: guard_count(served) == 1)
-            await throughout(lambda: not lead.lost.is_set(), 1.5 * LEASE_MS / 1000)
-        async with serving(path, short_lease_source()):
-            await eventually(lambda: lead.remaining() > 0.8)
+            for _ in range(LEASE_S // GRACE_S):
+                clock.advance(GRACE_S)
+                await eventually(lambda: lead.remaining() > REMAINING_S - QUERY_INTERVAL_S)
+        assert not lead.lost.is_set()
 
 
 class AgentRestartingClient(AsyncClient):
@@ -278,92 +300,98 @@ class AgentRestartingClient(AsyncClient):
         if not self.agent_is_down:
             return await super()._query_leadership(election, deadline_ns)
         self.agent_is_down = False
-        await self._stack.enter_async_context(serving(self.path, short_lease_source()))
+        await self._stack.enter_async_context(serving(self.path, long_lease_source()))
         return not_leader_response(election)
 
 
 async def test_async_block_ignores_not_leader_from_just_restarted_agent(path: Path) -> None:
     """The agent has not resumed its lease yet, and the guard has had no chance to reconnect."""
-    agent = serving(path, short_lease_source())
+    agent = serving(path, long_lease_source())
     await agent.__aenter__()
     async with contextlib.AsyncExitStack() as stack:
         client = AgentRestartingClient(path, stack)
-        async with client.run_while_leader(grace=0.1) as lead:
-            client.agent_is_down = True
-            await agent.__aexit__(None, None, None)
-            await eventually(lambda: not client.agent_is_down)
-            await throughout(lambda: not lead.lost.is_set(), LEASE_MS / 1000)
-
-
-class DelayedResponseClient(AgentRestartingClient):
-    """Receives "not leader" just as the query's timeout expires, which is `late_ns` later."""
-
-    late_ns = 0
-
-    async def _query_leadership(self, election: str, deadline_ns: int) -> LeadershipResponse:
-        was_down, answer = self.agent_is_down, await super()._query_leadership(election, deadline_ns)
-        if was_down:
-            self.late_ns = deadline_ns - now_ns()
-        return answer
-
-
-async def test_async_guard_can_reconnect_after_late_not_leader_response(
-    path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """A restarted agent first answers the requests that were queued for it."""
-    agent = serving(path, FakeSource(lease_ms=600_000, remaining_ms=540_000))
-    await agent.__aenter__()
-    async with contextlib.AsyncExitStack() as stack:
-        client = DelayedResponseClient(path, stack)
-        for module in (fastpath, async_watch):
-            monkeypatch.setattr(module, "now_ns", lambda: now_ns() + client.late_ns)
         async with client.run_while_leader() as lead:
             client.agent_is_down = True
             await agent.__aexit__(None, None, None)
-            await eventually(lambda: client.late_ns != 0)
-            await throughout(lambda: not lead.lost.is_set(), LEASE_MS / 1000)
+            await eventually(lambda: not client.agent_is_down)
+            await eventually(lambda: lead._policy._has_guard)
+            assert not lead.lost.is_set()
 
 
-async def test_async_block_ends_on_new_term_or_not_leader_response(path: Path) -> None:
+class DelayedResponseClient(AgentRestartingClient):
+    """Receives "not leader" just as the query's timeout expires."""
+
+    clock: LeaseClock
+
+    async def _query_leadership(self, election: str, deadline_ns: int) -> LeadershipResponse:
+        was_down = self.agent_is_down
+        response = await super()._query_leadership(election, deadline_ns)
+        if was_down:
+            self.clock.advance((deadline_ns - self.clock.now_ns()) / NS_PER_S)
+        return response
+
+
+async def test_async_guard_can_reconnect_after_late_not_leader_response(
+    path: Path, clock: LeaseClock
+) -> None:
+    """A restarted agent first answers the requests that were queued for it."""
+    agent = serving(path, long_lease_source())
+    await agent.__aenter__()
+    async with contextlib.AsyncExitStack() as stack:
+        client = DelayedResponseClient(path, stack)
+        client.clock = clock
+        async with client.run_while_leader() as lead:
+            client.agent_is_down = True
+            await agent.__aexit__(None, None, None)
+            await eventually(lambda: not client.agent_is_down)
+            await eventually(lambda: lead._policy._has_guard)
+            assert not lead.lost.is_set()
+
+
+async def test_async_block_ends_on_new_term_or_not_leader_response(path: Path, clock: LeaseClock) -> None:
     """A new term ends it immediately; "not leader" only near the deadline, if the guard is connected."""
-    async with serving(path, short_lease_source()) as served:
+    async with serving(path, long_lease_source()) as served:
         with pytest.raises(LeadershipLost, match="no longer certain"):
-            async with AsyncClient(path).run_while_leader(grace=0.2):
+            async with AsyncClient(path).run_while_leader(grace=GRACE_S):
                 served.leads = False
+                clock.advance(REMAINING_S - GRACE_S)
                 await asyncio.Event().wait()
         served.leads = True
         with pytest.raises(LeadershipLost, match="with term 4611 now"):
             async with AsyncClient(path).run_while_leader():
                 served.term = 4611
+                clock.advance(QUERY_INTERVAL_S)
                 await asyncio.Event().wait()
 
 
 async def test_async_lease_monitor_crash_raises_leadership_lost(
-    path: Path, monkeypatch: pytest.MonkeyPatch
+    path: Path, clock: LeaseClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Work must not continue unmonitored."""
     asyncio.get_running_loop().set_exception_handler(lambda _loop, _context: None)
-    async with serving(path, short_lease_source()):
+    async with serving(path, long_lease_source()):
         with pytest.raises(LeadershipLost, match="monitoring the lease failed"):
             async with AsyncClient(path).run_while_leader() as lead:
                 monkeypatch.setattr(lead._policy, "record_response", None)
+                clock.advance(QUERY_INTERVAL_S)
                 await asyncio.Event().wait()
 
 
-async def test_async_run_while_leader_raises_if_block_cannot_start(path: Path) -> None:
+async def test_async_run_while_leader_raises_if_block_cannot_start(path: Path, clock: LeaseClock) -> None:
     """A zero timeout tries once. A missing agent, unknown election and invalid grace raise as usual."""
     client = AsyncClient(path)
     with pytest.raises(AgentUnreachable, match="start `leader agent`"):
         await client.run_while_leader(timeout=0.2).__aenter__()
-    async with serving(path, short_lease_source(leads=False)) as served:
-        for timeout in (0, 0.2):
+    async with serving(path, long_lease_source(leads=False)) as served:
+        clock.advance_after_each_response(client, 60)
+        for timeout in (0, 100):
             with pytest.raises(TimeoutError, match="web-2 leads it"):
                 await client.run_while_leader(timeout=timeout).__aenter__()
         with pytest.raises(UnknownElection):
             await client.run_while_leader("nope").__aenter__()
         served.leads = True
         with pytest.raises(UsageError, match="half of the lease"):
-            await client.run_while_leader(grace=0.6).__aenter__()
+            await client.run_while_leader(grace=LEASE_S * 0.6).__aenter__()
         await eventually(lambda: guard_count(served) == 0)
 
 
@@ -372,8 +400,10 @@ async def test_async_block_ending_after_deadline_rechecks_leadership(
     path: Path, *, still_leader: bool
 ) -> None:
     """Another node may have led while the loop stalled, unless the agent kept renewing the lease."""
-    async with serving(path, short_lease_source()) as served:
-        block = AsyncClient(path).run_while_leader()
+    async with serving(path, long_lease_source()) as served:
+        client = AsyncClient(path)
+        extend_query_timeouts(client)
+        block = client.run_while_leader()
         lead = await block.__aenter__()
         served.leads = still_leader
         lead._policy.until_ns = now_ns() - 1

@@ -9,8 +9,9 @@ from leader.api.async_client import AsyncClient
 from leader.api.client import Client
 from leader.base.snapshot import LeadershipHistoryView, LeadershipPeriodView
 from leader.errors import AgentUnreachable, Refused, UnknownElection, UsageError
-from leader.server.source import StepDownRequest
-from tests.unit.api.fakes import FakeControl, FakeSource, serving, thread
+from leader.node.step_down import StepDownRequest
+from tests.unit.api.fake_components import FakeControl
+from tests.unit.api.fakes import FakeSource, serving, thread
 
 
 async def test_async_client_sends_control_requests_and_returns_results(tmp_path: Path) -> None:

@@ -1,6 +1,5 @@
 """`Client`: typed responses, timeouts, and errors that name a remedy."""
 
-import signal
 import socket
 import subprocess
 import sys
@@ -15,8 +14,10 @@ import leader
 from leader.api.client import Client
 from leader.base.snapshot import LeadershipStatus
 from leader.errors import AgentUnreachable, ConfigurationError, UnknownElection
+from tests.support.polling import WAIT_TIMEOUT_S
 from tests.support.processes import running
-from tests.unit.api.fakes import InitiallyExpiredSource, process, thread
+from tests.unit.api.fakes import InitiallyExpiredSource, process, stop_process, thread
+from tests.unit.api.lease_clock import LONG_LEASE, REMAINING_S, LeaseClock
 from tests.unit.api.talking import REQUEST_TIMEOUT_S
 
 
@@ -41,11 +42,11 @@ def canned_response(path: Path, answer: bytes) -> Iterator[None]:
 
 def test_leadership_on_leader_returns_term_and_remaining_lease(path: Path) -> None:
     """The time since the request is already subtracted."""
-    with process(path):
+    with process(path, **LONG_LEASE):
         client = Client(path)
         leadership = client.leadership("reports")
         assert (leadership.leader, leadership.term, leadership.node) == (True, 4610, "web-1")
-        assert 7000 < leadership.remaining_ms <= 8000
+        assert REMAINING_S - WAIT_TIMEOUT_S < leadership.remaining_ms / 1000 <= REMAINING_S
         assert client.is_leader()
 
 
@@ -93,10 +94,9 @@ def test_is_leader_without_agent_raises_agent_unreachable(path: Path) -> None:
 def test_query_to_stopped_agent_times_out(path: Path) -> None:
     """SIGSTOP leaves the socket open and silent."""
     with process(path) as agent:
-        agent.send_signal(signal.SIGSTOP)
+        stop_process(agent)
         with pytest.raises(AgentUnreachable, match="in time"):
             Client(path, timeout=0.2).status()
-        agent.send_signal(signal.SIGCONT)
 
 
 @pytest.mark.parametrize(
@@ -120,7 +120,7 @@ def test_client_rejects_malformed_response(path: Path, answer: bytes) -> None:
 def test_events_stream_until_agent_exits(path: Path) -> None:
     """The stream may outlast the request timeout."""
     with process(path) as agent:
-        events = Client(path, timeout=5).events()
+        events = Client(path).events()
         assert next(events)["event"] == "snapshot"
         agent.terminate()
         assert [event["event"] for event in events] == ["ended"]
@@ -147,15 +147,19 @@ def test_wait_returns_leadership_when_agent_starts_later(path: Path) -> None:
 def test_wait_for_any_node_accepts_another_holder(path: Path) -> None:
     """This is what `leader wait --any` uses."""
     with process(path, leads=False):
-        leadership = Client(path).wait(any_node=True, timeout=5)
+        leadership = Client(path).wait(any_node=True, timeout=WAIT_TIMEOUT_S)
         assert leadership is not None
         assert leadership.holder == "web-2"
 
 
-def test_wait_timeout_returns_none_on_follower_and_raises_without_agent(path: Path) -> None:
+def test_wait_timeout_returns_none_on_follower_and_raises_without_agent(
+    path: Path, clock: LeaseClock
+) -> None:
     """None means that another node led throughout; the error means that no response arrived."""
     with process(path, leads=False):
-        assert Client(path).wait(timeout=0.3) is None
+        client = Client(path)
+        clock.advance_after_each_response(client, 60)
+        assert client.wait(timeout=100) is None
     with pytest.raises(AgentUnreachable):
         Client(path).wait(timeout=0.3)
 
@@ -170,4 +174,4 @@ def test_is_leader_function_uses_leader_socket_variable(path: Path, monkeypatch:
     """The library finds the socket in the same way as the command."""
     monkeypatch.setenv("LEADER_SOCKET", str(path))
     with process(path):
-        assert leader.is_leader()
+        assert leader.is_leader(timeout=REQUEST_TIMEOUT_S)

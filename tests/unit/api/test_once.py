@@ -169,11 +169,24 @@ class LivenessCountingSource(FakeSource):
         return super().alive()
 
 
+def extend_liveness_deadlines(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Give each liveness check a long timeout. Otherwise it equals the short interval between the checks."""
+    for module in (claims, async_client):
+
+        def exchange(path: str, request: bytes, deadline_ns: int, send=module.exchange) -> object:
+            if request == claims.LIVENESS_REQUEST:
+                deadline_ns += int(WAIT_TIMEOUT_S * NS_PER_S)
+            return send(path, request, deadline_ns)
+
+        monkeypatch.setattr(module, "exchange", exchange)
+
+
 def test_slow_claim_does_not_time_out_while_agent_is_alive(
     path: Path, block: Block, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The agent answers liveness checks while it waits for a leader."""
-    patch_claim_timeouts(monkeypatch, NS_PER_S // 2, agent_wait_ms=3_600_000)
+    patch_claim_timeouts(monkeypatch, NS_PER_S // 10, agent_wait_ms=3_600_000)
+    extend_liveness_deadlines(monkeypatch)
     source, ticks = LivenessCountingSource(), list[ClaimedTick | None]()
     with thread(path, source) as served:
         caller = threading.Thread(target=block, args=(path, ticks.append), kwargs={"gap": 3600})

@@ -10,7 +10,13 @@ from leader.api.client import Client
 from leader.api.token import FencingToken, resolve_token
 from leader.base.snapshot import LeadershipStatus
 from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection, UsageError
+from tests.support.polling import WAIT_TIMEOUT_S
 from tests.unit.api.fakes import FakeSource, process, thread
+from tests.unit.api.lease_clock import (
+    LONG_LEASE,
+    REMAINING_S,
+    LeaseClock,
+)
 
 EnvironmentSetter = Callable[..., None]
 
@@ -58,9 +64,9 @@ def test_missing_or_invalid_token_raises_usage_error(environment: dict[str, str]
 def test_check_confirms_term_from_environment(path: Path, set_run_environment: EnvironmentSetter) -> None:
     """It returns the remaining lease of the election that the program was started for."""
     set_run_environment(SOCKET=path, TERM=4610, ELECTION="reports")
-    with process(path):
+    with process(path, **LONG_LEASE):
         assert leader.check().election == "reports"
-        assert 7000 < leader.check(for_s=5).remaining_ms <= 8000
+        assert REMAINING_S - WAIT_TIMEOUT_S < leader.check(for_s=5).remaining_ms / 1000 <= REMAINING_S
 
 
 @pytest.mark.parametrize(
@@ -68,7 +74,7 @@ def test_check_confirms_term_from_environment(path: Path, set_run_environment: E
     [
         ({"term": 4611}, 0, "with term 4610 but with 4611"),
         ({"leads": False}, 0, "no longer leads default with term 4610; web-2 does"),
-        ({"remaining_ms": 3000}, 5, r"only for [23]\.\d{3} s more: ask for less than 5 s"),
+        (LONG_LEASE, 600, r"only for 5\d\d\.\d{3} s more: ask for less than 600 s"),
     ],
 )
 def test_check_raises_when_leadership_is_lost_or_lease_too_short(
@@ -105,12 +111,14 @@ class ResumingSource(FakeSource):
 def test_check_retries_while_restarted_agent_resumes(path: Path) -> None:
     """An agent restart does not stop jobs, so it must not fail the check either."""
     with thread(path, ResumingSource()):
-        assert Client(path, timeout=10).check(term=4610).leader
+        assert Client(path).check(term=4610).leader
 
 
-def test_check_stops_retrying_after_request_timeout(path: Path) -> None:
+def test_check_stops_retrying_after_request_timeout(path: Path, clock: LeaseClock) -> None:
     """The agent may never resume."""
     source = ResumingSource()
     source.not_leader_responses = 10**6
+    client = Client(path, timeout=100)
+    clock.advance_after_each_response(client, 60)
     with thread(path, source), pytest.raises(LeadershipLost, match="nobody does"):
-        Client(path, timeout=0.2).check(term=4610)
+        client.check(term=4610)

@@ -7,33 +7,37 @@ from pathlib import Path
 
 import pytest
 
-from leader import fastpath
 from leader.api import watch
 from leader.api.client import Client
 from leader.api.transport import LeadershipResponse
 from leader.base.clock import now_ns
 from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection, UsageError
-from tests.support.polling import NS_PER_S, always, until
+from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, always, until
 from tests.unit.api.fakes import FakeSource, not_leader_response, thread
+from tests.unit.api.lease_clock import (
+    GRACE_S,
+    LEASE_S,
+    LONG_LEASE,
+    QUERY_INTERVAL_S,
+    RECONNECT_INTERVAL_S,
+    REMAINING_S,
+    LeaseClock,
+    long_lease_source,
+)
 
-LEASE_MS = 1000
 MUST_END = {"event": "ends", "election": "default", "term": 4610}
 
 
-def short_lease_source(**settings: object) -> FakeSource:
-    """Return a fake agent with a short lease, most of which is always left."""
-    return FakeSource(lease_ms=LEASE_MS, remaining_ms=900, **settings)
-
-
-def test_leader_block_exposes_term_and_advancing_deadline(path: Path) -> None:
+def test_leader_block_exposes_term_and_advancing_deadline(path: Path, clock: LeaseClock) -> None:
     """Each renewal extends the deadline, and the guard is registered while the block runs."""
-    with thread(path, short_lease_source()) as served:
+    with thread(path, long_lease_source()) as served:
         with Client(path).run_while_leader() as lead:
             assert (lead.election, lead.node, lead.term, lead.reason) == ("default", "web-1", 4610, "")
             assert served.guards() == 1
-            assert 0 < lead.remaining() <= 0.9
+            assert 0 < lead.remaining() <= REMAINING_S
             deadline = lead.deadline
-            assert abs(deadline - lead.remaining() - now_ns() / NS_PER_S) < 0.5
+            assert 0 <= deadline - clock.now_ns() / NS_PER_S <= REMAINING_S
+            clock.advance(QUERY_INTERVAL_S)
             until(lambda: lead.deadline > deadline, "the deadline moves on")
             assert not lead.lost.is_set()
         until(lambda: served.guards() == 0, "the agent knows that the work has ended")
@@ -42,14 +46,14 @@ def test_leader_block_exposes_term_and_advancing_deadline(path: Path) -> None:
 def test_handover_notifies_block_immediately_and_waits_for_its_exit(path: Path) -> None:
     """`on_loss` is called once, well before the deadline. The block then raises when it exits."""
     reasons: list[str] = []
-    with thread(path, short_lease_source()) as served:
+    with thread(path, long_lease_source()) as served:
         with pytest.raises(
             LeadershipLost,
             match=r"term 4610 was lost: this node hands .*; leave the rest of the work to the next leader",
         ) as caught:
-            with Client(path, timeout=5).run_while_leader(on_loss=reasons.append) as lead:
+            with Client(path).run_while_leader(on_loss=reasons.append) as lead:
                 served.notify_guards(MUST_END)
-                assert lead.lost.wait(10)
+                assert lead.lost.wait(WAIT_TIMEOUT_S)
                 assert lead.remaining() > 0
                 until(lambda: reasons, "it is told")
                 always(lambda: served.guards() == 1, "the hand-over waits", 0.2)
@@ -58,27 +62,33 @@ def test_handover_notifies_block_immediately_and_waits_for_its_exit(path: Path) 
     assert caught.value.exit_code == 75
 
 
-def test_block_is_notified_before_deadline_when_agent_exits(path: Path) -> None:
+def test_block_is_notified_before_deadline_when_agent_exits(path: Path, clock: LeaseClock) -> None:
     """The connection closes, and no agent is left to confirm the lease."""
     client = Client(path)
-    with thread(path, short_lease_source()):
-        block = client.run_while_leader(grace=0.2)
+    with thread(path, long_lease_source()):
+        block = client.run_while_leader(grace=GRACE_S)
         lead = block.__enter__()
-    assert not lead.lost.is_set()
-    assert lead.lost.wait(10)
-    assert 0 < lead.remaining() <= 0.2
+    clock.advance(REMAINING_S - 2 * GRACE_S)
+    always(lambda: not lead.lost.is_set(), "the block continues until the grace period", 0.1)
+    clock.advance(GRACE_S)
+    assert lead.lost.wait(WAIT_TIMEOUT_S)
+    assert 0 < lead.remaining() <= GRACE_S
     with pytest.raises(LeadershipLost, match="no longer certain"):
         block.__exit__(None, None, None)
 
 
-def test_leader_block_survives_quick_agent_restart(path: Path) -> None:
+def test_leader_block_survives_quick_agent_restart(path: Path, clock: LeaseClock) -> None:
     """The guard reconnects, so a handover still waits for the block."""
-    with thread(path, short_lease_source()):
-        block = Client(path).run_while_leader(grace=0.1)
+    with thread(path, long_lease_source()):
+        block = Client(path).run_while_leader()
         lead = block.__enter__()
-    with thread(path, short_lease_source()) as served:
-        until(lambda: served.guards() == 1, "the new agent knows of the work")
-        always(lambda: not lead.lost.is_set(), "the work goes on", 1.5 * LEASE_MS / 1000)
+    with thread(path, long_lease_source()) as served:
+        clock.advance(RECONNECT_INTERVAL_S)
+        until(lambda: served.guards() == 1, "the guard reconnects to the new agent")
+        for _ in range(LEASE_S // GRACE_S):
+            clock.advance(GRACE_S)
+            until(lambda: lead.remaining() > REMAINING_S - QUERY_INTERVAL_S, "the lease is renewed")
+        assert not lead.lost.is_set()
         block.__exit__(None, None, None)
         until(lambda: served.guards() == 0, "the agent knows that the work has ended")
 
@@ -96,7 +106,7 @@ class AgentRestartingClient(Client):
         if not self.agent_is_down:
             return await super()._query_leadership(election, deadline_ns)
         self.agent_is_down = False
-        self._stack.enter_context(thread(self.path, short_lease_source()))
+        self._stack.enter_context(thread(self.path, long_lease_source()))
         return not_leader_response(election)
 
 
@@ -104,78 +114,82 @@ def test_leader_block_ignores_not_leader_from_just_restarted_agent(path: Path) -
     """The agent has not resumed its lease yet, and the guard has had no chance to reconnect."""
     with ExitStack() as stack:
         client = AgentRestartingClient(path, stack)
-        with thread(path, short_lease_source()):
-            block = client.run_while_leader(grace=0.1)
+        with thread(path, long_lease_source()):
+            block = client.run_while_leader()
             lead = block.__enter__()
             client.agent_is_down = True
-        until(lambda: not client.agent_is_down, "it has come back")
-        always(lambda: not lead.lost.is_set(), "the work goes on", LEASE_MS / 1000)
+        until(lambda: not client.agent_is_down, "the agent has restarted")
+        until(lambda: lead._policy._has_guard or lead.lost.is_set(), "the guard reconnects or gives up")
+        assert not lead.lost.is_set()
         block.__exit__(None, None, None)
 
 
 class DelayedResponseClient(AgentRestartingClient):
-    """Receives "not leader" just as the query's timeout expires, which is `late_ns` later."""
+    """Receives "not leader" just as the query's timeout expires."""
 
-    late_ns = 0
+    clock: LeaseClock
 
     async def _query_leadership(self, election: str, deadline_ns: int) -> LeadershipResponse:
-        was_down, answer = self.agent_is_down, await super()._query_leadership(election, deadline_ns)
+        was_down = self.agent_is_down
+        response = await super()._query_leadership(election, deadline_ns)
         if was_down:
-            self.late_ns = deadline_ns - now_ns()
-        return answer
+            self.clock.advance((deadline_ns - self.clock.now_ns()) / NS_PER_S)
+        return response
 
 
-def test_guard_can_reconnect_after_late_not_leader_response(
-    path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_guard_can_reconnect_after_late_not_leader_response(path: Path, clock: LeaseClock) -> None:
     """A restarted agent first answers the requests that were queued for it."""
     with ExitStack() as stack:
         client = DelayedResponseClient(path, stack)
-        for module in (fastpath, watch):
-            monkeypatch.setattr(module, "now_ns", lambda: now_ns() + client.late_ns)
-        with thread(path, FakeSource(lease_ms=600_000, remaining_ms=540_000)):
+        client.clock = clock
+        with thread(path, long_lease_source()):
             block = client.run_while_leader()
             lead = block.__enter__()
             client.agent_is_down = True
-        until(lambda: client.late_ns, "it has come back")
-        always(lambda: not lead.lost.is_set(), "the work goes on", LEASE_MS / 1000)
+        until(lambda: not client.agent_is_down, "the agent has restarted")
+        until(lambda: lead._policy._has_guard or lead.lost.is_set(), "the guard reconnects or gives up")
+        assert not lead.lost.is_set()
         block.__exit__(None, None, None)
 
 
-def test_new_term_ends_leader_block(path: Path) -> None:
+def test_new_term_ends_leader_block(path: Path, clock: LeaseClock) -> None:
     """This holds although the same node still leads."""
     with (
-        thread(path, short_lease_source()) as served,
+        thread(path, long_lease_source()) as served,
         pytest.raises(LeadershipLost, match="with term 4611 now"),
     ):
         with Client(path).run_while_leader() as lead:
             served.source.term = 4611
-            assert lead.lost.wait(10)
+            clock.advance(QUERY_INTERVAL_S)
+            assert lead.lost.wait(WAIT_TIMEOUT_S)
 
 
-def test_not_leader_response_ends_block_only_near_deadline(path: Path) -> None:
+def test_not_leader_response_ends_block_only_near_deadline(path: Path, clock: LeaseClock) -> None:
     """This applies while the guard is connected."""
     with (
-        thread(path, short_lease_source()) as served,
+        thread(path, long_lease_source()) as served,
         pytest.raises(LeadershipLost, match="no longer certain"),
     ):
-        with Client(path).run_while_leader(grace=0.2) as lead:
+        with Client(path).run_while_leader(grace=GRACE_S) as lead:
             deadline = lead.deadline
             served.source.leads = False
-            assert lead.lost.wait(10)
+            clock.advance(REMAINING_S - 2 * GRACE_S)
+            always(lambda: not lead.lost.is_set(), "the block continues until the grace period", 0.1)
+            clock.advance(GRACE_S)
+            assert lead.lost.wait(WAIT_TIMEOUT_S)
             assert lead.deadline >= deadline
-            assert lead.remaining() <= 0.2
+            assert 0 < lead.remaining() <= GRACE_S
 
 
 def test_exception_in_leader_block_propagates_unchanged(path: Path) -> None:
     """This holds whether or not leadership was lost."""
-    with thread(path, short_lease_source()) as served:
+    with thread(path, long_lease_source()) as served:
         with pytest.raises(ZeroDivisionError), Client(path).run_while_leader():
             raise ZeroDivisionError
         until(lambda: served.guards() == 0, "it has left")
         with pytest.raises(ZeroDivisionError), Client(path).run_while_leader() as lead:
             served.notify_guards(MUST_END)
-            assert lead.lost.wait(10)
+            assert lead.lost.wait(WAIT_TIMEOUT_S)
             raise ZeroDivisionError
 
 
@@ -187,34 +201,41 @@ def test_exception_in_on_loss_goes_to_thread_excepthook(path: Path, monkeypatch:
     def fail(_reason: str) -> None:
         raise ZeroDivisionError
 
-    with thread(path, short_lease_source()) as served, pytest.raises(LeadershipLost):
+    with thread(path, long_lease_source()) as served, pytest.raises(LeadershipLost):
         with Client(path).run_while_leader(on_loss=fail):
             served.notify_guards(MUST_END)
             until(lambda: reported, "it is reported")
     assert reported == ["ZeroDivisionError"]
 
 
-def test_lease_monitor_crash_raises_leadership_lost(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_lease_monitor_crash_raises_leadership_lost(
+    path: Path, clock: LeaseClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Work must not continue unmonitored."""
     reported: list[object] = []
     monkeypatch.setattr(threading, "excepthook", reported.append)
     client = Client(path)
     with (
-        thread(path, short_lease_source()),
+        thread(path, long_lease_source()),
         pytest.raises(LeadershipLost, match="monitoring the lease failed"),
     ):
         with client.run_while_leader() as lead:
             monkeypatch.setattr(lead._policy, "record_response", None)
-            assert lead.lost.wait(10)
+            clock.advance(QUERY_INTERVAL_S)
+            assert lead.lost.wait(WAIT_TIMEOUT_S)
     assert len(reported) == 1
 
 
-def test_run_while_leader_times_out_on_follower(path: Path) -> None:
+def test_run_while_leader_times_out_on_follower(path: Path, clock: LeaseClock) -> None:
     """A zero timeout tries once, and no guard stays registered."""
-    with thread(path, short_lease_source(leads=False)) as served:
-        for timeout in (0, 0.2):
-            with pytest.raises(TimeoutError, match=r"did not lead default within 0\S* s: web-2 leads it"):
-                Client(path).run_while_leader(timeout=timeout).__enter__()
+    with thread(path, long_lease_source(leads=False)) as served:
+        client = Client(path)
+        clock.advance_after_each_response(client, 60)
+        for timeout in (0, 100):
+            with pytest.raises(
+                TimeoutError, match=f"did not lead default within {timeout} s: web-2 leads it"
+            ):
+                client.run_while_leader(timeout=timeout).__enter__()
         assert served.guards() == 0
 
 
@@ -228,7 +249,7 @@ def test_run_while_leader_without_timeout_waits_for_leadership(path: Path) -> No
 
     worker = threading.Thread(target=work)
     worker.start()
-    with thread(path, short_lease_source(leads=False)) as served:
+    with thread(path, long_lease_source(leads=False)) as served:
         served.source.term = 5000
         served.source.leads = True
         worker.join(30)
@@ -245,22 +266,35 @@ def test_run_while_leader_reports_missing_agent_and_unknown_election(path: Path)
 
 def test_grace_outside_zero_to_half_lease_is_rejected(path: Path) -> None:
     """As in `leader run`, a late renewal needs the other half. No guard stays registered."""
-    with thread(path, short_lease_source()) as served:
-        for grace in (-0.001, 0.501, float("nan"), float("inf")):
-            with pytest.raises(UsageError, match="half of the lease, 1s"):
+    with thread(path, long_lease_source()) as served:
+        for grace in (-0.001, LEASE_S / 2 + 0.001, float("nan"), float("inf")):
+            with pytest.raises(UsageError, match="half of the lease, 10m"):
                 Client(path).run_while_leader(grace=grace).__enter__()
         until(lambda: served.guards() == 0, "it has left")
 
 
+def expire_lease_at_exit(monkeypatch: pytest.MonkeyPatch, deadline_s: float) -> None:
+    """Make the deadline appear to have passed, for the calling thread only.
+
+    The final leadership query counts its timeout from that time, so it cannot time out under load.
+    """
+    caller, late_ns = threading.current_thread(), int((deadline_s + 1) * NS_PER_S)
+    monkeypatch.setattr(
+        watch, "now_ns", lambda: late_ns if threading.current_thread() is caller else now_ns()
+    )
+
+
 @pytest.mark.parametrize("still_leader", [True, False])
-def test_block_ending_after_deadline_rechecks_leadership(path: Path, *, still_leader: bool) -> None:
+def test_block_ending_after_deadline_rechecks_leadership(
+    path: Path, monkeypatch: pytest.MonkeyPatch, *, still_leader: bool
+) -> None:
     """Another node may have led while the program stalled, unless the agent kept renewing the lease."""
-    slow = FakeSource(lease_ms=60_000, remaining_ms=50_000)
-    with thread(path, slow) as served:
+    with thread(path, long_lease_source()) as served:
         block = Client(path).run_while_leader()
         lead = block.__enter__()
         served.source.leads = still_leader
-        lead._policy.until_ns = now_ns() - 1
+        # Only the end of the block sees the deadline pass, not the monitoring thread.
+        expire_lease_at_exit(monkeypatch, lead.deadline)
         if still_leader:
             block.__exit__(None, None, None)
         else:
@@ -268,7 +302,7 @@ def test_block_ending_after_deadline_rechecks_leadership(path: Path, *, still_le
                 block.__exit__(None, None, None)
 
 
-def test_work_does_not_start_on_an_expired_confirmation(path: Path) -> None:
+def test_work_does_not_start_on_an_expired_confirmation(path: Path, clock: LeaseClock) -> None:
     """Leadership is confirmed after the guard is open, and that response may be late too (rule R6)."""
 
     class LateConfirmation(FakeSource):
@@ -276,6 +310,8 @@ def test_work_does_not_start_on_an_expired_confirmation(path: Path) -> None:
             status = super().leadership(election)
             return replace(status, remaining_ms=0) if self.guards.get(election) else status
 
-    with thread(path, LateConfirmation()), pytest.raises(TimeoutError):
-        with Client(path).run_while_leader(timeout=1):
+    client = Client(path)
+    clock.advance_after_each_response(client, 60)
+    with thread(path, LateConfirmation(**LONG_LEASE)), pytest.raises(TimeoutError):
+        with client.run_while_leader(timeout=230):
             pytest.fail("the block started")

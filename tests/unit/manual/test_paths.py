@@ -1,37 +1,29 @@
 """leader-agent(1) documents exactly the routes that the agent serves."""
 
-import ast
 import re
-from collections.abc import Iterator
-from pathlib import Path
 
-from leader.alerts.routes import TEST_PATH
 from leader.manual.pages import CHAPTERS
+from tests.unit.api.fake_components import fake_router
+from tests.unit.api.fakes import FakeSource
 
-PACKAGE = Path(__file__).parents[3] / "leader"
-NAMES = {"action": "ACTION", "election": "NAME", "node": "NODE", "job": "JOB"}
+PLACEHOLDERS = {
+    r"\{job\+?\}/\w+": "JOB/ACTION",
+    r"\{job\}": "JOB",
+    r"\{election\}": "NAME",
+    r"\{node\}": "NODE",
+}
 
 
-def routes(file: Path) -> Iterator[str]:
-    """Yield a module's routes, with placeholders for their parameters."""
-    for node in ast.walk(ast.parse(file.read_text())):
-        if isinstance(node, ast.MatchSequence):
-            yield "/".join(map(_part, node.patterns))
-
-
-def _part(pattern: ast.pattern) -> str:
-    match pattern:
-        case ast.MatchValue(value=ast.Constant(value=str(word))):
-            return word
-        case ast.MatchAs(name=str(name)):
-            return NAMES.get(name, name)
-        case _:
-            return ""
+def documented_form(pattern: str) -> str:
+    """Return a route's pattern with the manual's placeholders."""
+    for parameter, placeholder in PLACEHOLDERS.items():
+        pattern = re.sub(parameter, placeholder, pattern)
+    return pattern
 
 
 def test_documented_routes_match_served_routes() -> None:
-    """Internal routes are listed too."""
+    """Internal routes are listed too. Another test checks that the fake agent has the real agent's routes."""
     text = " ".join((CHAPTERS / "agent.md").read_text().split())
     documented = set(re.findall(r"(?<=[ ,])/[\w./-]*", text))
-    served = {path for file in PACKAGE.glob("*/*routes.py") for path in routes(file)}
-    assert {path.rstrip(".") for path in documented} == served | {TEST_PATH}
+    served = {documented_form(route.pattern) for route in fake_router(FakeSource()).routes}
+    assert {path.rstrip(".") for path in documented} == served

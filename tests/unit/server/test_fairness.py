@@ -15,6 +15,7 @@ from leader.server.limits import HttpServerLimits
 from tests.support.polling import eventually
 from tests.unit.api.fakes import FakeSource, serving
 from tests.unit.api.talking import REQUEST_TIMEOUT_S, connected, get, request
+from tests.unit.server.idle_clients import IDLE_MS
 
 EVENTS = request("/v1/events")
 
@@ -46,7 +47,7 @@ async def test_idle_connections_of_one_user_evict_only_that_user(path: Path, use
 async def test_new_connection_is_not_evicted_before_it_can_send(path: Path, users: list[str]) -> None:
     """A hundred simultaneous clients share four slots, and all get a response."""
     users.clear()
-    limits = HttpServerLimits(connections=4, evictable_ms=1000)
+    limits = HttpServerLimits(connections=4, evictable_ms=IDLE_MS)
     async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path, limits=limits):
         answers = await asyncio.gather(*(get(path, "/v1/status") for _ in range(100)))
     assert all(answer.startswith(b"HTTP/1.1 200 OK") for answer in answers)

@@ -8,8 +8,7 @@ from leader.api.async_transport import fetch
 from leader.base.clock import MINUTE_NS, now_ns
 from leader.server.binding import bind_socket
 from leader.server.limits import HttpServerLimits
-from leader.server.server import ApiServer
-from tests.unit.api.fakes import FakeSource
+from tests.unit.api.fakes import FakeSource, fake_server
 
 
 @pytest.mark.parametrize(
@@ -28,7 +27,7 @@ async def test_full_server_returns_503_only_for_valid_request(
 ) -> None:
     """Retrying a malformed request would never help."""
     path = str(tmp_path / "s")
-    server = ApiServer(FakeSource(), HttpServerLimits(waiting=0))
+    server = fake_server(FakeSource(), HttpServerLimits(waiting=0))
     with bind_socket(path) as listening:
         server.serve(listening)
         try:

@@ -48,6 +48,12 @@ def test_tcp_client_is_identified_by_ipv4_address_or_ipv6_network(address: objec
         assert identify_client(client, address) == client_id
 
 
+def test_ipv4_clients_of_a_dual_stack_listener_are_distinct():
+    """Their mapped addresses all lie in one IPv6 /64 network."""
+    hosts = ["192.0.2.1", "192.0.2.2"]
+    assert [identify_client(None, (f"::ffff:{host}", 1, 0, 0)) for host in hosts] == hosts
+
+
 def test_unix_socket_client_is_identified_by_uid() -> None:
     """The uid comes from the kernel, not from the client."""
     here, there = socket.socketpair()

@@ -11,14 +11,14 @@ import pytest
 
 from leader.base.snapshot import ClusterStatusView
 from leader.errors import ConfigurationError
-from leader.server import binding
+from leader.server import binding, listener
 from leader.server.binding import TcpListener, bind_socket
-from leader.server.limits import TCP_LIMITS, HttpServerLimits
-from leader.server.server import ApiServer
+from leader.server.limits import TCP_LIMITS, ClientId, HttpServerLimits, identify_client
 from tests.support.polling import eventually
 from tests.support.ports import free_port
-from tests.unit.api.fakes import FakeSource
+from tests.unit.api.fakes import FakeSource, fake_server
 from tests.unit.api.talking import REQUEST_TIMEOUT_S, get, request
+from tests.unit.server.idle_clients import IDLE_MS, NEVER_MS, advance_loop_clock, open_idle_connections
 
 CLOSE = "Connection: close\r\n"
 TCP_REPAIR = 19
@@ -48,7 +48,7 @@ class StatusCountingSource(FakeSource):
 async def served(path: Path, source: FakeSource, limits: HttpServerLimits = TCP_LIMITS) -> AsyncIterator[int]:
     """Serve on a Unix socket and on TCP, and yield the port."""
     listening, port = bind_socket(path), free_port()
-    tcp_listener, server = TcpListener.open(f"127.0.0.1:{port}"), ApiServer(source)
+    tcp_listener, server = TcpListener.open(f"127.0.0.1:{port}"), fake_server(source)
     assert tcp_listener.listening is not None
     server.serve(listening)
     server.serve_remotely(tcp_listener.listening, limits)
@@ -116,12 +116,15 @@ async def test_guards_claims_and_changes_are_refused_over_tcp(path: Path) -> Non
     assert not source.guards
 
 
-async def test_full_tcp_port_evicts_idle_clients_without_affecting_unix_socket(path: Path) -> None:
+async def test_full_tcp_port_evicts_idle_clients_without_affecting_unix_socket(
+    path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """A probe is served as soon as one connection has been idle for too long."""
-    limits = HttpServerLimits(connections=3, evictable_ms=50)
+    limits = HttpServerLimits(connections=3, evictable_ms=IDLE_MS, idle_ms=NEVER_MS)
     async with asyncio.timeout(REQUEST_TIMEOUT_S), served(path, FakeSource(), limits) as port:
-        silent = [await asyncio.open_connection("127.0.0.1", port) for _ in range(10)]
+        silent = await open_idle_connections(lambda: asyncio.open_connection("127.0.0.1", port), 3)
         assert (await get(path, "/leader")).startswith(b"HTTP/1.1 200 OK")
+        advance_loop_clock(monkeypatch, IDLE_MS)
         assert (await ask(port, "/leader")).startswith(b"HTTP/1.1 200 OK")
         for _, writer in silent:
             writer.close()
@@ -213,17 +216,18 @@ async def test_tcp_keepalive_closes_connection_of_vanished_client(
     """The server sends nothing while nothing changes, so only keepalive probes detect the loss."""
     for name in ("KEEPALIVE_TIMEOUT_S", "PROBE_S"):
         monkeypatch.setattr(binding, name, 1)
-    source = FakeSource()
-    async with asyncio.timeout(REQUEST_TIMEOUT_S), served(path, source, HttpServerLimits(streams=1)) as port:
-        before = descriptors()
+    accepted: list[socket.socket] = []
+
+    def record_client(client: socket.socket, address: object) -> ClientId:
+        accepted.append(client)
+        return identify_client(client, address)
+
+    monkeypatch.setattr(listener, "identify_client", record_client)
+    source, limits = FakeSource(), HttpServerLimits(streams=1, idle_ms=NEVER_MS)
+    async with asyncio.timeout(REQUEST_TIMEOUT_S), served(path, source, limits) as port:
         client = socket.create_connection(("127.0.0.1", port))
         client.sendall(says)
-        await eventually(lambda: descriptors() == before + 2 and len(source.listeners) == bool(says))
+        await eventually(lambda: len(accepted) == 1 and len(source.listeners) == bool(says))
         client.setsockopt(socket.IPPROTO_TCP, TCP_REPAIR, 1)  # in repair mode, close sends no FIN or RST
         client.close()
-        await eventually(lambda: descriptors() == before and not source.listeners)
-
-
-def descriptors() -> int:
-    """Count this process's open file descriptors, including the one used for counting."""
-    return len(list(Path("/proc/self/fd").iterdir()))
+        await eventually(lambda: accepted[0].fileno() == -1 and not source.listeners)

@@ -16,9 +16,10 @@ from hypothesis import strategies as st
 from leader.server import listener
 from leader.server.binding import bind_socket
 from leader.server.limits import HttpServerLimits
-from leader.server.server import ApiServer
-from tests.unit.api.fakes import FakeSource, serving
+from tests.support.polling import eventually, throughout
+from tests.unit.api.fakes import FakeSource, fake_server, serving
 from tests.unit.api.talking import REQUEST_TIMEOUT_S, connected, get, request, send_raw
+from tests.unit.server.idle_clients import IDLE_MS, NEVER_MS, advance_loop_clock, open_idle_connections
 
 CLOSE = "Connection: close\r\n"
 
@@ -199,28 +200,36 @@ async def test_slow_sender_is_closed_after_idle_timeout(path: Path) -> None:
                 await asyncio.wait_for(reader.read(1), 0.01)
 
 
-async def test_full_server_queues_new_clients_and_evicts_longest_idle(path: Path) -> None:
-    """With four slots and twenty idle clients, all forty requests are served."""
-    limits = HttpServerLimits(connections=4, evictable_ms=20)
-    async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path, limits=limits), AsyncExitStack() as idle:
-        for _ in range(20):
-            await idle.enter_async_context(connected(path))
-        answers = await asyncio.gather(*(get(path, "/leader") for _ in range(40)))
-        assert all(answer.startswith(b"HTTP/1.1 200 OK") for answer in answers)
+async def test_full_server_queues_new_clients_and_evicts_longest_idle(
+    path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """With four slots that idle clients hold, all forty requests are served."""
+    limits = HttpServerLimits(connections=4, evictable_ms=IDLE_MS, idle_ms=NEVER_MS)
+    async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path, limits=limits), AsyncExitStack() as stack:
+        idle = await open_idle_connections(lambda: stack.enter_async_context(connected(path)), 4)
+        requests = [asyncio.create_task(get(path, "/leader")) for _ in range(40)]
+        await throughout(lambda: not any(task.done() for task in requests), 0.1)
+        advance_loop_clock(monkeypatch, IDLE_MS)
+        assert all(response.startswith(b"HTTP/1.1 200 OK") for response in await asyncio.gather(*requests))
+        oldest_reader, _ = idle[0]
+        assert await oldest_reader.read() == b""
 
 
-async def test_client_that_never_reads_is_closed_after_timeout(path: Path) -> None:
+async def test_client_that_never_reads_is_closed_after_timeout(
+    path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Its requests stay unread until it reads the responses. Other clients are served meanwhile."""
-    limits = HttpServerLimits(idle_ms=300, stream_bytes=4096)
-    async with (
-        asyncio.timeout(REQUEST_TIMEOUT_S),
-        serving(path, limits=limits),
-        connected(path) as (_, writer),
-    ):
+    limits = HttpServerLimits(idle_ms=IDLE_MS, stream_bytes=4096)
+    async with serving(path, limits=limits), connected(path) as (_, writer):
         writer.transport.pause_reading()
         writer.write(request("/v1/status") * 20_000)
-        while not writer.transport.is_closing():
-            assert (await get(path, "/leader")).startswith(b"HTTP/1.1 200 OK")
+        assert (await get(path, "/leader")).startswith(b"HTTP/1.1 200 OK")
+
+        def is_closed_after_timeout() -> bool:
+            advance_loop_clock(monkeypatch, IDLE_MS)  # repeatedly, since each response restarts the timeout
+            return writer.transport.is_closing()
+
+        await eventually(is_closed_after_timeout)
 
 
 class EventSubscriber:
@@ -343,12 +352,12 @@ async def test_head_request_for_events_returns_immediately(path: Path) -> None:
 async def test_closed_server_leaves_socket_listening_for_successor(path: Path) -> None:
     """A client that connects between two processes waits in the backlog for the next one."""
     listening = bind_socket(path)
-    first = ApiServer(FakeSource(leads=False))
+    first = fake_server(FakeSource(leads=False))
     first.serve(listening)
     await first.close()
     between = asyncio.ensure_future(get(path, "/leader"))
     await asyncio.sleep(0)
-    second = ApiServer(FakeSource())
+    second = fake_server(FakeSource())
     second.serve(listening)
     assert (await between).startswith(b"HTTP/1.1 200 OK")
     await second.close()
@@ -362,7 +371,7 @@ async def test_long_idle_connection_does_not_delay_shutdown(
     loop = asyncio.get_running_loop()
     monkeypatch.setattr(listener, "LAST_REQUEST_TIMEOUT_S", 1000.0)
     listening = bind_socket(path)
-    server = ApiServer(FakeSource(), HttpServerLimits(idle_ms=10**9))
+    server = fake_server(FakeSource(), HttpServerLimits(idle_ms=10**9))
     server.serve(listening)
     async with connected(path) as (reader, _):
         await get(path, "/livez")  # earlier connections are accepted by now
@@ -377,7 +386,7 @@ async def test_subscribers_stay_connected_during_drain(path: Path, monkeypatch: 
     """This includes guards: a handover that begins during the drain still waits for their jobs."""
     monkeypatch.setattr(listener, "LAST_REQUEST_TIMEOUT_S", 0.1)
     listening, source = bind_socket(path), FakeSource()
-    server = ApiServer(source)
+    server = fake_server(source)
     server.serve(listening)
     async with (
         asyncio.timeout(REQUEST_TIMEOUT_S),
@@ -398,7 +407,7 @@ async def test_subscribers_stay_connected_during_drain(path: Path, monkeypatch: 
 async def test_stuck_subscriber_does_not_delay_shutdown(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """No lease is renewed while the final event is sent."""
     listening, source = bind_socket(path), FakeSource()
-    server = ApiServer(source)
+    server = fake_server(source)
     server.serve(listening)
     async with asyncio.timeout(REQUEST_TIMEOUT_S):
         with socket.socket(socket.AF_UNIX) as stuck:

@@ -1,6 +1,6 @@
 """The agent's counters of leadership transitions and incidents."""
 
-from leader.agent.api_backend import AgentEventCounters
+from leader.agent.counters import AgentEventCounters
 from leader.base.event_bus import AgentEventBus
 
 

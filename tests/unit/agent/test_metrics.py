@@ -2,10 +2,10 @@
 
 from prometheus_client.parser import text_string_to_metric_families
 
-from leader.agent.routes import respond
+from leader.agent.counters import AgentMetricCounters
+from leader.election.latency import LatencyHistogram
 from leader.server.http import HttpRequest
-from leader.server.source import AgentMetricCounters, LatencyHistogram
-from tests.unit.api.fakes import FakeSource
+from tests.unit.api.fakes import FakeSource, respond
 
 Samples = dict[tuple[str, tuple[tuple[str, str], ...]], float]
 

@@ -5,11 +5,10 @@ from typing import Any
 
 import pytest
 
-from leader.agent.routes import respond
+from leader.node.step_down import RunningJobsSummary, StepDownRequest
 from leader.server.http import HttpRequest, HttpResponse
 from leader.server.peers import PeerCredentials
-from leader.server.source import RunningJobsSummary, StepDownRequest
-from tests.unit.api.fakes import FakeSource
+from tests.unit.api.fakes import FakeSource, respond
 
 OPERATOR = PeerCredentials(pid=7, uid=0, gid=0, groups=frozenset({0}))
 STEP_DOWN = "/v1/elections/default/step-down"

@@ -6,9 +6,8 @@ from typing import Any
 
 import pytest
 
-from leader.agent.routes import respond
 from leader.server.http import HttpRequest, headers_of
-from tests.unit.api.fakes import FakeSource, serving
+from tests.unit.api.fakes import FakeSource, respond, serving
 from tests.unit.api.talking import get
 
 LEADER_ROUTES = ("/leader", "/v1/elections/default/leader", "/v1/elections/reports/leader")

@@ -1,62 +1,20 @@
-"""The job routes: their parameters, responses and authorization."""
+"""The claim routes: their parameters, responses and authorization."""
 
 import asyncio
 import json
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from leader.base.clock import now_ns
-from leader.base.snapshot import JobView, RunView
 from leader.claims.runs import RunState
 from leader.claims.tick_claim import JobClaimDecision
 from leader.server.limits import HttpServerLimits
 from tests.support.polling import eventually
 from tests.unit.api.fakes import FakeSource, serving
+from tests.unit.api.talking import json_exchange, json_request
 
 NONCE = "f" * 32
-
-
-class BlockingJobsSource(FakeSource):
-    """Blocks each read of the job list until `unblocked` is set."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.reads = 0
-        self.unblocked = asyncio.Event()
-
-    async def jobs(self, only: str = "") -> tuple[JobView, ...]:
-        self.reads += 1
-        await self.unblocked.wait()
-        return await super().jobs(only)
-
-
-async def ask(
-    path: Path, target: str, body: object = None, method: str = "POST"
-) -> tuple[int, dict[str, Any]]:
-    """Send a request, and return the response's status and JSON body."""
-    reader, writer = await asyncio.open_unix_connection(path)
-    try:
-        return await exchange(reader, writer, target, body, method)
-    finally:
-        writer.close()
-
-
-async def exchange(
-    reader: asyncio.StreamReader,
-    writer: asyncio.StreamWriter,
-    target: str,
-    body: object,
-    method: str = "POST",
-) -> tuple[int, dict[str, Any]]:
-    """Send one request on a connection that stays open."""
-    data = body if isinstance(body, bytes) else json.dumps({} if body is None else body).encode()
-    head = f"{method} {target} HTTP/1.1\r\nHost: x\r\nContent-Length: {len(data)}\r\n\r\n"
-    writer.write(head.encode() + data)
-    said = (await reader.readuntil(b"\r\n\r\n")).decode()
-    length = int(said.lower().partition("content-length: ")[2].split("\r\n")[0])
-    return int(said.split()[1]), json.loads(await reader.readexactly(length))
 
 
 @pytest.fixture
@@ -70,7 +28,7 @@ def source() -> FakeSource:
 async def test_granted_claim_returns_term_tick_node_and_cluster(path: Path, source: FakeSource) -> None:
     """Omitted parameters get their defaults."""
     async with serving(path, source):
-        status, said = await ask(
+        status, said = await json_request(
             path,
             "/v1/jobs/report/claim",
             {"nonce": NONCE, "tick_ms": 1_790_000_000_999, "called_at_ns": now_ns() - 250_000_000},
@@ -100,7 +58,7 @@ async def test_each_claim_decision_has_distinct_response(
     """Scripts can tell them apart."""
     source.decision = decision
     async with serving(path, source):
-        answered, said = await ask(path, "/v1/jobs/report/claim", {"nonce": NONCE})
+        answered, said = await json_request(path, "/v1/jobs/report/claim", {"nonce": NONCE})
     assert (answered, said["claim"]) == (status, claim)
     assert ("error" in said) == (status == 503)
 
@@ -112,7 +70,7 @@ async def test_missed_claim_error_states_rounded_wait_time(
     """The command spends a few milliseconds of the wait time before it sends the claim."""
     source.decision = JobClaimDecision.MISSED
     async with serving(path, source):
-        _, said = await ask(path, "/v1/jobs/report/claim", {"nonce": NONCE, "wait_ms": wait_ms})
+        _, said = await json_request(path, "/v1/jobs/report/claim", {"nonce": NONCE, "wait_ms": wait_ms})
     assert str(said["error"]) == f"no node has started this job within {waited}: nobody leads default"
 
 
@@ -120,7 +78,7 @@ async def test_missed_claim_without_wait_time_suggests_wait_or_gap(path: Path, s
     """A short --gap leaves no time to wait."""
     source.decision = JobClaimDecision.MISSED
     async with serving(path, source):
-        _, said = await ask(path, "/v1/jobs/report/claim", {"nonce": NONCE, "gap_ms": 10_000})
+        _, said = await json_request(path, "/v1/jobs/report/claim", {"nonce": NONCE, "gap_ms": 10_000})
     assert "; give it time with --wait, or with a --gap of more than 15s" in str(said["error"])
 
 
@@ -128,27 +86,27 @@ async def test_pending_claim_does_not_block_others_and_ends_on_disconnect(path: 
     """The server stops waiting for a claim whose client is gone."""
     async with serving(path) as source:
         reader, writer = await asyncio.open_unix_connection(path)
-        task = asyncio.create_task(exchange(reader, writer, "/v1/jobs/report/claim", {"nonce": NONCE}))
+        task = asyncio.create_task(json_exchange(reader, writer, "/v1/jobs/report/claim", {"nonce": NONCE}))
         await eventually(lambda: len(source.wishes) == 1)
-        assert (await ask(path, "/leader", method="GET"))[0] == 200
+        assert (await json_request(path, "/leader", method="GET"))[0] == 200
         assert not task.done()
+        (handler,) = [each for each in asyncio.all_tasks() if "produce_in_context" in repr(each.get_coro())]
         task.cancel()
         writer.close()
-        waiting = asyncio.all_tasks()
-        await eventually(lambda: not any("_decided" in repr(t) and not t.done() for t in waiting))
+        await eventually(handler.cancelled)
 
 
 async def test_claims_over_waiting_limit_get_503(path: Path) -> None:
     """Other requests are still served, and a finished claim frees its slot."""
     async with serving(path, limits=HttpServerLimits(waiting=2)) as source:
-        waiting = [asyncio.create_task(ask(path, "/v1/jobs/report/claim", {})) for _ in range(2)]
+        waiting = [asyncio.create_task(json_request(path, "/v1/jobs/report/claim", {})) for _ in range(2)]
         await eventually(lambda: len(source.wishes) == 2)
-        status, said = await ask(path, "/v1/jobs/report/claim", {})
+        status, said = await json_request(path, "/v1/jobs/report/claim", {})
         assert (status, "too many clients are waiting" in said["error"]) == (503, True)
-        assert (await ask(path, "/leader", method="GET"))[0] == 200
+        assert (await json_request(path, "/leader", method="GET"))[0] == 200
         source.decides.set()
         assert [(await task)[0] for task in waiting] == [200, 200]
-        assert (await ask(path, "/v1/jobs/report/claim", {}))[0] == 200
+        assert (await json_request(path, "/v1/jobs/report/claim", {}))[0] == 200
 
 
 async def test_connection_is_reusable_after_claim(path: Path, source: FakeSource) -> None:
@@ -156,7 +114,7 @@ async def test_connection_is_reusable_after_claim(path: Path, source: FakeSource
     async with serving(path, source):
         reader, writer = await asyncio.open_unix_connection(path)
         for _ in range(3):
-            status, _said = await exchange(reader, writer, "/v1/jobs/report/claim", {"nonce": NONCE})
+            status, _said = await json_exchange(reader, writer, "/v1/jobs/report/claim", {"nonce": NONCE})
             assert status == 200
         writer.close()
 
@@ -184,7 +142,7 @@ async def test_invalid_job_request_body_gets_400(
 ) -> None:
     """The request does not reach the agent."""
     async with serving(path, source):
-        status, said = await ask(path, f"/v1/jobs/{target}", body)
+        status, said = await json_request(path, f"/v1/jobs/{target}", body)
     assert status == 400
     assert told in said["error"]
     assert not source.wishes
@@ -196,7 +154,7 @@ async def test_claim_for_unknown_election_gets_404_with_existing_elections(
 ) -> None:
     """A leadership query gets the same response."""
     async with serving(path, source):
-        status, said = await ask(path, "/v1/jobs/report/claim", {"election": "nope"})
+        status, said = await json_request(path, "/v1/jobs/report/claim", {"election": "nope"})
     assert (status, said["elections"]) == (404, ["default", "reports"])
 
 
@@ -205,14 +163,17 @@ async def test_unauthorized_job_request_gets_403_with_remedy(path: Path, source:
     source.forbidden = "adduser www-data leader"
     async with serving(path, source):
         for what in ("claim", "run", "end"):
-            assert await ask(path, f"/v1/jobs/report/{what}") == (403, {"error": "adduser www-data leader"})
-        assert (await ask(path, "/v1/jobs", method="GET"))[0] == 200
+            assert await json_request(path, f"/v1/jobs/report/{what}") == (
+                403,
+                {"error": "adduser www-data leader"},
+            )
+        assert (await json_request(path, "/v1/jobs", method="GET"))[0] == 200
 
 
 async def test_claim_with_get_method_gets_405(path: Path, source: FakeSource) -> None:
     """A crawler or link preview must not start anything."""
     async with serving(path, source):
-        status, said = await ask(path, "/v1/jobs/report/claim", method="GET")
+        status, said = await json_request(path, "/v1/jobs/report/claim", method="GET")
     assert status == 405
     assert "use POST" in said["error"]
 
@@ -239,60 +200,27 @@ async def test_run_end_response_says_whether_majority_recorded_it(
     """It is 200 once written, or 202 after a timeout while the agent keeps retrying."""
     source.writes = writes
     async with serving(path, source):
-        said = await ask(path, "/v1/jobs/report/end", {"nonce": NONCE, "state": "failed", "code": 3})
+        said = await json_request(path, "/v1/jobs/report/end", {"nonce": NONCE, "state": "failed", "code": 3})
     assert said == ((200, {"recorded": True}) if writes else (202, {"recorded": False}))
     assert (source.ended[0].state, source.ended[0].code) == (RunState.FAILED, 3)
 
 
-async def test_jobs_route_returns_all_jobs_or_one(path: Path, source: FakeSource) -> None:
-    """An unknown job gets 404."""
-    run = RunView("2026-09-21T14:13:20Z", "done", "web-1", 7, 5, 6, 0)
-    source.job_views = (JobView("report", "default", 0, 0, (run,)),)
+@pytest.mark.parametrize(("is_resuming", "wait_ms"), [(True, 2000), (False, 0)])
+async def test_claim_without_wait_time_waits_only_while_agent_resumes(
+    path: Path, source: FakeSource, wait_ms: int, *, is_resuming: bool
+) -> None:
+    """The wait is a fifth of the lease."""
+    if is_resuming:
+        source.resumed.clear()
     async with serving(path, source):
-        whole = await ask(path, "/v1/jobs", method="GET")
-        one = await ask(path, "/v1/jobs/report", method="GET")
-        other = await ask(path, "/v1/jobs/mail", method="GET")
-    assert whole == (200, {"jobs": [one[1]]})
-    assert one[1]["runs"][0]["state"] == "done"
-    assert other[0] == 404
+        await json_request(path, "/v1/jobs/report/claim", {"wait_ms": 0})
+    assert [request.wait_ms for request in source.wishes] == [wait_ms]
 
 
-async def test_concurrent_job_list_requests_are_coalesced(path: Path) -> None:
-    """The agent and the Redis servers must keep renewing leases meanwhile."""
-    source = BlockingJobsSource()
+async def test_run_end_passes_decoded_output_to_job_history(path: Path, source: FakeSource) -> None:
+    """The output is sent in base64."""
     async with serving(path, source):
-        first = asyncio.create_task(ask(path, "/v1/jobs", method="GET"))
-        await eventually(lambda: source.reads == 1)
-        more = [asyncio.create_task(ask(path, "/v1/jobs", method="GET")) for _ in range(50)]
-        gone = asyncio.create_task(ask(path, "/v1/jobs", method="GET"))
-        await ask(path, "/leader", method="GET")
-        gone.cancel()
-        source.unblocked.set()
-        assert {status for status, _ in await asyncio.gather(first, *more)} == {200}
-    assert source.reads < len(more) // 2
-
-
-async def test_pipelining_client_that_never_reads_gets_backpressure(path: Path) -> None:
-    """Unread responses use memory, so only a few are produced. Other clients are still served."""
-    source = ReadCountingJobsSource()
-    async with serving(path, source, HttpServerLimits(stream_bytes=4096)):
-        _reader, writer = await asyncio.open_unix_connection(path, limit=1024)
-        writer.write(b"GET /v1/jobs HTTP/1.1\r\nHost: x\r\n\r\n" * 2000)
-        await eventually(lambda: source.reads > 0)
-        for _ in range(200):
-            assert (await ask(path, "/leader", method="GET"))[0] == 200
-        assert source.reads < 200
-        writer.close()
-
-
-class ReadCountingJobsSource(FakeSource):
-    """Has a long job list, and counts how often it is read."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.reads = 0
-        self.job_views = tuple(JobView(f"job-{n}", "default", 0, 0, ()) for n in range(100))
-
-    async def jobs(self, only: str = "") -> tuple[JobView, ...]:
-        self.reads += 1
-        return await super().jobs(only)
+        await json_request(
+            path, "/v1/jobs/report/end", {"nonce": NONCE, "state": "failed", "output": "b29wcw=="}
+        )
+    assert source.outputs == [(b"oops", False)]

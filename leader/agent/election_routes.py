@@ -1,0 +1,106 @@
+"""Routes that tell clients whether this node leads, and that tell running jobs when to stop."""
+
+from collections.abc import Callable
+from dataclasses import asdict, fields
+from functools import partial
+
+from leader.base.immutable import immutable
+from leader.base.snapshot import LeadershipStatus
+from leader.election.driver import ElectionDriver
+from leader.server.http import (
+    HttpRequest,
+    HttpResponse,
+    deferred,
+    error_response,
+    json_line,
+    json_response,
+    no_such_election,
+    sanitize_header,
+)
+from leader.server.router import FeatureRoutes, RouteCost
+
+LEADERSHIP_FIELDS = tuple(field.name for field in fields(LeadershipStatus))
+
+
+@immutable
+class AgentIdentity:
+    """The cluster name, node name and lease duration, which are fixed while an agent runs."""
+
+    cluster: str
+    node: str
+    lease_ms: int
+
+
+class ElectionRoutes:
+    """The leadership and guard routes.
+
+    Both callables take an election. `leadership` computes this node's status at the time of the call (rule R6
+    in DESIGN.md). `is_draining` returns whether a step-down is waiting for running jobs.
+    """
+
+    def __init__(
+        self,
+        identity: AgentIdentity,
+        driver: ElectionDriver,
+        leadership: Callable[[str], LeadershipStatus],
+        is_draining: Callable[[str], bool],
+    ) -> None:
+        self._identity = identity
+        self._driver = driver
+        self._leadership = leadership
+        self._is_draining = is_draining
+
+    def register(self, routes: FeatureRoutes) -> None:
+        """Register the routes."""
+        routes.get("/leader", self._leader, cost=RouteCost.CHEAP)
+        routes.get("/v1/elections/{election}/leader", self._leader, cost=RouteCost.CHEAP)
+        routes.get(
+            "/v1/elections/{election}/guard",
+            self._guard,
+            tcp_denial_reason="a hand-over waits for guards, so they are on this machine",
+        )
+
+    def _leader(self, request: HttpRequest, election: str = "default") -> HttpResponse:
+        """Respond with 200 if this node is the leader and 503 if not; wait if the agent does not know yet."""
+        if election not in self._driver.electors:
+            return no_such_election(self._driver.electors, election)
+        if self._driver.is_resuming(election):
+            # A restarted agent may still recover its lease (rule R5), so "not the leader" could be wrong.
+            return deferred(partial(self._leader_after_resume, request, election))
+        leadership = self._leadership(election)
+        content = {name: getattr(leadership, name) for name in LEADERSHIP_FIELDS}
+        if not leadership.unknown:
+            del content["unknown"]
+        return json_response(200 if leadership.leader else 503, content, leadership_headers(leadership))
+
+    async def _leader_after_resume(self, request: HttpRequest, election: str) -> HttpResponse:
+        """Respond once a restarted agent has resumed or lost its leadership: after one lease at most."""
+        await self._driver.wait_resumed(election)
+        return self._leader(request, election)
+
+    def _guard(self, request: HttpRequest, election: str) -> HttpResponse:
+        """Open an event stream that tells a running job when to stop because this node's leadership ends.
+
+        A planned hand-over waits for the stream to close, at most until the lease expires (rule R4).
+        """
+        if election not in self._driver.electors:
+            return no_such_election(self._driver.electors, election)
+        # New jobs could prolong a drain indefinitely, but a run that was already granted must start.
+        if self._is_draining(election) and request.query != "claimed":
+            return error_response(
+                503, f"this node is about to hand {election} over, so no new job starts here"
+            )
+        first_event = {"event": "guarding", **asdict(self._identity)}
+        subscribe = partial(self._driver.guards.register, election)
+        return HttpResponse(200, json_line(first_event), subscribe=subscribe)
+
+
+def leadership_headers(leadership: LeadershipStatus) -> tuple[tuple[str, str], ...]:
+    """Return the leadership state as headers, for clients that parse no JSON."""
+    return (
+        ("Leader-Remaining-Ms", str(leadership.remaining_ms)),
+        ("Leader-Term", str(leadership.term)),
+        ("Leader-Node", sanitize_header(leadership.node)),
+        ("Leader-Holder", sanitize_header(leadership.holder)),
+        *((("Leader-Unknown", leadership.unknown),) if leadership.unknown else ()),
+    )

@@ -1,0 +1,88 @@
+"""The routes of a real agent that has not started, and so contacts no Redis server."""
+
+import json
+import logging
+from collections.abc import AsyncIterator
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from leader.agent.agent import Agent
+from leader.agent.routes import make_router
+from leader.agent.runtime_files import AgentDirectories
+from leader.config.load import from_document
+from leader.redis_client.factory import make_instances
+from leader.server.http import HttpRequest
+from leader.server.peers import PeerCredentials
+from leader.server.permissions import ApiPermissions
+from leader.server.router import Router
+from tests.unit.api.fake_components import fake_router
+from tests.unit.api.fakes import FakeSource
+
+STRANGER = PeerCredentials(pid=7, uid=54321, gid=54321, groups=frozenset({54321}))
+
+
+@pytest.fixture
+async def agent(tmp_path: Path) -> AsyncIterator[Agent]:
+    """Return an agent with all its components."""
+    document = {"cluster": "prod", "quorum": {"instances": [f"unix://{tmp_path}/redis.sock"]}}
+    config = from_document(document, "leader.toml", node="a")
+    agent = Agent(config, AgentDirectories(tmp_path, tmp_path), tmp_path / "socket", make_instances(config))
+    yield agent
+    agent.driver.close()
+
+
+@pytest.fixture
+def router(agent: Agent) -> Router:
+    """Return the agent's router."""
+    return make_router(agent, ApiPermissions(agent.config))
+
+
+async def test_fake_agent_has_same_routes_as_real_agent(router: Router) -> None:
+    """Most route tests use the fake agent."""
+    real, fake = (
+        {(route.feature.name, route.pattern, route.methods) for route in each.routes}
+        for each in (router, fake_router(FakeSource()))
+    )
+    assert real == fake
+
+
+async def test_read_routes_respond_from_real_components(router: Router) -> None:
+    """Without Redis servers, the node neither leads nor is ready. Deferred responses are not awaited."""
+    patterns = [route.pattern for route in router.routes if "GET" in route.methods]
+    statuses = {
+        pattern: router.respond(HttpRequest("GET", pattern.format(election="default", job="report"))).status
+        for pattern in patterns
+    }
+    failing = {pattern: status for pattern, status in statuses.items() if status != 200}
+    assert failing == dict.fromkeys(("/leader", "/v1/elections/{election}/leader", "/readyz"), 503)
+
+
+async def test_route_uses_component_that_was_replaced_after_registration(
+    agent: Agent, router: Router
+) -> None:
+    """A feature's component is looked up for each request."""
+    agent.uncertain_runs = SimpleNamespace(reports=lambda: ["new"])
+    assert json.loads(router.respond(HttpRequest("GET", "/v1/uncertain-runs")).body) == {"reports": ["new"]}
+
+
+async def test_every_post_route_denies_unidentified_client(router: Router) -> None:
+    """A new route cannot forget the permission check."""
+    for route in router.routes:
+        if "POST" in route.methods:
+            target = route.pattern.replace("+", "").format(election="default", job="report", node="b")
+            assert router.respond(HttpRequest("POST", target)).status == 403, target
+
+
+async def test_denied_command_is_logged_with_uid_and_pid(
+    router: Router, caplog: pytest.LogCaptureFixture
+) -> None:
+    """The response tells the user how to get permission."""
+    with caplog.at_level(logging.WARNING):
+        response = router.respond(HttpRequest("POST", "/v1/pause", peer=STRANGER))
+    assert response.status == 403
+    assert b"adduser" in response.body
+    (record,) = caplog.records
+    assert record.getMessage().startswith("refused /v1/pause: user 54321 may not do this")
+    assert record.fields == {"uid": 54321, "pid": 7}

@@ -1,0 +1,231 @@
+"""Small fakes of the components that the routes use, and a router with the real routes on top of them.
+
+Each fake reads its settings from a `FakeSource` at the time of the call, and records its calls there.
+"""
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from types import SimpleNamespace
+from typing import TYPE_CHECKING
+
+from leader.agent.election_routes import AgentIdentity, ElectionRoutes
+from leader.agent.metrics import MetricsSnapshot, register_metrics_route
+from leader.agent.page_route import register_page_route
+from leader.agent.routes import SUGGESTED_PATHS
+from leader.agent.status_routes import StatusRoutes
+from leader.alerts.problem_rules import report_from_status
+from leader.alerts.problems import ProblemReport
+from leader.alerts.routes import AlertRoutes
+from leader.base.event_bus import EventListener
+from leader.base.snapshot import NodePauseView
+from leader.claims.routes import ClaimRouteCallbacks, ClaimRoutes
+from leader.claims.runs import RunRecord, RunState
+from leader.claims.tick_claim import JobClaimRequest
+from leader.cron_failover.routes import register_uncertain_run_routes
+from leader.errors import Refused
+from leader.inventory.model import NodeCronSnapshot
+from leader.inventory.routes import register_inventory_routes
+from leader.job_history.routes import JobControlRoutes, JobListRoutes
+from leader.job_history.status import JobStatusReport
+from leader.node.operator_commands import HandoverResult, NodePauseResult
+from leader.node.routes import OperatorRoutes, register_history_routes
+from leader.node.step_down import RunningJobsSummary, StepDownRequest
+from leader.server.http import HttpRequest, HttpResponse, error_response
+from leader.server.peers import PeerCredentials
+from leader.server.router import Router
+from leader.tui.page import write_page
+
+if TYPE_CHECKING:
+    from tests.unit.api.fakes import FakeSource
+
+NOW_MS = 1_800_000_000_000
+
+
+@dataclass
+class FakeControl:
+    """An `OperatorCommandHandler` that records commands, or rejects them if `refusal` holds a message."""
+
+    refusal: str = ""
+    draining: bool = False
+    running: RunningJobsSummary = field(default_factory=lambda: RunningJobsSummary("default", 0, ()))
+    orders: list[object] = field(default_factory=list)
+    denied: list[str] = field(default_factory=list)
+    is_paused: bool = False
+
+    def _note(self, order: object) -> None:
+        if self.refusal:
+            raise Refused(self.refusal)
+        self.orders.append(order)
+
+    async def step_down(self, request: StepDownRequest, peer: PeerCredentials) -> HandoverResult:  # noqa: ARG002 - as in the real class
+        self._note(request)
+        return HandoverResult(request.election, "web-1", 4610, request.to or "web-2")
+
+    async def pause(self, reason: str, for_ms: int | None, peer: PeerCredentials) -> NodePauseResult:
+        self._note((reason, for_ms))
+        self.is_paused = True
+        return NodePauseResult(
+            NodePauseView(reason, f"uid {peer.uid}, pid {peer.pid}", "2026-01-31T12:00:00Z", for_ms), ""
+        )
+
+    async def resume(self, peer: PeerCredentials) -> bool:  # noqa: ARG002 - as in the real class
+        self._note("resume")
+        was_paused, self.is_paused = self.is_paused, False
+        return was_paused
+
+    async def forget(self, node: str, peer: PeerCredentials) -> None:  # noqa: ARG002 - as in the real class
+        self._note(node)
+
+    def work(self, election: str) -> RunningJobsSummary:  # noqa: ARG002 - as in the real class
+        return self.running
+
+    def is_draining(self, election: str) -> bool:  # noqa: ARG002 - as in the real class
+        return self.draining
+
+
+@dataclass
+class FakePermissions:
+    """`ApiPermissions` that deny everything while the source's `forbidden` holds a reason."""
+
+    source: "FakeSource"
+
+    def control_denial_reason(self, _peer: PeerCredentials | None) -> str:
+        return self.source.forbidden
+
+    claim_denial_reason = control_denial_reason
+
+    def deny(self, request: HttpRequest, reason: str) -> HttpResponse:
+        self.source.operator.denied.append(request.path)
+        return error_response(403, reason)
+
+
+class FakeDriver:
+    """An `ElectionDriver` with its registry of guards."""
+
+    def __init__(self, source: "FakeSource") -> None:
+        self._source = source
+        self.electors = dict.fromkeys(source.names)
+        self.guards = SimpleNamespace(register=self._register_guard)
+
+    def is_resuming(self, _election: str) -> bool:
+        return not self._source.resumed.is_set()
+
+    async def wait_resumed(self, _election: str) -> None:
+        await self._source.resumed.wait()
+
+    def _register_guard(self, election: str, listener: EventListener) -> Callable[[], None]:
+        guards = self._source.guards.setdefault(election, [])
+        guards.append(listener)
+        return lambda: guards.remove(listener)
+
+
+class FakeCoordinator:
+    """A `JobCoordinator` with its tracker of runs."""
+
+    def __init__(self, source: "FakeSource") -> None:
+        self._source = source
+        self.runs = SimpleNamespace(connect=self._connect, report_end=self._report_end)
+
+    async def claim(self, request: JobClaimRequest) -> SimpleNamespace | None:
+        source = self._source
+        source.wishes.append(request)
+        await source.decides.wait()
+        if source.decision is None:
+            return None
+        return SimpleNamespace(decision=source.decision, term=source.term, conflicting_run=None)
+
+    def _connect(self, run: RunRecord) -> Callable[[], None]:
+        self._source.connected.append(run)
+        return lambda: self._source.connected.remove(run)
+
+    def _report_end(self, run: RunRecord) -> asyncio.Event:
+        self._source.ended.append(run)
+        written = asyncio.Event()
+        if self._source.writes:
+            written.set()
+        return written
+
+
+@dataclass
+class FakeJobService:
+    """A `JobManagementService` without job histories, which starts every manual run."""
+
+    source: "FakeSource"
+
+    async def wait_synced(self) -> None:
+        """Return immediately, since there are no shared records."""
+
+    def report(self, _only: str = "") -> JobStatusReport:
+        return JobStatusReport(self.source.node, NOW_MS)
+
+    async def start_manual_run(self, request: JobClaimRequest) -> RunRecord:
+        return RunRecord(
+            request.job,
+            request.nonce,
+            RunState.RUNNING,
+            request.node,
+            request.election,
+            self.source.term,
+            request.tick_ms,
+        )
+
+    def store_output(self, _run: RunRecord, data: bytes, _peer: PeerCredentials, *, truncated: bool) -> None:
+        self.source.outputs.append((data, truncated))
+
+
+@dataclass
+class FakeAlerts:
+    """An `AlertService` without receivers, which derives the problems from the source's status."""
+
+    source: "FakeSource"
+
+    def problems(self) -> ProblemReport:
+        view = self.source.view()
+        return report_from_status(view, view.jobs, self.source.past.incidents, NOW_MS)
+
+    async def send_test(self) -> list[str]:
+        raise Refused("the agent has no [jobs] on_trouble command")
+
+
+def fake_router(source: "FakeSource") -> Router:
+    """Return a router with the agent's real routes. The source itself serves as status and event bus."""
+    router, permissions, driver = Router(SUGGESTED_PATHS), FakePermissions(source), FakeDriver(source)
+    jobs, alerts = FakeJobService(source), FakeAlerts(source)
+    config = SimpleNamespace(
+        cluster="prod",
+        node=SimpleNamespace(name=source.node),
+        quorum=SimpleNamespace(held_lease_ms=source.lease_ms),
+        jobs=SimpleNamespace(keep_output=False),
+    )
+    history = SimpleNamespace(
+        leaderships=lambda _now: source.past.leaderships, incidents=lambda: source.past.incidents
+    )
+
+    def metrics_snapshot() -> MetricsSnapshot:
+        problems = alerts.problems().problems
+        return MetricsSnapshot(
+            source.view(), not source.reasons, source.counted, problems, jobs.report().jobs
+        )
+
+    def render_page() -> str:
+        return write_page(source.view(), source.past, jobs.report(), alerts.problems())
+
+    identity = AgentIdentity(config.cluster, source.node, source.lease_ms)
+    election = ElectionRoutes(identity, driver, source.leadership, source.operator.is_draining)
+    election.register(router.feature("election"))
+    StatusRoutes(status=source, event_bus=source).register(router.feature("status"))
+    callbacks = ClaimRouteCallbacks("nobody leads {}".format, jobs.start_manual_run, jobs.store_output)
+    claims = ClaimRoutes(config, driver, FakeCoordinator(source), permissions, callbacks)
+    claims.register(router.feature("claims"))
+    OperatorRoutes(source.operator, source.names, permissions).register(router.feature("node"))
+    JobListRoutes(lambda: jobs, source.jobs).register(router.feature("job_history"))
+    JobControlRoutes(lambda: jobs, permissions).register(router.feature("job_control"))
+    AlertRoutes(lambda: alerts, source.jobs, permissions).register(router.feature("alerts"))
+    inventories = {source.node: NodeCronSnapshot(source.node)}
+    register_inventory_routes(router.feature("inventory"), source.node, lambda: inventories)
+    register_uncertain_run_routes(router.feature("cron_failover"), lambda: SimpleNamespace(reports=tuple))
+    register_history_routes(router.feature("leadership_history"), lambda: history)
+    register_metrics_route(router.feature("metrics"), metrics_snapshot)
+    register_page_route(router.feature("page"), render_page)
+    return router
