@@ -17,12 +17,14 @@ from leader.agent.cluster_callbacks import make_cluster_callbacks
 from leader.agent.job_wiring import make_job_components
 from leader.agent.runtime_files import AgentDirectories
 from leader.agent.status import AgentStatus
+from leader.agent.subscription import subscribe_to_cluster
 from leader.alerts.service import AlertService, AlertServiceContext
 from leader.base import clock
 from leader.base.event_bus import AgentEventBus
 from leader.base.scheduling import RedisHeartbeatSchedule
 from leader.config.model import Config
 from leader.cron_failover.blackout_monitor import HandoverBlackoutMonitor
+from leader.cron_failover.policy import CronHandoverPolicy
 from leader.cron_failover.readiness_monitor import CronReadinessDependencies, CronReadinessMonitor
 from leader.cron_failover.state_file import CronFailoverStateFile
 from leader.cron_failover.uncertain_run_recorder import PossiblyMissedRunRecorder
@@ -30,16 +32,10 @@ from leader.election.driver import ElectionDriver
 from leader.election.elector_factory import make_electors, resume_scope
 from leader.election.eligibility import EligibilityTracker
 from leader.election.freeze_detector import FreezeAndClockJumpDetector, FreezeOrClockJump
+from leader.election.heartbeat import HeartbeatSender
 from leader.election.lease_files import LeaseFileWriter
-from leader.election.notifications import (
-    HandoverAnnouncer,
-    LeaseNotificationBatcher,
-    ReceivedNotification,
-)
-from leader.election.rules.calls import (
-    HandoverAnnouncement,
-    RawNodeRegistryEntry,
-)
+from leader.election.notifications import HandoverAnnouncer, LeaseNotificationBatcher, ReceivedNotification
+from leader.election.rules.calls import HandoverAnnouncement, RawNodeRegistryEntry
 from leader.election.rules.events import (
     NS_PER_MS,
     LeadershipEndCause,
@@ -49,11 +45,7 @@ from leader.election.rules.events import (
 )
 from leader.election.shutdown import HandoverBlockingJobs, ShutdownPlan, ShutdownSignal, shut_down
 from leader.election.store import ResumableLeaseStore, TermStore, boot_id
-from leader.election.worker import (
-    NodeRegistryReadRotation,
-    RedisElectionWorker,
-    RedisElectionWorkerContext,
-)
+from leader.election.worker import NodeRegistryReadRotation, RedisElectionWorker, RedisElectionWorkerContext
 from leader.election.worker_group import RedisWorkerGroup
 from leader.inventory.cluster_inventory import ClusterCrontabInventory
 from leader.inventory.local_inventory import LocalCrontabInventory
@@ -70,6 +62,7 @@ from leader.node.membership import (
 )
 from leader.node.operator_commands import OperatorCommandContext, OperatorCommandHandler
 from leader.node.pause import PauseStore
+from leader.node.registry_client import NodeRegistryClient, forget_on_all_servers
 from leader.node.watchdog import WatchdogContext, WatchdogController, configured_device
 from leader.records.store import SharedRecordStore
 from leader.redis_client.client import RedisServerClient
@@ -115,6 +108,10 @@ class Agent:
         )
         self.inventory = LocalCrontabInventory(config, socket, self.heartbeats)
         self.hooks = LeadershipHookRunner(config.elections, environment)
+        self._cron_policies = {
+            election: CronHandoverPolicy(election, config.node.name, self._lease_ns)
+            for election in config.elections
+        }
         self.driver = self._make_driver(directories, socket)
         self._cluster = make_cluster_callbacks(config, self.driver.electors, self._servers, self.registry)
         self._history_file = LeadershipHistoryFile(directories.state)
@@ -147,7 +144,9 @@ class Agent:
             self._lease_ns // 10,
         )
         context = self._make_worker_context(addresses)
-        self.workers |= {instance.name: RedisElectionWorker(instance, context) for instance in instances}
+        for instance in instances:
+            sender = HeartbeatSender(instance, config.configuration())
+            self.workers[instance.name] = RedisElectionWorker(sender, context)
         self.inventories = ClusterCrontabInventory(config, self.inventory, self.registry, self.workers)
         self.jobs, self.job_service, self.job_upkeep = make_job_components(
             config,
@@ -167,7 +166,7 @@ class Agent:
             config, directories.state, self.driver, self.inventory, self.event_bus, self.registry
         )
         self.alerts = self._make_alerts(environment)
-        self.controller = self._make_controller(PauseStore(directories.state))
+        self.controller = self._make_controller(PauseStore(directories.state), instances)
         self._watchdog = self._make_watchdog()
         self._other_clusters = ClusterNameTypoDetector(
             config.cluster, instances, self._cluster.alive, self.heartbeats, self._lease_ns
@@ -197,12 +196,14 @@ class Agent:
             self.workers,
             self.registry,
             self.successor_waiter,
+            self._cron_policies,
         )
         return RedisElectionWorkerContext(
             feed=self.driver.feed_each,
             registration=own_entry.text,
             on_reply=self._servers.check_distinct,
             on_registry=self._on_registry,
+            registry=NodeRegistryClient(),
             rotation=NodeRegistryReadRotation(self.workers, self._lease_ns // 3),
             event_bus=self.event_bus,
             lease_ns=self._lease_ns,
@@ -218,6 +219,7 @@ class Agent:
                 self.registry,
                 self.event_bus,
                 self.heartbeats,
+                self._cron_policies,
             ),
             CronFailoverStateFile(runtime, boot_id()),
         )
@@ -239,7 +241,9 @@ class Agent:
         self.jobs.is_false_miss = alerts.is_false_miss
         return alerts
 
-    def _make_controller(self, pauses: PauseStore) -> OperatorCommandHandler:
+    def _make_controller(
+        self, pauses: PauseStore, instances: Sequence[RedisServerClient]
+    ) -> OperatorCommandHandler:
         components = OperatorCommandContext(
             self.config.node.name,
             self.driver,
@@ -247,7 +251,7 @@ class Agent:
             self.jobs,
             self.registry,
             self.event_bus,
-            self._servers.forget,
+            partial(forget_on_all_servers, instances, self._lease_ns // 10),
             self._lease_ns,
             self._handovers.announce,
             self.cron_follower,
@@ -267,7 +271,9 @@ class Agent:
         scope = resume_scope(self.config, directories.runtime)
         holders = ResumableLeaseStore(directories.runtime, scope, self.hooks.elections)
         resumable = holders.load()
-        electors = make_electors(self.config, self._incarnation, self.heartbeats, terms, resumable)
+        electors = make_electors(
+            self.config, self._incarnation, self.heartbeats, terms, resumable, self._cron_policies
+        )
         guards = HandoverBlockingJobs(
             reconnect_deadline=self._started_at + self._lease_ns // 10 if resumable else 0
         )
@@ -310,7 +316,8 @@ class Agent:
         for name, worker in self.workers.items():
             yield f"worker {name}", worker.run()
         for name, worker in self.workers.items():
-            subscription = worker.instance.listen(
+            subscription = subscribe_to_cluster(
+                worker.instance,
                 partial(self._record_batcher.put, name),
                 self.jobs.runs.on_published_run,
                 self._on_announcement,

@@ -38,7 +38,7 @@ def make_cluster_callbacks(
         return frozenset(
             (tracker.name, tracker.record.version)
             for elector in electors.values()
-            for tracker in elector.quorum_tracker.trackers.values()
+            for tracker in elector.election_state.trackers.values()
             if tracker.record is not None and tracker.record.state is LeaseState.FRESH
         )
 

@@ -9,6 +9,7 @@ from leader.config.model import Config
 from leader.election.rules.reload_policy import ActiveQuorumConfig, is_legal_step, reload_refusal
 from leader.errors import ConfigurationError
 from leader.node.membership import NodeRegistry
+from leader.node.registry_client import NodeRegistryClient
 from leader.redis_client.client import RedisServerClient
 from leader.redis_client.fanout import REQUEST_TIMEOUT_NS, request_all
 
@@ -51,9 +52,10 @@ async def _refresh_generations(running: ActiveQuorumConfig, config: Config) -> A
     has already shown to be safe.
     """
     registry = NodeRegistry()
+    registry_client = NodeRegistryClient()
 
     async def read(instance: RedisServerClient) -> None:
-        registry.update(instance.name, await instance.read_registry(timeout_ns=REQUEST_TIMEOUT_NS), now_ns())
+        registry.update(instance.name, await registry_client.read(instance, REQUEST_TIMEOUT_NS), now_ns())
 
     since = now_ns() - running.configuration.watched_lease_ms * MILLISECOND_NS
     await request_all(config, read)

@@ -6,13 +6,13 @@ that a component can be replaced while the agent runs.
 
 from functools import partial
 
-from leader.agent import view
 from leader.agent.agent import Agent
 from leader.agent.counters import AgentEventCounters, AgentMetricCounters
 from leader.agent.election_routes import AgentIdentity, ElectionRoutes
 from leader.agent.metrics import MetricsSnapshot, register_metrics_route
 from leader.agent.page_route import register_page_route
 from leader.agent.status_routes import StatusRoutes
+from leader.agent.view import explain_not_leader
 from leader.alerts.routes import AlertRoutes
 from leader.base import clock
 from leader.base.snapshot import JobView, LeadershipStatus
@@ -21,6 +21,7 @@ from leader.claims.runs import RunRecord
 from leader.claims.tick_claim import JobClaimRequest
 from leader.cron_failover.routes import register_uncertain_run_routes
 from leader.election.driver import ElectionDriver
+from leader.election.leadership_status import leadership
 from leader.inventory.routes import register_inventory_routes
 from leader.job_history.routes import JobControlRoutes, JobListRoutes
 from leader.node.routes import OperatorRoutes, history_view, register_history_routes
@@ -83,7 +84,7 @@ def _register_features(router: Router, agent: Agent, permissions: ApiPermissions
 
 def _leadership(driver: ElectionDriver, election: str) -> LeadershipStatus:
     """Return this node's leadership status, computed now (rule R6 in DESIGN.md)."""
-    return view.leadership(driver.electors[election], clock.now_ns())
+    return leadership(driver.electors[election], clock.now_ns())
 
 
 def _claim_callbacks(agent: Agent) -> ClaimRouteCallbacks:
@@ -99,10 +100,10 @@ def _claim_callbacks(agent: Agent) -> ClaimRouteCallbacks:
 def _explain_unclaimed(driver: ElectionDriver, election: str) -> str:
     """Explain why no node claimed a scheduled job run in this election."""
     now, elector = clock.now_ns(), driver.electors[election]
-    status = view.leadership(elector, now)
+    status = leadership(elector, now)
     if status.leader:
         return "no majority accepted the claim"
-    return view.explain_not_leader(elector, status, now)
+    return explain_not_leader(elector, status, now)
 
 
 async def _refresh_runs(agent: Agent, job: str = "") -> None:

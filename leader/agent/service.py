@@ -18,7 +18,7 @@ from typing import NoReturn
 from leader import __version__
 from leader.agent import runtime_files
 from leader.agent.agent import Agent
-from leader.agent.descriptors import connection_limits, open_file_limit, raise_limit, restore_limit
+from leader.agent.descriptors import connection_limits
 from leader.agent.interpreter import tune_interpreter
 from leader.agent.reload_check import check_reload
 from leader.agent.routes import make_router
@@ -26,6 +26,7 @@ from leader.agent.runtime_files import AgentPaths, RuntimeFileRestorer, SocketsA
 from leader.agent.systemd import SystemdNotifier
 from leader.base.files import FileLock
 from leader.base.logs import log
+from leader.base.open_file_limit import open_file_limit, raise_limit, restore_limit
 from leader.config.model import Config
 from leader.election.rules.events import NS_PER_MS
 from leader.election.shutdown import ShutdownPlan

@@ -11,6 +11,7 @@ from leader.base.snapshot import ClusterStatusView
 from leader.config.model import Config
 from leader.election.driver import ElectionDriver
 from leader.election.eligibility import EligibilityTracker
+from leader.election.leadership_status import describe_conflict
 from leader.election.rules.events import NS_PER_MS, Instant
 from leader.election.rules.reload_policy import ActiveQuorumConfig
 from leader.election.worker import RedisElectionWorker, responding_workers
@@ -90,8 +91,8 @@ class AgentStatus:
                 f"{voting} of {len(self._workers)} Redis servers responded within the last lease, "
                 f"{-spare} too few"
             )
-        barred = (elector.quorum_tracker.claim_block(now) for elector in self._driver.electors.values())
-        reasons += {view.describe_conflict(bar): None for bar in barred if bar}
+        barred = (elector.election_state.claim_block(now) for elector in self._driver.electors.values())
+        reasons += {describe_conflict(bar): None for bar in barred if bar}
         return reasons
 
     def _spare_instances(self, now: Instant) -> int:

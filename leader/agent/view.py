@@ -2,11 +2,9 @@
 
 from collections.abc import Iterable
 from dataclasses import replace
-from typing import assert_never
 
 from leader.base.snapshot import (
     NO_LEADER_YET,
-    NO_MAJORITY_SEEN,
     ElectionRole,
     ElectionView,
     LeadershipStatus,
@@ -14,9 +12,10 @@ from leader.base.snapshot import (
     RedisServerView,
     ServerLeaseView,
 )
+from leader.election.leadership_status import describe_conflict, leadership
 from leader.election.rules.election_state import ElectionStateTracker
 from leader.election.rules.elector import Elector
-from leader.election.rules.events import NS_PER_MS, Instant, LeaseClaimBlockReason, LeaseClaimsBlocked
+from leader.election.rules.events import NS_PER_MS, Instant
 from leader.election.rules.instance_tracker import ServerLeaseTracker
 from leader.election.worker import RedisElectionWorker
 
@@ -24,42 +23,23 @@ MAX_ROUND_TRIPS = 10
 """The number of recent round-trip times included in a snapshot."""
 
 
-def leadership(elector: Elector, now: Instant) -> LeadershipStatus:
-    """Return whether this node leads and for how long that is guaranteed (rule R6 in DESIGN.md)."""
-    remaining_ms = elector.remaining_ns(now) // NS_PER_MS
-    leads = remaining_ms > 0 and elector.tenure is not None
-    holder = elector.tenure.holder if leads and elector.tenure else None
-    seen = None if leads else elector.quorum_tracker.current_holder(now)
-    return LeadershipStatus(
-        election=elector.settings.election,
-        node=elector.settings.node,
-        leader=leads,
-        term=holder.term if holder else seen.term if seen else 0,
-        holder=holder.node if holder else seen.node if seen else "",
-        remaining_ms=remaining_ms,
-        unknown=""
-        if leads or seen or not elector.quorum_tracker.may_have_unseen_holder(now)
-        else NO_MAJORITY_SEEN,
-    )
-
-
 def election_view(elector: Elector, now: Instant) -> ElectionView:
     """Return an election's detailed status, including why this node does not lead it."""
     status = leadership(elector, now)
-    opens = elector.quorum_tracker.opens_at()
-    barred = elector.quorum_tracker.claim_block(now)
+    opens = elector.election_state.opens_at()
+    barred = elector.election_state.claim_block(now)
     return ElectionView(
         election=status.election,
         role=elector.role(now),
         leader=status.holder,
-        term=status.term or elector.quorum_tracker.known_term,
+        term=status.term or elector.election_state.known_term,
         since_ms=max(0, now - elector.role_since) // NS_PER_MS,
         remaining_ms=status.remaining_ms,
         priority=elector.settings.priority,
         preempt=elector.settings.preempt,
         reason="" if status.leader else explain_not_leader(elector, status, now),
         takeover_in_ms=None if opens is None or status.leader else max(0, opens - now) // NS_PER_MS,
-        votes=tuple(_vote(elector, tracker, now) for tracker in elector.quorum_tracker.trackers.values()),
+        votes=tuple(_vote(elector, tracker, now) for tracker in elector.election_state.trackers.values()),
         barred=describe_conflict(barred) if barred else "",
         unknown=status.unknown,
     )
@@ -79,7 +59,7 @@ def _vote(elector: Elector, tracker: ServerLeaseTracker, now: Instant) -> Server
 
 def explain_not_leader(elector: Elector, status: LeadershipStatus, now: Instant) -> str:
     """Describe the first obstacle that keeps this node from leading."""
-    obstacle = _own_obstacle(elector, now) or _quorum_obstacle(elector.quorum_tracker, now)
+    obstacle = _own_obstacle(elector, now) or _quorum_obstacle(elector.election_state, now)
     if obstacle or status.holder or status.unknown:
         return obstacle or status.describe_leader("leads")
     return f"{NO_LEADER_YET}the lease records must stay unchanged for one lease before a takeover"
@@ -96,31 +76,16 @@ def _own_obstacle(elector: Elector, now: Instant) -> str:
     return ""
 
 
-def _quorum_obstacle(electorate: ElectionStateTracker, now: Instant) -> str:
+def _quorum_obstacle(election_state: ElectionStateTracker, now: Instant) -> str:
     """Return the problem with the Redis servers that prevents leading, or an empty string."""
-    responding = [tracker.name for tracker in electorate.trackers.values() if not tracker.unresponsive]
-    if (spare := electorate.quorum.spare_votes(responding)) < 0:
+    responding = [tracker.name for tracker in election_state.trackers.values() if not tracker.unresponsive]
+    if (spare := election_state.quorum.spare_votes(responding)) < 0:
         return (
-            f"{len(responding)} of {len(electorate.trackers)} Redis servers respond, "
+            f"{len(responding)} of {len(election_state.trackers)} Redis servers respond, "
             f"at least {-spare} more must"
         )
-    barred = electorate.claim_block(now)
+    barred = election_state.claim_block(now)
     return describe_conflict(barred) if barred else ""
-
-
-def describe_conflict(barred: LeaseClaimsBlocked) -> str:
-    """Describe the configuration conflict that keeps this node from becoming leader, and its fix."""
-    match barred.reason:
-        case LeaseClaimBlockReason.OTHER_CONFIGURATION:
-            return (
-                f"Redis server {barred.instance} has a different server list, lease or generation, "
-                "written by node "
-                f"{barred.node}: give all nodes the same [quorum]; change it with `leader quorum`"
-            )
-        case LeaseClaimBlockReason.TWO_SERVERS:
-            return f"{barred.instance} is a different Redis server on another node: check its address on both"
-        case _:
-            assert_never(barred.reason)
 
 
 def instance_view(worker: RedisElectionWorker, now: Instant) -> RedisServerView:

@@ -9,7 +9,7 @@ from leader.alerts.missed_runs import DueRun, MissedRunCheckpoint
 from leader.alerts.notification_policy import MAX_DELIVERIES, Alert, AlertDeliveryRecord, AlertResolution
 from leader.alerts.problems import Problem
 from leader.base import clock
-from leader.election.wire import require_name
+from leader.base.validators import require_name
 from leader.job_history.history import MAX_JOB_HISTORIES
 from leader.records.model import ReplicatedTableSchema
 from leader.records.store import SharedRecordStore

@@ -9,7 +9,6 @@ from typing import TypeVar
 
 from leader.base import clock
 from leader.base.threads import start_with_signals_blocked
-from leader.election.rules.events import Instant
 
 ResultT = TypeVar("ResultT")
 _Sleeper = tuple[asyncio.Future[None], Callable[[], bool | None]]
@@ -53,7 +52,7 @@ class RedisHeartbeatSchedule:
     Waking together saves CPU time, because wakeups are most of an idle agent's cost.
     """
 
-    def __init__(self, started_at: Instant, interval_ns: int) -> None:
+    def __init__(self, started_at: int, interval_ns: int) -> None:
         self.started_at = started_at
         self.interval_ns = interval_ns
         self._wakeups: dict[tuple[int, int], list[_Sleeper]] = {}

@@ -10,8 +10,8 @@ import os
 import signal
 from collections.abc import Mapping, Sequence
 
-from leader.agent.descriptors import with_original_limit
 from leader.base.immutable import immutable
+from leader.base.open_file_limit import with_original_limit
 from leader.base.sanitize import printable
 
 KILL_GRACE_S = 1.0

@@ -11,12 +11,8 @@ from dataclasses import dataclass, field, replace
 from leader.base import clock
 from leader.base.immutable import immutable
 from leader.base.scheduling import wait_for_event
-from leader.claims.runs import (
-    JobRunsRedisRequest,
-    ReadRuns,
-    ReportRunOutcome,
-    RunOperationResult,
-)
+from leader.claims.redis_calls import call_jobs, read_run_digests
+from leader.claims.runs import JobRunsRedisRequest, ReadRuns, ReportRunOutcome, RunOperationResult
 from leader.election.rules.events import NS_PER_MS, Instant
 from leader.election.rules.quorum import JointQuorum
 from leader.redis_client.client import RedisServerClient
@@ -57,7 +53,7 @@ class RedisJobRequestWorker:
     async def read_digests(self) -> Mapping[str, str] | None:
         """Return a digest of each job's runs on the Redis server, by job name, or None on failure."""
         try:
-            return await self._instance.read_run_digests(self._timeout_ns)
+            return await read_run_digests(self._instance, self._timeout_ns)
         except (RedisNoReplyError, RedisRefusalError):
             return None
 
@@ -84,7 +80,7 @@ class RedisJobRequestWorker:
         if not sendable:
             return [None] * len(calls)
         try:
-            reply = await self._instance.call_jobs(sendable, timeout_ns=self._timeout_ns)
+            reply = await call_jobs(self._instance, sendable, timeout_ns=self._timeout_ns)
         except (RedisNoReplyError, RedisRefusalError):
             return [None] * len(calls)
         results = iter(reply.results)

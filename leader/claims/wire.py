@@ -1,11 +1,20 @@
 """Encoding of arguments and decoding of replies for `jobs.lua`, without I/O.
 
-As in `wire.py`, replies are untrusted.
+As in `leader/election/wire.py`, replies are untrusted.
 """
 
 from collections.abc import Sequence
 from functools import lru_cache
 
+from leader.base.validators import (
+    parse_signed,
+    parse_timestamp_ms,
+    parse_unsigned,
+    require_list,
+    require_name,
+    require_string,
+    require_strings,
+)
 from leader.claims.runs import (
     MAX_JOBS,
     MAX_STORED_RUNS,
@@ -20,17 +29,8 @@ from leader.claims.runs import (
     RunState,
 )
 from leader.election.rules.calls import RECORD_FORMAT
-from leader.election.wire import (
-    ClusterRedisKeyspace,
-    parse_signed,
-    parse_timestamp_ms,
-    parse_unsigned,
-    require_list,
-    require_name,
-    require_process_id,
-    require_string,
-    require_strings,
-)
+from leader.election.wire import require_process_id
+from leader.redis_client.keyspace import ClusterRedisKeyspace
 
 _MAX_EXIT_CODE = 255
 _FIRST_RECORD = 2
@@ -39,7 +39,7 @@ _NO_RUN = ("", "", "", "", "0", "0", "0", "0", "0")
 
 
 def encode(
-    caller: ClusterRedisKeyspace, calls: Sequence[JobRunsRedisRequest], sent_ms: int
+    keyspace: ClusterRedisKeyspace, calls: Sequence[JobRunsRedisRequest], sent_ms: int
 ) -> tuple[list[str], list[str]]:
     """Build KEYS and ARGV for the Redis Lua script that claims job runs and records their results.
 
@@ -47,8 +47,8 @@ def encode(
     """
     claims = [call.operation for call in calls if isinstance(call.operation, ClaimScheduledRun)]
     elections = list(dict.fromkeys(claim.run.election for claim in claims))
-    keys = [caller.jobs_key, *(caller.record_key(election) for election in elections)]
-    arguments = [str(RECORD_FORMAT), caller.jobs_channel, str(MAX_STORED_RUNS), str(MAX_JOBS), str(sent_ms)]
+    keys = [keyspace.jobs_key, *(keyspace.record_key(election) for election in elections)]
+    arguments = [str(RECORD_FORMAT), keyspace.jobs_channel, str(MAX_STORED_RUNS), str(MAX_JOBS), str(sent_ms)]
     for call in calls:
         arguments += _encode_call(call, elections)
     return keys, arguments

@@ -31,11 +31,11 @@ from leader.cron.crontab_file import find_crontabs
 from leader.doctor import DoctorFinding, FindingSeverity, instances, needs_attention, nodes, this_node
 from leader.doctor.inventory import check_inventories
 from leader.doctor.probe import WATCHED_LEASES, RedisProbeResult
+from leader.doctor.probe_factory import make_probes
 from leader.election.rules.calls import RawNodeRegistryEntry
 from leader.errors import ConfigurationError, UsageError
 from leader.node.registry_entry import decode
 from leader.redis_client.error_replies import RedisProblemKind
-from leader.redis_client.factory import make_probes
 from leader.tui.formatting import cell
 from leader.tui.table import OutputPart, StyledText
 

@@ -19,6 +19,7 @@ from leader.reconfigure.cluster_state import read_cluster_state
 from leader.reconfigure.machine import LocalQuorumChangeHost, QuorumChangeHost, read_config_file
 from leader.reconfigure.plan import QuorumChangePlan, make_plan
 from leader.reconfigure.preflight import join_files
+from leader.reconfigure.purge import purge_server
 from leader.reconfigure.ssh import connect, serve_requests
 from leader.redis_client.fanout import REQUEST_TIMEOUT_NS, request_all
 from leader.redis_client.problems import RedisProblem
@@ -152,7 +153,7 @@ def purge_all(config: Config, *, force: bool) -> int:
             f"agents of cluster {config.cluster} run ({', '.join(running)}): stop them, or use --force"
         )
     done = asyncio.run(
-        request_all(config, lambda instance: instance.purge(config.elections, REQUEST_TIMEOUT_NS))
+        request_all(config, lambda instance: purge_server(instance, config.elections, REQUEST_TIMEOUT_NS))
     )
     for name, outcome in done.items():
         print(outcome if isinstance(outcome, RedisProblem) else f"{name}: {outcome} keys removed")

@@ -12,8 +12,12 @@ back. An older agent does not know rule 1, which is why it blocks rule 2.
 
 from dataclasses import dataclass
 
+from leader.base.immutable import immutable
 from leader.cron_failover.readiness import CronHandoverBlockReason, CronReadiness, CronReadinessReport
-from leader.election.rules.events import NS_PER_MS, CandidateNode, CronReadinessObserved, Instant
+from leader.election.rules.calls import LeaseHolder
+from leader.election.rules.elector import Elector
+from leader.election.rules.events import NS_PER_MS, CandidateNode, HandoverPolicyEvent, Instant
+from leader.election.rules.handover_policy import HandoverProposal
 from leader.election.rules.successors import PreemptionPolicy, is_live
 
 GRACE_NS = 9000 * NS_PER_MS
@@ -23,6 +27,36 @@ SILENT_HANDOVER_INTERVAL_NS = 600_000 * NS_PER_MS
 """Silence is indirect evidence, and its cause may be the same on every node."""
 RANK_HOLD_NS = 30_000 * NS_PER_MS
 """How long a node still ranks last without evidence, as during a rescan or a restart of either node."""
+
+
+@immutable
+class CronReadinessObserved(HandoverPolicyEvent):
+    """The event that reports whether the local cron can start jobs.
+
+    A leader with a broken cron steps down only on this event, so that it never acts on outdated information.
+
+    A leader change would also disturb leadership hooks (`has_hooks`), running jobs that need the leadership
+    (`has_guard`) and jobs that are started outside cron (`has_external_jobs`).
+    """
+
+    state: CronReadiness
+    has_hooks: bool = False
+    has_guard: bool = False
+    has_external_jobs: bool = False
+
+
+@immutable
+class OperatorChoseThisNode(HandoverPolicyEvent):
+    """The event that an operator has named this node as the next leader.
+
+    It keeps the node from stepping down again just because its cron cannot start jobs.
+    """
+
+
+def _cron(candidate: CandidateNode) -> CronReadinessReport | None:
+    """Return a node's cron report, or None for an older agent, which does not follow cron."""
+    report = candidate.policy_report
+    return report if isinstance(report, CronReadinessReport) else None
 
 
 @dataclass(slots=True)
@@ -38,9 +72,11 @@ class SavedCronHandoverState:
 
 
 class CronHandoverPolicy:
-    """The policy that moves leadership away from a node whose cron cannot start jobs."""
+    """The `HandoverPolicy` that moves leadership away from a node whose cron cannot start jobs."""
 
-    def __init__(self, election: str, lease_ns: int) -> None:
+    def __init__(self, election: str, node: str, lease_ns: int) -> None:
+        self._election = election
+        self._node = node
         self.memory = SavedCronHandoverState()
         self.successors = PreemptionPolicy(election, 0, MIN_READY_MS, lease_ns)
         """Tracks how long other nodes have been ready, and backs off if they fail to take over."""
@@ -55,6 +91,26 @@ class CronHandoverPolicy:
         self._own_silent_term = 0
 
     # Inputs.
+
+    def on_event(
+        self, event: HandoverPolicyEvent, term: int, led_since: Instant, now: Instant
+    ) -> HandoverProposal | None:
+        """Record the local cron's state or an operator's choice, and return the hand-over that is due."""
+        match event:
+            case OperatorChoseThisNode():
+                self.on_chosen(now)
+            case CronReadinessObserved():
+                self.observe(event, term, now)
+                if term and (successor := self.begin_handover(term, led_since, now)):
+                    return HandoverProposal(successor, event.state.describe(self._node, self._election))
+        return None
+
+    def on_registry(
+        self, candidates: tuple[CandidateNode, ...], holder: LeaseHolder | None, now: Instant
+    ) -> None:
+        """Record the other nodes' cron reports, and whether the last successor took over."""
+        self.update_candidates(candidates, now)
+        self.successors.evaluate_attempt(holder, now)
 
     def observe(self, observed: CronReadinessObserved, term: int, now: Instant) -> None:
         """Record whether this node's cron can start jobs.
@@ -78,12 +134,13 @@ class CronHandoverPolicy:
         the last choice for leader.
         """
         self._candidates = candidates
-        self._ready = [c for c in candidates if c.cron and c.cron.state is CronReadiness.READY]
-        self._others_have_lines = any(c.cron and c.cron.state.has_lines for c in candidates)
+        self._ready = [c for c in candidates if (cron := _cron(c)) and cron.state is CronReadiness.READY]
+        self._others_have_lines = any(cron.state.has_lines for cron in map(_cron, candidates) if cron)
         self.successors.update_candidates(self._ready, now)
         for other in candidates:
-            if other.cron and other.cron.silent_term > self.memory.silent_term:
-                self._limit_silent_handovers(other.cron.silent_term, other.seen_at)
+            cron = _cron(other)
+            if cron and cron.silent_term > self.memory.silent_term:
+                self._limit_silent_handovers(cron.silent_term, other.seen_at)
         self._update_rank(now)
 
     def on_chosen(self, now: Instant) -> None:
@@ -106,7 +163,7 @@ class CronHandoverPolicy:
         hold_ns = max(RANK_HOLD_NS, self._lease_ns)
         if self.ranks_last(now + hold_ns) or not self.has_fault():
             return
-        if any(is_live(c, now, self._lease_ns) and self._is_better(c.cron) for c in self._candidates):
+        if any(is_live(c, now, self._lease_ns) and self._is_better(_cron(c)) for c in self._candidates):
             self.memory.ranks_last_until = now + 2 * hold_ns  # renewed halfway, as each change is saved
 
     def _is_better(self, other: CronReadinessReport | None) -> bool:
@@ -128,7 +185,7 @@ class CronHandoverPolicy:
 
         Return None if no fault is known, or if the election has no cron jobs.
         """
-        report = next((other.cron for other in self._candidates if other.node == node), None)
+        report = next((_cron(other) for other in self._candidates if other.node == node), None)
         return report.state if report and report.state.is_fault and self._has_cron_jobs() else None
 
     def _has_cron_jobs(self) -> bool:
@@ -188,7 +245,7 @@ class CronHandoverPolicy:
             CronHandoverBlockReason.HOOKS: observed.has_hooks,
             CronHandoverBlockReason.GUARD: observed.has_guard,
             CronHandoverBlockReason.EXTERNAL_JOBS: observed.has_external_jobs,
-            CronHandoverBlockReason.OLDER_NODE: any(other.cron is None for other in alive),
+            CronHandoverBlockReason.OLDER_NODE: any(_cron(other) is None for other in alive),
             CronHandoverBlockReason.NO_SUCCESSOR: self._successor(led_since, now) is None,
             CronHandoverBlockReason.RATE_LIMIT: is_silent and now < self.memory.silent_limit_until,
         }
@@ -206,3 +263,16 @@ class CronHandoverPolicy:
     def _limit_silent_handovers(self, term: int, since: Instant) -> None:
         self.memory.silent_term = term
         self.memory.silent_limit_until = since + SILENT_HANDOVER_INTERVAL_NS
+
+
+def cron_report(policy: CronHandoverPolicy, elector: Elector, now: Instant) -> CronReadinessReport:
+    """Return the report that tells other nodes whether this node's cron can start the election's jobs."""
+    return policy.report(elector.leading_term(now), elector.role_since, now)
+
+
+def cron_handover_at(policy: CronHandoverPolicy, elector: Elector, now: Instant) -> Instant | None:
+    """Return the earliest time at which this leader may step down because its cron cannot start jobs.
+
+    Return None if this node does not lead or no such hand-over is pending.
+    """
+    return policy.handover_at(elector.role_since) if elector.leads(now) else None

@@ -1,6 +1,6 @@
 """Cron readiness: whether a node's cron can start an election's jobs, as nodes report it to each other.
 
-`cron_detector.py` determines a node's own state, and `cron_policy.py` acts on it.
+`detector.py` determines a node's own state, and `policy.py` acts on it.
 """
 
 from collections.abc import Mapping

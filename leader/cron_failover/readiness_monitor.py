@@ -1,11 +1,12 @@
 """The I/O that makes leadership follow cron: it passes this node's cron state to the elections.
 
-The decisions are in `leader/cron_failover/detector.py` and `cron_policy.py`.
+The decisions are in `leader/cron_failover/detector.py` and `policy.py`.
 """
 
 import asyncio
 import contextlib
 import logging
+from collections.abc import Mapping
 
 from leader.base import clock
 from leader.base.event_bus import AgentEventBus
@@ -15,11 +16,19 @@ from leader.claims.coordinator import JobCoordinator
 from leader.claims.tick_claim import JobClaimRequest
 from leader.config.model import Config
 from leader.cron_failover.detector import CronReadinessDetector, next_call_timeout
+from leader.cron_failover.policy import (
+    CronHandoverPolicy,
+    CronReadinessObserved,
+    OperatorChoseThisNode,
+    cron_handover_at,
+    cron_report,
+)
 from leader.cron_failover.readiness import CronReadiness, NodeCronReadinessFault, cron_faults
 from leader.cron_failover.state_file import CronFailoverStateFile, SavedCronFailoverState
 from leader.election.driver import ElectionDriver
+from leader.election.notifications import publish_announcement
 from leader.election.rules.calls import HandoverAnnouncement
-from leader.election.rules.events import NS_PER_MS, CronReadinessObserved, Instant, OperatorChoseThisNode
+from leader.election.rules.events import NS_PER_MS, Instant
 from leader.election.worker import RedisElectionWorker, responding_workers
 from leader.inventory.local_inventory import LocalCrontabInventory
 from leader.node.membership import NodeRegistry
@@ -41,6 +50,8 @@ class CronReadinessDependencies:
     registry: NodeRegistry
     event_bus: AgentEventBus
     heartbeats: RedisHeartbeatSchedule
+    policies: Mapping[str, CronHandoverPolicy]
+    """The policy that each election's elector uses."""
 
 
 class CronReadinessMonitor:
@@ -54,6 +65,7 @@ class CronReadinessMonitor:
         self._node = context.config.node.name
         self._lease_ns = context.config.quorum.held_lease_ms * NS_PER_MS
         self._electors = context.driver.electors
+        self._policies = context.policies
         self._memory_file = memory_file
         saved = memory_file.load()
         self._memories = {
@@ -64,7 +76,7 @@ class CronReadinessMonitor:
         self._detectors: dict[str, CronReadinessDetector] = {}
         for name, memory in self._memories.items():
             self._detectors[name] = CronReadinessDetector(name, memory.evidence, clock.now_ns())
-            self._electors[name].cron_policy.memory = memory.handovers
+            self._policies[name].memory = memory.handovers
         self._observed = dict.fromkeys(self._detectors, CronReadinessObserved(CronReadiness.UNKNOWN))
         self._logged_faults: dict[str, NodeCronReadinessFault] = {}
         self._cron_pid: int | None = None
@@ -85,7 +97,7 @@ class CronReadinessMonitor:
 
     def _check_for_fault(self) -> bool:
         self._timer.flush()
-        return any(self._electors[election].cron_policy.has_fault() for election in self._detectors)
+        return any(self._policies[election].has_fault() for election in self._detectors)
 
     def faults(self) -> list[NodeCronReadinessFault]:
         """Return the problems that keep cron from starting jobs on live nodes, this node's first."""
@@ -98,7 +110,8 @@ class CronReadinessMonitor:
 
     def _own_faults(self, now: Instant) -> list[NodeCronReadinessFault]:
         return cron_faults(
-            self._node, {name: self._electors[name].cron_report(now) for name in self._detectors}
+            self._node,
+            {name: cron_report(self._policies[name], self._electors[name], now) for name in self._detectors},
         )
 
     # Observations.
@@ -121,11 +134,12 @@ class CronReadinessMonitor:
                 detector.on_cron_restarted(now)
         deadlines = []
         for election in self._detectors:
-            elector, observed = self._electors[election], self._observe(election, now, wall_ms)
-            if observed != self._observed[election] or elector.cron_handover_at(now) is not None:
+            elector, policy = self._electors[election], self._policies[election]
+            observed = self._observe(election, now, wall_ms)
+            if observed != self._observed[election] or cron_handover_at(policy, elector, now) is not None:
                 self._observed[election] = observed
                 self._context.driver.feed(election, observed)
-            deadlines.append(elector.cron_handover_at(now) or now)
+            deadlines.append(cron_handover_at(policy, elector, now) or now)
             if observed.state is CronReadiness.READY:
                 deadlines.append(next_call_timeout(now, wall_ms))
         if pending := [deadline for deadline in deadlines if deadline > now]:
@@ -171,7 +185,7 @@ class CronReadinessMonitor:
 
         That message is encoded as a handover from the node to itself, for compatibility with older agents.
         """
-        state = self._electors[election].cron_policy.fault_of(successor)
+        state = self._policies[election].fault_of(successor)
         if state is None:
             return ""
         cause = state.describe(successor, election)
@@ -184,7 +198,7 @@ class CronReadinessMonitor:
 
     async def _announce(self, worker: RedisElectionWorker, announcement: HandoverAnnouncement) -> None:
         with contextlib.suppress(RedisNoReplyError, RedisRefusalError):
-            await worker.instance.announce(announcement, self._lease_ns // 10)
+            await publish_announcement(worker.instance, announcement, self._lease_ns // 10)
 
     def on_announcement(self, announcement: HandoverAnnouncement) -> None:
         """Handle a message that an operator chose this node to lead even though its cron is not working.

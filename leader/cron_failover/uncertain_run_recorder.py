@@ -160,7 +160,7 @@ class PossiblyMissedRunRecorder:
             self._add(election, tracker.on_leading(elector.tenure.holder.term, now_ms))
         elif not sees_majority(elector, now):
             tracker.on_disconnected()
-        elif (holder := elector.quorum_tracker.current_holder(now)) is None:
+        elif (holder := elector.election_state.current_holder(now)) is None:
             for released in _released_holders(elector):
                 tracker.on_end(released.term, now_ms)
         elif holder.node != self._node:
@@ -297,7 +297,7 @@ def _progress(leader: LastKnownLeader) -> tuple[int, int]:
 
 
 def _released_holders(elector: Elector) -> list[LeaseHolder]:
-    records = (tracker.record for tracker in elector.quorum_tracker.trackers.values())
+    records = (tracker.record for tracker in elector.election_state.trackers.values())
     return [r.holder for r in records if r is not None and r.holder and r.state is LeaseState.RELEASED]
 
 

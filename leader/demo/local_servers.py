@@ -1,8 +1,7 @@
 """Local Redis servers for `--dev`, the demo and the tests.
 
 Each server has its own process and directory, and persists nothing by default. All share a process group
-with a watcher that reads a pipe from the owner. However the owner exits, the watcher kills the group,
-including suspended servers.
+that is killed when the owner exits.
 """
 
 import contextlib
@@ -18,42 +17,10 @@ from types import TracebackType
 from typing import Literal, Self
 
 from leader.base import clock
+from leader.base.process_group import KillOnExitProcessGroup
 from leader.errors import RedisServerUnusableError
 from leader.redis_client.connection import execute_blocking
 from leader.redis_client.executable import find_server, server_name
-
-# Ignore SIGHUP, which can arrive first when the owner's exit orphans the group.
-_WATCHER = ("/bin/sh", "-c", "trap '' HUP INT TERM; read -r _; kill -KILL 0")
-
-
-class KillOnExitProcessGroup:
-    """A process group that is killed on `close` or when this process exits."""
-
-    def __init__(self) -> None:
-        self._watcher: subprocess.Popen[bytes] | None = None
-
-    @property
-    def id(self) -> int:
-        """The process group ID. The first access creates the group by starting its watchdog process."""
-        if self._watcher is None:
-            self._watcher = subprocess.Popen(
-                _WATCHER,
-                stdin=subprocess.PIPE,
-                stdout=subprocess.DEVNULL,
-                stderr=subprocess.DEVNULL,
-                cwd="/",
-                process_group=0,
-            )
-        return self._watcher.pid
-
-    def close(self) -> None:
-        """Kill every process in the group."""
-        watcher, self._watcher = self._watcher, None
-        if watcher is not None:
-            assert watcher.stdin is not None
-            watcher.stdin.close()
-            watcher.wait()
-
 
 SocketKind = Literal["unix", "tcp"]
 

@@ -14,8 +14,9 @@ from typing import Any, Self, TypeVar
 from leader.base import clock
 from leader.base.clock import MILLISECOND_NS
 from leader.base.immutable import immutable
+from leader.base.process_group import KillOnExitProcessGroup
 from leader.demo.crontab import DemoCronScheduler
-from leader.demo.local_servers import KillOnExitProcessGroup, LocalRedisServers
+from leader.demo.local_servers import LocalRedisServers
 from leader.demo.nodes import DemoNode, render_config
 
 LEASE_MS = 2000

@@ -17,13 +17,15 @@ from redis.exceptions import RedisError, ResponseError
 from leader.base import clock
 from leader.base.immutable import immutable
 from leader.base.sanitize import printable
+from leader.base.validators import require_strings
+from leader.election.heartbeat import HeartbeatSender
 from leader.election.rules.calls import QuorumCompatibilityKey, RawNodeRegistryEntry
-from leader.election.wire import ClusterRedisKeyspace, require_strings
 from leader.node.registry_reader import other_clusters, read_index, wall_ms
 from leader.redis_client.client import RedisServerClient
 from leader.redis_client.connection import RedisConnection
 from leader.redis_client.endpoint import RedisCredentials, RedisEndpoint
 from leader.redis_client.error_replies import RedisProblemKind
+from leader.redis_client.keyspace import ClusterRedisKeyspace
 from leader.redis_client.problems import (
     RedisErrorContext,
     RedisNoReplyError,
@@ -58,7 +60,7 @@ class MissingAclPermissions:
 
 
 async def find_missing_permissions(
-    connection: RedisConnection, caller: ClusterRedisKeyspace, elections: list[str]
+    connection: RedisConnection, keyspace: ClusterRedisKeyspace, elections: list[str]
 ) -> MissingAclPermissions:
     """Return the ACL permissions that an agent needs but the connected Redis user lacks.
 
@@ -69,30 +71,30 @@ async def find_missing_permissions(
     """
     commands: list[str] = []
     keys = channels = ""
-    for name, *command in _no_op_commands(caller, elections):
+    for name, *command in _no_op_commands(keyspace, elections):
         error = await _permission_error(connection, command)
         if _NO_COMMAND in error:
             commands.append(name)
         elif _NO_CHANNEL in error:
-            channels = caller.acl_pattern if name == "subscribe" else channels
+            channels = keyspace.acl_pattern if name == "subscribe" else channels
         elif _NO_KEY in error:
-            keys = caller.acl_pattern
+            keys = keyspace.acl_pattern
     return MissingAclPermissions(tuple(dict.fromkeys(commands)), keys, channels)
 
 
-def _no_op_commands(caller: ClusterRedisKeyspace, elections: list[str]) -> list[tuple[str, ...]]:
+def _no_op_commands(keyspace: ClusterRedisKeyspace, elections: list[str]) -> list[tuple[str, ...]]:
     """List each required Redis ACL permission with a command that tests it without changing data.
 
     The commands are harmless because they use an unused key, channel or node name, or omit an argument,
     which Redis notices only after checking permissions. SUBSCRIBE comes last and tests the real channels.
     """
-    keys = caller.all_keys(elections)
+    keys = keyspace.all_keys(elections)
     return [
         ("ping", "PING"),
-        ("select", "SELECT", str(caller.database)),
+        ("select", "SELECT", str(keyspace.database)),
         ("info", "INFO", "server"),
         ("time", "TIME"),
-        ("client|setname", "CLIENT", "SETNAME", f"leader-{caller.node}"),
+        ("client|setname", "CLIENT", "SETNAME", f"leader-{keyspace.node}"),
         ("script|load", "SCRIPT", "LOAD", "return 1"),
         ("evalsha", "EVALSHA", "e0e1f9fabfc9d4800c877a703b823ac0578ff8db", "0"),
         *(("hmget", "HMGET", key, "format") for key in keys),
@@ -100,17 +102,17 @@ def _no_op_commands(caller: ClusterRedisKeyspace, elections: list[str]) -> list[
         *(("hset", "HSET", key, "field", "value", "odd") for key in keys),
         ("hdel", "HDEL", keys[1], ""),
         ("del", "DEL", f"{keys[1]}:nothing"),
-        ("hget", "HGET", caller.jobs_key, ""),
-        ("hlen", "HLEN", caller.jobs_key),
-        ("hexists", "HEXISTS", caller.jobs_key, ""),
-        ("publish", "PUBLISH", f"{caller.channel}:doctor", ""),
+        ("hget", "HGET", keyspace.jobs_key, ""),
+        ("hlen", "HLEN", keyspace.jobs_key),
+        ("hexists", "HEXISTS", keyspace.jobs_key, ""),
+        ("publish", "PUBLISH", f"{keyspace.channel}:doctor", ""),
         (
             "subscribe",
             "SUBSCRIBE",
-            caller.channel,
-            caller.jobs_channel,
-            caller.successors_channel,
-            caller.shared_record_channel,
+            keyspace.channel,
+            keyspace.jobs_channel,
+            keyspace.successors_channel,
+            keyspace.shared_record_channel,
         ),
     ]
 
@@ -188,7 +190,8 @@ class RedisProbe:
         name: str,
         url: str,
         *,
-        caller: ClusterRedisKeyspace,
+        keyspace: ClusterRedisKeyspace,
+        configuration: QuorumCompatibilityKey,
         credentials: RedisCredentials,
         elections: Sequence[str],
     ) -> None:
@@ -200,20 +203,20 @@ class RedisProbe:
         self._instance = RedisServerClient(
             name,
             url,
-            cluster=caller.cluster,
-            node=caller.node,
-            configuration=caller.configuration,
+            cluster=keyspace.cluster,
+            node=keyspace.node,
             credentials=credentials,
         )
+        self._heartbeats = HeartbeatSender(self._instance, configuration)
         self._endpoint = RedisEndpoint.from_url(url, credentials)
         self._resolver = CachingDnsResolver(self._endpoint.address.host, self._endpoint.address.port)
-        self._caller = caller
+        self._keyspace = keyspace
         self._elections = list(elections)
         self._timeout_ns = clock.SECOND_NS
-        self._watch_s = caller.configuration.lease_ms / 1000 * WATCHED_LEASES
+        self._watch_s = configuration.lease_ms / 1000 * WATCHED_LEASES
         user = self._endpoint.credentials.username or "default"
         self._error_context = RedisErrorContext(
-            name, self._endpoint.location, caller.cluster, user, tls=self._endpoint.tls
+            name, self._endpoint.location, keyspace.cluster, user, tls=self._endpoint.tls
         )
         self._result = RedisProbeResult(name, self._instance.url, user)
 
@@ -242,7 +245,7 @@ class RedisProbe:
         """Send an empty heartbeat, which writes nothing, and record latency and clock offset."""
         found = self._result
         timeout_ns, before_ms = self._timeout_ns, clock.wall_ms()
-        reply = await self._instance.call([], registration="", timeout_ns=timeout_ns)
+        reply = await self._heartbeats.query(timeout_ns)
         after_ms = clock.wall_ms()
         elapsed_ms = abs(after_ms - before_ms)
         sample = RedisClockOffset(reply.wall_ms - (before_ms + after_ms) // 2, elapsed_ms // 2 + 1)
@@ -261,14 +264,14 @@ class RedisProbe:
             printable(line, _MAX_LINE_CHARS) for line in str(await connection.execute("INFO")).splitlines()
         ]
         info = dict(line.split(":", 1) for line in lines if ":" in line)
-        others = await other_clusters(connection, self._caller.cluster) or ()
+        others = await other_clusters(connection, self._keyspace.cluster) or ()
         self._result.info, self._result.other_clusters = info, others
 
     async def _check_permissions(self, connection: RedisConnection) -> None:
         """Check for refused writes, key conflicts and missing permissions."""
         await self._try_to_write(connection)
         await self._check_key_types(connection)
-        self._result.missing = await find_missing_permissions(connection, self._caller, self._elections)
+        self._result.missing = await find_missing_permissions(connection, self._keyspace, self._elections)
 
     async def _try_to_write(self, connection: RedisConnection) -> None:
         """Check that the Redis server accepts writes, directly and from scripts, without changing data.
@@ -277,12 +280,12 @@ class RedisProbe:
         the arguments.
         """
         try:
-            await connection.execute("HSET", self._caller.jobs_key, "field", "value", "odd")
+            await connection.execute("HSET", self._keyspace.jobs_key, "field", "value", "odd")
         except ResponseError as error:
             self._record_problem(str(error), _WRITE_ERRORS)
         try:
             sha = str(await connection.execute("SCRIPT", "LOAD", _WRITE_AFTER_TIME_SCRIPT))
-            await connection.execute("EVALSHA", sha, "1", f"{self._caller.nodes_key}:nothing")
+            await connection.execute("EVALSHA", sha, "1", f"{self._keyspace.nodes_key}:nothing")
         except ResponseError as error:
             self._record_problem(str(error), {RedisProblemKind.SCRIPT_WRITES})
 
@@ -291,7 +294,7 @@ class RedisProbe:
 
         This project stores only hashes, so another program must have written such a key.
         """
-        for key in self._caller.all_keys(self._elections):
+        for key in self._keyspace.all_keys(self._elections):
             try:
                 await connection.execute("HMGET", key, "format")
             except ResponseError as error:
@@ -346,8 +349,8 @@ class RedisProbe:
         """
         for _ in range(_REGISTRY_SAMPLES):
             now_ms = wall_ms(await connection.execute("TIME"))
-            fields = require_strings(await connection.execute("HGETALL", self._caller.nodes_key))
-            about = require_strings(await connection.execute("HGETALL", self._caller.about_key))
+            fields = require_strings(await connection.execute("HGETALL", self._keyspace.nodes_key))
+            about = require_strings(await connection.execute("HGETALL", self._keyspace.about_key))
             index = read_index(fields, now_ms)
             payloads = dict(zip(about[::2], about[1::2], strict=True))
             sample = tuple(

@@ -9,12 +9,12 @@ import contextlib
 import logging
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
-from typing import assert_never
+from typing import Protocol, assert_never
 
-from leader.agent.view import describe_conflict
 from leader.base import clock
 from leader.base.event_bus import AgentEventBus
 from leader.base.logs import log
+from leader.election.leadership_status import describe_conflict
 from leader.election.lease_files import LeaseDeadline, LeaseFileWriter
 from leader.election.rules.calls import LeaseHolder
 from leader.election.rules.coordinator import (
@@ -48,7 +48,20 @@ from leader.election.shutdown import HandoverBlockingJobs
 from leader.election.store import BackgroundTermWriter, ResumableLeaseStore, TermStore
 from leader.election.worker import RedisElectionWorker
 from leader.errors import TermPersistenceError
-from leader.node.hooks import LeadershipHookRunner
+
+
+class LeadershipHooks(Protocol):
+    """The runner of the operator's commands for a gain or loss of leadership."""
+
+    on_finished: Callable[[str], None]
+    """Set by the driver. The runner calls it with the election's name once a request's hooks have ended."""
+
+    @property
+    def elections(self) -> list[str]:
+        """The names of the elections that have hooks."""
+
+    def enqueue(self, election: str, request: RunLeadershipHooks) -> None:
+        """Queue the hooks for one gain or loss of leadership."""
 
 
 class ElectionDriver:
@@ -58,7 +71,7 @@ class ElectionDriver:
         self,
         electors: Mapping[str, Elector],
         stores: tuple[TermStore, ResumableLeaseStore, LeaseFileWriter],
-        jobs: tuple[HandoverBlockingJobs, LeadershipHookRunner],
+        jobs: tuple[HandoverBlockingJobs, LeadershipHooks],
         event_bus: AgentEventBus,
     ) -> None:
         terms, holders, self._lease_files = stores
@@ -112,12 +125,16 @@ class ElectionDriver:
 
     def _process_events(self) -> None:
         if self._processing:
+            # Called from within an effect. The outer loop handles the new events afterwards, because the
+            # elector requires all effects of one event to be applied before the next event.
             return
         self._processing = True
         updated = set()
         try:
             while self._events:
                 election, event = self._events.popleft()
+                # Read the clock for each event: with an earlier reading, an expired lease could look valid
+                # (R3).
                 if effects := self.member.handle(election, event, clock.now_ns()):
                     self._execute(election, effects)
                 updated.add(election)
@@ -214,6 +231,7 @@ class ElectionDriver:
                 case SaveTerm():
                     self._writer.save(election, effect.term, immediately=effect.urgent)
                 case SaveLeaseHolder():
+                    # Written synchronously, so that no later effect, such as a hook, precedes the write (R5).
                     self._events.append((election, self._save_holder(election, effect)))
                 case StopLeaderJobs():
                     self.guards.stop_jobs(election, effect.term)
@@ -231,12 +249,15 @@ class ElectionDriver:
                     if isinstance(effect, LeadershipGained):
                         self.guards.begin_term(election)
                     elif isinstance(effect, LeadershipEnded):
+                        # `is-leader` must stop answering yes before jobs and listeners are notified (R4).
                         self._lease_files.publish({election: None})
                     self._publish(election, effect)
                 case _:
                     assert_never(effect)
 
     def _save_holder(self, election: str, effect: SaveLeaseHolder) -> ElectorEvent:
+        # Every release of a saved holder passes through here first. A lease file that remained would keep
+        # `is-leader` answering yes while the next node leads, so a failure prevents the release (R4).
         try:
             self._lease_files.withdraw(election)
         except OSError as error:

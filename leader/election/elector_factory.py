@@ -6,10 +6,9 @@ from random import SystemRandom
 
 from leader.base.scheduling import RedisHeartbeatSchedule
 from leader.config.model import Config
-from leader.election.rules.calls import (
-    LeaseHolder,
-)
+from leader.election.rules.calls import LeaseHolder
 from leader.election.rules.elector import Elector, ElectorSettings
+from leader.election.rules.handover_policy import HandoverPolicy
 from leader.election.rules.resume import LeaseResumeScope
 from leader.election.store import TermStore, boot_id, directory_id, machine_id
 
@@ -20,11 +19,12 @@ def make_electors(
     heartbeats: RedisHeartbeatSchedule,
     terms: TermStore,
     resumable: Mapping[str, tuple[LeaseHolder, ...]],
+    policies: Mapping[str, HandoverPolicy],
 ) -> dict[str, Elector]:
     """Create one state machine for each configured election.
 
     `incarnation` is the random ID of this agent process. `resumable` lists the leases that the node held
-    before a restart, by election.
+    before a restart, and `policies` has the hand-over policies, both by election.
     """
     return {
         name: Elector(
@@ -44,6 +44,7 @@ def make_electors(
             random=SystemRandom(),
             highest_term=terms.highest(name),
             resumable=resumable.get(name, ()),
+            policy=policies.get(name),
         )
         for name, election in config.elections.items()
     }

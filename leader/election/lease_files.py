@@ -83,6 +83,7 @@ class LeaseFileWriter:
         """File names by election. A file may be empty or missing."""
         self._published: dict[str, LeaseDeadline] = {}
         """The deadlines that readers may see, including those of files that could not be withdrawn."""
+        # Without a marker no file is written, and `is-leader` asks the agent.
         self._marker = process_marker() if open_to_all else ""
         self._failing = False
         try:
@@ -96,6 +97,7 @@ class LeaseFileWriter:
             self._directory.mkdir(DIRECTORY_MODE, exist_ok=True)
         elif not self._directory.exists():
             return
+        # A user who controls the directory could plant a file that makes `is-leader` answer yes.
         check_directory_owner(self._directory)
         self._directory.chmod(DIRECTORY_MODE)
         for path in self._directory.iterdir():
@@ -115,6 +117,8 @@ class LeaseFileWriter:
             if self._needs_update(election, deadline)
         }
         if due and not clocks_agree():
+            # Readers compare the deadline with `/proc/uptime`. If that is not the lease's clock, a yes could
+            # outlive the lease, so the files are removed instead (R6).
             due = dict.fromkeys(due)
         for election, deadline in due.items():
             if deadline is None:
@@ -128,6 +132,7 @@ class LeaseFileWriter:
             return published is not None
         if published is None or published.term != deadline.term:
             return True
+        # An earlier deadline is always written. Skipping an extension only makes the file expire sooner (R6).
         return deadline.until < published.until or deadline.until - published.until >= self._min_extension_ns
 
     def withdraw(self, election: str) -> None:
@@ -143,6 +148,7 @@ class LeaseFileWriter:
             path.unlink(missing_ok=True)
             del self._names[election]
         except OSError:
+            # Readers ignore an empty file, and emptying it needs no write access to the directory.
             with contextlib.suppress(FileNotFoundError):
                 os.close(os.open(path, os.O_WRONLY | os.O_TRUNC | os.O_NOFOLLOW | os.O_CLOEXEC))
         self._published.pop(election, None)
@@ -173,12 +179,14 @@ class LeaseFileWriter:
             if published is not None and (
                 published.term != deadline.term or published.until > deadline.until
             ):
+                # The old file would show a wrong fencing token, or promise too much time (R6).
                 self._withdraw_if_possible(election)
         else:
             self._published[election] = deadline
             self._failing = False
 
     def _write(self, election: str, deadline: LeaseDeadline) -> None:
+        # The deadline is rounded down, so that the file never promises more than the lease (R6).
         since, until = (
             clock.now_ns() // UPTIME_RESOLUTION_NS,
             (deadline.until - MARGIN_NS) // UPTIME_RESOLUTION_NS,
@@ -188,6 +196,7 @@ class LeaseFileWriter:
         )
         if election in self._names:
             try:
+                # A rename is atomic and leaves no second file that a withdrawal could miss (R4).
                 os.rename(f"{self._directory}/{self._names[election]}", f"{self._directory}/{name}")
             except FileNotFoundError:  # removed by another process
                 self._published.pop(election, None)
@@ -222,6 +231,7 @@ def process_marker() -> str:
     not support this.
     """
     if not clock.is_host_boot_clock():
+        # In a shifted time namespace, readers outside would misread this agent's deadlines (R6).
         return ""
     marker = f"lease-{secrets.token_hex(4)}"
     thread = threading.Thread(target=threading.Event().wait, name=marker, daemon=True)

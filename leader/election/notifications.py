@@ -9,6 +9,7 @@ milliseconds.
 
 import asyncio
 import contextlib
+import json
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from leader.base.scheduling import CoalescingTimer
@@ -21,7 +22,9 @@ from leader.election.rules.calls import (
 )
 from leader.election.rules.elector import Elector
 from leader.election.rules.events import NS_PER_MS, ElectorEvent, HandoverAnnounced
+from leader.election.wire import encode_announcement
 from leader.election.worker import RedisElectionWorker
+from leader.redis_client.client import RedisServerClient
 from leader.redis_client.problems import RedisNoReplyError, RedisRefusalError
 
 BATCH_DELAY_S = 0.02
@@ -68,7 +71,7 @@ class LeaseNotificationBatcher:
         if elector is None:
             return
         holder = record.holder if record.state is LeaseState.HELD else None
-        is_renewal = holder is not None and elector.quorum_tracker.trackers[instance].is_held_by(holder)
+        is_renewal = holder is not None and elector.election_state.trackers[instance].is_held_by(holder)
         if is_renewal and elector.tenure is not None and elector.tenure.holder == holder:
             return
         self._pending.append((instance, notification))
@@ -98,7 +101,7 @@ class LeaseNotificationBatcher:
             elector for election, elector in self._electors.items() if election != notification.election
         )
         return holder is not None and any(
-            elector.quorum_tracker.trackers[instance].is_held_by_node(holder.node) for elector in others
+            elector.election_state.trackers[instance].is_held_by_node(holder.node) for elector in others
         )
 
     def close(self) -> None:
@@ -117,6 +120,20 @@ class LeaseNotificationBatcher:
     def _flush(self) -> None:
         pending, self._pending = self._pending, []
         self._deliver(pending)
+
+
+async def publish_announcement(
+    instance: RedisServerClient, announcement: HandoverAnnouncement, timeout_ns: int
+) -> None:
+    """Publish this leader's planned successors to the other agents over Pub/Sub.
+
+    Raises:
+        RedisNoReplyError: no reply in time; the message may still have been published.
+        RedisRefusalError: the server refused.
+    """
+    text = json.dumps(encode_announcement(announcement), separators=(",", ":"))
+    channel = instance.keyspace.successors_channel
+    await instance.exchange(lambda connection: connection.execute("PUBLISH", channel, text), timeout_ns)
 
 
 MAX_ROUND_TRIP_NS = 3 * NS_PER_MS
@@ -173,7 +190,7 @@ class HandoverAnnouncer:
 
     async def _send(self, worker: RedisElectionWorker, announcement: HandoverAnnouncement) -> None:
         with contextlib.suppress(RedisNoReplyError, RedisRefusalError):
-            await worker.instance.announce(announcement, self._timeout_ns)
+            await publish_announcement(worker.instance, announcement, self._timeout_ns)
 
 
 def _has_low_latency(worker: RedisElectionWorker) -> bool:

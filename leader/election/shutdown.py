@@ -92,9 +92,13 @@ async def shut_down(
     dropped = [name for name in member.electors if name not in plan.kept_elections]
     withdraw(dropped, "it was removed from this node's configuration" if plan.kept_elections else plan.reason)
     await wait_for_replies()
+    # The next process cannot continue a hand-over or a hook. A reply may start another hand-over, so the
+    # check is repeated.
     while not member.is_quiescent:
         await elections.wait_until(lambda: member.is_quiescent)
         await wait_for_replies()
+    # A lease that is not in the holder file cannot be resumed (R5). Left behind, it would keep the election
+    # without a leader until it expires.
     withdraw(member.unpersisted_elections, plan.reason)
     await drain_clients()
     await elections.wait_until(lambda: member.is_quiescent)  # a final request may have begun a hand-over
@@ -142,6 +146,7 @@ class HandoverBlockingJobs:
         """
         self._guards[election].append(listener)
         if election in self._terms:
+            # The job got its yes just before the hand-over began, and has missed the notification (R4).
             listener(_stop_event(election, self._terms[election]))
 
         def unregister() -> None:
@@ -161,6 +166,8 @@ class HandoverBlockingJobs:
             listener(_stop_event(election, term))
         left_ns = self._reconnect_deadline - clock.now_ns()
         if left_ns > 0:
+            # Jobs from before a restart may still run without having reconnected. Releasing now could overlap
+            # them with the next leader's jobs (R4).
             asyncio.get_running_loop().call_later(left_ns / 1e9, self._check_finished, election)
         self._check_finished(election)
 

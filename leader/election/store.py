@@ -61,6 +61,7 @@ class TermStore:
         except FileNotFoundError:
             return {}
         except (OSError, ValueError, AttributeError, TypeError, RecursionError) as error:
+            # Starting from 0 instead could reuse a term if the servers have lost their data too (R9).
             message = (
                 f"{self._path} cannot be read ({error}): it keeps the highest terms, so restore it from a "
                 "backup, or, if every Redis server still has its data, remove it"
@@ -78,6 +79,7 @@ class TermStore:
             TermPersistenceError: the disk is full or read-only; earlier terms remain saved.
         """
         if term <= self.highest(election):
+            # A deferred write may arrive after a higher term's, and must not lower the saved term (R9).
             return
         terms = {cluster: dict(elections) for cluster, elections in self._all.items()}
         terms.setdefault(self._cluster, {})[election] = term
@@ -89,6 +91,7 @@ class TermStore:
                 "free up space or make it writable"
             )
             raise TermPersistenceError(message) from error
+        # Only after the write succeeded, or a retry would be skipped and reported as saved (R9).
         self._all = terms
 
 
@@ -144,8 +147,10 @@ class ResumableLeaseStore:
         self._holders = resume.resumable_holders(text, self._scope)
         self.hook_terms = resume.read_hook_terms(text, self._scope, self.hook_terms)
         if text and not self._holders:
+            # Otherwise a later start with the old configuration could resume these stale holders (R5).
             self._path.unlink(missing_ok=True)
             if any(self.hook_terms.values()):
+                # The leases are gone, but their `on_lost` hooks must still run, even after another crash.
                 self._write()
         return dict(self._holders)
 
@@ -159,6 +164,8 @@ class ResumableLeaseStore:
         try:
             self._write()
         except OSError:
+            # The elector treats the write as failed, so a later write must not save these holders. It could
+            # otherwise list a holder that is released without being erased first (R4).
             self._holders = before
             raise
 

@@ -5,15 +5,21 @@ so the server does not vote and its data goes no further.
 """
 
 import hashlib
-from collections.abc import Iterable, Sequence
-from functools import cache, cached_property, lru_cache
+from collections.abc import Sequence
+from functools import cache, lru_cache
 from typing import assert_never
 
-from leader.base.clock import MAX_WALL_MS
 from leader.base.immutable import immutable
-from leader.base.sanitize import is_valid_name
+from leader.base.validators import (
+    parse_timestamp_ms,
+    parse_unsigned,
+    require_list,
+    require_name,
+    require_printable,
+    require_string,
+    require_strings,
+)
 from leader.election.rules.calls import (
-    MAX_TERM,
     RECORD_FORMAT,
     HandoverAnnouncement,
     HeartbeatReply,
@@ -32,6 +38,7 @@ from leader.election.rules.calls import (
     ResumeLease,
     TakeLease,
 )
+from leader.redis_client.keyspace import ClusterRedisKeyspace
 
 REMOVE_REGISTRATION = "-"
 """The registration value that removes this node's entry. An empty value keeps the entry."""
@@ -42,104 +49,9 @@ _RECORD_FIELDS = 8
 _REPLY_PARTS = 6
 _DIGEST_BYTES = 6
 
-_MAX_STRING_CHARS = 256
-"""Length limit for strings such as process identities and fingerprints."""
-_MAX_DIGITS = len(str(MAX_TERM))
 
 _parse_state, _parse_verdict = cache(LeaseState), cache(LeaseVerdict)
-
-
-def inventory_keys(cluster: str) -> tuple[str, str]:
-    """Return two Redis keys: one stores the nodes' lists of cron jobs, the other those lists' digests."""
-    return f"leader:{cluster}:inventories", f"leader:{cluster}:inventory-index"
-
-
-@immutable
-class ClusterRedisKeyspace:
-    """The Redis key and channel names of one cluster.
-
-    It also holds the node name and quorum configuration that are sent with requests.
-    """
-
-    cluster: str
-    node: str
-    database: int
-    configuration: QuorumCompatibilityKey
-
-    @property
-    def acl_pattern(self) -> str:
-        """The ACL pattern that matches all keys and channels of the cluster."""
-        return f"leader:{self.cluster}:*"
-
-    @property
-    def channel(self) -> str:
-        """The Pub/Sub channel that announces lease changes.
-
-        Its name includes the database number, because all databases of a Redis server share their channels.
-        """
-        return f"leader:{self.cluster}:{self.database}"
-
-    @cached_property
-    def heartbeat_header(self) -> tuple[str, ...]:
-        """The leading arguments of every heartbeat."""
-        own = self.configuration
-        settings = str(own.generation), own.fingerprint, _encode_previous(own), str(own.lease_ms)
-        return str(RECORD_FORMAT), self.channel, *settings, self.node
-
-    def keys(self, elections: Iterable[str]) -> list[str]:
-        """Return the Redis keys that a heartbeat uses.
-
-        In order, they store the configuration, the node list, the nodes' statuses and each election's lease.
-        """
-        return [
-            f"leader:{self.cluster}:configuration",
-            self.nodes_key,
-            self.about_key,
-            *map(self.record_key, elections),
-        ]
-
-    def all_keys(self, elections: Iterable[str]) -> list[str]:
-        """Return every Redis key that the cluster uses, starting with those of a heartbeat."""
-        return [*self.keys(elections), self.jobs_key, *self.shared_record_keys, *inventory_keys(self.cluster)]
-
-    @cached_property
-    def nodes_key(self) -> str:
-        """The Redis key that lists each node with its latest registration time and a digest of its status."""
-        return f"leader:{self.cluster}:nodes"
-
-    @cached_property
-    def about_key(self) -> str:
-        """The key of the Redis hash in which each node publishes its status as JSON."""
-        return f"leader:{self.cluster}:about"
-
-    def record_key(self, election: str) -> str:
-        """Return the key of an election's lease record."""
-        return f"leader:{self.cluster}:election:{election}"
-
-    @property
-    def jobs_key(self) -> str:
-        """The key of the Redis hash that stores the recent runs of all jobs."""
-        return f"leader:{self.cluster}:jobs"
-
-    @property
-    def shared_record_keys(self) -> tuple[str, str]:
-        """The two Redis keys for replicated data such as job histories: one for versions, one for values."""
-        return f"leader:{self.cluster}:record-stamps", f"leader:{self.cluster}:records"
-
-    @property
-    def shared_record_channel(self) -> str:
-        """The Pub/Sub channel that announces changes to replicated data, such as job histories."""
-        return f"{self.channel}:records"
-
-    @property
-    def successors_channel(self) -> str:
-        """The Pub/Sub channel on which a leader announces the node that should lead next."""
-        return f"{self.channel}:heirs"
-
-    @property
-    def jobs_channel(self) -> str:
-        """The channel for job run updates."""
-        return f"{self.channel}:jobs"
+_parse_repeated = lru_cache(maxsize=256)(parse_unsigned)
 
 
 @immutable
@@ -164,19 +76,25 @@ class AcceptedRedisHeartbeatReply:
 
 
 def encode(
-    caller: ClusterRedisKeyspace, calls: Sequence[LeaseRequest], registration: str
+    keyspace: ClusterRedisKeyspace,
+    own: QuorumCompatibilityKey,
+    calls: Sequence[LeaseRequest],
+    registration: str,
 ) -> tuple[list[str], list[str]]:
     """Build KEYS and ARGV for the Redis Lua script that executes a heartbeat's lease requests (`calls`).
 
-    `registration` is the node status to publish. Pass "" to keep the stored status, or "-" to remove it.
+    `own` is this node's quorum configuration. `registration` is the node status to publish. Pass "" to keep
+    the stored status, or "-" to remove it.
     """
     positions: dict[str, int] = {}
-    arguments = [*caller.heartbeat_header, registration, registration_digest(registration)]
+    settings = str(own.generation), own.fingerprint, _encode_previous(own), str(own.lease_ms)
+    header = str(RECORD_FORMAT), keyspace.channel, *settings, keyspace.node
+    arguments = [*header, registration, registration_digest(registration)]
     for call in calls:
         arguments += _encode_call(
             call, positions.setdefault(call.election, _FIRST_RECORD_KEY + len(positions))
         )
-    return caller.keys(positions), arguments
+    return keyspace.keys(positions), arguments
 
 
 @lru_cache(maxsize=2)
@@ -326,65 +244,6 @@ def _decode_configuration(fields: tuple[str, ...]) -> tuple[QuorumCompatibilityK
         parse_unsigned(before_ms or "0"),
     )
     return found, require_name(node)
-
-
-# Validators for single values.
-
-
-def require_list(value: object) -> list[object]:
-    """Return the value if it is a list, or raise ValueError."""
-    if not isinstance(value, list):
-        raise ValueError(f"{type(value).__name__} where an array belongs")  # noqa: TRY004  malformed reply
-    return value
-
-
-def require_string(value: object) -> str:
-    """Return the value if it is a string, or raise ValueError."""
-    if not isinstance(value, str):
-        raise ValueError(f"{type(value).__name__} where a text belongs")  # noqa: TRY004  malformed reply
-    return value
-
-
-def require_strings(value: object) -> list[str]:
-    """Return the value if it is a list of strings, or raise ValueError."""
-    if isinstance(value, list) and set(map(type, value)) <= {str}:
-        return value
-    return [require_string(item) for item in require_list(value)]
-
-
-def parse_unsigned(value: str, maximum: int = MAX_TERM) -> int:
-    """Parse ASCII digits as an integer up to `maximum`, or raise ValueError."""
-    if not (value.isascii() and value.isdecimal()) or len(value) > _MAX_DIGITS or int(value) > maximum:
-        raise ValueError("invalid or out-of-range integer")
-    return int(value)
-
-
-_parse_repeated = lru_cache(maxsize=256)(parse_unsigned)
-
-
-def parse_signed(value: str) -> int:
-    """Parse a bounded, possibly negative integer, or raise ValueError."""
-    return -parse_unsigned(value[1:]) if value.startswith("-") else parse_unsigned(value)
-
-
-def parse_timestamp_ms(value: str) -> int:
-    """Parse Unix milliseconds within the range of calendar dates, or raise ValueError."""
-    return parse_unsigned(value, MAX_WALL_MS)
-
-
-def require_name(value: str) -> str:
-    """Return the string if it is a valid name, or raise ValueError."""
-    if not is_valid_name(value):
-        raise ValueError("invalid name")
-    return value
-
-
-@lru_cache(maxsize=64)
-def require_printable(value: str) -> str:
-    """Return the string if it is short and has no control characters, or raise ValueError."""
-    if len(value) > _MAX_STRING_CHARS or not value.isprintable():
-        raise ValueError("string too long or not printable")
-    return value
 
 
 @lru_cache(maxsize=32)

@@ -8,7 +8,7 @@ the elector interprets.
 import asyncio
 import logging
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from random import SystemRandom
 from typing import Protocol
 
@@ -16,6 +16,7 @@ from leader.base import clock
 from leader.base.event_bus import AgentEventBus
 from leader.base.immutable import immutable
 from leader.base.logs import log
+from leader.election.heartbeat import HeartbeatSender
 from leader.election.latency import RoundTripStats
 from leader.election.rules.calls import (
     HeartbeatReply,
@@ -33,6 +34,16 @@ from leader.election.rules.events import (
 )
 from leader.redis_client.client import RedisServerClient
 from leader.redis_client.problems import RedisNoReplyError, RedisProblem, RedisRefusalError
+
+
+class NodeRegistrySource(Protocol):
+    """The requests that read the list of nodes. That list ranks candidates and reveals ambiguous servers."""
+
+    def prefetch_commands(self, instance: RedisServerClient) -> Sequence[tuple[str, ...]]:
+        """Return the commands that save the next `read` a round trip if a heartbeat carries them."""
+
+    async def read(self, instance: RedisServerClient, timeout_ns: int) -> tuple[RawNodeRegistryEntry, ...]:
+        """Return the server's node registrations, or raise `RedisNoReplyError` or `RedisRefusalError`."""
 
 
 class NodeRegistryReader(Protocol):
@@ -106,6 +117,7 @@ class RedisElectionWorkerContext:
     registration: Callable[[], str]
     on_reply: Callable[["RedisElectionWorker"], None]
     on_registry: Callable[[str, tuple[RawNodeRegistryEntry, ...]], None]
+    registry: NodeRegistrySource
     rotation: NodeRegistryReadRotation
     event_bus: AgentEventBus
     lease_ns: int
@@ -124,9 +136,10 @@ class RedisElectionWorkerContext:
 class RedisElectionWorker:
     """Batch and send election requests to one Redis server, and track its health."""
 
-    def __init__(self, instance: RedisServerClient, context: RedisElectionWorkerContext) -> None:
-        self.instance = instance
-        self.name = instance.name
+    def __init__(self, sender: HeartbeatSender, context: RedisElectionWorkerContext) -> None:
+        self.sender = sender
+        self.instance = sender.instance
+        self.name = sender.instance.name
         self.process = ""
         self.problem: RedisProblem | None = None
         self.replied_at: Instant | None = None
@@ -186,6 +199,8 @@ class RedisElectionWorker:
             self._wakeup.clear()
             while True:
                 if self._queue or self._deregistration_pending:
+                    # A batch is taken from the queue for good. Resending after a failure could execute one
+                    # nonce twice, so only the elector retries, with a new request (R8).
                     calls, self._queue = self._queue, []
                     deregister, self._deregistration_pending = self._deregistration_pending, False
                     await self._send_batch(calls, deregister=deregister)
@@ -198,18 +213,19 @@ class RedisElectionWorker:
     async def _send_batch(self, calls: list[LeaseRequest], *, deregister: bool) -> None:
         registers = self._should_register(calls)
         reads = registers and self._context.rotation.take_turn(self.name)
+        if deregister:
+            registration = DEREGISTRATION
+        elif registers:
+            registration = self._context.registration()
+        else:
+            registration = ""  # keeps the stored entry
+        prefetch = self._context.registry.prefetch_commands(self.instance) if reads else ()
         try:
-            reply = await self.instance.call(
-                calls,
-                registration=DEREGISTRATION
-                if deregister
-                else self._context.registration()
-                if registers
-                else "",
-                timeout_ns=self._context.timeout_ns,
-                prefetch_registry=reads,
+            reply = await self.sender.send(
+                calls, registration=registration, timeout_ns=self._context.timeout_ns, prefetch=prefetch
             )
         except (RedisNoReplyError, RedisRefusalError) as error:
+            # An error reply is reported as unknown too, since part of the batch may have been executed (R8).
             self._on_failure(calls, error.problem)
             if reads:
                 self._context.rotation.record_failure(self.name)
@@ -226,7 +242,7 @@ class RedisElectionWorker:
         A failure is logged once, and the server still counts toward the election majority.
         """
         try:
-            registrations = await self.instance.read_registry(timeout_ns=self._context.timeout_ns)
+            registrations = await self._context.registry.read(self.instance, self._context.timeout_ns)
         except (RedisNoReplyError, RedisRefusalError) as error:
             if self.problem is None and error.problem.message != self._registry_error:
                 log.warning("the registry cannot be read: %s", error.problem.message)
@@ -242,6 +258,7 @@ class RedisElectionWorker:
         The entry is refreshed once per heartbeat. Batches that acquire or release a lease are excluded,
         because a refresh can trigger a registry read, which would delay the change of leader.
         """
+        # A heartbeat during shutdown must not register the node again after it has left.
         if self._deregistered or any(map(_is_urgent, calls)):
             return False
         since = self._registered_at
@@ -252,6 +269,7 @@ class RedisElectionWorker:
         self.replied_at = clock.now_ns()
         self.round_trips.add(self.instance.round_trip_ns or 0)
         self._report_recovery()
+        # Before the votes are counted, so that a server listed twice is refused at startup (R7).
         self._context.on_reply(self)
         own_wall_ms = clock.wall_ms()
         self._context.feed(

@@ -6,21 +6,11 @@ import contextlib
 from leader.base import clock
 from leader.base.logs import log
 from leader.config.model import Config
-from leader.election.notifications import (
-    BATCH_DELAY_S,
-)
-from leader.election.rules.calls import (
-    run_id_of,
-)
-from leader.election.rules.events import (
-    NS_PER_MS,
-)
-from leader.election.worker import (
-    RedisElectionWorker,
-    responding_workers,
-)
+from leader.election.notifications import BATCH_DELAY_S
+from leader.election.rules.calls import run_id_of
+from leader.election.rules.events import NS_PER_MS
+from leader.election.worker import RedisElectionWorker, responding_workers
 from leader.errors import ConfigurationError
-from leader.redis_client.problems import RedisNoReplyError, RedisRefusalError
 
 
 class RedisWorkerGroup:
@@ -91,17 +81,3 @@ class RedisWorkerGroup:
             raise ConfigurationError(f"{message}: list each server once")
         self._duplicate_check_deadline = 0
         log.warning("%s: they have one vote together, so list each server once", message)
-
-    async def forget(self, node: str, age_ms: int) -> dict[str, str]:
-        """Remove a node from every Redis server's node registry; return error messages by server name.
-
-        The node is recorded as having left `age_ms` ago.
-        """
-        timeout_ns = self._lease_ns // 10
-        failures = {}
-        for name, worker in self.workers.items():
-            try:
-                await worker.instance.forget(node, timeout_ns, age_ms)
-            except (RedisNoReplyError, RedisRefusalError) as error:
-                failures[name] = error.problem.message
-        return failures

@@ -96,11 +96,11 @@ class ClusterCrontabInventory:
         store, timeout_ns = self._stores[worker.name], self._lease_ns // 10
         if own := self._local.current.status.digest:
             publish = partial(store.publish, own, self._local.text, self._digests)
-            await worker.instance.run_advisory(publish, timeout_ns)
+            await worker.instance.exchange(publish, timeout_ns)
         for digest in self._digests - self._cache.keys():
             if sum(size for _, size in self._cache.values()) >= MAX_CACHED_BYTES:
                 return
-            if text := await worker.instance.run_advisory(partial(store.fetch, digest), timeout_ns):
+            if text := await worker.instance.exchange(partial(store.fetch, digest), timeout_ns):
                 self._cache[digest] = decode_inventory(text), len(text)
                 self._rebuild()
 

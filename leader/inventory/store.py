@@ -6,9 +6,10 @@ never change and each agent restores its own, so no step needs to be atomic.
 
 from collections.abc import Collection
 
-from leader.election.wire import inventory_keys, require_strings
+from leader.base.validators import require_strings
 from leader.inventory.wire import digest_of
 from leader.redis_client.connection import RedisConnection, raise_on_error
+from leader.redis_client.keyspace import inventory_keys
 
 
 class RedisCronInventoryStore:

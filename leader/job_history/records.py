@@ -10,9 +10,9 @@ from typing import Any
 from leader.base import clock
 from leader.base.immutable import immutable
 from leader.base.sanitize import printable
+from leader.base.validators import require_name, require_string
 from leader.claims.gap import MAX_GAP_MS, MAX_OUTPUT_BYTES
 from leader.claims.runs import MAX_JOBS, MAX_STORED_RUNS, JobKey, RunState
-from leader.election.wire import require_name, require_string
 from leader.job_history.history import (
     MAX_JOB_HISTORIES,
     MAX_RUNNING_RUNS,

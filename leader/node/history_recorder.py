@@ -53,7 +53,7 @@ class LeadershipHistoryRecorder:
         self._update_timer.cancel()
         now = clock.now_ns()
         for election, elector in self._electors.items():
-            holder = elector.quorum_tracker.current_holder(now)
+            holder = elector.election_state.current_holder(now)
             observation = self._observe(elector, holder, now)
             if observation and self._history.record_holder(election, holder, now, observation) and holder:
                 self._event_bus.publish(
@@ -122,7 +122,7 @@ def sees_majority(elector: Elector, now: Instant) -> bool:
 
     Each server is polled three times per lease period. False does not imply that the lease has expired.
     """
-    electorate, latest_ns = elector.quorum_tracker, elector.lease_ns // 2
+    electorate, latest_ns = elector.election_state, elector.lease_ns // 2
     seen = [
         tracker.name
         for tracker in electorate.trackers.values()
@@ -133,4 +133,4 @@ def sees_majority(elector: Elector, now: Instant) -> bool:
 
 def last_renewal(elector: Elector, holder: LeaseHolder) -> Instant:
     """Return when this lease holder was last seen renewing its lease on any Redis server."""
-    return max(w.unchanged_since for w in elector.quorum_tracker.trackers.values() if w.is_held_by(holder))
+    return max(w.unchanged_since for w in elector.election_state.trackers.values() if w.is_held_by(holder))

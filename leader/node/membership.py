@@ -15,6 +15,7 @@ from leader.base.logs import log
 from leader.base.scheduling import RedisHeartbeatSchedule
 from leader.base.snapshot import HostResourceUsage, NodeView
 from leader.config.model import Config
+from leader.cron_failover.policy import CronHandoverPolicy, cron_report
 from leader.cron_failover.readiness import describe_cron_faults
 from leader.election.eligibility import EligibilityTracker
 from leader.election.rules.calls import RawNodeRegistryEntry
@@ -24,6 +25,7 @@ from leader.election.rules.quorum import lower_median
 from leader.election.worker import RedisElectionWorker, responding_workers
 from leader.inventory.local_inventory import LocalCrontabInventory
 from leader.node.health_checker import HealthChecker
+from leader.node.registry_client import list_other_clusters
 from leader.node.registry_entry import (
     FEATURES,
     NOTIFICATIONS,
@@ -128,7 +130,7 @@ class NodeRegistry:
                 reason=entry.reason,
                 generation=entry.generation,
                 leaves=entry.leaves,
-                cron=entry.readiness[election] if entry.readiness else None,
+                policy_report=entry.readiness[election] if entry.readiness else None,
             )
             for node, (seen_at, entry) in self.nodes().items()
             if node != this_node and election in entry.priorities
@@ -242,6 +244,7 @@ class NodeRegistryEntryBuilder:
     workers: Mapping[str, RedisElectionWorker]
     registry: NodeRegistry
     successor_waiter: SuccessorWaiter
+    cron_policies: Mapping[str, CronHandoverPolicy]
     _started_ms: int = field(default_factory=clock.wall_ms)
     _last_entry: NodeRegistryEntry | None = None
     _text: str = ""
@@ -284,7 +287,10 @@ class NodeRegistryEntryBuilder:
             priorities={name: elector.settings.priority for name, elector in self.electors.items()},
             roles={name: str(elector.role(now)) for name, elector in self.electors.items()},
             processes={self.addresses[worker.name]: worker.process for worker in responding},
-            readiness={name: elector.cron_report(now) for name, elector in self.electors.items()},
+            readiness={
+                name: cron_report(self.cron_policies[name], elector, now)
+                for name, elector in self.electors.items()
+            },
             ended=self.own_ends(),
             ahead_s=self._ahead_s(),
             leaves=self.successor_waiter.is_waiting,
@@ -353,7 +359,7 @@ class ClusterNameTypoDetector:
         """
         for instance in tuple(self._instances):
             try:
-                names = await instance.other_clusters(self._lease_ns // 10)
+                names = await list_other_clusters(instance, self._lease_ns // 10)
             except (RedisNoReplyError, RedisRefusalError):
                 continue
             if names is not None:

@@ -220,10 +220,10 @@ class OperatorCommandHandler:
         if choice.node:
             return choice.node
         if not elector.leads(now):
-            holder = elector.quorum_tracker.current_holder(now)
+            holder = elector.election_state.current_holder(now)
             hint = f"; run this on {holder.node}" if holder and holder.node != self._components.node else ""
             raise Refused(f"{choice.refusal}{hint}")
-        others = {candidate.node for candidate in elector.quorum_tracker.candidates}
+        others = {candidate.node for candidate in elector.election_state.candidates}
         if request.to is not None and request.to not in others:
             raise Refused(choice.refusal)
         if not request.is_forced:
@@ -320,7 +320,7 @@ class OperatorCommandHandler:
             for election, elector in self._components.driver.electors.items()
             if elector.settings.priority > 0
             and not successors.live_candidates(
-                elector.quorum_tracker.candidates, now, self._components.lease_ns
+                elector.election_state.candidates, now, self._components.lease_ns
             )
         ]
         return f"no other node is able to lead {', '.join(leaderless)}: nobody will" if leaderless else ""

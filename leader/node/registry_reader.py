@@ -13,9 +13,10 @@ from typing import Any
 from redis.exceptions import ResponseError
 
 from leader.base.sanitize import is_valid_name
+from leader.base.validators import parse_unsigned, require_list, require_strings
 from leader.election.rules.calls import RawNodeRegistryEntry
-from leader.election.wire import ClusterRedisKeyspace, parse_unsigned, require_list, require_strings
 from leader.redis_client.connection import RedisConnection, raise_on_error
+from leader.redis_client.keyspace import ClusterRedisKeyspace
 
 MAX_NODES = 1000
 MAX_CLUSTERS = 10
@@ -101,14 +102,14 @@ def wall_ms(reply: object) -> int:
     return parse_unsigned(seconds) * 1000 + parse_unsigned(micros) // 1000
 
 
-def index_commands(caller: ClusterRedisKeyspace) -> tuple[tuple[str, ...], ...]:
+def index_commands(keyspace: ClusterRedisKeyspace) -> tuple[tuple[str, ...], ...]:
     """Return the Redis commands that fetch the server's time and the list of registered nodes."""
-    return ("TIME",), ("HGETALL", caller.nodes_key)
+    return ("TIME",), ("HGETALL", keyspace.nodes_key)
 
 
 async def read_registry(
     connection: RedisConnection,
-    caller: ClusterRedisKeyspace,
+    keyspace: ClusterRedisKeyspace,
     cached: NodeRegistryPayloadCache,
     replies: list[Any],
 ) -> tuple[RawNodeRegistryEntry, ...]:
@@ -121,9 +122,9 @@ async def read_registry(
         RedisError: the server refused, or the connection failed.
         ValueError: a reply is malformed.
     """
-    index = _decode_index(replies or await connection.execute_pipeline(*index_commands(caller)))
-    await _fetch(connection, caller, cached, index)
-    await _clean_up(connection, caller, index)
+    index = _decode_index(replies or await connection.execute_pipeline(*index_commands(keyspace)))
+    await _fetch(connection, keyspace, cached, index)
+    await _clean_up(connection, keyspace, index)
     return _cached_entries(index, cached)
 
 
@@ -156,7 +157,7 @@ def _cached_entries(
 
 async def _fetch(
     connection: RedisConnection,
-    caller: ClusterRedisKeyspace,
+    keyspace: ClusterRedisKeyspace,
     cached: NodeRegistryPayloadCache,
     index: NodeRegistryIndex,
 ) -> None:
@@ -164,26 +165,28 @@ async def _fetch(
     missing = [(node, digest) for node, _, digest in index.entries if cached.get(node, digest) is None]
     for start in range(0, len(missing), _BATCH_SIZE):
         part = missing[start : start + _BATCH_SIZE]
-        found = require_list(await connection.execute("HMGET", caller.about_key, *(node for node, _ in part)))
+        found = require_list(
+            await connection.execute("HMGET", keyspace.about_key, *(node for node, _ in part))
+        )
         for (node, digest), text in zip(part, found, strict=True):
             if isinstance(text, str) and len(text) <= MAX_REGISTRATION_CHARS:
                 cached.put(node, digest, text)
 
 
 async def _clean_up(
-    connection: RedisConnection, caller: ClusterRedisKeyspace, index: NodeRegistryIndex
+    connection: RedisConnection, keyspace: ClusterRedisKeyspace, index: NodeRegistryIndex
 ) -> None:
     """Delete expired nodes from the registry in Redis, and reset future timestamps to the current time."""
     with contextlib.suppress(ResponseError):  # the heartbeat already reports refused writes
         if index.expired:
-            await connection.execute("HDEL", caller.nodes_key, *index.expired)
-            await connection.execute("HDEL", caller.about_key, *index.expired)
+            await connection.execute("HDEL", keyspace.nodes_key, *index.expired)
+            await connection.execute("HDEL", keyspace.about_key, *index.expired)
         for node, value in index.ahead.items():
-            await connection.execute("HSET", caller.nodes_key, node, value)
+            await connection.execute("HSET", keyspace.nodes_key, node, value)
 
 
 async def mark_as_left(
-    connection: RedisConnection, caller: ClusterRedisKeyspace, node: str, age_ms: int
+    connection: RedisConnection, keyspace: ClusterRedisKeyspace, node: str, age_ms: int
 ) -> bool:
     """Mark `node` as having left the cluster `age_ms` ago, and return whether it was registered.
 
@@ -194,8 +197,8 @@ async def mark_as_left(
         ValueError: a reply is malformed.
     """
     left_ms = max(0, wall_ms(await connection.execute("TIME")) - age_ms)
-    await connection.execute("HSET", caller.nodes_key, node, f"{left_ms}:")
-    return str(await connection.execute("HDEL", caller.about_key, node)) == "1"
+    await connection.execute("HSET", keyspace.nodes_key, node, f"{left_ms}:")
+    return str(await connection.execute("HDEL", keyspace.about_key, node)) == "1"
 
 
 async def other_clusters(connection: RedisConnection, own: str) -> tuple[str, ...] | None:

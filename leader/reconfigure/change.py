@@ -21,6 +21,7 @@ from leader.base.clock import MILLISECOND_NS, now_ns
 from leader.base.durations import format_duration
 from leader.claims.gap import DEFAULT_GAP_MS
 from leader.errors import LeaderError, Refused
+from leader.node.registry_client import forget_on_server
 from leader.reconfigure import preflight
 from leader.reconfigure.cluster_state import STILL_RUNNING_LEASES, NodeAndRedisSnapshot, read_cluster_state
 from leader.reconfigure.job_copy import copy_jobs
@@ -156,7 +157,7 @@ class QuorumChangeExecutor:
 
         async def remove(instance: RedisServerClient) -> None:
             for node in forget:
-                await instance.forget(node, REQUEST_TIMEOUT_NS)
+                await forget_on_server(instance, node, REQUEST_TIMEOUT_NS)
 
         self._wait(still_alive, (STILL_RUNNING_LEASES + 1) * lease_ms)
         asyncio.run(request_all(config, remove))

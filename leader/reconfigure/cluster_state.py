@@ -12,9 +12,11 @@ from leader.base.durations import format_duration
 from leader.base.immutable import immutable
 from leader.claims.gap import DEFAULT_GAP_MS
 from leader.config.model import Config
+from leader.election.heartbeat import HeartbeatSender
 from leader.election.rules.calls import HeartbeatReply, QuorumCompatibilityKey
 from leader.election.rules.quorum import JointQuorum
 from leader.node.membership import NodeRegistry
+from leader.node.registry_client import NodeRegistryClient
 from leader.node.registry_entry import NodeRegistryEntry
 from leader.redis_client.client import RedisServerClient
 from leader.redis_client.fanout import REQUEST_TIMEOUT_NS, request_all
@@ -68,10 +70,11 @@ class NodeAndRedisSnapshot:
 def read_cluster_state(config: Config) -> NodeAndRedisSnapshot:
     """Read the registered nodes and the stored quorum settings from all Redis servers."""
     registry, requested_at_ns = NodeRegistry(), now_ns()
+    registry_client = NodeRegistryClient()
 
     async def query(instance: RedisServerClient) -> HeartbeatReply:
-        reply = await instance.call([], registration="", timeout_ns=REQUEST_TIMEOUT_NS)
-        registry.update(instance.name, await instance.read_registry(timeout_ns=REQUEST_TIMEOUT_NS), now_ns())
+        reply = await HeartbeatSender(instance, config.configuration()).query(REQUEST_TIMEOUT_NS)
+        registry.update(instance.name, await registry_client.read(instance, REQUEST_TIMEOUT_NS), now_ns())
         return reply
 
     return NodeAndRedisSnapshot(config, registry, asyncio.run(request_all(config, query)), requested_at_ns)

@@ -9,6 +9,7 @@ from dataclasses import replace
 
 from leader.base.clock import MILLISECOND_NS, now_ns
 from leader.claims.gap import DEFAULT_GAP_MS
+from leader.claims.redis_calls import call_jobs
 from leader.claims.run_cache import RunCache
 from leader.claims.runs import JobRunsRedisRequest, ReadRuns, ReportRunOutcome
 from leader.config.model import Config
@@ -31,7 +32,9 @@ def copy_jobs(old: Config, new: Config) -> None:
     cutoff = now_ns() - DEFAULT_GAP_MS * MILLISECOND_NS
 
     async def read(instance: RedisServerClient) -> None:
-        reply = await instance.call_jobs([JobRunsRedisRequest("", ReadRuns())], timeout_ns=REQUEST_TIMEOUT_NS)
+        reply = await call_jobs(
+            instance, [JobRunsRedisRequest("", ReadRuns())], timeout_ns=REQUEST_TIMEOUT_NS
+        )
         cache.on_reply(instance.name, reply.results[0].runs, now_ns())
 
     async def write(instance: RedisServerClient) -> None:
@@ -43,7 +46,7 @@ def copy_jobs(old: Config, new: Config) -> None:
             ]
             runs.sort(key=lambda run: not run.state.is_start)  # a stored start suppresses a miss of its tick
             calls = [JobRunsRedisRequest(run.job, ReportRunOutcome(run, DEFAULT_GAP_MS)) for run in runs]
-            await instance.call_jobs(calls, timeout_ns=REQUEST_TIMEOUT_NS)
+            await call_jobs(instance, calls, timeout_ns=REQUEST_TIMEOUT_NS)
 
     _require_majority(old, asyncio.run(request_all(old, read)))
     _require_majority(new, asyncio.run(request_all(new, write)))

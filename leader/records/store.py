@@ -18,6 +18,7 @@ from leader.base.scheduling import wait_for_event
 from leader.election.rules.quorum import JointQuorum
 from leader.records.file import ReplicatedRecordDiskCopy
 from leader.records.model import ReplicatedTableSchema, SharedRecord, SharedRecordRequest, Value
+from leader.records.redis_calls import call_records, read_record_stamps
 from leader.records.table import ReplicatedRecordTable
 from leader.redis_client.client import RedisServerClient
 from leader.redis_client.problems import RedisNoReplyError, RedisRefusalError
@@ -211,7 +212,7 @@ class SharedRecordStore:
                 await self._send_batch(replica)
                 continue
             replica.needs_sync, replica.is_syncing = False, True
-            stamps = await replica.instance.read_record_stamps(self._timeout_ns)
+            stamps = await read_record_stamps(replica.instance, self._timeout_ns)
             replica.is_syncing = False
             # Sorting puts the few disabled jobs, which claims need, before histories and output.
             for path in sorted({path for path, _ in stamps.items() ^ self._stamps().items()}):
@@ -238,7 +239,7 @@ class SharedRecordStore:
             chars += len(request.record.text) or self._tables[path.partition("/")[0]].schema.max_chars
             if len(batch) == MAX_BATCH_SIZE or chars >= MAX_BATCH_CHARS:
                 break
-        replies = await replica.instance.call_records(batch, self._timeout_ns)
+        replies = await call_records(replica.instance, batch, self._timeout_ns)
         for request, stored in zip(batch, replies, strict=True):
             if replica.queue.get(stored.path) is request:
                 del replica.queue[stored.path]

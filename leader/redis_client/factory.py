@@ -1,51 +1,28 @@
-"""Factories that build a client or a probe for each configured Redis server."""
+"""The creation of a client for each configured Redis server."""
 
 from pathlib import Path
 
 from leader.config.model import Config, QuorumConfig, RedisServerConfig
-from leader.doctor.probe import RedisProbe
-from leader.election.wire import ClusterRedisKeyspace
-from leader.node.registry_reader import NodeRegistryPayloadCache
 from leader.redis_client.client import RedisServerClient
 from leader.redis_client.endpoint import RedisCredentials
 
 
 def make_instances(config: Config) -> list[RedisServerClient]:
     """Create an unconnected client for each Redis server of the quorum."""
-    instances = [
+    return [
         RedisServerClient(
             instance.name,
             instance.url,
             cluster=config.cluster,
             node=config.node.name,
-            configuration=config.configuration(),
-            credentials=_credentials(instance, config.quorum),
-        )
-        for instance in config.quorum.all_instances
-    ]
-    cache = NodeRegistryPayloadCache()
-    for client in instances:
-        client.registration_cache = cache
-    return instances
-
-
-def make_probes(config: Config) -> list[RedisProbe]:
-    """Create a diagnostic probe for each Redis server, using this node's name and credentials."""
-    return [
-        RedisProbe(
-            instance.name,
-            instance.url,
-            caller=ClusterRedisKeyspace(
-                config.cluster, config.node.name, instance.db, config.configuration()
-            ),
-            credentials=_credentials(instance, config.quorum),
-            elections=tuple(config.elections),
+            credentials=server_credentials(instance, config.quorum),
         )
         for instance in config.quorum.all_instances
     ]
 
 
-def _credentials(instance: RedisServerConfig, quorum: QuorumConfig) -> RedisCredentials:
+def server_credentials(instance: RedisServerConfig, quorum: QuorumConfig) -> RedisCredentials:
+    """Return the user, password and TLS files for one Redis server."""
     is_from_file = bool(instance.password) and not instance.has_own_password
     return RedisCredentials(
         instance.username,

@@ -7,16 +7,11 @@ determines the speed of a hand-over in a large cluster.
 
 import asyncio
 import contextlib
-import json
 from collections.abc import Callable, Mapping
 
 from redis.exceptions import InvalidResponse, RedisError, ResponseError
 
 from leader.base import clock
-from leader.claims import wire as jobs_wire
-from leader.claims.runs import RunRecord
-from leader.election.rules.calls import HandoverAnnouncement, PublishedLeaseRecord
-from leader.election.wire import ClusterRedisKeyspace, decode_announcement, decode_notice
 from leader.redis_client.connection import MAX_MESSAGE_BYTES, RedisConnection
 from leader.redis_client.endpoint import RedisEndpoint
 from leader.redis_client.problems import RedisErrorContext, RedisProblem, explain_error_reply
@@ -125,14 +120,12 @@ class PubSubListener:
         endpoint: RedisEndpoint,
         resolver: CachingDnsResolver,
         context: RedisErrorContext,
-        caller: ClusterRedisKeyspace,
     ) -> None:
         self.malformed = 0
         self.problem: RedisProblem | None = None
         self._endpoint = endpoint
         self._resolver = resolver
         self._error_context = context
-        self._caller = caller
         self._backoff_s = _MIN_BACKOFF_S
         self._subscription: PubSubDispatcher | None = None
 
@@ -141,30 +134,14 @@ class PubSubListener:
         if self._subscription is not None:
             self._subscription.pause(duration_s)
 
-    async def listen(
-        self,
-        on_notice: Callable[[PublishedLeaseRecord], None],
-        on_run: Callable[[RunRecord], None],
-        on_announcement: Callable[[HandoverAnnouncement], None],
-        on_shared_record: MessageHandler,
-    ) -> None:
-        """Pass Pub/Sub messages to the callbacks until cancelled, reconnecting with backoff.
+    async def listen(self, handlers: Mapping[str, MessageHandler], on_subscribed: Callable[[], None]) -> None:
+        """Pass Pub/Sub messages to their channel's handler until cancelled, reconnecting with backoff.
 
-        In order, the callbacks receive lease changes, job run updates, planned leader changes and changes to
-        replicated data. After each connect, `on_shared_record` is called with "" to signal that messages may
-        have been missed.
+        `on_subscribed` is called after each connect.
         """
-        handlers: dict[str, MessageHandler] = {
-            self._caller.channel: lambda payload: on_notice(decode_notice(json.loads(payload))),
-            self._caller.jobs_channel: lambda payload: on_run(jobs_wire.decode_run(json.loads(payload))),
-            self._caller.successors_channel: lambda payload: on_announcement(
-                decode_announcement(json.loads(payload))
-            ),
-            self._caller.shared_record_channel: on_shared_record,
-        }
         while True:
             try:
-                await self._listen_once(handlers)
+                await self._listen_once(handlers, on_subscribed)
             except (RedisError, TimeoutError) as error:
                 self._record_refusal(error)
             finally:
@@ -172,7 +149,9 @@ class PubSubListener:
             await asyncio.sleep(self._backoff_s)
             self._backoff_s = min(2 * self._backoff_s, _MAX_BACKOFF_S)
 
-    async def _listen_once(self, handlers: Mapping[str, MessageHandler]) -> None:
+    async def _listen_once(
+        self, handlers: Mapping[str, MessageHandler], on_subscribed: Callable[[], None]
+    ) -> None:
         """Subscribe, and dispatch messages until the connection ends.
 
         Raises:
@@ -192,7 +171,7 @@ class PubSubListener:
                         raise InvalidResponse("no subscription")
             self.problem = None
             self._backoff_s = _MIN_BACKOFF_S
-            handlers[self._caller.shared_record_channel]("")
+            on_subscribed()
             with contextlib.suppress(RedisError):  # only a refusal to subscribe is reported
                 await self._subscription.run()
         finally:

@@ -8,8 +8,8 @@ from hashlib import sha256
 from threading import Timer
 from typing import NoReturn
 
+from leader.base.process_group import KillOnExitProcessGroup
 from leader.config.model import Config, RedisServerConfig
-from leader.demo.local_servers import KillOnExitProcessGroup
 from leader.errors import ConfigurationError, RedisServerUnusableError
 from leader.redis_client.error_replies import MINIMAL_ACL
 from leader.redis_client.executable import find_system_server, server_name

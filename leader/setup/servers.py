@@ -6,10 +6,12 @@ from collections.abc import Collection
 from contextlib import suppress
 
 from leader.config.model import Config
+from leader.election.heartbeat import HeartbeatSender
 from leader.election.rules.calls import HeartbeatReply, RawNodeRegistryEntry
 from leader.election.rules.reload_policy import ActiveQuorumConfig, reload_refusal
 from leader.errors import Refused
 from leader.node import registry_entry as node_entry
+from leader.node.registry_client import NodeRegistryClient
 from leader.redis_client.error_replies import RedisProblemKind
 from leader.redis_client.fanout import REQUEST_TIMEOUT_NS, request_all
 from leader.redis_client.problems import RedisProblem
@@ -35,15 +37,17 @@ def query_servers(config: Config) -> dict[str, HeartbeatReply | RedisProblem]:
     """Send a read-only request to each Redis server and return its reply or error."""
     return asyncio.run(
         request_all(
-            config, lambda instance: instance.call([], registration="", timeout_ns=REQUEST_TIMEOUT_NS)
+            config,
+            lambda instance: HeartbeatSender(instance, config.configuration()).query(REQUEST_TIMEOUT_NS),
         )
     )
 
 
 def other_nodes(config: Config) -> list[RawNodeRegistryEntry]:
     """Read the other nodes' registrations from the reachable Redis servers, keeping the newest per node."""
+    registry_client = NodeRegistryClient()
     results = asyncio.run(
-        request_all(config, lambda instance: instance.read_registry(timeout_ns=REQUEST_TIMEOUT_NS))
+        request_all(config, lambda instance: registry_client.read(instance, REQUEST_TIMEOUT_NS))
     )
     found = [entry for result in results.values() if not isinstance(result, RedisProblem) for entry in result]
     found.sort(key=lambda entry: entry.age_ms, reverse=True)

@@ -17,14 +17,14 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from leader.agent.agent import Agent
-from leader.agent.descriptors import raise_limit
 from leader.agent.runtime_files import AgentDirectories
 from leader.base.clock import now_ns
+from leader.base.open_file_limit import raise_limit
 from leader.config.load import from_document
 from leader.config.model import Config
+from leader.election.heartbeat import HeartbeatSender
 from leader.election.rules.calls import HeartbeatReply, LeaseRequest, TakeLease
 from leader.election.shutdown import ShutdownPlan
-from leader.redis_client.client import RedisServerClient
 from leader.redis_client.factory import make_instances
 
 
@@ -45,25 +45,21 @@ class AgentHostOptions:
         return json.dumps(asdict(self))
 
 
-class ClaimReportingClient(RedisServerClient):
-    """A Redis client that prints an event for each lease claim it sends."""
+class ClaimReportingSender(HeartbeatSender):
+    """A heartbeat sender that prints an event for each lease claim it sends."""
 
-    node = ""
-
-    async def call(
+    async def send(
         self,
         calls: Sequence[LeaseRequest],
         *,
         registration: str,
         timeout_ns: int,
-        prefetch_registry: bool = False,
+        prefetch: Sequence[tuple[str, ...]] = (),
     ) -> HeartbeatReply:
         """Print an event if the requests include a claim, then send them."""
         if any(isinstance(call.operation, TakeLease) for call in calls):
-            print_event("claims", self.node, now_ns(), self.name)
-        return await super().call(
-            calls, registration=registration, timeout_ns=timeout_ns, prefetch_registry=prefetch_registry
-        )
+            print_event("claims", self.instance.keyspace.node, now_ns(), self.instance.name)
+        return await super().send(calls, registration=registration, timeout_ns=timeout_ns, prefetch=prefetch)
 
 
 def print_event(*words: object) -> None:
@@ -80,11 +76,10 @@ class HostedAgent:
         for place in (directories.runtime, directories.state):
             place.mkdir(parents=True, exist_ok=True)
         instances = make_instances(config)
-        for instance in instances:
-            instance.__class__ = ClaimReportingClient  # same attributes, but also prints claims
-            instance.node = name
         os.environ["LEADER_CRON_ROOT"] = "none"
         self._agent = Agent(config, directories, directory / "s", instances)
+        for worker in self._agent.workers.values():
+            worker.sender = ClaimReportingSender(worker.instance, config.configuration())
         self._agent.event_bus.subscribe(self._happened)
         self._task: asyncio.Task[None] | None = None
 

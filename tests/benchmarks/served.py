@@ -24,10 +24,12 @@ from pathlib import Path
 
 from redis import Redis
 
+from leader.agent.subscription import subscribe_to_cluster
 from leader.base import clock
 from leader.demo.local_servers import LocalRedisServers
+from leader.election.heartbeat import HeartbeatSender
 from leader.election.rules.calls import LeaseRequest, ObserveLease, QuorumCompatibilityKey
-from leader.node.registry_reader import NodeRegistryPayloadCache
+from leader.node.registry_client import NodeRegistryClient
 from leader.redis_client.client import RedisServerClient
 from tests.benchmarks.meter import cpu_ns, measure_traffic, measure_usage
 from tests.benchmarks.nodes import Cluster
@@ -37,6 +39,8 @@ LEASE_S = 10
 HEARTBEAT_S = LEASE_S / 3
 SERVERS = 5
 """A node reads the registry from each server in turn, so from this one at every fifth heartbeat."""
+REGISTRY_CLIENT = NodeRegistryClient()
+"""Shared by all followers, as if each had long since cached all registrations."""
 TIMEOUT_NS = LEASE_S * 10**9 // 10
 GOAL = 5.0
 BURST_HEARTBEATS = 5000
@@ -105,49 +109,43 @@ def emulate_followers(url: str, count: int) -> Iterator[FollowerStats]:
         thread.join()
 
 
-def followers(url: str, count: int) -> tuple[str, list[RedisServerClient]]:
+def followers(url: str, count: int) -> tuple[str, list[HeartbeatSender]]:
     """Return the leader's registration payload for reuse, and one Redis client per follower."""
     with Redis.from_url(url, decode_responses=True) as server:
         generation, fingerprint = server.hmget("leader:bench:configuration", "generation", "fingerprint")
         registration = str(server.hget("leader:bench:about", "n0"))
     configuration = QuorumCompatibilityKey(int(generation), fingerprint, LEASE_S * 1000)
-    texts = NodeRegistryPayloadCache()  # shared, as if each node had long since cached all registrations
-    instances = []
-    for number in range(count):
-        instance = RedisServerClient(
-            "s1", url, cluster="bench", node=f"p{number}", configuration=configuration
-        )
-        instance.registration_cache = texts
-        instances.append(instance)
-    return registration, instances
+    clients = [RedisServerClient("s1", url, cluster="bench", node=f"p{number}") for number in range(count)]
+    return registration, [HeartbeatSender(client, configuration) for client in clients]
 
 
-async def follow(instance: RedisServerClient, registration: str, crowd: FollowerStats) -> None:
+async def follow(sender: HeartbeatSender, registration: str, crowd: FollowerStats) -> None:
     """Emulate a follower: receive notifications, and query the lease and register at each heartbeat."""
 
     def hear(_notice: object) -> None:
         crowd.notices += 1
 
-    listening = asyncio.create_task(instance.listen(hear))
+    listening = asyncio.create_task(subscribe_to_cluster(sender.instance, hear))
     try:
         await asyncio.sleep(random.uniform(0, 2 * HEARTBEAT_S))
         first = random.randrange(SERVERS)
         for number in itertools.count(first):
             began = clock.now_ns()
-            crowd.known = await send_heartbeat(instance, registration, number) or crowd.known
+            crowd.known = await send_heartbeat(sender, registration, number) or crowd.known
             crowd.calls += 1
             await asyncio.sleep(HEARTBEAT_S - (clock.now_ns() - began) / 1e9)
     finally:
         listening.cancel()
-        await instance.close()
+        await sender.instance.close()
 
 
-async def send_heartbeat(instance: RedisServerClient, registration: str, number: int) -> int:
+async def send_heartbeat(sender: HeartbeatSender, registration: str, number: int) -> int:
     """Send one heartbeat; return the node count if it reads the registry from this server, otherwise 0."""
     reads = number % SERVERS == 0
     ask = LeaseRequest("default", f"played-{number}", 0, ObserveLease())
-    await instance.call([ask], registration=registration, timeout_ns=TIMEOUT_NS, prefetch_registry=reads)
-    return len(await instance.read_registry(timeout_ns=TIMEOUT_NS)) if reads else 0
+    prefetch = REGISTRY_CLIENT.prefetch_commands(sender.instance) if reads else ()
+    await sender.send([ask], registration=registration, timeout_ns=TIMEOUT_NS, prefetch=prefetch)
+    return len(await REGISTRY_CLIENT.read(sender.instance, TIMEOUT_NS)) if reads else 0
 
 
 def measure(nodes: int, seconds: float, quorum: LocalRedisServers, crowd: FollowerStats) -> None:
@@ -172,12 +170,12 @@ def measure(nodes: int, seconds: float, quorum: LocalRedisServers, crowd: Follow
 
 def measure_burst(nodes: int, quorum: LocalRedisServers) -> None:
     """Report the server's CPU time per back-to-back heartbeat, with all nodes registered."""
-    registration, (instance,) = followers(quorum.urls[0], 1)
+    registration, (sender,) = followers(quorum.urls[0], 1)
 
     async def ask_on() -> None:
         for number in range(BURST_HEARTBEATS):
-            await send_heartbeat(instance, registration, number)
-        await instance.close()
+            await send_heartbeat(sender, registration, number)
+        await sender.instance.close()
 
     before = cpu_ns(quorum.pid(0))
     asyncio.run(ask_on())

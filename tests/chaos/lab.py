@@ -15,7 +15,7 @@ from random import Random
 from typing import Self
 
 from leader.base.clock import now_ns
-from leader.demo.local_servers import KillOnExitProcessGroup
+from leader.base.process_group import KillOnExitProcessGroup
 from tests.chaos.clocks import compiled_shim
 from tests.chaos.history import NS_PER_MS, NS_PER_S, RecoveryPeriod
 from tests.chaos.load import OverloadMonitor

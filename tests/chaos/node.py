@@ -13,7 +13,7 @@ import threading
 from collections.abc import Sequence
 from pathlib import Path
 
-from leader.demo.local_servers import KillOnExitProcessGroup
+from leader.base.process_group import KillOnExitProcessGroup
 from tests.chaos.clocks import WallClock
 from tests.chaos.descriptors import count_descriptors
 from tests.chaos.disk import fill

@@ -5,11 +5,11 @@ from random import Random
 from typing import Any
 
 from leader.base.sanitize import is_valid_name
+from leader.base.validators import require_strings
 from leader.claims import wire as jobs_wire
 from leader.claims.runs import JobRunsRedisRequest, ReadRuns
 from leader.election import wire
 from leader.election.rules.calls import MAX_TERM, HeartbeatReply, LeaseRequest, ObserveLease
-from leader.election.wire import require_strings
 from leader.node.registry_reader import DAY_MS, read_index
 
 CALLS = [LeaseRequest("default", "x1", 6, ObserveLease())]

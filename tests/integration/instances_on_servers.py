@@ -12,6 +12,7 @@ from typing import Any
 import redis
 
 from leader.demo.local_servers import LocalRedisServers, SocketKind
+from leader.election.heartbeat import HeartbeatSender
 from leader.election.rules.calls import (
     HeartbeatReply,
     LeaseHolder,
@@ -21,6 +22,7 @@ from leader.election.rules.calls import (
     QuorumCompatibilityKey,
     RawNodeRegistryEntry,
 )
+from leader.node.registry_client import NodeRegistryClient
 from leader.redis_client.client import RedisServerClient
 from leader.redis_client.endpoint import RedisCredentials
 from tests.support.polling import until
@@ -82,6 +84,8 @@ class LeaseTestClient:
     """A client that sends lease requests to one instance, one call at a time, and generates their nonces."""
 
     instance: RedisServerClient
+    configuration: QuorumCompatibilityKey = CONFIGURATION
+    registry_client: NodeRegistryClient = field(default_factory=NodeRegistryClient)
     known_term: int = 0
     nonces: "itertools.count[int]" = field(default_factory=lambda: itertools.count(1))
 
@@ -96,11 +100,12 @@ class LeaseTestClient:
         timeout_ns: int = TIMEOUT_NS,
     ) -> HeartbeatReply:
         """Send the requests, and return the instance's reply."""
-        return await self.instance.call(calls, registration=registration, timeout_ns=timeout_ns)
+        sender = HeartbeatSender(self.instance, self.configuration)
+        return await sender.send(calls, registration=registration, timeout_ns=timeout_ns)
 
     async def registry(self) -> tuple[RawNodeRegistryEntry, ...]:
         """Return the instance's node registry."""
-        return await self.instance.read_registry(timeout_ns=TIMEOUT_NS)
+        return await self.registry_client.read(self.instance, TIMEOUT_NS)
 
     async def ask(self, operation: LeaseOperation, election: str = "default") -> LeaseOperationResult:
         """Send one operation, and return its result."""
@@ -117,11 +122,9 @@ async def lease_client(
     credentials: RedisCredentials | None = None,
 ) -> AsyncIterator[LeaseTestClient]:
     """Yield a lease client, and close it afterwards."""
-    instance = RedisServerClient(
-        name, url, cluster="test", node=node, configuration=configuration, credentials=credentials
-    )
+    instance = RedisServerClient(name, url, cluster="test", node=node, credentials=credentials)
     try:
-        yield LeaseTestClient(instance)
+        yield LeaseTestClient(instance, configuration)
     finally:
         await instance.close()
 

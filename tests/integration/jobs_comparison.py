@@ -7,7 +7,6 @@ client's estimate of that clock, and the limit on jobs.
 
 import asyncio
 import contextlib
-import hashlib
 import json
 from collections import Counter
 from collections.abc import AsyncIterator, Iterable
@@ -16,13 +15,17 @@ from pathlib import Path
 
 import pytest
 
+from leader.agent.subscription import subscribe_to_cluster
+from leader.claims import redis_calls
 from leader.claims import wire as jobs_wire
+from leader.claims.redis_calls import call_jobs
 from leader.claims.runs import JobsLuaScriptReply, RunOperationResult, RunRecord
 from leader.demo.local_servers import LocalRedisServers
+from leader.election.heartbeat import HeartbeatSender
 from leader.election.rules.calls import LeaseRequest
-from leader.redis_client import client as instance
 from leader.redis_client.client import RedisServerClient
 from leader.redis_client.connection import raise_on_error
+from leader.redis_client.script import LuaScript
 from tests.integration.instances_on_servers import CONFIGURATION, TIMEOUT_NS, lease_client
 from tests.integration.jobs_outcomes import Outcome, classify
 from tests.integration.jobs_sequences import MAX_JOBS, JobsCall, JobsSequence, Step
@@ -32,8 +35,7 @@ from tests.simulation.instance import Request
 from tests.simulation.jobs_instance import Kept
 from tests.support.polling import WAIT_TIMEOUT_S
 
-SCRIPT_DIRECTORY = Path(instance.__file__).parent
-JOBS_LUA = (SCRIPT_DIRECTORY.parent / "claims/jobs.lua").read_text(encoding="utf-8")
+JOBS_LUA = Path(redis_calls.__file__).with_name("jobs.lua").read_text(encoding="utf-8")
 
 CLOCK_KEY = "test:clock"
 TEST_CLOCK_LUA = f"local function wall_clock_ms() return tonumber(run('GET', '{CLOCK_KEY}')) end\n"
@@ -52,6 +54,7 @@ class JobsComparison:
         self.pair = ServerAndModel(server)
         self.outcomes: Counter[Outcome] = Counter()
         self.client = client
+        self._heartbeats = HeartbeatSender(client, CONFIGURATION)
         self._model = self.pair.model
         self._model.ledger.most_jobs = MAX_JOBS
         self._listener: asyncio.Task[None] | None = None
@@ -88,7 +91,7 @@ class JobsComparison:
             case ServerFault():
                 await self._inject(step)
             case LeaseRequest():
-                await self.client.call([step], registration="", timeout_ns=TIMEOUT_NS)
+                await self._heartbeats.send([step], registration="", timeout_ns=TIMEOUT_NS)
                 self._model.execute(Request(CONFIGURATION, "n1", (step,)), wall_ms=0)
             case JobsCall():
                 await self._compare_call(step)
@@ -98,10 +101,11 @@ class JobsComparison:
         await self.stop_listener()
         await self.client.close()
         self.pair.inject(fault)
-        self._process = (await self.client.call([], registration="", timeout_ns=TIMEOUT_NS)).process
+        self._process = (await self._heartbeats.send([], registration="", timeout_ns=TIMEOUT_NS)).process
         self._listener = asyncio.create_task(
-            self.client.listen(
-                on_notice=lambda _lease_record: None,
+            subscribe_to_cluster(
+                self.client,
+                on_lease_record=lambda _lease_record: None,
                 on_run=self._notifications.append,
                 on_shared_record=self._markers.put_nowait,
             )
@@ -116,9 +120,9 @@ class JobsComparison:
         self._notifications.clear()
         await self._send(("SET", CLOCK_KEY, str(call.now_ms)))
         self.client.wall_ms = lambda: call.sent_ms
-        reply = await self.client.call_jobs(call.requests, timeout_ns=TIMEOUT_NS)
+        reply = await call_jobs(self.client, call.requests, timeout_ns=TIMEOUT_NS)
         # A server delivers messages in order, so the marker arrives after every notification of this step.
-        keyspace = self.client._caller
+        keyspace = self.client.keyspace
         fields, _ = await self._send(
             ("HGETALL", keyspace.jobs_key), ("PUBLISH", keyspace.shared_record_channel, END_OF_STEP)
         )
@@ -135,7 +139,7 @@ class JobsComparison:
             self.outcomes.update(classify(call.requests[0], before, expected, self._model))
 
     async def _send(self, *commands: tuple[str, ...]) -> list:
-        replies = await self.client.run_advisory(
+        replies = await self.client.exchange(
             lambda connection: connection.execute_pipeline(*commands), TIMEOUT_NS
         )
         return raise_on_error(replies)
@@ -148,8 +152,6 @@ class JobsComparison:
 @contextlib.asynccontextmanager
 async def jobs_comparison(server: LocalRedisServers, source: str = JOBS_LUA) -> AsyncIterator[JobsComparison]:
     """Yield a comparison in which the client sends `source` as its jobs script."""
-    script = (SCRIPT_DIRECTORY / "common.lua").read_text(encoding="utf-8") + TEST_CLOCK_LUA + source
-    sha = hashlib.sha1(script.encode(), usedforsecurity=False).hexdigest()
     encode = jobs_wire.encode
 
     def encode_with_low_job_limit(*arguments):
@@ -159,8 +161,7 @@ async def jobs_comparison(server: LocalRedisServers, source: str = JOBS_LUA) -> 
             return encode(*arguments)
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setitem(instance._SCRIPTS, sha, script)
-        patch.setattr(instance, "_JOBS_SHA", sha)
+        patch.setattr(redis_calls, "JOBS_SCRIPT", LuaScript(TEST_CLOCK_LUA + source))
         patch.setattr(jobs_wire, "encode", encode_with_low_job_limit)
         async with lease_client(server.urls[0]) as client:
             comparison = JobsComparison(server, client.instance)

@@ -12,24 +12,21 @@ from typing import Any
 import pytest
 import redis
 
-from leader.claims.runs import (
-    MAX_JOBS,
-    ClaimScheduledRun,
-    JobRunsRedisRequest,
-    ReadRuns,
-    RunRecord,
-    RunState,
-)
+from leader.agent.subscription import subscribe_to_cluster
+from leader.claims.redis_calls import call_jobs
+from leader.claims.runs import MAX_JOBS, ClaimScheduledRun, JobRunsRedisRequest, ReadRuns, RunRecord, RunState
 from leader.cli.main import main
 from leader.demo.local_servers import LocalRedisServers
 from leader.doctor.probe import MissingAclPermissions, find_missing_permissions
 from leader.election.rules.calls import ObserveLease, TakeLease
-from leader.election.wire import ClusterRedisKeyspace
 from leader.errors import Refused
+from leader.node.registry_client import forget_on_server
+from leader.reconfigure.purge import purge_server
 from leader.redis_client import pubsub
 from leader.redis_client.connection import RedisConnection
 from leader.redis_client.endpoint import RedisCredentials, RedisEndpoint
 from leader.redis_client.error_replies import MINIMAL_ACL
+from leader.redis_client.keyspace import ClusterRedisKeyspace
 from leader.redis_client.problems import RedisNoReplyError, RedisRefusalError
 from leader.redis_client.resolver import CachingDnsResolver
 from tests.integration.instances_on_servers import (
@@ -214,7 +211,7 @@ async def send_all_request_kinds(quorum: LocalRedisServers) -> None:
     """Send every kind of request that agents and commands use, ignoring refusals."""
     prepare(quorum)
     async with lease_client(second_database(quorum), credentials=AGENT) as hand:
-        listening = asyncio.create_task(hand.instance.listen(lambda _notice: None))
+        listening = asyncio.create_task(subscribe_to_cluster(hand.instance, lambda _notice: None))
         await ignore_refusal(hand.send(registration="me"))
         await ignore_refusal(hand.registry())
         await ignore_refusal(take_lease(hand))
@@ -223,13 +220,13 @@ async def send_all_request_kinds(quorum: LocalRedisServers) -> None:
             JobRunsRedisRequest("report", ClaimScheduledRun(holder(5), run, 45_000)),
             JobRunsRedisRequest("", ReadRuns()),
         ):
-            await ignore_refusal(hand.instance.call_jobs([call], timeout_ns=TIMEOUT_NS))
-        await ignore_refusal(hand.instance.forget("nobody", TIMEOUT_NS))
+            await ignore_refusal(call_jobs(hand.instance, [call], timeout_ns=TIMEOUT_NS))
+        await ignore_refusal(forget_on_server(hand.instance, "nobody", TIMEOUT_NS))
         await eventually(lambda: bool(denied(quorum)) or has_received_ping(quorum))
         listening.cancel()
         with contextlib.suppress(asyncio.CancelledError):
             await listening
-        await ignore_refusal(hand.instance.purge(["default"], TIMEOUT_NS))
+        await ignore_refusal(purge_server(hand.instance, ["default"], TIMEOUT_NS))
 
 
 def prepare(quorum: LocalRedisServers) -> None:
@@ -263,8 +260,6 @@ async def missing_permissions(quorum: LocalRedisServers) -> MissingAclPermission
     link = RedisConnection(RedisEndpoint.from_url(quorum.urls[0], AGENT), CachingDnsResolver("", 0), 1.0)
     await link.open()
     try:
-        return await find_missing_permissions(
-            link, ClusterRedisKeyspace(CLUSTER, "a", 0, CONFIGURATION), ["default"]
-        )
+        return await find_missing_permissions(link, ClusterRedisKeyspace(CLUSTER, "a", 0), ["default"])
     finally:
         link.abort()

@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 import pytest
 
+from leader.agent.subscription import subscribe_to_cluster
 from leader.demo.local_servers import LocalRedisServers
 from leader.election.rules.calls import (
     HeartbeatReply,
@@ -22,14 +23,7 @@ from leader.election.rules.calls import (
     RawNodeRegistryEntry,
 )
 from leader.redis_client.problems import RedisNoReplyError
-from tests.integration.instances_on_servers import (
-    PROGRAMS,
-    TIMEOUT_NS,
-    LeaseTestClient,
-    admin,
-    lease_client,
-    servers,
-)
+from tests.integration.instances_on_servers import PROGRAMS, LeaseTestClient, admin, lease_client, servers
 from tests.integration.sequences import CALLERS, HeartbeatCall, Sequence, ServerFault
 from tests.integration.server_and_model import ServerAndModel
 from tests.simulation.instance import Request
@@ -74,9 +68,9 @@ class Twins(ServerAndModel):
 
     async def beat(self, beat: HeartbeatCall) -> tuple[Told, Told]:
         """What both answer to the same call: the real one, in the model's words, and the model."""
-        request, instance = beat.request, self.hands[beat.caller].instance
-        real = await instance.call(request.calls, registration=request.registration, timeout_ns=TIMEOUT_NS)
-        shown = await instance.read_registry(timeout_ns=TIMEOUT_NS) if request.wants_registry else None
+        request, client = beat.request, self.hands[beat.caller]
+        real = await client.send(*request.calls, registration=request.registration)
+        shown = await client.registry() if request.wants_registry else None
         executed = self.model.execute(request, wall_ms=0)
         model = executed.reply
         self._processes.setdefault(real.process, model.process)
@@ -140,7 +134,7 @@ async def test_model_and_server_give_the_same_answers(twins: Twins, figures: Cal
 async def test_model_and_server_publish_the_same_notices(twins: Twins) -> None:
     """Every granted call is published, with the record as it then stands, and nothing else is."""
     heard: list[PublishedLeaseRecord] = []
-    listening = asyncio.create_task(twins.hands[0].instance.listen(heard.append))
+    listening = asyncio.create_task(subscribe_to_cluster(twins.hands[0].instance, heard.append))
     try:
         await twins.suffer(ServerFault.RESTART_EMPTY)
         sequence = Sequence(99, twins.model)

@@ -7,6 +7,8 @@ from dataclasses import replace
 
 import pytest
 
+from leader.agent.subscription import subscribe_to_cluster
+from leader.claims.redis_calls import call_jobs
 from leader.claims.runs import (
     MAX_JOBS,
     MAX_STORED_RUNS,
@@ -80,7 +82,7 @@ async def ask(
     instance: RedisServerClient, operation: TickOperation, job: str = "report"
 ) -> RunOperationResult:
     """The answer to one operation."""
-    reply = await instance.call_jobs([JobRunsRedisRequest(job, operation)], timeout_ns=TIMEOUT_NS)
+    reply = await call_jobs(instance, [JobRunsRedisRequest(job, operation)], timeout_ns=TIMEOUT_NS)
     return reply.results[0]
 
 
@@ -189,7 +191,7 @@ async def test_the_ledger_is_bounded_by_runs_and_by_jobs(hand: LeaseTestClient) 
         for n in range(MAX_JOBS + 5)
     ]
     for first in range(0, len(calls), 100):
-        await hand.instance.call_jobs(calls[first : first + 100], timeout_ns=TIMEOUT_NS)
+        await call_jobs(hand.instance, calls[first : first + 100], timeout_ns=TIMEOUT_NS)
     kept = {seen.job for seen in (await ask(hand.instance, ReadRuns(), "")).runs}
     assert len(kept) == MAX_JOBS
     assert "report" not in kept
@@ -209,7 +211,7 @@ async def test_whoever_listens_hears_of_a_claim(hand: LeaseTestClient, server: L
     """So a node that waits leaves at once."""
     heard: list[RunRecord] = []
     async with lease_client(server.urls[0], name="listening") as other:
-        task = asyncio.create_task(other.instance.listen(lambda _notice: None, heard.append))
+        task = asyncio.create_task(subscribe_to_cluster(other.instance, lambda _notice: None, heard.append))
         await eventually(lambda: b":1\r\n" in server.execute(0, "PUBSUB", "NUMSUB", "leader:test:0:jobs"))
         await ask(hand.instance, claim("a"))
         await eventually(lambda: bool(heard))
@@ -258,7 +260,7 @@ async def test_runs_with_equal_timestamps_are_trimmed_to_the_limit(hand: LeaseTe
     tied = [run(f"tied{number}", RunState.DONE, age_ms=GAP_MS) for number in range(MAX_STORED_RUNS + 3)]
     # All requests of one call are dated from the same instant.
     requests = [JobRunsRedisRequest("report", ReportRunOutcome(each)) for each in (run("newest"), *tied)]
-    reply = await hand.instance.call_jobs(requests, timeout_ns=TIMEOUT_NS)
+    reply = await call_jobs(hand.instance, requests, timeout_ns=TIMEOUT_NS)
     nonces = [seen.nonce for seen in reply.results[-1].runs]
     assert nonces[0] == "newest"
     assert len(nonces) == len(set(nonces)) == MAX_STORED_RUNS

@@ -13,6 +13,8 @@ from leader.election.rules.calls import (
     RawNodeRegistryEntry,
     TakeLease,
 )
+from leader.node.registry_client import forget_on_server
+from leader.reconfigure.purge import purge_server
 from leader.redis_client.problems import RedisRefusalError
 from tests.integration.instances_on_servers import (
     CONFIGURATION,
@@ -81,7 +83,7 @@ async def test_a_text_that_is_known_is_not_read_again(
     await hand.send(registration="a" * 9000)
     assert await said(hand) == {"n1": "a" * 9000}
     async with lease_client(server.urls[0]) as another:
-        another.instance.registration_cache = hand.instance.registration_cache
+        another.registry_client = hand.registry_client
         admin(server, "CONFIG", "RESETSTAT")
         assert await said(hand) == await said(another) == {"n1": "a" * 9000}
     assert "cmdstat_hmget" not in str(admin(server, "INFO", "commandstats"))
@@ -100,9 +102,9 @@ async def test_a_node_that_is_forgotten_is_dropped_at_the_instance(
 ) -> None:
     """Only a mark remains that it has left, which overrides the entries on other servers."""
     await hand.send(registration="here")
-    assert await hand.instance.forget("n1", TIMEOUT_NS)
-    assert not await hand.instance.forget("n1", TIMEOUT_NS, 60_000)
-    (mark,) = await hand.instance.read_registry(timeout_ns=TIMEOUT_NS)
+    assert await forget_on_server(hand.instance, "n1", TIMEOUT_NS)
+    assert not await forget_on_server(hand.instance, "n1", TIMEOUT_NS, 60_000)
+    (mark,) = await hand.registry()
     assert (mark.node, mark.text) == ("n1", "")
     assert mark.age_ms >= 60_000
     assert admin(server, "KEYS", "*:about") == []
@@ -185,6 +187,6 @@ async def test_a_purge_leaves_nothing_of_the_cluster_and_touches_nothing_else(
     admin(server, "SET", "leader:other:election:default", "theirs")
     await take(hand, 7)
     await hand.send(registration="me")
-    assert await hand.instance.purge(["default", "never-held"], TIMEOUT_NS) == 4
+    assert await purge_server(hand.instance, ["default", "never-held"], TIMEOUT_NS) == 4
     assert admin(server, "KEYS", "*") == ["leader:other:election:default"]
     assert (await hand.ask(ObserveLease())).record.state is LeaseState.FRESH

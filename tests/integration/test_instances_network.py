@@ -9,8 +9,10 @@ from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
+from leader.agent.subscription import subscribe_to_cluster
 from leader.base import clock
 from leader.demo.local_servers import LocalRedisServers
+from leader.election.notifications import publish_announcement
 from leader.election.rules.calls import (
     MAX_TERM,
     HandoverAnnouncement,
@@ -284,9 +286,9 @@ async def test_an_announcement_reaches_whoever_listens(
     def ignore(_: object) -> None:
         """Neither records nor runs are published."""
 
-    task = asyncio.create_task(hand.instance.listen(ignore, ignore, heard.append))
+    task = asyncio.create_task(subscribe_to_cluster(hand.instance, ignore, ignore, heard.append))
     await eventually(lambda: is_heard(server))
-    await hand.instance.announce(announcement, TIMEOUT_MS * NS_PER_MS)
+    await publish_announcement(hand.instance, announcement, TIMEOUT_MS * NS_PER_MS)
     await eventually(lambda: bool(heard))
     task.cancel()
     assert heard == [announcement]
@@ -364,7 +366,7 @@ async def listening(
     hand: LeaseTestClient, server: LocalRedisServers, heard: list[PublishedLeaseRecord]
 ) -> AsyncIterator[None]:
     """Notices arrive in the list meanwhile."""
-    task = asyncio.create_task(hand.instance.listen(heard.append))
+    task = asyncio.create_task(subscribe_to_cluster(hand.instance, heard.append))
     try:
         await eventually(lambda: is_heard(server))
         yield

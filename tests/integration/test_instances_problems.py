@@ -9,6 +9,8 @@ from random import Random
 import pytest
 import redis
 
+from leader.agent.subscription import subscribe_to_cluster
+from leader.claims.redis_calls import call_jobs
 from leader.claims.runs import (
     ClaimScheduledRun,
     JobRunsRedisRequest,
@@ -18,6 +20,7 @@ from leader.claims.runs import (
     RunState,
 )
 from leader.election.rules.calls import LeaseVerdict, ObserveLease, TakeLease
+from leader.node.registry_client import forget_on_server
 from leader.redis_client.endpoint import RedisCredentials
 from leader.redis_client.error_replies import MINIMAL_ACL, RedisProblemKind
 from leader.redis_client.problems import RedisNoReplyError, RedisProblem, RedisRefusalError
@@ -182,19 +185,19 @@ async def test_the_minimal_acl_is_enough_for_all_that_an_agent_does(program: str
         admin(quorum, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *ACL.split())
         heard: list[object] = []
         async with lease_client(f"{quorum.urls[0]}?db=1", credentials=AGENT) as hand:
-            listening = asyncio.create_task(hand.instance.listen(heard.append))
+            listening = asyncio.create_task(subscribe_to_cluster(hand.instance, heard.append))
             await eventually(lambda: b"leader:test:1" in quorum.execute(0, "PUBSUB", "CHANNELS"))
             await hand.send(registration="me")
             seen = await hand.ask(ObserveLease())
             await hand.ask(TakeLease(seen.record.version, holder(5), CONFIGURATION.lease_ms))
             run = RunRecord("report", "nonce", RunState.RUNNING, "n1", "default", 5, 0)
             for operation in (ClaimScheduledRun(holder(5), run, 45_000), ReportRunOutcome(run), ReadRuns()):
-                await hand.instance.call_jobs(
-                    [JobRunsRedisRequest("report", operation)], timeout_ns=TIMEOUT_NS
+                await call_jobs(
+                    hand.instance, [JobRunsRedisRequest("report", operation)], timeout_ns=TIMEOUT_NS
                 )
-            await hand.instance.call_jobs([JobRunsRedisRequest("", ReadRuns())], timeout_ns=TIMEOUT_NS)
+            await call_jobs(hand.instance, [JobRunsRedisRequest("", ReadRuns())], timeout_ns=TIMEOUT_NS)
             assert [entry.node for entry in await hand.registry()] == ["n1"]
-            assert not await hand.instance.forget("nobody", TIMEOUT_NS)
+            assert not await forget_on_server(hand.instance, "nobody", TIMEOUT_NS)
             await hand.send(registration="-")
             await eventually(lambda: len(heard) == 1)
             assert hand.instance.problem is None
@@ -259,7 +262,7 @@ async def test_whoever_may_not_listen_votes_all_the_same(program: str, without: 
     with servers(program) as quorum:
         admin(quorum, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *ACL.split(), without)
         async with lease_client(quorum.urls[0], credentials=AGENT) as hand:
-            listening = asyncio.create_task(hand.instance.listen(lambda _notice: None))
+            listening = asyncio.create_task(subscribe_to_cluster(hand.instance, lambda _notice: None))
             await eventually(lambda: hand.instance.problem is not None)
             problem = hand.instance.problem
             assert problem is not None

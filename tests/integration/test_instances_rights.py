@@ -4,10 +4,10 @@ import pytest
 
 from leader.doctor.probe import MissingAclPermissions, RedisProbe, find_missing_permissions
 from leader.election.rules.calls import LeaseVerdict, ObserveLease
-from leader.election.wire import ClusterRedisKeyspace
 from leader.redis_client.connection import RedisConnection
 from leader.redis_client.endpoint import RedisCredentials, RedisEndpoint
 from leader.redis_client.error_replies import MINIMAL_ACL, RedisProblemKind
+from leader.redis_client.keyspace import ClusterRedisKeyspace
 from leader.redis_client.problems import RedisRefusalError
 from leader.redis_client.resolver import CachingDnsResolver
 from tests.integration.instances_on_servers import (
@@ -30,9 +30,7 @@ async def missing(url: str) -> MissingAclPermissions:
     )
     await link.open()
     try:
-        return await find_missing_permissions(
-            link, ClusterRedisKeyspace("prod", "a", 0, CONFIGURATION), ["default"]
-        )
+        return await find_missing_permissions(link, ClusterRedisKeyspace("prod", "a", 0), ["default"])
     finally:
         link.abort()
 
@@ -64,7 +62,8 @@ async def test_scripts_that_may_not_write_after_the_clock_are_told(program: str)
             examiner = RedisProbe(
                 "a",
                 quorum.urls[0],
-                caller=ClusterRedisKeyspace("test", "me", 0, CONFIGURATION),
+                keyspace=ClusterRedisKeyspace("test", "me", 0),
+                configuration=CONFIGURATION,
                 credentials=RedisCredentials(),
                 elections=["default"],
             )

@@ -7,7 +7,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from leader.election.wire import inventory_keys
+from leader.redis_client.keyspace import inventory_keys
 from tests.support.agents import CLUSTER, Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.cron_cluster import cron_cluster, needs_cron_cluster
 from tests.support.inventories import CrontabTree, inventory_document, inventory_of

@@ -43,7 +43,7 @@ async def test_a_hand_over_that_begins_while_clients_are_seen_off_is_brought_to_
     await eventually(lambda: elector.leads(clock.now_ns()))
     agent.shutdown_signal.trigger(KEEPS)
     await running
-    assert not any(witness.awaits_release() for witness in elector.quorum_tracker.trackers.values())
+    assert not any(witness.awaits_release() for witness in elector.election_state.trackers.values())
 
 
 async def test_while_clients_are_seen_off_the_agent_goes_on_and_claims_nothing(

@@ -10,6 +10,7 @@ import pytest
 
 from leader.api.transport import send_request
 from leader.base.clock import SECOND_NS, now_ns, wall_ms
+from leader.claims.redis_calls import call_jobs
 from leader.claims.runs import JobRunsRedisRequest, ReportRunOutcome, RunRecord, RunState
 from leader.config.load import from_document
 from leader.demo.local_servers import LocalRedisServers
@@ -116,7 +117,7 @@ def test_run_copied_to_new_servers_still_enforces_the_gap(
     )
     record = RunRecord("daily", "nonce", RunState.DONE, "gone", "default", 1, wall_ms() - HOUR_MS, HOUR_MS)
     calls = [JobRunsRedisRequest("daily", ReportRunOutcome(record))]
-    asyncio.run(request_all(old, lambda server: server.call_jobs(calls, timeout_ns=TIMEOUT_NS)))
+    asyncio.run(request_all(old, lambda server: call_jobs(server, calls, timeout_ns=TIMEOUT_NS)))
     for source, target in ((down, new), (old, down)):
         with pytest.raises(Refused, match="could not be copied"):
             copy_jobs(source, target)

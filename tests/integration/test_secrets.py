@@ -19,6 +19,7 @@ import psutil
 import pytest
 import redis
 
+from leader.agent.subscription import subscribe_to_cluster
 from leader.base.clock import now_ns
 from leader.cli.main import main
 from leader.demo.local_servers import LocalRedisServers
@@ -248,7 +249,7 @@ async def test_no_password_appears_in_reprs_or_tracebacks() -> None:
             lease_client(url, credentials=RedisCredentials("u", IN_FILE)) as refused,
         ):
             await hand.send()
-            listening = asyncio.create_task(hand.instance.listen(lambda _notice: None))
+            listening = asyncio.create_task(subscribe_to_cluster(hand.instance, lambda _notice: None))
             with pytest.raises(RedisRefusalError) as error:
                 await refused.send()
             printed = traceback.format_exception(error.value)

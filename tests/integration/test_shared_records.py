@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from leader.agent.subscription import subscribe_to_cluster
 from leader.base.clock import SECOND_NS
 from leader.demo.local_servers import LocalRedisServers
-from leader.election.rules.calls import QuorumCompatibilityKey
 from leader.election.rules.quorum import JointQuorum
 from leader.records.model import ReplicatedTableSchema
 from leader.records.store import SharedRecordStore
@@ -37,17 +37,18 @@ async def open_store(quorum: LocalRedisServers, tmp_path: Path) -> AsyncIterator
         )
 
     def start(node: str) -> tuple[SharedRecordStore, ReplicatedRecordTable[str]]:
-        settings = {
-            "configuration": QuorumCompatibilityKey(1, "f", 5000),
-            "credentials": RedisCredentials("agent", "pw"),
-        }
+        credentials = RedisCredentials("agent", "pw")
         instances = [
-            RedisServerClient(n, quorum.urls[int(n)], cluster="test", node=node, **settings) for n in NAMES
+            RedisServerClient(n, quorum.urls[int(n)], cluster="test", node=node, credentials=credentials)
+            for n in NAMES
         ]
         store = SharedRecordStore(
             tmp_path / node, instances, JointQuorum((NAMES,)), 5 * SECOND_NS, lambda: NAMES
         )
-        listeners = [i.listen(print, on_shared_record=partial(store.on_message, i.name)) for i in instances]
+        listeners = [
+            subscribe_to_cluster(i, print, on_shared_record=partial(store.on_message, i.name))
+            for i in instances
+        ]
         tasks.extend(map(asyncio.create_task, (store.run(), *listeners)))
         clients.extend(instances)
         return store, store.table(SCHEMA)

@@ -222,7 +222,7 @@ class Driver:
             )
         holder = holder_of(asked.call.operation)
         assert holder is not None
-        known = self.elector.quorum_tracker.trackers[asked.instance].record
+        known = self.elector.election_state.trackers[asked.instance].record
         sequence = known.version.sequence + 1 if known else 1
         self.answer(asked, held(sequence, holder, process=process), LeaseVerdict.GRANTED)
 

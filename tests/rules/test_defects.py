@@ -4,7 +4,7 @@ Each docstring names the source of the report. Cases that need processes and rea
 integration tests.
 """
 
-from leader.agent import view
+from leader.election.leadership_status import leadership
 from leader.election.rules.calls import LeaseVerdict, ReleaseLease, RenewLease, TakeLease
 from leader.election.rules.events import (
     NS_PER_MS,
@@ -34,7 +34,7 @@ def test_leadership_expires_at_deadline_without_any_event() -> None:
     node.lead()
     node.pause(VALIDITY_MS)
     assert not node.leads()
-    assert not view.leadership(node.elector, now_ns(node)).leader
+    assert not leadership(node.elector, now_ns(node)).leader
 
 
 def test_refusal_timeout_or_disk_failure_during_claim_gives_no_leadership() -> None:
@@ -68,9 +68,9 @@ def test_follower_stops_reporting_leader_whose_lease_expired() -> None:
     node = Driver()
     node.handle(EligibilityChanged(allowed=False, reason="paused"))
     node.answer_all(held())
-    assert view.leadership(node.elector, now_ns(node)).holder == OTHER.node
+    assert leadership(node.elector, now_ns(node)).holder == OTHER.node
     node.wait(LEASE_MS + 1)
-    assert view.leadership(node.elector, now_ns(node)).holder == ""
+    assert leadership(node.elector, now_ns(node)).holder == ""
 
 
 def test_server_that_lost_its_data_does_not_vote_for_one_lease() -> None:

@@ -7,8 +7,8 @@ integration tests.
 from dataclasses import replace
 from random import Random
 
-from leader.agent import view
 from leader.config.quorum import DEFAULT_LEASE_MS
+from leader.election.leadership_status import leadership
 from leader.election.rules.calls import LeaseVerdict, ObserveLease, ReleaseLease, RenewLease, TakeLease
 from leader.election.rules.events import (
     NS_PER_MS,
@@ -185,7 +185,7 @@ def test_observer_knows_the_leader_and_never_claims() -> None:
     """
     node = Driver(replace(IDENTITY, priority=0))
     node.answer_all(held())
-    assert view.leadership(node.elector, now_ns(node)).holder == OTHER.node
+    assert leadership(node.elector, now_ns(node)).holder == OTHER.node
     node.wait(2 * LEASE_MS)
     assert not node.calls(TakeLease)
     assert node.calls(ObserveLease)

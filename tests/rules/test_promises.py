@@ -108,7 +108,7 @@ def run_with_restarts(quorum: Quorum, leases: int) -> None:
 def as_candidate(node: Driver) -> CandidateNode:
     """Return the node's current registry entry."""
     identity, now = node.elector.settings, round(node.now_ms * NS_PER_MS)
-    processes = tuple((name, seen.process) for name, seen in node.elector.quorum_tracker.trackers.items())
+    processes = tuple((name, seen.process) for name, seen in node.elector.election_state.trackers.items())
     return CandidateNode(
         identity.node, identity.priority, node.elector.may_contend(now), True, now, processes
     )

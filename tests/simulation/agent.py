@@ -13,6 +13,7 @@ from types import coroutine
 from typing import Any, assert_never
 
 from leader.claims.runs import RunRecord
+from leader.cron_failover.policy import CronHandoverPolicy
 from leader.cron_failover.readiness import CronReadinessReport
 from leader.election.rules import resume
 from leader.election.rules.calls import LeaseHolder, LeaseRequest, PublishedLeaseRecord
@@ -98,6 +99,7 @@ class Agent:
         self.allowed = True
         self.fit = True
         self.electors: dict[str, Elector] = {}
+        self.cron_policies: dict[str, CronHandoverPolicy] = {}
         self.member: NodeElectionCoordinator
         self.leaving: ShutdownPlan | None = None
         self.disk = disk
@@ -143,6 +145,8 @@ class Agent:
         if not self._holders:
             self._write_runtime()
         for election in setup.elections:
+            lease_ns = setup.configuration.held_lease_ms * NS_PER_MS
+            self.cron_policies[election] = CronHandoverPolicy(election, setup.node, lease_ns)
             self.electors[election] = Elector(
                 ElectorSettings(
                     election,
@@ -156,6 +160,7 @@ class Agent:
                 ),
                 self.now,
                 random=Random(self._time.random.getrandbits(64)),
+                policy=self.cron_policies[election],
                 highest_term=self.disk.terms.get(election, 0),
                 resumable=self._holders.get(election, ()),
             )

@@ -6,9 +6,14 @@ from typing import Any
 
 from leader.claims.tick_claim import JobClaimRequest
 from leader.cron_failover.detector import CronReadinessDetector, SavedCronObservations, next_call_timeout
-from leader.cron_failover.policy import SavedCronHandoverState
+from leader.cron_failover.policy import (
+    CronReadinessObserved,
+    SavedCronHandoverState,
+    cron_handover_at,
+    cron_report,
+)
 from leader.cron_failover.readiness import CronReadinessReport
-from leader.election.rules.events import NS_PER_MS, CronReadinessObserved, NodeRegistryRead
+from leader.election.rules.events import NS_PER_MS, NodeRegistryRead
 from leader.inventory.model import (
     CrontabInventory,
     CrontabIssue,
@@ -72,12 +77,12 @@ class CronAgent(JobAgent):
     def start(self) -> None:
         """Start the election and the polling of cron."""
         super().start()
-        self.electors[ELECTION].cron_policy.memory = self._host.memory
+        self.cron_policies[ELECTION].memory = self._host.memory
         self._poll()
 
     def cron_report(self) -> CronReadinessReport:
         """Return the cron readiness to register."""
-        return self.electors[ELECTION].cron_report(self.now)
+        return cron_report(self.cron_policies[ELECTION], self.electors[ELECTION], self.now)
 
     def record_call(self, job: str) -> None:
         """Record a call of `once` by cron or a timer."""
@@ -95,7 +100,7 @@ class CronAgent(JobAgent):
         self._inventory = self._host.scan(self.place)
         self._observe()
         self._time.after(HEARTBEAT_NS, self._whenever_awake, self._poll)
-        handover_at = self.electors[ELECTION].cron_handover_at(self.now)
+        handover_at = cron_handover_at(self.cron_policies[ELECTION], self.electors[ELECTION], self.now)
         for deadline in (handover_at or self.now, next_call_timeout(self.now, self._wall_ms)):
             if 0 < deadline - self.now < HEARTBEAT_NS:
                 self._time.at(self.clock.when(deadline), self._whenever_awake, self._observe)
@@ -119,5 +124,6 @@ def _without_cron_reports(heard: QueuedEvent) -> QueuedEvent:
     if not isinstance(heard.event, NodeRegistryRead):
         return heard
     return QueuedEvent(
-        heard.election, NodeRegistryRead(tuple(replace(c, cron=None) for c in heard.event.candidates))
+        heard.election,
+        NodeRegistryRead(tuple(replace(c, policy_report=None) for c in heard.event.candidates)),
     )

@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Mapping
 
 from leader.base.clock import SECOND_NS
+from leader.cron_failover.policy import cron_report
 from tests.simulation.cron_agent import ELECTION, CronHost
 from tests.simulation.jobs_once import Once, Watch
 from tests.simulation.promises import Agent, InvariantViolation
@@ -62,7 +63,8 @@ class CronChecker(Watch):
         leader = self._world.leader()
         if leader is None:
             raise InvariantViolation("leader", "no node leads")
-        host, blocker = self._hosts[leader.place], leader.electors[ELECTION].cron_report(leader.now).blocker
+        host = self._hosts[leader.place]
+        blocker = cron_report(leader.cron_policies[ELECTION], leader.electors[ELECTION], leader.now).blocker
         has_jobs = any(other.has_crontab and other.is_known for other in self._live_hosts())
         loses_runs = has_jobs and host.is_known and not host.starts_jobs
         if blocker and not loses_runs:

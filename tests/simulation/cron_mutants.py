@@ -1,7 +1,7 @@
 """Mutants of the rules by which leadership follows cron, and the scenarios that kill them."""
 
 from tests.simulation.cron_seeds import CronScenario
-from tests.simulation.mutants import ELECTOR, PREFERENCE, Mutant
+from tests.simulation.mutants import PREFERENCE, Mutant
 
 POLICY = "leader/cron_failover/policy.py"
 DETECTOR = "leader/cron_failover/detector.py"
@@ -59,7 +59,7 @@ CRON_MUTANTS = (
         "no limit for silent cron",
         "two hung crons",
         POLICY,
-        "other.cron.silent_term > self.memory.silent_term",
+        "cron.silent_term > self.memory.silent_term",
     ),
     _mutant("no grace for cron", "cron restart", POLICY, "GRACE_NS = 9000", "GRACE_NS = 1000"),
     _mutant("a new cron takes over", "late successor", POLICY, "READY_MS = 30_000", "READY_MS = 1000"),
@@ -67,16 +67,16 @@ CRON_MUTANTS = (
         "an unknown cron takes over",
         "unknown successor",
         POLICY,
-        "c.cron.state is CronReadiness.READY",
-        "not c.cron.state.is_fault",
+        "cron.state is CronReadiness.READY",
+        "not cron.state.is_fault",
     ),
     _mutant("claims ignore cron", "failover", PREFERENCE, "return (ranks_last, ", "return (False, "),
     _mutant("preemption ignores cron", "dead cron", PREFERENCE, " and not c.ranks_last", ""),
     _mutant("cron overrides hooks", "hooks", POLICY, "observed.has_hooks"),
     _mutant("cron overrides a guard", "guard", POLICY, "observed.has_guard"),
     _mutant("cron overrides timers", "timer job", POLICY, "observed.has_external_jobs"),
-    _mutant("cron ignores older agents", "mixed versions", POLICY, "other.cron is None"),
-    _mutant("cron overrides the operator", "operator", ELECTOR, "self.cron_policy.on_chosen(now)", "pass"),
+    _mutant("cron ignores older agents", "mixed versions", POLICY, "_cron(other) is None"),
+    _mutant("cron overrides the operator", "operator", POLICY, "self.on_chosen(now)", "pass"),
     _mutant("no alert for cron", "hooks", POLICY, "term and self._is_due(led_since, now)"),
     _mutant("cron ranks without cron jobs", "no cron jobs", POLICY, "self._others_have_lines or", "True or"),
 )

@@ -5,8 +5,9 @@ from functools import partial
 from random import Random
 
 from leader.base.clock import SECOND_NS
+from leader.cron_failover.policy import OperatorChoseThisNode
 from leader.cron_failover.readiness import CronHandoverBlockReason
-from leader.election.rules.events import NS_PER_MS, OperatorChoseThisNode
+from leader.election.rules.events import NS_PER_MS
 from tests.simulation.clock import BootClock
 from tests.simulation.cron_agent import ELECTION, CronAgent, CronHost, OlderAgent
 from tests.simulation.cron_checker import HARMLESS_OUTAGE_NS, CronChecker

@@ -205,7 +205,7 @@ class FaultSimulation:
     def _is_barred_by_the_dead(self, node: Node) -> bool:
         """Return whether the node reports that a dead instance blocks its claims."""
         electors = node.agent.electors.values() if node.agent else ()
-        bars = [elector.quorum_tracker.claim_block(node.agent.now) for elector in electors if node.agent]
+        bars = [elector.election_state.claim_block(node.agent.now) for elector in electors if node.agent]
         return any(bar is not None and not self.world.servers[bar.instance].up for bar in bars)
 
     def rest(self) -> None:

@@ -362,7 +362,7 @@ class JobAgent(Agent):
             return
         self._interrupt_forgotten()
         witnesses = [
-            w for elector in self.electors.values() for w in elector.quorum_tracker.trackers.values()
+            w for elector in self.electors.values() for w in elector.election_state.trackers.values()
         ]
         records = [(w.name, w.record) for w in witnesses if w.record is not None]
         renewed = {(name, record.version) for name, record in records if record.state is LeaseState.FRESH}

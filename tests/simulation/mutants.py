@@ -249,7 +249,7 @@ MUTANTS = (
         "        tenure.enter(TenureStage.ERASING, now)\n",
         "        tenure.enter(TenureStage.ERASING, now)\n"
         "        for name in sorted(tenure.requested):\n"
-        "            self._send(self.quorum_tracker.trackers[name], ReleaseLease(tenure.holder), now)\n",
+        "            self._send(self.election_state.trackers[name], ReleaseLease(tenure.holder), now)\n",
     ),
     Mutant(
         "releases what the file still names",
@@ -258,7 +258,7 @@ MUTANTS = (
         ELECTOR,
         "        self._unreleasable.add(tenure.holder)",
         "        for name in sorted(tenure.requested):\n"
-        "            self._send(self.quorum_tracker.trackers[name], ReleaseLease(tenure.holder), now)",
+        "            self._send(self.election_state.trackers[name], ReleaseLease(tenure.holder), now)",
     ),
     Mutant(
         "a late grant revives a leadership",
@@ -380,7 +380,7 @@ MUTANTS = (
         "R9, trace 4",
         "term-claimed-twice",
         ELECTOR,
-        "        self.quorum_tracker.known_term = term\n",
+        "        self.election_state.known_term = term\n",
         "",
     ),
     Mutant(
@@ -388,8 +388,9 @@ MUTANTS = (
         "R9",
         "terms-on-disk",
         ELECTOR,
-        "        elif not self._disk.was_requested(term):\n            self._save_term(term, urgent=True)",
-        "        else:\n            self._disk.on_requested(term)\n            "
+        "        elif not self._term_writes.was_requested(term):\n"
+        "            self._save_term(term, urgent=True)",
+        "        else:\n            self._term_writes.on_requested(term)\n            "
         "self._on_term_saved(term, now)",
     ),
     Mutant(
@@ -397,8 +398,8 @@ MUTANTS = (
         "R9",
         "term-foreseen",
         ELECTOR,
-        "        if self._disk.is_saved(term):",
-        "        if self._disk.was_requested(term):",
+        "        if self._term_writes.is_saved(term):",
+        "        if self._term_writes.was_requested(term):",
         by_seeds=False,
     ),
     Mutant(
@@ -406,7 +407,7 @@ MUTANTS = (
         "R2, R9",
         "seen-while-saved",
         ELECTOR,
-        "        is_outdated = term <= self.quorum_tracker.known_term",
+        "        is_outdated = term <= self.election_state.known_term",
         "        is_outdated = False",
         by_seeds=False,
     ),
@@ -607,7 +608,7 @@ MUTANTS = (
         "successor",
         "successor-rests",
         ELECTOR,
-        "cooldown_until = opens if settings.node in self.quorum_tracker.successors() else "
+        "cooldown_until = opens if settings.node in self.election_state.successors() else "
         "self._cooldown_until",
         "cooldown_until = self._cooldown_until",
         by_seeds=False,

@@ -68,7 +68,7 @@ def candidates(
                     paused=not entry.contends and entry.fit,
                     fit=entry.fit,
                     generation=entry.generation,
-                    cron=entry.cron,
+                    policy_report=entry.cron,
                 )
             )
     return tuple(found)

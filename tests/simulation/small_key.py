@@ -45,10 +45,10 @@ def _ranks(world: World) -> dict[int, int]:
         seen.update(holder.term for holder in agent.holders)
         if (elector := agent.elector) is None:
             continue
-        seen.update((elector.quorum_tracker.known_term, elector._disk.highest_term))
+        seen.update((elector.election_state.known_term, elector._term_writes.highest_term))
         if elector.tenure is not None:
             seen.add(elector.tenure.holder.term)
-        for witness in elector.quorum_tracker.trackers.values():
+        for witness in elector.election_state.trackers.values():
             _collect_terms(witness.record, seen)
     for instance in world.instances:
         _collect_terms(instance.records.get("default"), seen)
@@ -83,7 +83,7 @@ def _agent_key(world: World, agent: Agent, terms: dict[int, int]) -> Hashable:
     elector = agent.elector
     if elector is None:
         return agent.starts, disks
-    learnt = elector.quorum_tracker.known_term, elector._disk.highest_term
+    learnt = elector.election_state.known_term, elector._term_writes.highest_term
     return (
         agent.starts,
         disks,
@@ -166,7 +166,7 @@ class _InstanceKeyBuilder:
         elector = agent.elector
         if elector is None:
             return None
-        witness = elector.quorum_tracker.trackers[self.name]
+        witness = elector.election_state.trackers[self.name]
         return self.witness_key(witness), elector.tenure and self.part_key(elector.tenure)
 
     def witness_key(self, witness: ServerLeaseTracker) -> Hashable:
@@ -206,7 +206,7 @@ class _InstanceKeyBuilder:
 
     def message_key(self, message: Message) -> Hashable:
         elector = self.world.agents[message.agent].elector
-        witness = elector.quorum_tracker.trackers[self.name] if elector else None
+        witness = elector.election_state.trackers[self.name] if elector else None
         return (
             message.agent,
             message.start,

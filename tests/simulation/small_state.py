@@ -134,12 +134,12 @@ def copy_instance(instance: ModelInstance) -> ModelInstance:
 def copy_elector(elector: Elector) -> Elector:
     """Return an independent copy of an elector."""
     twin: Elector = _shallow_copy(elector)
-    electorate: ElectionStateTracker = _shallow_copy(elector.quorum_tracker)
+    electorate: ElectionStateTracker = _shallow_copy(elector.election_state)
     electorate.trackers = {name: _copy_tracker(witness) for name, witness in electorate.trackers.items()}
-    twin.quorum_tracker = electorate
+    twin.election_state = electorate
     twin._unreleasable = set(elector._unreleasable)
     twin._effects = []
-    twin._disk = _shallow_copy(elector._disk)
+    twin._term_writes = _shallow_copy(elector._term_writes)
     if elector.tenure is not None:
         twin.tenure = _copy_tenure(elector.tenure)
     return twin

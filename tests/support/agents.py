@@ -14,7 +14,8 @@ from pathlib import Path
 from typing import Any, Self
 
 from leader.base.durations import parse_duration_ms
-from leader.demo.local_servers import KillOnExitProcessGroup, LocalRedisServers
+from leader.base.process_group import KillOnExitProcessGroup
+from leader.demo.local_servers import LocalRedisServers
 from tests.support.node import (
     CLUSTER,
     HEARTBEAT_S,

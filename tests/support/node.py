@@ -16,8 +16,8 @@ from typing import Any
 from leader.api.client import Client
 from leader.api.transport import send_request
 from leader.base.clock import now_ns
+from leader.base.process_group import KillOnExitProcessGroup
 from leader.base.snapshot import LeadershipStatus
-from leader.demo.local_servers import KillOnExitProcessGroup
 from leader.errors import AgentUnreachable, UnknownElection
 from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, until
 from tests.support.processes import PROJECT, Process, ProcessResult, run, spawn

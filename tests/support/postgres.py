@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from leader.demo.local_servers import KillOnExitProcessGroup
+from leader.base.process_group import KillOnExitProcessGroup
 from tests.support.agents import short_directory
 from tests.support.polling import until
 from tests.support.requirements import SYSTEM_PROGRAMS

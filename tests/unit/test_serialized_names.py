@@ -4,6 +4,7 @@ from dataclasses import fields
 
 import pytest
 
+from leader.agent.election_routes import AgentIdentity
 from leader.alerts.notification_policy import AlertResolution
 from leader.alerts.problems import ProblemKind
 from leader.base.snapshot import (

@@ -24,7 +24,7 @@ The rules, stated in full in `leader/DESIGN.md`, are implemented here:
   `Elector._send_heartbeat` renews each instance independently.
 - R4 stop first: `Elector._yield`, `_erase_holder` and `_release`; `LeaseTenure.enter` and `persisted`.
 - R5 resume: `resume.resumable_holders`, `Elector._resumption`.
-- R6 answer: `LeaseTenure.leads`, computed for each request.
+- R6 answer: `LeaseTenure.leads`, computed for each request by `election/leadership_status.py`.
 - R7 one server, one vote: `quorum.votes`, `ElectionStateTracker.ambiguous_instances`.
 - R8 silence is unknown: `ServerLeaseTracker.on_timeout`; a late grant counts from its send time or not at
   all.
@@ -32,19 +32,32 @@ The rules, stated in full in `leader/DESIGN.md`, are implemented here:
 - R10 one configuration: `ElectionStateTracker.accepts_configuration`, and the script `election/beat.lua`.
 - Joint quorum: `JointQuorum`; `QuorumCompatibilityKey` has the steps of a change and its two leases.
 
-At-most-once ticks (`tick_claim.py`, `runs.py`). A *tick* is one scheduled time of a *job*, at which every
-node calls it. A *run* starts at most once within the *gap*. The gap is measured between calls, so a late
-claim still belongs to its own tick. Only the leader claims a tick, at every instance. An instance grants the
-claim if its record names exactly this holder and the claim lists every start that the instance stores. The
-agent therefore checks each start itself, using the two callers' clocks, since an instance's clock may be set
-at any time. The job starts after Q grants, if the agent still leads after the last one, and if no instance
-nor the agent knows of a start within the gap.
+At-most-once ticks (in `leader/claims`). A *tick* is one scheduled time of a *job*, at which every node calls
+it. A *run* starts at most once within the *gap*. The gap is measured between calls, so a late claim still
+belongs to its own tick. Only the leader claims a tick, at every instance. An instance grants the claim if its
+record names exactly this holder and the claim lists every start that the instance stores. The agent therefore
+checks each start itself, using the two callers' clocks, since an instance's clock may be set at any time. The
+job starts after Q grants, if the agent still leads after the last one, and if no instance nor the agent knows
+of a start within the gap.
 
 The majorities of two consecutive leaders overlap. At a shared instance, the earlier leader's start was either
 written first, so the later claim finds it, or arrives afterwards and fails the holder check. A claim is not
 withdrawn when the job ends, so a late clock cannot start it again. The wait timeout is shorter than the gap,
 so a late waiter cannot either. A node rewrites its starts to an instance that lost them.
 
-Read `elector.py` next, then `member.py`, which combines a node's elections. This package is pure: it uses
-only the standard library and never waits, sends, reads a clock or seeds randomness.
+The files, in reading order:
+
+    elector.py            the state machine of one election
+    tenure.py             one holder's stages, grants and deadline
+    instance_tracker.py   one instance's record, and how long it has been unchanged
+    election_state.py     all instances together: when to claim, with which term, and what blocks a claim
+    quorum.py             majorities and deadlines
+    resume.py             the saved term and the holder file
+    calls.py, events.py   the requests to Redis; the elector's inputs and outputs
+    coordinator.py        a node's elections together with its hooks and drains
+    reload_policy.py      the quorum changes that a reload accepts
+    successors.py         ranking, backoff and preemption, on which safety does not depend
+    handover_policy.py    the interface through which another feature ranks a node or proposes a hand-over
+
+This package is pure: it never waits, sends, reads a clock or seeds randomness.
 """

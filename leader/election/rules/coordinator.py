@@ -109,12 +109,15 @@ class NodeElectionCoordinator:
                     return hooks
                 event = self._jobs_ended.pop(election)
             case LeaderJobsEnded() if election in self._running_hooks:
+                # The release waits for the hooks too. Otherwise the successor's `on_gained` could set up an
+                # address or mount that this node's `on_lost` has not removed yet.
                 self._jobs_ended[election] = event
                 return []
             case ElectionWithdrawn(reason):
                 self._withdrawn.add(election)
                 event = EligibilityChanged(allowed=False, reason=reason)
             case EligibilityChanged() if election in self._withdrawn:
+                # A health check that recovers during shutdown must not make this process claim again.
                 return []
         effects = self.electors[election].handle(event, now)
         for effect in effects:
@@ -143,6 +146,7 @@ class NodeElectionCoordinator:
         self._running_hooks.add(election)
         self._hook_terms[election] = hooks.hook_term
         is_replaced = tenure is not None and leading_term and tenure.persisted
+        # Erase first: after a crash, the next process must not resume a term that `on_lost` tore down (R5).
         return [hooks] if is_replaced else [SaveLeaseHolder(()), hooks]
 
     # Drains.

@@ -74,6 +74,7 @@ class ElectionStateTracker:
         to a time more than ten years from now (rule R2 in DESIGN.md).
         """
         term = max(record.term, record.holder.term if record.holder else 0)
+        # One faulty server could otherwise raise the term to its maximum and end all elections (R2).
         tracker.plausible = term <= self.known_term or term <= self._highest_plausible_term()
         if tracker.plausible:
             self.known_term = max(self.known_term, term)
@@ -149,6 +150,7 @@ class ElectionStateTracker:
 
         It exceeds all known terms and is at least the Redis servers' median Unix time in milliseconds.
         """
+        # The clocks keep terms growing even if every server has lost its data (R2).
         return max(self.known_term + 1, self.median_ms())
 
     def accepts_configuration(self, now: Instant) -> bool:
@@ -166,6 +168,8 @@ class ElectionStateTracker:
             or self.quorum.spare_votes(self._instances_matching(QuorumConfigComparison.OURS)) >= 0
         ):
             return True
+        # Refusing servers may be guarding a quorum that still has a leader under other settings. Claiming
+        # through the remaining servers could then elect a second leader (R10).
         came_further = self.quorum.has_any_majority(
             self._instances_matching(QuorumConfigComparison.OURS, QuorumConfigComparison.ADJACENT)
         )
@@ -296,6 +300,7 @@ class ElectionStateTracker:
         expired = [
             tracker.record for tracker in self.trackers.values() if tracker.is_takeable(self.watch_ms, opens)
         ]
+        # The previous holder is dead or has stepped down, so waiting for it would only delay the failover.
         gone = {record.holder.node for record in expired if record and record.holder}
         if (priority, ranks_last) not in self._higher_ranked:
             self._higher_ranked[priority, ranks_last] = ranked_before(

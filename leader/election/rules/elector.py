@@ -9,8 +9,6 @@ from typing import assert_never
 
 from leader.base.immutable import immutable
 from leader.base.snapshot import NO_MAJORITY_SEEN, ElectionRole
-from leader.cron_failover.policy import CronHandoverPolicy
-from leader.cron_failover.readiness import CronReadinessReport
 from leader.election.rules import successors
 from leader.election.rules.calls import (
     MAX_TERM,
@@ -28,11 +26,11 @@ from leader.election.rules.election_state import ElectionStateTracker
 from leader.election.rules.events import (
     NS_PER_MS,
     CandidateNode,
-    CronReadinessObserved,
     ElectorEffect,
     ElectorEvent,
     EligibilityChanged,
     HandoverAnnounced,
+    HandoverPolicyEvent,
     Instant,
     LeaderJobsEnded,
     LeadershipEndCause,
@@ -47,7 +45,6 @@ from leader.election.rules.events import (
     LeaseReplyReceived,
     LeaseRequestUnanswered,
     NodeRegistryRead,
-    OperatorChoseThisNode,
     PreemptionDeferred,
     SaveLeaseHolder,
     SaveTerm,
@@ -58,6 +55,7 @@ from leader.election.rules.events import (
     TermSaved,
     TimerFired,
 )
+from leader.election.rules.handover_policy import HandoverPolicy
 from leader.election.rules.instance_tracker import PendingLeaseRequest, ServerLeaseTracker
 from leader.election.rules.quorum import JointQuorum, validity_ns
 from leader.election.rules.resume import TermWriteTracker
@@ -121,7 +119,8 @@ class Elector:
     6. Answer clients from `leads(now)`, never from a cached result (R6).
 
     `highest_term` is the highest term ever seen, from the state directory (R9). `resumable` lists the
-    lease holders, all of one term, that this node may resume after a restart (R5).
+    lease holders, all of one term, that this node may resume after a restart (R5). Without a `policy`, the
+    node ranks by its priority alone.
     """
 
     def __init__(
@@ -132,10 +131,11 @@ class Elector:
         random: Random,
         highest_term: int = 0,
         resumable: tuple[LeaseHolder, ...] = (),
+        policy: HandoverPolicy | None = None,
     ) -> None:
         self.settings = settings
-        self.quorum_tracker = ElectionStateTracker(settings.quorum, settings.configuration, highest_term, now)
-        self.lease_ns = self.quorum_tracker.lease_ns
+        self.election_state = ElectionStateTracker(settings.quorum, settings.configuration, highest_term, now)
+        self.lease_ns = self.election_state.lease_ns
         self.heartbeat_ns = self.lease_ns // 3
         self.call_timeout_ns = self.lease_ns // 10
         self.tenure: LeaseTenure | None = None
@@ -144,7 +144,7 @@ class Elector:
         self.reason = ""
         """Why this node may not contend, or why its last leadership ended."""
         self._random = random
-        self._disk = TermWriteTracker(highest_term)
+        self._term_writes = TermWriteTracker(highest_term)
         self._failures = 0
         self._backoff_until = now
         self._cooldown_until = now
@@ -154,7 +154,7 @@ class Elector:
             if settings.preempt
             else None
         )
-        self.cron_policy = CronHandoverPolicy(settings.election, self.lease_ns)
+        self._policy = policy
         self._deferral = PreemptionDeferred(now, now)
         self._claim_at: Instant | None = None
         self._block_reason: LeaseClaimBlockReason | None = None
@@ -184,18 +184,8 @@ class Elector:
             return 0
         return (self.tenure.deadline or now) - now
 
-    def cron_report(self, now: Instant) -> CronReadinessReport:
-        """Return the report that tells other nodes whether this node's cron can start the jobs."""
-        return self.cron_policy.report(self._leading_term(now), self.role_since, now)
-
-    def cron_handover_at(self, now: Instant) -> Instant | None:
-        """Return the earliest time at which this leader may step down because its cron cannot start jobs.
-
-        Return None if this node does not lead or no such hand-over is pending.
-        """
-        return self.cron_policy.handover_at(self.role_since) if self.leads(now) else None
-
-    def _leading_term(self, now: Instant) -> int:
+    def leading_term(self, now: Instant) -> int:
+        """Return the term in which this node leads, or 0 if it does not lead."""
         return self.tenure.holder.term if self.tenure is not None and self.tenure.leads(now) else 0
 
     def disk_fails(self, now: Instant) -> bool:
@@ -210,7 +200,7 @@ class Elector:
             and tenure.stage is TenureStage.SAVING_TERM
             and now - tenure.began > self.heartbeat_ns
         )
-        return self._disk.fails or waits
+        return self._term_writes.fails or waits
 
     def choose_successor(self, to: str | None, now: Instant) -> SuccessorChoice:
         """Choose the node that should take over when this leader steps down.
@@ -220,8 +210,8 @@ class Elector:
         """
         election, node = self.settings.election, self.settings.node
         if not self.leads(now):
-            holder = self.quorum_tracker.current_holder(now)
-            if holder is None and self.quorum_tracker.may_have_unseen_holder(now):
+            holder = self.election_state.current_holder(now)
+            if holder is None and self.election_state.may_have_unseen_holder(now):
                 return SuccessorChoice(
                     "", f"{node} does not lead {election}: who does is unknown: {NO_MAJORITY_SEEN}"
                 )
@@ -239,7 +229,7 @@ class Elector:
         return any(candidate.seen_at >= since for candidate in self._successor_selector(now).ready(watch_ns))
 
     def _successor_selector(self, now: Instant) -> SuccessorSelector:
-        known, settings = self.quorum_tracker, self.settings
+        known, settings = self.election_state, self.settings
         return SuccessorSelector(
             settings.election, settings.node, known.candidates, known.first_seen, now, self.lease_ns
         )
@@ -248,7 +238,7 @@ class Elector:
     def is_released(self) -> bool:
         """Whether no lease is held and no release is pending, so the agent may exit."""
         return self.tenure is None and not any(
-            tracker.awaits_release() for tracker in self.quorum_tracker.trackers.values()
+            tracker.awaits_release() for tracker in self.election_state.trackers.values()
         )
 
     @property
@@ -277,7 +267,7 @@ class Elector:
         )
 
     def _next_wake(self) -> Instant:
-        moments = [tracker.due for tracker in self.quorum_tracker.trackers.values()]
+        moments = [tracker.due for tracker in self.election_state.trackers.values()]
         end = self._claim_at if self.tenure is None else self._stage_deadline(self.tenure)
         return min(moments) if end is None else min(*moments, end)
 
@@ -287,6 +277,8 @@ class Elector:
         """Start the state machine, and return the first disk writes and Redis requests to perform."""
         self._effects = []
         if self.tenure is not None:
+            # The file names both incarnations before a resumption is sent. After a crash midway, the servers
+            # may show either, and the next process must be able to resume both (R5).
             self._effects.append(SaveLeaseHolder((*self.tenure.ancestors, self.tenure.holder)))
         self._advance(now)
         self.wake_at = self._next_wake()
@@ -327,10 +319,8 @@ class Elector:
                 self._on_eligibility(event, now)
             case StepDownRequested():
                 self._on_step_down(event, now)
-            case CronReadinessObserved():
-                self._on_cron_observed(event, now)
-            case OperatorChoseThisNode():
-                self.cron_policy.on_chosen(now)
+            case HandoverPolicyEvent():
+                self._on_policy_event(event, now)
             case PreemptionDeferred():
                 self._deferral = event
             case LeaderJobsEnded():
@@ -362,18 +352,18 @@ class Elector:
             self._resolve_stage(self.tenure, now)
         if self.tenure is None:
             self._consider_claim(now)
-        for tracker in self.quorum_tracker.trackers.values():
+        for tracker in self.election_state.trackers.values():
             if tracker.due <= now:
                 self._send_heartbeat(tracker, now)
-        if self._disk.needs_write(self.quorum_tracker.known_term, now):
-            self._save_term(self.quorum_tracker.known_term, urgent=False)
+        if self._term_writes.needs_write(self.election_state.known_term, now):
+            self._save_term(self.election_state.known_term, urgent=False)
 
     def _report_block(self, now: Instant) -> None:
         """Notify the agent when a misconfiguration starts or stops barring this node from leadership.
 
         See rules R7 and R10 in DESIGN.md.
         """
-        block = self.quorum_tracker.claim_block(now)
+        block = self.election_state.claim_block(now)
         reason = block.reason if block else None
         if reason is not self._block_reason:
             self._block_reason = reason
@@ -382,27 +372,31 @@ class Elector:
     # Replies, timeouts and published records.
 
     def _on_reply(self, reply: LeaseReplyReceived, now: Instant) -> None:
-        tracker = self.quorum_tracker.trackers[reply.instance]
+        tracker = self.election_state.trackers[reply.instance]
         pending = tracker.on_reply(reply, now)
+        # A reply that a later one has overtaken must not restore an outdated configuration (R10).
         if pending is not None and pending.sent_at >= tracker.requested_at:
-            self.quorum_tracker.record_reply(tracker, reply)
-        self.quorum_tracker.record_term(tracker, reply.result.record)
+            self.election_state.record_reply(tracker, reply)
+        # Even a late reply's term counts as seen, so that no later claim uses a lower one (R2).
+        self.election_state.record_term(tracker, reply.result.record)
         if pending is not None and self.tenure is not None:
             self._count_vote(self.tenure, tracker, pending, reply, now)
         self._resend_lost_release(tracker, now)
 
     def _on_timeout(self, event: LeaseRequestUnanswered) -> None:
-        tracker = self.quorum_tracker.trackers[event.instance]
+        tracker = self.election_state.trackers[event.instance]
         pending = tracker.on_timeout(event.nonce)
         if pending is None or self.tenure is None:
             return
         if self.tenure.stage is TenureStage.CLAIMING and self.tenure.counts_as_vote(pending.operation):
+            # Neither a grant nor a refusal: the request may still be executed. Counting it as a grant could
+            # elect two leaders. Earlier grants stay valid, so a lost renewal ends no leadership (R8).
             self.tenure.unknown.add(event.instance)
 
     def _on_published(self, event: LeaseRecordPublished, now: Instant) -> None:
-        tracker = self.quorum_tracker.trackers[event.instance]
+        tracker = self.election_state.trackers[event.instance]
         if tracker.on_published(event.record, now):
-            self.quorum_tracker.record_term(tracker, event.record)
+            self.election_state.record_term(tracker, event.record)
             self._resend_lost_release(tracker, now)
             if event.record.state is LeaseState.RELEASED:
                 self._on_released(tracker, event.record, now)
@@ -415,9 +409,11 @@ class Elector:
         """
         tenure = self.tenure
         if tenure is not None and tenure.stage is TenureStage.CLAIMING:
+            # Each server is asked once per claim, and only if the claim's term is above the record's (R2).
             may_request = tracker.name not in tenure.requested and record.term < tenure.holder.term
-            is_one_server = tracker.name not in self.quorum_tracker.ambiguous_instances(now)
-            if may_request and is_one_server and tracker in self.quorum_tracker.takeable(now):
+            # A name that leads to different servers on different nodes could vote for two candidates (R7).
+            is_one_server = tracker.name not in self.election_state.ambiguous_instances(now)
+            if may_request and is_one_server and tracker in self.election_state.takeable(now):
                 self._request_vote(tenure, tracker, now)
         elif record.successor == self.settings.node:
             self._presave_term(now)
@@ -436,17 +432,28 @@ class Elector:
         """
         if tenure.counts_as_vote(pending.operation):
             if reply.result.verdict is LeaseVerdict.GRANTED:
+                # The grant counts from the send time. Rivals may have watched the record since it was
+                # written, so counting from a slow reply could outlast their watch (R3).
                 tenure.grant(tracker.name, reply.process, pending.sent_at)
                 tracker.due = self._next_heartbeat(now)
                 return
             if reply.result.verdict is LeaseVerdict.OTHER_CONFIGURATION:
+                # The server stores an incompatible configuration (R10). Its record may still name this
+                # holder, but asking again at once would only be refused again.
                 tenure.refused.add(tracker.name)
                 return
             if not tenure.is_named_by(tracker):
+                # The record names someone else, or nobody. A hopeless claim can now end early (R2), and a
+                # leader must watch this record again before taking it (R1).
+                # A record that still names this lease is no refusal: renewing or resuming it can succeed.
                 tenure.refused.add(tracker.name)
         if tenure.stage is TenureStage.RESUMING and not tenure.is_named_by(tracker):
+            # No resumption is sent to a server that has lost the old holder, so no refusal would ever arrive.
+            # The observation counts as one, or a hopeless resumption would last a full lease (R5).
             tenure.refused.add(tracker.name)
         elif tenure.is_named_by(tracker) and tracker.name not in tenure.grants:
+            # Seeing its own name is not a vote, since the time of that write is unknown (R3, R8). Only a
+            # granted renewal or resumption is, so send one now.
             tracker.due = now
 
     def _resend_lost_release(self, tracker: ServerLeaseTracker, now: Instant) -> None:
@@ -457,6 +464,8 @@ class Elector:
         holder = record.holder
         ours = holder.incarnation == self.settings.incarnation and holder.node == self.settings.node
         in_use = self.tenure is not None and self.tenure.holder == holder
+        # The resend spares the next leader a lease of watching. It must skip a holder that is still in use,
+        # or that a restart could resume: either could lead after its release (R4).
         if ours and not in_use and holder not in self._unreleasable and not tracker.awaits_release():
             self._send(tracker, ReleaseLease(holder), now)
 
@@ -467,9 +476,11 @@ class Elector:
         return (heartbeats + 1) * self.heartbeat_ns + self.settings.heartbeat_offset_ns
 
     def _send(self, tracker: ServerLeaseTracker, operation: LeaseOperation, now: Instant) -> None:
+        # A new nonce for every request makes every record version unique. Otherwise a record that was lost
+        # and rewritten could pass for the one that a rival watched (R8).
         nonce = f"{self._random.getrandbits(64):016x}"
         tracker.on_send(nonce, operation, now)
-        call = LeaseRequest(self.settings.election, nonce, self.quorum_tracker.known_term, operation)
+        call = LeaseRequest(self.settings.election, nonce, self.election_state.known_term, operation)
         self._effects.append(SendLeaseRequest(tracker.name, call))
 
     def _send_heartbeat(self, tracker: ServerLeaseTracker, now: Instant) -> None:
@@ -478,6 +489,7 @@ class Elector:
         operation = ObserveLease() if tenure is None else tenure.due_operation(tracker, now)
         tracker.due = self._next_heartbeat(now)
         if not isinstance(operation, ObserveLease):
+            # Retry after the request timeout, so that one lost renewal does not cost a whole interval (R3).
             tracker.due = min(tracker.due, now + self.call_timeout_ns)
         self._send(tracker, operation, now)
 
@@ -485,7 +497,7 @@ class Elector:
 
     def may_contend(self, now: Instant) -> bool:
         """Return whether this node would run for leader if the lease were free."""
-        return self.allowed and self.settings.priority > 0 and self.quorum_tracker.claim_block(now) is None
+        return self.allowed and self.settings.priority > 0 and self.election_state.claim_block(now) is None
 
     def _next_claim(self, now: Instant) -> Instant | None:
         """Return the earliest time at which this node may try to acquire the lease.
@@ -494,34 +506,39 @@ class Elector:
         lets better candidates go first. The caller must have refreshed `_block_reason`.
         """
         is_able = self.allowed and self.settings.priority > 0 and self._block_reason is None
-        if not is_able or not self.quorum_tracker.may_open_by(now + self.heartbeat_ns):
+        if not is_able or not self.election_state.may_open_by(now + self.heartbeat_ns):
             return None
-        opens = self.quorum_tracker.opens_at()
+        opens = self.election_state.opens_at()
         if opens is None or opens > now:
             return opens
         settings = self.settings
-        wait = self.quorum_tracker.claim_delay_ns(
+        wait = self.election_state.claim_delay_ns(
             settings.election,
             settings.node,
             settings.priority,
             opens,
-            ranks_last=self.cron_policy.ranks_last(now),
+            ranks_last=self._policy is not None and self._policy.ranks_last(now),
         )
-        cooldown_until = opens if settings.node in self.quorum_tracker.successors() else self._cooldown_until
+        # The other nodes wait for a named successor, so its cooldown would leave the election without a
+        # leader.
+        cooldown_until = opens if settings.node in self.election_state.successors() else self._cooldown_until
         return max(opens + wait, self._backoff_until, cooldown_until)
 
     def _consider_claim(self, now: Instant) -> None:
         self._claim_at = moment = self._next_claim(now)
         if moment is None or moment > now:
             return
-        term = self.quorum_tracker.next_term()
+        term = self.election_state.next_term()
         if term > MAX_TERM:
+            # Lua cannot represent a higher term exactly, so two terms could compare as equal (R9).
             self._backoff_until = self._claim_at = now + self.lease_ns
             return
         self.tenure = self._new_tenure(term, TenureStage.SAVING_TERM, now)
-        if self._disk.is_saved(term):
+        # Only a completed write counts. After a crash with the term not yet on disk, the next process could
+        # claim the same term again (R9).
+        if self._term_writes.is_saved(term):
             self._request_votes(self.tenure, now)
-        elif not self._disk.was_requested(term):
+        elif not self._term_writes.was_requested(term):
             self._save_term(term, urgent=True)
 
     def _new_tenure(self, term: int, stage: TenureStage, now: Instant) -> LeaseTenure:
@@ -537,22 +554,22 @@ class Elector:
         Term numbers are derived from the Redis servers' clocks and never decrease. To guard against one wrong
         clock, nothing is written until a majority has reported its time (rules R2 and R9 in DESIGN.md).
         """
-        term = self.quorum_tracker.next_term()
+        term = self.election_state.next_term()
         is_free = self.tenure is None and self.may_contend(now) and term <= MAX_TERM
-        if is_free and self.quorum_tracker.knows_clocks() and self._disk.needs_write(term, now):
+        if is_free and self.election_state.knows_clocks() and self._term_writes.needs_write(term, now):
             self._save_term(term, urgent=True)
 
     def _save_term(self, term: int, *, urgent: bool) -> None:
-        self._disk.on_requested(term)
+        self._term_writes.on_requested(term)
         self._effects.append(SaveTerm(term, urgent))
 
     def _on_term_saved(self, term: int, now: Instant) -> None:
-        self._disk.on_saved(term)
+        self._term_writes.on_saved(term)
         tenure = self.tenure
         if (
             tenure is not None
             and tenure.stage is TenureStage.SAVING_TERM
-            and self._disk.is_saved(tenure.holder.term)
+            and self._term_writes.is_saved(tenure.holder.term)
         ):
             self._request_votes(tenure, now)
 
@@ -562,24 +579,31 @@ class Elector:
         Give up if the term is outdated, the lease is no longer free, or this node may no longer lead.
         """
         term = tenure.holder.term
-        takeable = self.quorum_tracker.takeable(now)
+        takeable = self.election_state.takeable(now)
         servers = {tracker.name: tracker.server for tracker in takeable}
-        is_outdated = term <= self.quorum_tracker.known_term
+        # The disk write may have been slow, so every condition is checked again. A term that was seen
+        # meanwhile may belong to another leader, and a fencing token must never repeat or decrease (R2, R9).
+        is_outdated = term <= self.election_state.known_term
         if is_outdated or not self.settings.quorum.has_majority(servers) or not self.may_contend(now):
             self.tenure = None
             return
         tenure.enter(TenureStage.CLAIMING, now)
-        self.quorum_tracker.known_term = term
+        # The term is used up even if the claim fails. Otherwise the next claim could have the same holder,
+        # and a late release of this claim would free that leader's records (R4, R9).
+        self.election_state.known_term = term
         for tracker in takeable:
             self._request_vote(tenure, tracker, now)
 
     def _request_vote(self, tenure: LeaseTenure, tracker: ServerLeaseTracker, now: Instant) -> None:
+        # Recorded before sending: a request without a reply may have been granted, and needs a release (R2,
+        # R8).
         tenure.requested.add(tracker.name)
         self._send(tracker, tenure.take(tracker, incumbent=False), now)
 
     def _on_term_not_saved(self, now: Instant) -> None:
-        self._disk.on_failed(now + self.heartbeat_ns)
+        self._term_writes.on_failed(now + self.heartbeat_ns)
         if self.tenure is not None and self.tenure.stage is TenureStage.SAVING_TERM:
+            # No claim without its term on disk (R9). A leader is unaffected and keeps renewing.
             self.tenure = None
             self._backoff_until = now + self.heartbeat_ns
 
@@ -591,16 +615,20 @@ class Elector:
         """
         end = self._stage_deadline(tenure)
         if tenure.stage is TenureStage.YIELDING:
+            # Past the deadline no job may rely on the lease, so a hung job cannot block the release (R4).
             if end is not None and now >= end:
                 self._erase_holder(tenure, now)
             return
         if tenure.stage not in (TenureStage.CLAIMING, TenureStage.RESUMING):
             return
         moment = tenure.deadline
+        # A resumption continues even if the node may no longer lead. It then hands over in order, instead of
+        # leaving the cluster without a leader for a lease.
         is_unwanted = not self.allowed and tenure.stage is TenureStage.CLAIMING
         if is_unwanted or tenure.cannot_win() or (end is not None and now >= end):
             self._abandon_attempt(tenure, now)
         elif moment is not None and now < moment:
+            # The deadline is still ahead. A majority of grants that have already expired elects nobody (R3).
             self._win(tenure, now)
 
     def _stage_deadline(self, tenure: LeaseTenure) -> Instant | None:
@@ -627,6 +655,8 @@ class Elector:
         self._failures = 0
         tenure.persisted = True
         self._effects += [SaveLeaseHolder((tenure.holder,)), LeadershipGained(tenure.holder, resumed)]
+        # A resumed lease may belong to a node that has since become an observer or ineligible. `_yield` had
+        # no effect during the resumption, so the hand-over starts here.
         if self.settings.priority == 0:
             self._yield("this node only observes", LeadershipEndCause.OBSERVES, now)
         elif not self.allowed:
@@ -637,9 +667,10 @@ class Elector:
         counts = len(tenure.grants), len(tenure.refused), len(tenure.unknown)
         self._effects.append(LeaseClaimFailed(tenure.holder.term, *counts))
         max_backoff_ns = successors.max_backoff_ns(
-            self._failures, self.quorum_tracker.round_trip_ns(), self.lease_ns
+            self._failures, self.election_state.round_trip_ns(), self.lease_ns
         )
         self._failures += 1
+        # A random backoff keeps candidates that split the votes from colliding again.
         self._backoff_until = max(self._backoff_until, now + self._random.randint(0, max_backoff_ns))
         if tenure.stage is TenureStage.RESUMING:
             self._await_previous_deadline(tenure, now)
@@ -668,22 +699,21 @@ class Elector:
                 self._cooldown_until = now + self.lease_ns
             self._yield(event.reason, event.cause, now, event.successor)
 
-    def _on_cron_observed(self, event: CronReadinessObserved, now: Instant) -> None:
-        """Hand leadership to another node if the local cron cannot start the jobs.
+    def _on_policy_event(self, event: HandoverPolicyEvent, now: Instant) -> None:
+        """Pass an event to the hand-over policy, and hand over if the policy proposes it.
 
         This node remains a candidate, in case the successor fails to take over.
         """
-        term = self._leading_term(now)
-        self.cron_policy.observe(event, term, now)
-        if term and (successor := self.cron_policy.begin_handover(term, self.role_since, now)):
-            reason = event.state.describe(self.settings.node, self.settings.election)
-            self._yield(reason, LeadershipEndCause.UNFIT, now, successor)
+        if self._policy is None:
+            return
+        proposal = self._policy.on_event(event, self.leading_term(now), self.role_since, now)
+        if proposal is not None:
+            self._yield(proposal.reason, LeadershipEndCause.UNFIT, now, proposal.successor)
 
     def _on_registry(self, candidates: tuple[CandidateNode, ...], now: Instant) -> None:
-        self.quorum_tracker.record_candidates(candidates, now)
-        self.cron_policy.update_candidates(candidates, now)
-        if self.cron_policy.successors.has_pending_attempt:
-            self.cron_policy.successors.evaluate_attempt(self.quorum_tracker.current_holder(now), now)
+        self.election_state.record_candidates(candidates, now)
+        if self._policy is not None:
+            self._policy.on_registry(candidates, self.election_state.current_holder(now), now)
         if self._preemption is not None:
             self._preemption.update_candidates(candidates, now)
 
@@ -693,11 +723,11 @@ class Elector:
         This node remains a candidate, in case the successor fails to take over.
         """
         if preemption.has_pending_attempt:
-            preemption.evaluate_attempt(self.quorum_tracker.current_holder(now), now)
+            preemption.evaluate_attempt(self.election_state.current_holder(now), now)
         tenure = self.tenure
         if tenure is None or tenure.stage is not TenureStage.LEADING:
             return
-        better = preemption.choose(self.quorum_tracker.candidates, tenure.began, now)
+        better = preemption.choose(self.election_state.candidates, tenure.began, now)
         if better is not None and not self._deferral.start <= now < self._deferral.end:
             preemption.begin_attempt(better, tenure.holder.term, now)
             self._yield(f"{better} has a higher priority", LeadershipEndCause.PREEMPTED, now, better)
@@ -713,9 +743,12 @@ class Elector:
         if tenure is None or tenure.stage is not TenureStage.LEADING:
             return
         tenure.successor = successor or self._successor_selector(now).best().node or None
+        # Read the deadline first: entering the next stage discards the grants. From then on this node answers
+        # no and stops renewing, before any release is sent (R4).
         tenure.yield_until = tenure.deadline or now
         tenure.enter(TenureStage.YIELDING, now)
         self._lose(tenure, reason, cause, now)
+        # The release waits for the jobs, or they would overlap with those of the next leader (R4).
         self._effects.append(StopLeaderJobs(tenure.holder.term))
 
     def _await_previous_deadline(self, tenure: LeaseTenure, now: Instant) -> None:
@@ -736,6 +769,7 @@ class Elector:
 
     def _on_jobs_ended(self, term: int, now: Instant) -> None:
         tenure = self.tenure
+        # A late notification about an earlier term says nothing about this term's jobs (R4).
         if tenure is not None and tenure.stage is TenureStage.YIELDING and tenure.holder.term == term:
             self._erase_holder(tenure, now)
 
@@ -743,25 +777,30 @@ class Elector:
         """Delete the lease from disk, so that a restart cannot resume it, and then release it in Redis."""
         tenure.enter(TenureStage.ERASING, now)
         if tenure.persisted:
+            # The release waits for this write. Otherwise a restart could resume a holder whose releases are
+            # still in flight, and lead while another node takes the released records (R4).
             self._effects.append(SaveLeaseHolder(()))
         else:
+            # This holder is not in the file, so a full disk need not keep its records blocked for a lease.
             self._release(tenure, now)
 
     def _release(self, tenure: LeaseTenure, now: Instant) -> None:
         self.tenure = None
+        # Also release where no reply came, since those requests may have been executed (R2, R8).
         for name in sorted(tenure.requested):
-            self._send(self.quorum_tracker.trackers[name], ReleaseLease(tenure.holder, tenure.successor), now)
+            self._send(self.election_state.trackers[name], ReleaseLease(tenure.holder, tenure.successor), now)
 
     def _on_holder_saved(self, holders: tuple[LeaseHolder, ...], now: Instant) -> None:
         self._unreleasable.intersection_update(holders)
         tenure = self.tenure
         if tenure is None:
             return
+        # Only the empty write permits the release; an earlier write still lists the holder (R4).
         if tenure.stage is TenureStage.ERASING and not holders:
             self._release(tenure, now)
         elif tenure.stage is TenureStage.SAVING_RESUME:
             tenure.enter(TenureStage.RESUMING, now)
-            for tracker in self.quorum_tracker.trackers.values():
+            for tracker in self.election_state.trackers.values():
                 if tracker.record is not None:
                     tracker.due = now
 
@@ -776,6 +815,7 @@ class Elector:
             tenure.persisted = bool(tenure.ancestors)  # a resumed holder was saved earlier
         if tenure is None or tenure.stage not in (TenureStage.ERASING, TenureStage.SAVING_RESUME):
             return
+        # This also keeps `_resend_lost_release` from releasing the holder later (R4).
         self._unreleasable.add(tenure.holder)
         self._backoff_until = max(self._backoff_until, now + self.heartbeat_ns)
         self.tenure = None
@@ -785,5 +825,6 @@ class Elector:
     def _resumption(self, resumable: tuple[LeaseHolder, ...], now: Instant) -> LeaseTenure:
         tenure = self._new_tenure(resumable[-1].term, TenureStage.SAVING_RESUME, now)
         tenure.ancestors, tenure.persisted = resumable, True
+        # The previous process may have won a vote on any server, so a release must go to all of them.
         tenure.requested = set(self.settings.quorum.instances)
         return tenure

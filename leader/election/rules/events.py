@@ -5,9 +5,9 @@ log can be replayed as a test.
 """
 
 from enum import StrEnum
+from typing import Protocol
 
 from leader.base.immutable import immutable
-from leader.cron_failover.readiness import CronReadiness, CronReadinessReport
 from leader.election.rules.calls import (
     LeaseHolder,
     LeaseOperationResult,
@@ -119,6 +119,14 @@ class LeadershipEndCause(StrEnum):
     """The leadership ended while the reporting agent was down."""
 
 
+class HandoverPolicyReport(Protocol):
+    """The state that a node's `HandoverPolicy` publishes to others. The election reads only the rank."""
+
+    @property
+    def ranks_last(self) -> bool:
+        """Whether the node is the last choice for leader."""
+
+
 @immutable
 class CandidateNode:
     """Another node in the election, with its priority and its eligibility to lead.
@@ -142,13 +150,13 @@ class CandidateNode:
     """The node's configuration generation, or 0 if unknown."""
     leaves: bool = False
     """Whether the node is waiting for a successor so that it can restart."""
-    cron: CronReadinessReport | None = None
-    """None for an older agent, which does not follow cron."""
+    policy_report: HandoverPolicyReport | None = None
+    """None for an older agent, which has no hand-over policy."""
 
     @property
     def ranks_last(self) -> bool:
-        """Whether the node is the last choice for leader, because its cron cannot start the jobs."""
-        return self.cron is not None and self.cron.ranks_last
+        """Whether the node is the last choice for leader, according to its hand-over policy."""
+        return self.policy_report is not None and self.policy_report.ranks_last
 
 
 @immutable
@@ -179,28 +187,8 @@ class StepDownRequested:
     """Whether this node then refrains from claiming for one lease."""
 
 
-@immutable
-class CronReadinessObserved:
-    """The event that reports whether the local cron can start jobs.
-
-    A leader with a broken cron steps down only on this event, so that it never acts on outdated information.
-
-    A leader change would also disturb leadership hooks (`has_hooks`), running jobs that need the leadership
-    (`has_guard`) and jobs that are started outside cron (`has_external_jobs`).
-    """
-
-    state: CronReadiness
-    has_hooks: bool = False
-    has_guard: bool = False
-    has_external_jobs: bool = False
-
-
-@immutable
-class OperatorChoseThisNode:
-    """The event that an operator has named this node as the next leader.
-
-    It keeps the node from stepping down again just because its cron cannot start jobs.
-    """
+class HandoverPolicyEvent:
+    """The base class of the events that the elector passes on, unread, to its `HandoverPolicy`."""
 
 
 @immutable
@@ -234,8 +222,7 @@ ElectorEvent = (
     | NodeRegistryRead
     | EligibilityChanged
     | StepDownRequested
-    | CronReadinessObserved
-    | OperatorChoseThisNode
+    | HandoverPolicyEvent
     | PreemptionDeferred
     | LeaderJobsEnded
 )

@@ -110,6 +110,7 @@ class ServerLeaseTracker:
         if pending is None:
             return None
         if self._is_outdated(reply.result.record, pending.sent_at):
+            # The reply may still be a vote (R8), but its record must not replace a newer one.
             return pending
         self.process = reply.process
         self.wall_ms = reply.wall_ms
@@ -130,7 +131,9 @@ class ServerLeaseTracker:
         if pending is None:
             return None
         if isinstance(pending.operation, ReleaseLease):
+            # A pending release would delay the shutdown and prevent the release from being resent.
             del self.pending[nonce]
+        # An old request's timeout says nothing about a server that has since answered a newer one.
         if pending.sent_at >= self.requested_at:
             self.unresponsive = True
         return pending
@@ -146,6 +149,8 @@ class ServerLeaseTracker:
         restart, only a direct reply is trusted.
         """
         known = self.record
+        # A delayed notification could otherwise show a record as released after it was taken again. Sequence
+        # numbers of different processes cannot be compared.
         if (
             known is None
             or record.process != known.process
@@ -160,6 +165,8 @@ class ServerLeaseTracker:
         if sent_at < self.requested_at:
             return True
         known = self.record
+        # A notification may overtake a reply. But a lower sequence number in reply to a request sent after
+        # the notification means that the server lost data, so that reply is current.
         return (
             known is not None
             and record.process == known.process
@@ -170,8 +177,10 @@ class ServerLeaseTracker:
     def _store_record(self, record: LeaseRecord, now: Instant) -> None:
         known = self.record
         if known is None or (known.process, known.version) != (record.process, record.version):
+            # Any write may be a renewal, and another process may have lost one, so the watch restarts (R1).
             self.unchanged_since = now
         self.record = record
+        # Never lowered: a holder with a longer lease still relies on it after the record is lost (R1).
         self.max_lease_ms = max(self.max_lease_ms, record.lease_ms)
 
     def record_configuration(
@@ -198,6 +207,8 @@ class ServerLeaseTracker:
         if self.record is None or not self.plausible:
             return None
         if self.record.state is LeaseState.RELEASED:
+            # Its holder stopped before releasing (R4), so no watch is needed. A fresh record does need one:
+            # it may replace a lost record on which a leader still relies (R1).
             return self.unchanged_since
         return self.unchanged_since + max(self.max_lease_ms, lease_ms) * NS_PER_MS
 

@@ -35,6 +35,7 @@ class LeaseGrant:
 
 def votes(grants: Mapping[str, LeaseGrant]) -> list[Instant]:
     """Return the send times of the granted lease requests, newest first, one per Redis server."""
+    # Keyed by run ID, not by name: one server under two names could otherwise be a majority alone (R7).
     newest: dict[str, Instant] = {}
     for grant in grants.values():
         newest[grant.server] = max(grant.sent_at, newest.get(grant.server, grant.sent_at))
@@ -50,6 +51,7 @@ def deadline(grants: Mapping[str, LeaseGrant], needed: int, lease_ms: int) -> In
     sent = votes(grants)
     if len(sent) < needed:
         return None
+    # The oldest vote of the newest majority decides. Once it expires, the rest is only a minority (R3).
     return sent[needed - 1] + validity_ns(lease_ms)
 
 
@@ -133,4 +135,5 @@ class JointQuorum:
 
 def lower_median(values: Sequence[int]) -> int:
     """Return the median, using the lower middle value for an even count, or 0 if empty."""
+    # The lower value, so that one clock of two that is far ahead cannot inflate the term (R2).
     return sorted(values)[(len(values) - 1) // 2] if values else 0

@@ -51,6 +51,7 @@ class TermWriteTracker:
     def on_failed(self, retry_at: Instant) -> None:
         """Record a failed write and schedule unsaved terms for a retry."""
         self.fails = True
+        # Forget the request, so that the term is written again before any claim uses it (R9).
         self._requested_term, self._retry_at = self.highest_term, retry_at
 
 
@@ -101,6 +102,8 @@ def resumable_holders(text: str, scope: LeaseResumeScope) -> dict[str, tuple[Lea
         return {}
     try:
         saved = json.loads(text)
+        # The writer of a copied file may still be running, and a majority of another server list need not
+        # overlap the old one. Resuming could create a second leader in both cases (R5).
         if saved["place"] != asdict(scope):
             return {}
         parsed = {
@@ -108,6 +111,7 @@ def resumable_holders(text: str, scope: LeaseResumeScope) -> dict[str, tuple[Lea
             for election, items in saved["holders"].items()
         }
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
+        # A damaged file is safe to ignore: its leases expire, and a new election follows.
         return {}
     return {election: _newest(holders, scope.node) for election, holders in parsed.items() if holders}
 

@@ -23,7 +23,7 @@ MAX_RANK_WAIT_NS = 1000 * NS_PER_MS
 def rank_key(election: str, node: str, priority: int, *, ranks_last: bool = False) -> tuple[bool, int, bytes]:
     """Return the key that sorts candidates for leader, best first.
 
-    Nodes whose cron cannot start jobs (`ranks_last`) come last. Otherwise the higher priority wins, and a
+    Nodes that their hand-over policy ranks last come last. Otherwise the higher priority wins, and a
     hash of the election and node names breaks ties.
     """
     return (ranks_last, -priority, sha256(f"{election}\0{node}".encode()).digest())
@@ -48,7 +48,7 @@ def ranked_before(
 ) -> list[CandidateNode]:
     """Return the nodes in `rivals` that are better candidates for leader than `node`.
 
-    `priority` is that of `node`, and `ranks_last` means that its cron cannot start jobs.
+    `priority` and `ranks_last` are those of `node`.
     """
     mine = rank_key(election, node, priority, ranks_last=ranks_last)
     return [rival for rival in rivals if _candidate_key(election, rival) < mine]
@@ -137,7 +137,7 @@ class SuccessorSelector:
         ]
 
     def _eligible(self) -> list[CandidateNode]:
-        """Return the nodes that can lead. Nodes with a broken cron are included only as a last resort."""
+        """Return the nodes that can lead. Nodes that rank last are included only as a last resort."""
         eligible = [candidate for candidate in self.candidates if not self.ineligibility_reason(candidate)]
         return [candidate for candidate in eligible if not candidate.ranks_last] or eligible
 

@@ -86,6 +86,7 @@ class LeaseTenure:
         self.stage = stage
         self.began = now
         if stage not in COLLECTING:
+            # A holder that is giving up must not rely on votes that its release will void (R4).
             self.grants.clear()
         self.update_deadline()
 
@@ -95,6 +96,7 @@ class LeaseTenure:
         See rules R3 and R8 in DESIGN.md.
         """
         newest = self.grants.get(instance)
+        # A late reply to an older request must not replace a newer grant (R8).
         if newest is None or sent_at > newest.sent_at:
             self.grants[instance] = LeaseGrant(run_id_of(process), sent_at)
         self.refused.discard(instance)
@@ -122,6 +124,7 @@ class LeaseTenure:
             return False
         match operation:
             case TakeLease() | RenewLease():
+                # A late grant for an earlier claim is no vote: that holder's release may be in flight (R4).
                 return operation.holder == self.holder
             case ResumeLease():
                 return operation.holder in self.ancestors and operation.incarnation == self.holder.incarnation
@@ -148,6 +151,7 @@ class LeaseTenure:
         record = tracker.record
         if record is None or self.stage not in COLLECTING:
             return ObserveLease()
+        # A renewal is safe even if the record has changed, since the server checks the holder (R8).
         if tracker.is_held_by(self.holder) or (
             tracker.name in self.grants and tracker.name not in self.refused
         ):
@@ -158,6 +162,8 @@ class LeaseTenure:
         if self.stage is TenureStage.LEADING and tracker.is_takeable(
             self.configuration.watched_lease_ms, now
         ):
+            # A leader takes back a server that lost its record, or successive restarts would use up its
+            # majority. It watches the record first, like any candidate (R1).
             self.requested.add(tracker.name)
             return self.take(tracker, incumbent=True)
         return ObserveLease()
@@ -198,5 +204,7 @@ class LeaseTenure:
     def cannot_win(self) -> bool:
         """Return whether a majority is out of reach even if all outstanding requests are granted."""
         waited_for = self.requested - self.grants.keys() - self.refused - self.unknown
+        # A server that has not replied yet is assumed to be distinct. This only prolongs the attempt: the
+        # deadline counts actual grants by server ID (R7).
         servers = {name: grant.server for name, grant in self.grants.items()}
         return not self.quorum.has_majority(servers | {name: f"of {name}" for name in waited_for})

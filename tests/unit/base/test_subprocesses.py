@@ -7,8 +7,8 @@ from typing import NoReturn
 
 import pytest
 
-from leader.base import clock, subprocesses
-from tests.support.polling import NS_PER_S, eventually
+from leader.base import subprocesses
+from tests.support.polling import WAIT_TIMEOUT_S, eventually
 
 
 async def run_script(script: str, timeout_s: float = 20.0) -> subprocesses.SubprocessResult:
@@ -51,13 +51,23 @@ async def test_control_characters_in_command_output_are_replaced() -> None:
     assert (await run_script("printf '\\033[31mred\\n'; exit 1")).last_line == "?[31mred"
 
 
-async def test_command_timeout_kills_command_and_its_children(tmp_path: Path) -> None:
+async def test_command_timeout_kills_command_and_its_children(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Even if both ignore SIGTERM."""
     pid_file = tmp_path / "pid"
-    script = f"trap '' TERM; sh -c 'echo $$ >{pid_file}; trap \"\" TERM; exec sleep 600' & wait"
-    began = clock.now_ns()
-    assert (await run_script(script, timeout_s=0.5)).code is None
-    assert clock.now_ns() - began < 20 * NS_PER_S
+    script = f"trap '' TERM; sh -c 'trap \"\" TERM; echo $$ >{pid_file}; exec sleep 600' & wait"
+    timeout_s, loop = 3600, asyncio.get_running_loop()
+    real_time = loop.time
+    running = asyncio.create_task(run_script(script, timeout_s))
+    await eventually(lambda: pid_file.exists() and pid_file.read_text().endswith("\n"))
+    # Both traps are set now. A fast loop clock expires the timeout, however late it was started.
+    began = real_time()
+    with monkeypatch.context() as patch:
+        patch.setattr(loop, "time", lambda: real_time() + (real_time() - began) * timeout_s * 100)
+        while not running.done() and real_time() - began < WAIT_TIMEOUT_S:  # noqa: ASYNC110
+            await asyncio.sleep(0)
+    assert running.result().code is None
     await eventually(lambda: is_gone(int(pid_file.read_text())))
 
 

@@ -6,11 +6,12 @@ from dataclasses import replace
 import pytest
 
 from leader.base.clock import MINUTE_NS, SECOND_NS
+from leader.claims.redis_calls import call_jobs
 from leader.claims.run_cache import RunCache
 from leader.claims.run_refresh import JOBS_PER_REQUEST, ChangedRunFetcher, RunCacheRefreshSchedule
 from leader.claims.run_reports import RedisJobRequestWorker
 from leader.claims.runs import JobRunsRedisRequest, ReportRunOutcome, RunRecord, RunState
-from leader.election.rules.calls import LeaseRecordVersion, QuorumCompatibilityKey
+from leader.election.rules.calls import LeaseRecordVersion
 from leader.election.rules.quorum import JointQuorum
 from leader.redis_client.client import RedisServerClient
 from tests.support.agents import quorum_of
@@ -46,7 +47,7 @@ class FetcherHarness:
     """A fetcher and its servers. Jobs in `lost` need repair; servers in `hangs` stop after one batch."""
 
     def __init__(self, servers):
-        options = {"cluster": "shop", "node": "web", "configuration": QuorumCompatibilityKey(1, "x", 10_000)}
+        options = {"cluster": "shop", "node": "web"}
         urls = zip(SERVERS, servers.urls, strict=True)
         self.clients = {name: RedisServerClient(name, url, **options) for name, url in urls}
         self.workers = {name: RedisJobRequestWorker(each, MINUTE_NS) for name, each in self.clients.items()}
@@ -64,7 +65,7 @@ class FetcherHarness:
     async def store(self, server, run):
         """Write a run to one server, unnoticed by the cache."""
         request = JobRunsRedisRequest(run.job, ReportRunOutcome(run))
-        await self.clients[server].call_jobs([request], timeout_ns=MINUTE_NS)
+        await call_jobs(self.clients[server], [request], timeout_ns=MINUTE_NS)
 
     async def refresh(self):
         """Return the jobs that were fetched."""

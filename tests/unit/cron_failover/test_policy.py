@@ -3,7 +3,7 @@
 import pytest
 
 from leader.base.clock import SECOND_NS
-from leader.cron_failover.policy import CronHandoverPolicy
+from leader.cron_failover.policy import CronHandoverPolicy, CronReadinessObserved
 from leader.cron_failover.readiness import (
     CronReadiness,
     CronReadinessReport,
@@ -11,7 +11,7 @@ from leader.cron_failover.readiness import (
     mentions_cron_fault,
 )
 from leader.election.rules.calls import LeaseHolder
-from leader.election.rules.events import CandidateNode, CronReadinessObserved
+from leader.election.rules.events import CandidateNode
 from leader.election.rules.successors import PreemptionPolicy, SuccessorSelector
 
 LEASE_NS = 10 * SECOND_NS
@@ -23,7 +23,7 @@ READY, LAST = (
 
 def candidate(node: str, cron: CronReadinessReport | None, now: int, priority: int = 100) -> CandidateNode:
     """Return a live candidate."""
-    return CandidateNode(node, priority, contends=True, sees_majority=True, seen_at=now, cron=cron)
+    return CandidateNode(node, priority, contends=True, sees_majority=True, seen_at=now, policy_report=cron)
 
 
 def handover_s(
@@ -46,7 +46,7 @@ def handover_s(
 @pytest.fixture
 def policy() -> CronHandoverPolicy:
     """Return the policy of an agent that has just started."""
-    return CronHandoverPolicy("default", LEASE_NS)
+    return CronHandoverPolicy("default", "a", LEASE_NS)
 
 
 @pytest.mark.parametrize(("between", "expected_s"), [(CronReadiness.UNKNOWN, 49), (CronReadiness.READY, 55)])
@@ -105,7 +105,7 @@ def test_node_keeps_ranking_last_while_the_only_crontab_is_replaced(policy: Cron
 def test_restarted_node_ranks_last_until_its_first_crontab_scan(policy: CronHandoverPolicy) -> None:
     """If its state remains unknown, it ranks as ready after a minute."""
     handover_s(policy, CronReadiness.NO_LINES, range(1))
-    restarted = CronHandoverPolicy("default", LEASE_NS)
+    restarted = CronHandoverPolicy("default", "a", LEASE_NS)
     restarted.memory = policy.memory
     assert [restarted.ranks_last(s * SECOND_NS) for s in (29, 60)] == [True, False]
 

@@ -1,19 +1,19 @@
 """A hand-over is announced shortly in advance, and other nodes react to the announcement."""
 
 import asyncio
+import json
 from collections.abc import Sequence
 
 import pytest
 
 from leader.base.event_bus import AgentEventBus
+from leader.election.heartbeat import HeartbeatSender
 from leader.election.notifications import MAX_ROUND_TRIP_NS, HandoverAnnouncer
 from leader.election.rules.calls import HandoverAnnouncement, QuorumCompatibilityKey
 from leader.election.rules.events import ElectorEvent, HandoverAnnounced
-from leader.election.worker import (
-    NodeRegistryReadRotation,
-    RedisElectionWorker,
-    RedisElectionWorkerContext,
-)
+from leader.election.wire import decode_announcement
+from leader.election.worker import NodeRegistryReadRotation, RedisElectionWorker, RedisElectionWorkerContext
+from leader.node.registry_client import NodeRegistryClient
 from leader.redis_client.client import RedisServerClient
 from leader.redis_client.problems import RedisErrorContext, RedisNoReplyError, explain_timeout
 
@@ -25,13 +25,17 @@ class RecordingRedisClient(RedisServerClient):
     """A client that records announcements. If `is_hung` is set, they time out."""
 
     def __init__(self, name: str, *, is_hung: bool = False) -> None:
-        configuration = QuorumCompatibilityKey(1, "list", 1000)
-        super().__init__(name, "redis://127.0.0.1:1", cluster="c", node="a", configuration=configuration)
+        super().__init__(name, "redis://127.0.0.1:1", cluster="c", node="a")
         self.announcements: list[HandoverAnnouncement] = []
         self.is_hung = is_hung
 
-    async def announce(self, announcement: HandoverAnnouncement, timeout_ns: int) -> None:
-        self.announcements.append(announcement)
+    async def execute(self, command: str, channel: str, text: str) -> None:
+        """Stand in for the connection."""
+        assert (command, channel) == ("PUBLISH", "leader:c:0:heirs")
+        self.announcements.append(decode_announcement(json.loads(text)))
+
+    async def exchange(self, exchange, timeout_ns: int) -> None:
+        await exchange(self)
         if self.is_hung:
             await asyncio.sleep(timeout_ns / 1e9)
             raise RedisNoReplyError(
@@ -52,11 +56,14 @@ class AnnouncerHarness:
             registration=lambda: "",
             on_reply=lambda _worker: None,
             on_registry=lambda _name, _found: None,
+            registry=NodeRegistryClient(),
             rotation=NodeRegistryReadRotation(workers, 1_000_000_000),
             event_bus=AgentEventBus("a"),
             lease_ns=1_000_000_000,
         )
-        workers |= {instance.name: RedisElectionWorker(instance, context) for instance in instances}
+        for instance in instances:
+            sender = HeartbeatSender(instance, QuorumCompatibilityKey(1, "list", 1000))
+            workers[instance.name] = RedisElectionWorker(sender, context)
         if round_trip_ns is not None:
             for worker in workers.values():
                 worker.round_trips.add(round_trip_ns)

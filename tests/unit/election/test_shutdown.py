@@ -1,5 +1,7 @@
 """Which jobs a hand-over waits for."""
 
+import pytest
+
 from leader.base import clock
 from leader.election.shutdown import HandoverBlockingJobs
 from tests.support.polling import eventually
@@ -60,10 +62,15 @@ def test_new_term_does_not_inherit_stop_request_of_previous_term() -> None:
     assert received == []
 
 
-async def test_handover_after_restart_waits_for_jobs_to_reconnect() -> None:
+async def test_handover_after_restart_waits_for_jobs_to_reconnect(monkeypatch: pytest.MonkeyPatch) -> None:
     """After a restart with a resumable leadership, a missing job may simply not have reconnected yet."""
-    guards, ended = make_guards(reconnect_deadline=clock.now_ns() + 50_000_000)
-    guards.stop_jobs("default", 7)
-    assert not guards.are_gone("default")
+    now = clock.now_ns()
+    deadline = now + clock.MILLISECOND_NS
+    guards, ended = make_guards(reconnect_deadline=deadline)
+    with monkeypatch.context() as frozen:
+        frozen.setattr(clock, "now_ns", lambda: now)
+        guards.stop_jobs("default", 7)
+        assert not guards.are_gone("default")
+        assert ended == []
     await eventually(lambda: ended == [("default", 7)])
     assert guards.are_gone("default")

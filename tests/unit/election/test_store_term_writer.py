@@ -3,10 +3,20 @@
 import asyncio
 from pathlib import Path
 
-from leader.election.store import DEFERRED_WRITE_DELAY_S, BackgroundTermWriter, TermStore
+import pytest
+
+from leader.election import store
+from leader.election.store import BackgroundTermWriter, TermStore
 from leader.errors import TermPersistenceError
+from tests.support.polling import WAIT_TIMEOUT_S
 
 SaveResult = tuple[str, int, TermPersistenceError | None]
+
+
+@pytest.fixture(autouse=True)
+def _endless_delay(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Keep the timer from firing, so that each test decides when deferred terms are written."""
+    monkeypatch.setattr(store, "DEFERRED_WRITE_DELAY_S", 24 * 3600)
 
 
 async def test_term_for_claim_is_written_before_deferred_term(tmp_path: Path) -> None:
@@ -18,21 +28,26 @@ async def test_term_for_claim_is_written_before_deferred_term(tmp_path: Path) ->
     writer.save("claimed", 8, immediately=True)
     assert await results.get() == ("claimed", 8, None)
     assert TermStore(tmp_path, "c").highest("seen") == 0
+    writer.flush()
     assert await results.get() == ("seen", 7, None)
     assert TermStore(tmp_path, "c").highest("seen") == 7
     writer.close()
 
 
-async def test_deferred_terms_are_coalesced_into_one_write_of_the_highest(tmp_path: Path) -> None:
+async def test_deferred_terms_are_coalesced_into_one_write_of_the_highest(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """They wait together, so one write is enough."""
+    monkeypatch.setattr(store, "DEFERRED_WRITE_DELAY_S", 0)  # the timer fires at the first `await`
     results: asyncio.Queue[SaveResult] = asyncio.Queue()
     writer = BackgroundTermWriter(TermStore(tmp_path, "c"), lambda *result: results.put_nowait(result))
     writer.start()
     for term in (5, 6, 7):
         writer.save("e", term, immediately=False)
     assert await results.get() == ("e", 7, None)
-    await asyncio.sleep(2 * DEFERRED_WRITE_DELAY_S)
-    assert results.empty()
+    # Writes are ordered, so any further write of "e" would be reported before this one.
+    writer.save("marker", 1, immediately=True)
+    assert await results.get() == ("marker", 1, None)
     writer.close()
 
 
@@ -43,5 +58,5 @@ async def test_closing_term_writer_flushes_deferred_terms(tmp_path: Path) -> Non
     writer.start()
     writer.save("e", 7, immediately=False)
     writer.close()
-    async with asyncio.timeout(DEFERRED_WRITE_DELAY_S / 2):
+    async with asyncio.timeout(WAIT_TIMEOUT_S):
         assert await results.get() == ("e", 7, None)

@@ -23,7 +23,6 @@ from leader.election.rules.calls import (
 from leader.election.wire import (
     REMOVE_REGISTRATION,
     AcceptedRedisHeartbeatReply,
-    ClusterRedisKeyspace,
     RefusedRedisHeartbeatReply,
     decode,
     decode_announcement,
@@ -32,8 +31,10 @@ from leader.election.wire import (
     encode_announcement,
     registration_digest,
 )
+from leader.redis_client.keyspace import ClusterRedisKeyspace
 
-CALLER = ClusterRedisKeyspace("prod", "n1", 3, QuorumCompatibilityKey(2, "f" * 16, 10_000, "e" * 16, 5000))
+KEYSPACE = ClusterRedisKeyspace("prod", "n1", 3)
+OWN_CONFIGURATION = QuorumCompatibilityKey(2, "f" * 16, 10_000, "e" * 16, 5000)
 HOLDER = LeaseHolder("n1", "abc", 7)
 RECORD = ["1", "run:repl", "4", "x1", "held", "9", "n1:abc:7", "10000", ""]
 
@@ -57,7 +58,7 @@ def test_keys_and_arguments_follow_documented_script_order() -> None:
 
     The caller's data follows.
     """
-    keys, arguments = encode(CALLER, [call(ObserveLease(), "x")], "about me")
+    keys, arguments = encode(KEYSPACE, OWN_CONFIGURATION, [call(ObserveLease(), "x")], "about me")
     assert keys == [
         "leader:prod:configuration",
         "leader:prod:nodes",
@@ -99,14 +100,17 @@ def test_each_lease_operation_is_encoded_as_eight_arguments(
     operation: LeaseOperation, expected: list[str]
 ) -> None:
     """They are in the order that the script documents."""
-    _, arguments = encode(CALLER, [call(operation)], "")
+    _, arguments = encode(KEYSPACE, OWN_CONFIGURATION, [call(operation)], "")
     assert arguments[9:] == expected
 
 
 def test_requests_for_same_election_share_one_key() -> None:
     """Each request refers to the key by its index."""
     keys, arguments = encode(
-        CALLER, [call(ObserveLease(), "x"), call(ObserveLease(), "y"), call(ObserveLease(), "x")], ""
+        KEYSPACE,
+        OWN_CONFIGURATION,
+        [call(ObserveLease(), "x"), call(ObserveLease(), "y"), call(ObserveLease(), "x")],
+        "",
     )
     assert len(keys) == 5
     assert arguments[10::8] == ["4", "5", "4"]

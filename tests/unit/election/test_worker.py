@@ -1,11 +1,13 @@
 """The worker for one Redis server: registry reads, and which requests carry the registration."""
 
 import asyncio
+from collections import Counter
 from collections.abc import Sequence
 
 import pytest
 
 from leader.base.event_bus import AgentEventBus
+from leader.election.heartbeat import HeartbeatSender
 from leader.election.rules.calls import (
     HeartbeatReply,
     LeaseHolder,
@@ -45,57 +47,39 @@ def timeout_error(timeout_ns: int) -> RedisNoReplyError:
     )
 
 
-class UnresponsiveRedisClient(RedisServerClient):
-    """A client whose server never replies. It records the registrations that it was asked to send."""
+class FakeHeartbeatSender(HeartbeatSender):
+    """A sender that records its registrations. Its server replies only if `responds` is set."""
 
-    def __init__(self) -> None:
-        configuration = QuorumCompatibilityKey(1, "list", 1000)
-        super().__init__("x", "redis://127.0.0.1:1", cluster="c", node="a", configuration=configuration)
+    def __init__(self, name: str = "x", *, responds: bool = False) -> None:
+        client = RedisServerClient(name, "redis://127.0.0.1:1", cluster="c", node="a")
+        super().__init__(client, QuorumCompatibilityKey(1, "list", 1000))
         self.registrations: list[str] = []
+        self._responds = responds
 
-    async def call(
-        self,
-        calls: Sequence[LeaseRequest],  # noqa: ARG002 - as in the class above
-        *,
-        registration: str,
-        timeout_ns: int,
-        prefetch_registry: bool = False,  # noqa: ARG002 - likewise
+    async def send(
+        self, _calls: Sequence[LeaseRequest], *, registration: str, timeout_ns: int, **_options: object
     ) -> HeartbeatReply:
         self.registrations.append(registration)
-        raise timeout_error(timeout_ns)
-
-    async def read_registry(self, *, timeout_ns: int) -> tuple[RawNodeRegistryEntry, ...]:
-        raise timeout_error(timeout_ns)
-
-
-class RespondingRedisClient(RedisServerClient):
-    """A client whose server replies to heartbeats.
-
-    Registry reads return `shown`, or time out if it is None.
-    """
-
-    def __init__(self, name: str, shown: Sequence[RawNodeRegistryEntry] | None) -> None:
-        configuration = QuorumCompatibilityKey(1, "list", 1000)
-        super().__init__(name, "redis://127.0.0.1:1", cluster="c", node="a", configuration=configuration)
-        self.shown = shown
-        self.reads = 0
-
-    async def call(
-        self,
-        calls: Sequence[LeaseRequest],
-        *,
-        registration: str,  # noqa: ARG002 - as in the class above
-        timeout_ns: int,  # noqa: ARG002 - likewise
-        prefetch_registry: bool = False,  # noqa: ARG002 - likewise
-    ) -> HeartbeatReply:
-        assert not calls
+        if not self._responds:
+            raise timeout_error(timeout_ns)
         return HeartbeatReply("p", 0, None, "", ())
 
-    async def read_registry(self, *, timeout_ns: int) -> tuple[RawNodeRegistryEntry, ...]:
-        self.reads += 1
-        if self.shown is None:
+
+class FakeRegistrySource:
+    """A registry whose reads time out on every server except `readable`. It counts the reads by server."""
+
+    def __init__(self, readable: str = "") -> None:
+        self.reads: Counter[str] = Counter()
+        self._readable = readable
+
+    def prefetch_commands(self, _instance: RedisServerClient) -> Sequence[tuple[str, ...]]:
+        return ()
+
+    async def read(self, instance: RedisServerClient, timeout_ns: int) -> tuple[RawNodeRegistryEntry, ...]:
+        self.reads[instance.name] += 1
+        if instance.name != self._readable:
             raise timeout_error(timeout_ns)
-        return tuple(self.shown)
+        return ()
 
 
 async def test_registry_read_falls_back_to_next_server_on_failure(
@@ -104,17 +88,20 @@ async def test_registry_read_falls_back_to_next_server_on_failure(
     """Each failure is logged once and costs no vote. A turn in the rotation lasts one heartbeat."""
     workers: dict[str, RedisElectionWorker] = {}
     learned: list[str] = []
-    instances = [RespondingRedisClient(name, [] if name == "b" else None) for name in "abcde"]
+    registry = FakeRegistrySource(readable="b")
     context = RedisElectionWorkerContext(
         feed=lambda _events: None,
         registration=lambda: "here I am",
         on_reply=lambda _worker: None,
         on_registry=lambda name, _found: learned.append(name),
+        registry=registry,
         rotation=NodeRegistryReadRotation(workers, HOUR_NS),
         event_bus=AgentEventBus("a"),
         lease_ns=3 * HOUR_NS,
     )
-    workers |= {instance.name: RedisElectionWorker(instance, context) for instance in instances}
+    workers |= {
+        name: RedisElectionWorker(FakeHeartbeatSender(name, responds=True), context) for name in "abcde"
+    }
     async with asyncio.TaskGroup() as group:
         running = [group.create_task(worker.run()) for worker in workers.values()]
         workers["a"].wake()
@@ -125,9 +112,9 @@ async def test_registry_read_falls_back_to_next_server_on_failure(
         for task in running:
             task.cancel()
     assert learned == ["b"]
-    assert all(instance.reads <= 1 for instance in instances)
+    assert max(registry.reads.values()) == 1
     assert not any(worker.problem for worker in workers.values())
-    tried = sum(instance.reads for instance in instances)
+    tried = registry.reads.total()
     warnings = [record for record in caplog.records if "the registry cannot be read" in record.getMessage()]
     assert len(warnings) == tried - 1
 
@@ -141,6 +128,7 @@ def worker_context(
         registration=lambda: "here I am",
         on_reply=lambda _worker: None,
         on_registry=lambda _name, _found: None,
+        registry=FakeRegistrySource(),
         rotation=NodeRegistryReadRotation(workers, HOUR_NS),
         event_bus=AgentEventBus("a"),
         lease_ns=10,
@@ -149,25 +137,25 @@ def worker_context(
 
 async def test_claim_and_release_requests_carry_no_registration() -> None:
     """There is no leader until they are answered. The next heartbeat sends the registration."""
-    instance, workers = UnresponsiveRedisClient(), dict[str, RedisElectionWorker]()
-    worker = workers["x"] = RedisElectionWorker(instance, worker_context([], workers))
+    sender, workers = FakeHeartbeatSender(), dict[str, RedisElectionWorker]()
+    worker = workers["x"] = RedisElectionWorker(sender, worker_context([], workers))
     async with asyncio.TaskGroup() as group:
         running = group.create_task(worker.run())
         for call in (CLAIM, RELEASE, OBSERVE, EXTENSION):
             worker.put(call)
             await worker.wait_idle()
         running.cancel()
-    assert instance.registrations == ["", "", "here I am", "here I am"]
+    assert sender.registrations == ["", "", "here I am", "here I am"]
 
 
 async def test_deregistered_node_does_not_register_again() -> None:
     """A heartbeat that is due while the agent waits for another server must not register the node again."""
-    instance, timeout_events, workers = (
-        UnresponsiveRedisClient(),
+    sender, timeout_events, workers = (
+        FakeHeartbeatSender(),
         list[ElectorEvent](),
         dict[str, RedisElectionWorker](),
     )
-    worker = workers["x"] = RedisElectionWorker(instance, worker_context(timeout_events, workers))
+    worker = workers["x"] = RedisElectionWorker(sender, worker_context(timeout_events, workers))
     async with asyncio.TaskGroup() as group:
         running = group.create_task(worker.run())
         worker.put(OBSERVE)
@@ -177,5 +165,5 @@ async def test_deregistered_node_does_not_register_again() -> None:
         worker.put(OBSERVE)
         await worker.wait_idle()
         running.cancel()
-    assert instance.registrations == ["here I am", DEREGISTRATION, ""]
+    assert sender.registrations == ["here I am", DEREGISTRATION, ""]
     assert len(timeout_events) == 2

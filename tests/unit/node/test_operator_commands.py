@@ -84,7 +84,7 @@ class ControlHarness:
         heartbeats = RedisHeartbeatSchedule(0, 1)
         inventory = LocalCrontabInventory(config, directory / "s", heartbeats)
         context = CronReadinessDependencies(
-            config, driver, inventory, jobs, NodeRegistry(), self.changes, heartbeats
+            config, driver, inventory, jobs, NodeRegistry(), self.changes, heartbeats, {}
         )
         self.handler = OperatorCommandHandler(
             OperatorCommandContext(

@@ -5,7 +5,6 @@ import contextlib
 import gc
 import socket
 import ssl
-import time
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -19,7 +18,7 @@ from leader.redis_client.endpoint import RedisCredentials, RedisEndpoint
 from leader.redis_client.resolver import CachingDnsResolver
 from tests.support.agents import short_directory
 from tests.support.certificates import self_signed_certificate
-from tests.support.polling import eventually
+from tests.support.polling import WAIT_TIMEOUT_S, eventually
 
 HOST = "127.0.0.1"
 
@@ -36,7 +35,7 @@ class ScriptedServer:
     async def connect(self, user: str = "", db: int = 0) -> AsyncIterator[RedisConnection]:
         """Open a connection to this server."""
         endpoint = RedisEndpoint.from_url(f"redis://{user}{HOST}:{self.port}/{db}", RedisCredentials())
-        connection = RedisConnection(endpoint, CachingDnsResolver(HOST, self.port), 1)
+        connection = RedisConnection(endpoint, CachingDnsResolver(HOST, self.port), WAIT_TIMEOUT_S)
         try:
             await connection.open()
             yield connection
@@ -99,9 +98,14 @@ async def test_timeout_discards_unsent_data() -> None:
 
 async def test_unsolicited_data_prevents_connection_reuse() -> None:
     """It would be read as the next reply."""
-    async with serve(b"+OK\r\n+OK\r\n") as server, server.connect() as connection:
+    async with serve(b"+OK\r\n") as server, server.connect() as connection:
         await connection.execute("PING")
-        assert not await connection.is_reusable()
+        assert await connection.is_reusable()
+        server.clients[0].write(b"+OK\r\n")
+        async with asyncio.timeout(WAIT_TIMEOUT_S):
+            while await connection.is_reusable():  # noqa: ASYNC110  polls until the data has arrived
+                await asyncio.sleep(0.001)
+        assert connection.is_connected
 
 
 @pytest.mark.parametrize("text", ["NOSCRIPT x", "LOADING x", "MOVED x", "ERR max number of clients reached"])
@@ -137,13 +141,20 @@ async def test_oversized_replies_do_not_accumulate() -> None:
 
 
 @pytest.mark.needs("openssl")
-async def test_timeout_at_any_step_of_the_tls_handshake_tries_the_next_address(tmp_path: Path) -> None:
+async def test_timeout_at_any_step_of_the_tls_handshake_tries_the_next_address(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Closing a socket that asyncio owns would break the next connection with the same descriptor."""
 
     class TwoAddresses(CachingDnsResolver):
         async def resolve(self, _timeout_s: float) -> tuple[str, ...]:
             return HOST, HOST
 
+    loop = asyncio.get_running_loop()
+    real_time, skipped_s = loop.time, 0
+    monkeypatch.setattr(loop, "time", lambda: real_time() + skipped_s)
+    # Shorter than asyncio's own handshake timeout of 60 s, which the skipped time must not trigger.
+    step_timeout_s = 20
     certificate = self_signed_certificate(tmp_path, "server")
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(certificate)
@@ -152,11 +163,11 @@ async def test_timeout_at_any_step_of_the_tls_handshake_tries_the_next_address(t
             f"rediss://{HOST}:{server.port}", RedisCredentials(pinned_file=certificate)
         )
         for iterations in range(1, 13):
-            connection = RedisConnection(endpoint, TwoAddresses(HOST, server.port), 0.05)
+            connection = RedisConnection(endpoint, TwoAddresses(HOST, server.port), step_timeout_s)
             opening = asyncio.create_task(connection.open())
             for _ in range(iterations):
                 await asyncio.sleep(0)
-            time.sleep(0.06)  # noqa: ASYNC251  blocks the loop past the timeout
+            skipped_s += step_timeout_s  # expires the first address's timeout; the last address has none
             await opening
             assert await connection.execute("PING") == "PONG"
             connection.abort()

@@ -1,0 +1,32 @@
+"""The agent's subscription to one Redis server: one connection for the channels of all features."""
+
+import json
+from collections.abc import Callable
+
+from leader.claims.runs import RunRecord
+from leader.claims.wire import decode_run
+from leader.election.rules.calls import HandoverAnnouncement, PublishedLeaseRecord
+from leader.election.wire import decode_announcement, decode_notice
+from leader.redis_client.client import RedisServerClient
+from leader.redis_client.pubsub import MessageHandler
+
+
+async def subscribe_to_cluster(
+    instance: RedisServerClient,
+    on_lease_record: Callable[[PublishedLeaseRecord], None],
+    on_run: Callable[[RunRecord], None] = lambda _run: None,
+    on_announcement: Callable[[HandoverAnnouncement], None] = lambda _announcement: None,
+    on_shared_record: MessageHandler = lambda _message: None,
+) -> None:
+    """Decode the cluster's Pub/Sub messages and pass them to the callbacks, until cancelled.
+
+    After each connect, `on_shared_record` is called with "" to signal that messages may have been missed.
+    """
+    keyspace = instance.keyspace
+    handlers: dict[str, MessageHandler] = {
+        keyspace.channel: lambda text: on_lease_record(decode_notice(json.loads(text))),
+        keyspace.jobs_channel: lambda text: on_run(decode_run(json.loads(text))),
+        keyspace.successors_channel: lambda text: on_announcement(decode_announcement(json.loads(text))),
+        keyspace.shared_record_channel: on_shared_record,
+    }
+    await instance.subscribe(handlers, on_subscribed=lambda: on_shared_record(""))

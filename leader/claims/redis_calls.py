@@ -1,0 +1,40 @@
+"""The calls of `jobs.lua` and `run_digests.lua` on one Redis server."""
+
+from collections.abc import Sequence
+from pathlib import Path
+
+from leader.claims import wire
+from leader.claims.runs import JobRunsRedisRequest, JobsLuaScriptReply
+from leader.redis_client.client import RedisServerClient
+from leader.redis_client.script import LuaScript
+
+JOBS_SCRIPT = LuaScript.from_file(Path(__file__).with_name("jobs.lua"))
+RUN_DIGESTS_SCRIPT = LuaScript.from_file(Path(__file__).with_name("run_digests.lua"))
+
+
+async def call_jobs(
+    instance: RedisServerClient, calls: Sequence[JobRunsRedisRequest], *, timeout_ns: int
+) -> JobsLuaScriptReply:
+    """Send a batch of job requests, such as claiming a run or reporting its result, without retrying.
+
+    Raises:
+        RedisNoReplyError: no reply within `timeout_ns`; the requests may have run, or may still run.
+        RedisRefusalError: the server refused.
+    """
+    keys, arguments = wire.encode(instance.keyspace, calls, instance.wall_ms())
+    return await instance.call_script(
+        JOBS_SCRIPT, keys, arguments, lambda reply: wire.decode(reply, calls), timeout_ns=timeout_ns
+    )
+
+
+async def read_run_digests(instance: RedisServerClient, timeout_ns: int) -> dict[str, str]:
+    """Return a digest of each job's stored runs, by job name.
+
+    Raises:
+        RedisNoReplyError: no reply within `timeout_ns`.
+        RedisRefusalError: the server refused.
+    """
+    keys = [instance.keyspace.jobs_key]
+    return await instance.call_script(
+        RUN_DIGESTS_SCRIPT, keys, (), wire.decode_digests, timeout_ns=timeout_ns
+    )

@@ -1,0 +1,75 @@
+"""The heartbeat: one call of `beat.lua` that carries a node's lease requests to one Redis server."""
+
+from collections.abc import Sequence
+from pathlib import Path
+
+from leader.election import wire
+from leader.election.rules.calls import HeartbeatReply, LeaseRequest, QuorumCompatibilityKey
+from leader.election.wire import AcceptedRedisHeartbeatReply, RefusedRedisHeartbeatReply
+from leader.redis_client.client import RedisServerClient
+from leader.redis_client.problems import (
+    RedisProblem,
+    RedisRefusalError,
+    explain_eligibility,
+    explain_error_reply,
+)
+from leader.redis_client.script import LuaScript
+
+HEARTBEAT_SCRIPT = LuaScript.from_file(Path(__file__).with_name("beat.lua"))
+
+
+class HeartbeatSender:
+    """Send heartbeats to one Redis server. Each states this node's quorum configuration (rule R10)."""
+
+    def __init__(self, instance: RedisServerClient, configuration: QuorumCompatibilityKey) -> None:
+        self.instance = instance
+        self._configuration = configuration
+
+    async def send(
+        self,
+        calls: Sequence[LeaseRequest],
+        *,
+        registration: str,
+        timeout_ns: int,
+        prefetch: Sequence[tuple[str, ...]] = (),
+    ) -> HeartbeatReply:
+        """Send one heartbeat with the lease requests in `calls`, and return the reply. It is never retried.
+
+        `registration` is the status that this node publishes to the other nodes. Pass "" to keep the stored
+        status, or "-" to remove it. The commands in `prefetch` are sent in the same round trip.
+
+        Raises:
+            RedisNoReplyError: no reply within `timeout_ns`; the requests may have run, or may still run.
+            RedisRefusalError: the server replied that it cannot vote.
+        """
+        instance = self.instance
+        keys, arguments = wire.encode(instance.keyspace, self._configuration, calls, registration)
+
+        def decode(reply: object) -> AcceptedRedisHeartbeatReply:
+            outcome = wire.decode(reply, calls)
+            if isinstance(outcome, RefusedRedisHeartbeatReply):
+                # A replica, for example, has no vote (R7). Raising inside the call closes the connection,
+                # so that the next heartbeat can reach a server that has replaced this one.
+                raise RedisRefusalError(explain_eligibility(instance.error_context, outcome.eligibility))
+            instance.record_wall_clock(
+                outcome.reply.wall_ms, timeout_ns=timeout_ns, max_age_ms=self._configuration.lease_ms
+            )
+            return outcome
+
+        accepted = await instance.call_script(
+            HEARTBEAT_SCRIPT, keys, arguments, decode, timeout_ns=timeout_ns, prefetch=prefetch
+        )
+        instance.set_problem(self._publish_problem(accepted))
+        return accepted.reply
+
+    async def query(self, timeout_ns: int) -> HeartbeatReply:
+        """Send an empty heartbeat, which writes nothing, to read the server's identity and configuration."""
+        return await self.send([], registration="", timeout_ns=timeout_ns)
+
+    def _publish_problem(self, accepted: AcceptedRedisHeartbeatReply) -> RedisProblem | None:
+        """Explain why the script could not publish its changes, if so. The server still votes."""
+        if not accepted.publish_error:
+            return None
+        error = f"LEADERCOMMAND PUBLISH {accepted.publish_error}"
+        found = explain_error_reply(self.instance.error_context, error)
+        return RedisProblem(found.kind, found.message, votes=True)

@@ -1,0 +1,42 @@
+"""The answer to "does this node lead?", computed for each request (rule R6 in DESIGN.md)."""
+
+from typing import assert_never
+
+from leader.base.snapshot import NO_MAJORITY_SEEN, LeadershipStatus
+from leader.election.rules.elector import Elector
+from leader.election.rules.events import NS_PER_MS, Instant, LeaseClaimBlockReason, LeaseClaimsBlocked
+
+
+def leadership(elector: Elector, now: Instant) -> LeadershipStatus:
+    """Return whether this node leads and for how long that is guaranteed (rule R6 in DESIGN.md)."""
+    # Rounded down, so that the answer never promises time beyond the deadline.
+    remaining_ms = elector.remaining_ns(now) // NS_PER_MS
+    leads = remaining_ms > 0 and elector.tenure is not None
+    holder = elector.tenure.holder if leads and elector.tenure else None
+    seen = None if leads else elector.election_state.current_holder(now)
+    return LeadershipStatus(
+        election=elector.settings.election,
+        node=elector.settings.node,
+        leader=leads,
+        term=holder.term if holder else seen.term if seen else 0,
+        holder=holder.node if holder else seen.node if seen else "",
+        remaining_ms=remaining_ms,
+        unknown=""
+        if leads or seen or not elector.election_state.may_have_unseen_holder(now)
+        else NO_MAJORITY_SEEN,
+    )
+
+
+def describe_conflict(barred: LeaseClaimsBlocked) -> str:
+    """Describe the configuration conflict that keeps this node from becoming leader, and its fix."""
+    match barred.reason:
+        case LeaseClaimBlockReason.OTHER_CONFIGURATION:
+            return (
+                f"Redis server {barred.instance} has a different server list, lease or generation, "
+                "written by node "
+                f"{barred.node}: give all nodes the same [quorum]; change it with `leader quorum`"
+            )
+        case LeaseClaimBlockReason.TWO_SERVERS:
+            return f"{barred.instance} is a different Redis server on another node: check its address on both"
+        case _:
+            assert_never(barred.reason)
