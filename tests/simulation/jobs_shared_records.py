@@ -70,16 +70,19 @@ class SimulatedHost:
     @contextmanager
     def installed(self) -> Iterator[None]:
         """Make the agent's modules use this host. Every call into them needs this context."""
-        previous_clock, previous_asyncio = record_store.clock, record_store.asyncio
+        previous_clock = record_store.clock
+        previous_io = record_store.asyncio, record_store.call_records, record_store.read_record_stamps
         for module in MODULES_WITH_CLOCK:
             module.clock = self
         record_store.asyncio = self
+        record_store.call_records = SimulatedRecordClient.call_records
+        record_store.read_record_stamps = SimulatedRecordClient.read_record_stamps
         try:
             yield
         finally:
             for module in MODULES_WITH_CLOCK:
                 module.clock = previous_clock
-            record_store.asyncio = previous_asyncio
+            record_store.asyncio, record_store.call_records, record_store.read_record_stamps = previous_io
 
     def call(self, action: Callable[[], object]) -> None:
         """Run an action on this host: now, after a frozen agent thaws, or never if the agent is dead."""
@@ -175,7 +178,7 @@ class SharedRecordsSent(InFlightRequest):
 
 
 class SimulatedRecordClient:
-    """The methods of `RedisServerClient` for shared records, over the simulated network."""
+    """The requests of `leader/records/redis_calls.py`, over the simulated network."""
 
     def __init__(self, host: SimulatedHost, name: str, on_record: Callable[[SharedRecord], None]) -> None:
         self.name = name
