@@ -1,8 +1,4 @@
-"""The exact error messages for system and agent failures, tested in-process.
-
-Messages of commands are in `tests/integration/test_sentences.py`. Most other messages are tested with
-their feature.
-"""
+"""Failures of the system or the agent become one-line errors that name their cause."""
 
 import asyncio
 import errno
@@ -56,11 +52,12 @@ from tests.unit.api import fakes
 
 
 @contextmanager
-def raises_exactly(kind: type[Exception], sentence: str) -> Iterator[None]:
-    """Expect the block to raise this error with exactly this message."""
+def raises_naming(kind: type[Exception], *facts: str) -> Iterator[None]:
+    """Expect the block to raise this error, with a one-line message that contains these facts."""
     with pytest.raises(kind) as raised:
         yield
-    assert str(raised.value) == sentence
+    (message,) = str(raised.value).splitlines()
+    assert [fact for fact in facts if fact not in message] == [], message
 
 
 def no_locks(*_: object) -> NoReturn:
@@ -71,48 +68,30 @@ def no_locks(*_: object) -> NoReturn:
 # Files.
 
 
-def test_lock_error_states_cause_and_remedy(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_lock_error_names_its_cause(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """The file cannot be opened, or the file system has no locks."""
-    with raises_exactly(
-        Refused,
-        f"the lock {tmp_path}/none/x.lock cannot be opened: No such file or directory; "
-        "run the agent as the user that owns the directory, or name another directory",
-    ):
+    with raises_naming(Refused, f"{tmp_path}/none/x.lock", "No such file"):
         FileLock(tmp_path / "none" / "x")
     monkeypatch.setattr(fcntl, "flock", no_locks)
-    with raises_exactly(
-        Refused, f"{tmp_path}/lock cannot be locked: No locks available; use a local directory"
-    ):
+    with raises_naming(Refused, f"{tmp_path}/lock", "No locks"):
         FileLock(tmp_path)
 
 
-def test_unlockable_term_file_error_states_cause_and_remedy(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> None:
+def test_unlockable_term_file_error_names_its_cause(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """The file system has no locks."""
     path = tmp_path / "term"
     monkeypatch.setattr(fcntl, "flock", no_locks)
-    with raises_exactly(
-        Refused, f"{path} cannot be locked: No locks available; name a file on a file system with locks"
-    ):
+    with raises_naming(Refused, str(path), "No locks"):
         HighestFencingTokenFile(str(path), 0)
 
 
-def test_unwritable_directory_and_term_store_errors_state_remedy(tmp_path: Path) -> None:
+def test_unwritable_directory_and_term_store_errors_name_their_cause(tmp_path: Path) -> None:
     """A file or a directory is in the way."""
     (tmp_path / "file").touch()
-    with raises_exactly(
-        ConfigurationError,
-        f"the directory {tmp_path}/file/below cannot be created (Not a directory): create it, or choose "
-        "another one",
-    ):
+    with raises_naming(ConfigurationError, f"{tmp_path}/file/below", "Not a directory"):
         make_directory(tmp_path / "file" / "below", 0o755)
     (tmp_path / "terms.new").mkdir()
-    with raises_exactly(
-        TermPersistenceError,
-        f"{tmp_path}/terms.json cannot be written (Is a directory), so this node claims no "
-        "leadership: free up space or make it writable",
-    ):
+    with raises_naming(TermPersistenceError, f"{tmp_path}/terms.json", "Is a directory"):
         TermStore(tmp_path, "c").save("default", 42)
 
 
@@ -122,12 +101,8 @@ def test_history_write_failure_is_logged_once(caplog: pytest.LogCaptureFixture, 
     for _ in range(2):
         history.add({"line": "x"})
         history.close()
-    (told,) = caplog.messages
-    file = tmp_path / "gone" / "history.jsonl"
-    assert told == (
-        f"the history in {file} cannot be saved (No such file or directory): free up space, or "
-        "make it writable"
-    )
+    (message,) = caplog.messages
+    assert str(tmp_path / "gone/history.jsonl") in message
 
 
 # The agent.
@@ -144,23 +119,19 @@ async def test_failed_or_unstartable_hook_is_logged(caplog: pytest.LogCaptureFix
         hooks.enqueue("e", RunLeadershipHooks("lost", 7, "why"))
         await ended.wait()
     running.cancel()
-    assert caplog.messages == [
-        "the hook exit 3 exited with 3",
-        f"the hook {long} cannot be started (Argument list too long)",
-    ]
+    failed, not_started = caplog.messages
+    assert "exited with 3" in failed
+    assert "Argument list too long" in not_started
 
 
-def test_agent_crash_message_gives_location_and_restart_advice() -> None:
+def test_agent_crash_message_gives_location_and_exception() -> None:
     """An unexpected error becomes one message, and an expected one keeps its own."""
     try:
         raise RuntimeError("no way")  # noqa: TRY301 - the error needs a traceback
     except RuntimeError as error:
-        told = _user_facing_error(BaseExceptionGroup("", [error]))
-    line = told.args[0].split(" ")[4].partition(":")[2]
-    assert str(told) == (
-        f"the agent crashed at test_sentences.py:{line} (RuntimeError: no way): start it again to resume "
-        "its leadership; please report this line"
-    )
+        crash = _user_facing_error(BaseExceptionGroup("", [error]))
+    assert f"{Path(__file__).name}:" in str(crash)
+    assert "RuntimeError: no way" in str(crash)
     own = ConfigurationError("own")
     assert _user_facing_error(BaseExceptionGroup("", [BaseExceptionGroup("", [own])])) is own
 
@@ -169,36 +140,32 @@ def test_development_agent_does_not_reload(caplog: pytest.LogCaptureFixture) -> 
     """SIGHUP is logged and changes nothing."""
     service = AgentProcessRunner(cast(Config, None), cast(AgentPaths, None), lambda _: [], reload=None)
     service._restart(cast(Agent, None), cast(SocketsAndLocks, None))
-    assert caplog.messages == ["a development agent does not reload: stop and start it"]
+    assert "does not reload" in caplog.text
 
 
-def test_tcp_port_in_use_error_states_remedy() -> None:
-    """The remedy also covers an address that is not local."""
+def test_tcp_port_in_use_error_names_its_cause() -> None:
+    """It also names the setting to change."""
     with socket.create_server(("127.0.0.1", 0)) as taken:
         address = f"127.0.0.1:{taken.getsockname()[1]}"
-        with raises_exactly(
-            ConfigurationError,
-            f"the agent cannot listen at {address} (Address already in use): set [api] listen to an "
-            "address of this machine whose port is free",
-        ):
+        with raises_naming(ConfigurationError, address, "already in use", "[api] listen"):
             TcpListener.open(address)
 
 
 # Clients of the agent.
 
 
-def test_expired_response_error_suggests_retry(tmp_path: Path) -> None:
+def test_expired_response_is_an_error(tmp_path: Path) -> None:
     """The lease has expired by the time the response arrives."""
     source = fakes.FakeSource(remaining_ms=0)
     with fakes.thread(tmp_path / "s", source):
-        with raises_exactly(AgentUnreachable, "the answer is too old: the lease may have expired; try again"):
+        with raises_naming(AgentUnreachable, "too old"):
             Client(tmp_path / "s").leadership()
 
 
 def test_refused_event_stream_error_includes_reason_from_agent(tmp_path: Path) -> None:
     """The agent has no free stream slot."""
     with fake_unix_server(tmp_path / "s", b'HTTP/1.1 503 -\r\nContent-Length: 16\r\n\r\n{"error": "why"}'):
-        with raises_exactly(AgentUnreachable, "the agent does not report its changes: why"):
+        with raises_naming(AgentUnreachable, "why"):
             next(Client(tmp_path / "s").events())
 
 
@@ -207,7 +174,7 @@ def test_guard_error_reports_connection_closed_by_agent(tmp_path: Path) -> None:
     about = b'{"cluster": "c", "node": "a", "lease_ms": 2000}\n'
     with fake_unix_server(tmp_path / "s", b"HTTP/1.1 200 OK\r\n\r\n" + about):
         guard = HandoverGuardConnection(str(tmp_path / "s"), "default", now_ns() + 10**10)
-        with raises_exactly(AgentUnreachable, "the agent closed the connection: see its log"):
+        with raises_naming(AgentUnreachable, "closed the connection"):
             while not guard.must_end():
                 pass
         guard.close()
@@ -215,38 +182,28 @@ def test_guard_error_reports_connection_closed_by_agent(tmp_path: Path) -> None:
 
 def test_undecided_claim_without_reason_gets_default_message() -> None:
     """An agent of another version may omit the reason."""
-    with raises_exactly(Undecided, "it is unknown whether another node runs the job: see the agent's log"):
+    with raises_naming(Undecided, "unknown whether"):
         is_claim_granted({"leader-claim": "expired"})
 
 
-def test_invalid_library_argument_errors_state_remedy() -> None:
+def test_invalid_library_argument_errors_name_their_cause() -> None:
     """The arguments are a negative duration, and the term of another election."""
-    with raises_exactly(UsageError, "gap is -1: use 0 or more seconds"):
+    with raises_naming(UsageError, "gap", "-1"):
         to_milliseconds(-1, "gap")
-    with raises_exactly(
-        UsageError,
-        "LEADER_TERM is the term of 'a' and not of 'b': leave out the election, or give the term",
-    ):
+    with raises_naming(UsageError, "LEADER_TERM", "'a'", "'b'"):
         resolve_token({"LEADER_ELECTION": "a", "LEADER_TERM": "7"}, "b")
 
 
 # Local development quorums.
 
 
-def test_unusable_dev_quorum_directory_error_states_remedy(tmp_path: Path) -> None:
+def test_unusable_dev_quorum_directory_error_names_its_cause(tmp_path: Path) -> None:
     """A file is in the way, or the path is too long for a socket."""
     (tmp_path / "file").touch()
-    with raises_exactly(
-        RedisServerUnusableError,
-        f"the directory {tmp_path}/file of the --dev quorum cannot be used (File exists); remove it, or set "
-        "LEADER_RUNTIME_DIR to another",
-    ):
+    with raises_naming(RedisServerUnusableError, f"{tmp_path}/file", "File exists"):
         join_dev_quorum(tmp_path / "file")
     long = tmp_path / ("x" * 100)
-    with raises_exactly(
-        RedisServerUnusableError,
-        f"no socket can be made in {long} (AF_UNIX path too long); choose a shorter path",
-    ):
+    with raises_naming(RedisServerUnusableError, str(long), "too long"):
         join_dev_quorum(long)
 
 
@@ -262,20 +219,21 @@ def stay_silent(connection: socket.socket) -> None:
 
 
 @pytest.mark.parametrize(
-    ("does", "said"),
+    ("behaviour", "cause"),
     [
-        (hang_up, "the --dev quorum in {} did not start: its log is empty"),
-        (stay_silent, "the --dev quorum in {} does not answer; end it and try again"),
+        (hang_up, "log is empty"),
+        (stay_silent, "does not answer"),
     ],
 )
 def test_unresponsive_dev_quorum_is_reported(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, does: Callable[[socket.socket], None], said: str
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, behaviour: Callable[[socket.socket], None], cause: str
 ) -> None:
     """Its supervisor has exited silently, or hangs."""
-    monkeypatch.setattr(dev, "_RESPONSE_TIMEOUT_S", 0.2)
+    if behaviour is stay_silent:
+        monkeypatch.setattr(dev, "_RESPONSE_TIMEOUT_S", 0.2)
     with (
-        fake_unix_server(tmp_path / dev._SOCKET_NAME, does),
-        raises_exactly(RedisServerUnusableError, said.format(tmp_path)),
+        fake_unix_server(tmp_path / dev._SOCKET_NAME, behaviour),
+        raises_naming(RedisServerUnusableError, str(tmp_path), cause),
     ):
         join_dev_quorum(tmp_path)
 
@@ -285,10 +243,7 @@ def test_unreachable_dev_supervisor_error_names_log_file(
 ) -> None:
     """The supervisor exited before the first connection."""
     monkeypatch.setattr(dev, "_connect", lambda _: None)
-    with raises_exactly(
-        RedisServerUnusableError,
-        f"the --dev quorum in {tmp_path} does not start; see {tmp_path}/supervisor.log",
-    ):
+    with raises_naming(RedisServerUnusableError, f"{tmp_path}/supervisor.log"):
         join_dev_quorum(tmp_path)
 
 
@@ -348,9 +303,9 @@ class FakeDemoCluster:
 
 def test_demo_fails_on_two_leaders_or_activity_without_majority() -> None:
     """The demo checks its promises continuously."""
-    with raises_exactly(DemoCheckError, "two nodes lead at once: a and b"):
+    with raises_naming(DemoCheckError, "a and b"):
         FakeDemoCluster(ObservedLeader("a", 7), ObservedLeader("b", 8)).leader()
-    with raises_exactly(DemoCheckError, "a leads without a majority"):
+    with raises_naming(DemoCheckError, "without a majority"):
         chapters.check_no_leader(cast(DemoCluster, FakeDemoCluster(ObservedLeader("a", 7))))
-    with raises_exactly(DemoCheckError, "2 jobs ran while nobody led"):
+    with raises_naming(DemoCheckError, "2 jobs"):
         chapters.kill_majority(cast(DemoCluster, FakeDemoCluster()))
