@@ -4,6 +4,7 @@ It runs on real servers here, without the lab.
 """
 
 import sys
+import time
 from collections.abc import Iterator
 
 import pytest
@@ -14,7 +15,7 @@ from tests.chaos.history import read_json_lines
 from tests.chaos.peer_lock import KEY
 from tests.chaos.trial import REDLOCK
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
-from tests.support.polling import NS_PER_S, until
+from tests.support.polling import NS_PER_S, POLL_S, until
 
 LEASE_S = 1
 
@@ -58,6 +59,15 @@ def number_of(node: Node) -> int:
     return answer.term if answer and answer.leader else 0
 
 
+def wait_for_leadership(peers: Cluster) -> tuple[Node, int]:
+    """Return the leader and its term from one response, since a stall can move the lock between two."""
+
+    def leadership() -> tuple[Node, int]:
+        return next((node, number) for node in peers.nodes.values() if (number := number_of(node)))
+
+    return until(leadership, "a node leads")
+
+
 def leads_beyond_its_lease(peers: Cluster) -> bool:
     """Whether one leadership is told of for two leases; one that a busy machine ends does not count."""
     node = peers.wait_for_leader()
@@ -65,6 +75,7 @@ def leads_beyond_its_lease(peers: Cluster) -> bool:
     while number and number_of(node) == number:
         if now_ns() - begin > 2 * LEASE_S * NS_PER_S:
             return True
+        time.sleep(POLL_S)
     return False
 
 
@@ -75,8 +86,7 @@ def test_a_lock_is_extended_beyond_its_lease(peers: Cluster) -> None:
 
 def test_another_node_leads_after_a_kill(peers: Cluster) -> None:
     """The lock of a node that is gone expires, and a new leadership begins at another."""
-    first = peers.wait_for_leader()
-    number = until(lambda: number_of(first), "it leads for now")
+    first, number = wait_for_leadership(peers)
     first.kill()
     others = peers.others(first)
     until(lambda: any(number_of(node) > number for node in others), "another node leads")
@@ -101,8 +111,7 @@ def test_a_node_that_is_ended_releases_its_lock(peers: Cluster) -> None:
 
 def test_a_lock_that_is_lost_is_noticed(peers: Cluster, quorum: LocalRedisServers) -> None:
     """Where somebody else has the keys, all nodes say no."""
-    first = peers.wait_for_leader()
-    number = until(lambda: number_of(first), "it leads for now")
+    first, number = wait_for_leadership(peers)
     for index in range(len(quorum.urls)):
         quorum.execute(index, "SET", f"redlock:{KEY}", "somebody else's", "PX", "60000")
     until(lambda: number_of(first) != number, "it leads no more")

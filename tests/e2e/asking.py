@@ -4,11 +4,15 @@ import socket
 import subprocess
 import threading
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
 
-from leader.base.clock import SECOND_NS, now_ns
+from tests.e2e.timeouts import LONG_TIMEOUT
+from tests.support.polling import until
 from tests.support.processes import running
+
+POLL_SYSCALLS = ("7", "73", "271")
+"""The numbers of poll(2) and ppoll(2) on x86-64 and arm64."""
 
 
 class IsLeaderRunner:
@@ -19,7 +23,11 @@ class IsLeaderRunner:
         self.environment = {"PATH": "/usr/bin:/bin", "LEADER_SOCKET": str(path)}
 
     def __call__(self, *arguments: str, **environment: str) -> tuple[int, str, str]:
-        """Return the exit code, stdout and stderr."""
+        """Return the exit code, stdout and stderr. A `--timeout` in `arguments` overrides the long one."""
+        return self.with_default_timeout(*LONG_TIMEOUT, *arguments, **environment)
+
+    def with_default_timeout(self, *arguments: str, **environment: str) -> tuple[int, str, str]:
+        """Run the command with exactly these arguments."""
         done = subprocess.run(
             [self.program, "is-leader", *arguments],
             env=self.environment | environment,
@@ -42,8 +50,8 @@ def fixed_response_server(path: Path, answer: bytes) -> Iterator[None]:
     done = threading.Event()
 
     def serve() -> None:
-        client, _ = listening.accept()
-        with client:
+        # A client with a short timeout may give up before it connects, or before the response is sent.
+        with suppress(OSError), listening.accept()[0] as client:
             client.recv(65536)
             client.sendall(answer)
             done.wait(30)
@@ -53,9 +61,12 @@ def fixed_response_server(path: Path, answer: bytes) -> Iterator[None]:
         listening.listen()
         thread = threading.Thread(target=serve)
         thread.start()
-        yield
-        done.set()
-        thread.join()
+        try:
+            yield
+        finally:
+            done.set()
+            listening.shutdown(socket.SHUT_RDWR)  # interrupts accept()
+            thread.join()
 
 
 def is_one_line_error(text: str) -> bool:
@@ -65,8 +76,5 @@ def is_one_line_error(text: str) -> bool:
 
 def wait_until_polling(pid: int) -> None:
     """Wait until the process has sent its request and blocks in poll(2)."""
-    deadline_ns = now_ns() + 20 * SECOND_NS
-    while now_ns() < deadline_ns:
-        if Path(f"/proc/{pid}/syscall").read_text().split(" ")[0] in ("7", "73", "271"):
-            return
-    raise AssertionError("it never waited")
+    syscall = Path(f"/proc/{pid}/syscall")
+    until(lambda: syscall.read_text().split(" ")[0] in POLL_SYSCALLS, "the client waits for the response")

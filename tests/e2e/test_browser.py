@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.e2e.timeouts import STABLE_LEASE
 from tests.support.agents import Cluster, Settings, quorum_of, short_directory
 from tests.support.browser import Page, browser
 from tests.support.ports import free_port
@@ -25,7 +26,7 @@ def url() -> Iterator[str]:
     """The page of a cluster whose jobs ran, failed and were missed."""
     port = free_port()
     with quorum_of(3) as quorum, short_directory() as directory:
-        settings = Settings(quorum.urls, more=f'[api]\nlisten = "127.0.0.1:{port}"')
+        settings = Settings(quorum.urls, STABLE_LEASE, more=f'[api]\nlisten = "127.0.0.1:{port}"')
         with Cluster(directory, settings, "a", quorum) as cluster:
             leader = cluster.settle()
             for job, program in (

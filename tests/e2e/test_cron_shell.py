@@ -177,6 +177,8 @@ def busyboxs_cron(cluster: Cluster, site: Site, programs: Path) -> Iterator[int]
     applets = subprocess.run([BUSYBOX, "--list"], capture_output=True, text=True, check=False).stdout
     if "crond" not in applets.split():
         skip_for("busybox")  # Debian's dynamically linked build has no crond
+    # Just before a full minute, it is uncertain whether the daemons start in time for it.
+    until(lambda: wall_ms() % MINUTE_MS < MINUTE_MS - STARTUP_MARGIN_MS, "the next minute is not imminent")
     with ExitStack() as stack:
         for node in cluster.nodes.values():
             spool = node.directory / "spool"

@@ -68,7 +68,7 @@ def left_behind(place: Path) -> list[str]:
 
 
 def wait_until_all_are_gone(place: Path) -> None:
-    """Return when nothing that the demo started runs any more."""
+    """Wait until the demo's processes are gone. A killed process stays listed until it is next scheduled."""
     until(lambda: not left_behind(place), f"nothing is left: {left_behind(place)}")
 
 
@@ -96,7 +96,7 @@ def test_the_story_comes_true(place: Path) -> None:
     assert rows["ticks run twice"][0] == "0"
     assert int(rows["ticks"][0]) > 40
     assert "\x1b" not in told
-    assert left_behind(place) == []
+    wait_until_all_are_gone(place)
     assert list(place.iterdir()) == []
 
 
@@ -110,7 +110,7 @@ def test_on_a_terminal_it_is_live_until_ctrl_c(place: Path) -> None:
         assert terminal.ends() == 0
     assert "ticks run twice" in terminal.output
     assert "Traceback" not in terminal.output
-    assert left_behind(place) == []
+    wait_until_all_are_gone(place)
     assert list(place.iterdir()) == []
 
 
@@ -128,7 +128,7 @@ def test_ctrl_c_ends_the_story_with_130(place: Path) -> None:
         terminal.press(INTERRUPT)
         assert terminal.ends() == 130
     assert "Traceback" not in terminal.output
-    assert left_behind(place) == []
+    wait_until_all_are_gone(place)
     assert list(place.iterdir()) == []
 
 
@@ -138,7 +138,7 @@ def test_sigterm_ends_it_and_takes_everything_down(place: Path) -> None:
         read_until(process, "three agents run")
         process.terminate()
         assert process.wait(30) == 128 + signal.SIGTERM
-    assert left_behind(place) == []
+    wait_until_all_are_gone(place)
     assert list(place.iterdir()) == []
 
 
@@ -159,7 +159,7 @@ def test_a_reader_that_leaves_ends_it_without_a_traceback(place: Path) -> None:
         process.stdout.readline()
         process.stdout.close()
         assert process.wait(30) == 1
-    assert left_behind(place) == []
+    wait_until_all_are_gone(place)
     assert list(place.iterdir()) == []
 
 

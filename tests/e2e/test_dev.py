@@ -13,7 +13,7 @@ import pytest
 
 from tests.support.agents import short_directory
 from tests.support.pages import blocks
-from tests.support.polling import until
+from tests.support.polling import WAIT_TIMEOUT_S, until
 
 pytestmark = pytest.mark.xdist_group("dev")
 
@@ -60,7 +60,7 @@ def test_two_commands_elect_a_leader_and_ctrl_c_on_the_first_agent_hands_over(
         until(
             lambda: ask(ask_line, environment) == 0, "the first agent leads, where clients look by themselves"
         )
-        assert ask(status_line, environment) == 0
+        until(lambda: ask(status_line, environment) == 0, "the status is shown within its 1 s timeout")
         with agent(second_line, environment, home / "second") as second:
             hint = until(
                 lambda: re.search(r"LEADER_SOCKET=\S+ leader is-leader", (home / "second").read_text()),
@@ -69,10 +69,10 @@ def test_two_commands_elect_a_leader_and_ctrl_c_on_the_first_agent_hands_over(
             until(lambda: ask(hint, environment) == 1, "it is a candidate")
             first.send_signal(signal.SIGINT)
             until(lambda: ask(hint, environment) == 0, "it leads")
-            assert first.wait(10) == 0
+            assert first.wait(WAIT_TIMEOUT_S) == 0
             assert ask(ask_line, environment) == 3
             second.send_signal(signal.SIGINT)
-            assert second.wait(10) == 0
+            assert second.wait(WAIT_TIMEOUT_S) == 0
     until(lambda: not list(home.glob("leader-dev-*")), "the servers and their files are gone")
 
 

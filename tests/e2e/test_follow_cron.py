@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.released import RELEASES_WITH_RECORDS, install_release
+from tests.e2e.timeouts import LONG_TIMEOUT
 from tests.support import schemas
 from tests.support.agents import term_of
 from tests.support.cron_cluster import CronCluster, CronNode, RecordedRun, cron_cluster, needs_cron_cluster
@@ -55,7 +56,8 @@ def start(cluster: CronCluster) -> list[CronNode]:
 
 def document(node: CronNode, command: str) -> dict:
     """Return a command's JSON output, checked against its schema."""
-    output = json.loads(node.run(command, "--json", within_s=60).output)
+    options = () if command == "doctor" else LONG_TIMEOUT
+    output = json.loads(node.run(command, "--json", *options, within_s=60).output)
     schemas.check(output, command)
     return output
 
@@ -88,7 +90,7 @@ def assert_cause_is_shown(node: CronNode, cause: str) -> None:
     assert (ended["node"], ended["cause"], ended["reason"]) == ("a", "unfit", cause)
     assert findings(node, "node-cron-not-ready") == cause
     for command in (["status"], ["status", "default"], ["history"]):
-        assert cause in " ".join(node.run(*command).output.split())
+        assert cause in " ".join(node.run(*command, *LONG_TIMEOUT).output.split())
 
 
 @pytest.mark.parametrize(

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from leader.api.queries import fetch_document
+from tests.e2e.timeouts import LONG_TIMEOUT
 from tests.support.cron_cluster import (
     MINUTE_S,
     CronCluster,
@@ -101,6 +102,7 @@ def test_preemption_waits_for_the_due_line(cluster: CronCluster) -> None:
     preferred.client(5).resume()
     until(preferred.leads, "the preferred node takes over")
     assert cluster.time() >= minute * MINUTE_S + 5
+    until(lambda: minute in [run.minute for run in cluster.runs("job")], "the job records its run")
     assert [run.node for run in cluster.runs("job") if run.minute == minute] == [leader.name]
 
 
@@ -113,8 +115,9 @@ def test_a_run_lost_to_a_crash_is_reported_once(cluster: CronCluster) -> None:
     for node in cluster.others(leader):
         (report,) = until(lambda node=node: reports(node), f"{node} reports the run")
         assert (report["previous"], report["successor"]) == (leader.name, successor.name)
+    successor.tells(EVENT)
     successor.reload()
-    assert "(/etc/cron.d/jobs:1) may not have run" in successor.run("history").output
+    assert "(/etc/cron.d/jobs:1) may not have run" in successor.run("history", *LONG_TIMEOUT).output
     assert successor.log().count(EVENT) == cluster.logs().count(EVENT) == 1
 
 
@@ -156,6 +159,7 @@ def test_a_run_lost_to_a_brief_interruption_is_reported(cluster, fault, since_s,
     cluster.sleep_until(minute, 12)
     if cause:
         (report,) = until(lambda: reports(leader), "the leader reports the run")
+        leader.tells(EVENT)
         assert (
             f"(/etc/cron.d/jobs:1) may not have run: cron on the leader {leader} {cause}" in report["message"]
         )

@@ -12,6 +12,8 @@ from tests.e2e.lease_files import valid_fields, write
 from tests.e2e.shells import SCRIPT
 from tests.support.processes import running
 
+pytestmark = pytest.mark.xdist_group("installed")  # otherwise each worker builds and installs its own wheel
+
 
 @pytest.fixture(scope="module")
 def programs(tmp_path_factory: pytest.TempPathFactory) -> Path:

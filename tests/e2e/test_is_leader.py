@@ -1,9 +1,11 @@
 """`leader is-leader`, installed from a wheel in a clean environment: what it answers, as cron calls it."""
 
+import re
 from pathlib import Path
 
 import pytest
 
+from leader.base.clock import SECOND_NS, now_ns
 from tests.e2e.asking import IsLeaderRunner, is_one_line_error
 from tests.unit.api.fakes import process
 
@@ -21,15 +23,26 @@ def test_it_is_1_for_the_others_and_silent(path: Path, ask: IsLeaderRunner) -> N
         assert ask() == (1, "", "")
 
 
-def test_verbose_says_it_in_words(path: Path, ask: IsLeaderRunner) -> None:
-    """For people; the exit codes stay."""
-    with process(path):
-        code, said, _ = ask("--verbose")
-        assert code == 0
-        assert said.startswith("web-1 leads default with term 4610, for 7.9")
-        code, said, _ = ask("-v", "--for", "10s")
-        assert code == 1
-        assert said.startswith("web-1 leads default, but only for 7.9")
+@pytest.mark.parametrize(
+    ("arguments", "expected_code", "pattern"),
+    [
+        (["--verbose"], 0, r"web-1 leads default with term 4610, for (\d+\.\d+) s "),
+        (["-v", "--for", "101s"], 1, r"web-1 leads default, but only for (\d+\.\d+) s "),
+    ],
+    ids=["leads", "lease too short"],
+)
+def test_verbose_says_it_in_words(
+    path: Path, ask: IsLeaderRunner, arguments: list[str], expected_code: int, pattern: str
+) -> None:
+    """The exit codes are unchanged. The request's duration is deducted from the remaining lease."""
+    with process(path, remaining_ms=100_000):
+        started_ns = now_ns()
+        code, said, _ = ask(*arguments)
+        elapsed_s = (now_ns() - started_ns) / SECOND_NS
+    match = re.match(pattern, said)
+    assert match, said
+    assert code == expected_code
+    assert 100 - elapsed_s <= float(match[1]) < 100
 
 
 def test_verbose_names_who_leads_instead(path: Path, ask: IsLeaderRunner) -> None:
@@ -39,10 +52,10 @@ def test_verbose_names_who_leads_instead(path: Path, ask: IsLeaderRunner) -> Non
 
 
 def test_for_asks_for_a_lease_that_lasts_so_much_longer(path: Path, ask: IsLeaderRunner) -> None:
-    """The agent's lease is sure for 8 s."""
-    with process(path):
-        assert ask("--for", "7s") == (0, "", "")
-        assert ask("--for=9s") == (1, "", "")
+    """The agent's lease is valid for another 100 s."""
+    with process(path, remaining_ms=100_000):
+        assert ask("--for", "70s") == (0, "", "")
+        assert ask("--for=101s") == (1, "", "")
 
 
 def test_an_unknown_election_is_2_and_names_those_that_exist(path: Path, ask: IsLeaderRunner) -> None:

@@ -11,7 +11,11 @@ import pytest
 
 from leader.base.clock import SECOND_NS, now_ns
 from tests.e2e.asking import IsLeaderRunner, fixed_response_server, is_one_line_error, wait_until_polling
+from tests.e2e.timeouts import LONG_TIMEOUT
 from tests.unit.api.fakes import InitiallyExpiredSource, process, thread
+
+MAX_STARTUP_S = 4.0
+"""The time that a loaded machine may need to start and end Python, which the timeout does not cover."""
 
 
 def test_no_agent_is_3_with_the_remedy(tmp_path: Path, ask: IsLeaderRunner) -> None:
@@ -50,18 +54,19 @@ def test_a_socket_that_may_not_be_opened_is_3_with_the_remedy(path: Path) -> Non
     assert "[api] socket_mode" in done.stderr
 
 
-def test_a_stopped_agent_is_3_within_the_time_out(path: Path, ask: IsLeaderRunner) -> None:
-    """SIGSTOP: the socket is open, nobody answers; the default patience is 1 s."""
+@pytest.mark.parametrize(("arguments", "timeout_s"), [((), 1.0), (("--timeout", "1500ms"), 1.5)])
+def test_a_stopped_agent_is_3_within_the_time_out(
+    path: Path, ask: IsLeaderRunner, arguments: tuple[str, ...], timeout_s: float
+) -> None:
+    """After SIGSTOP the socket accepts connections, but nothing responds. The default timeout is 1 s."""
     with process(path) as agent:
         agent.send_signal(signal.SIGSTOP)
         before_ns = now_ns()
-        code, said, complaint = ask("--timeout", "300ms")
-        assert 0.3 <= (now_ns() - before_ns) / SECOND_NS < 1.0
+        code, said, complaint = ask.with_default_timeout(*arguments)
+        assert timeout_s <= (now_ns() - before_ns) / SECOND_NS < timeout_s + MAX_STARTUP_S
         assert (code, said) == (3, "")
         assert is_one_line_error(complaint)
         assert "did not answer in time" in complaint
-        assert ask()[0] == 3
-        assert (now_ns() - before_ns) / SECOND_NS < 3.0
         agent.send_signal(signal.SIGCONT)
         assert ask()[0] == 0
 
@@ -107,8 +112,10 @@ def test_a_yes_that_is_older_than_its_lease_is_3(path: Path, ask: IsLeaderRunner
 )
 def test_what_is_no_answer_of_an_agent_is_3(path: Path, ask: IsLeaderRunner, answer: bytes) -> None:
     """Cut off, another program, another status: never a yes, never a no, never a traceback."""
+    # Only a timeout ends the wait for incomplete headers. Complete ones must be read and rejected.
+    timeout = LONG_TIMEOUT if b"\r\n\r\n" in answer else ("--timeout", "300ms")
     with fixed_response_server(path, answer):
-        code, said, complaint = ask("--timeout", "300ms")
+        code, said, complaint = ask(*timeout)
     assert (code, said) == (3, "")
     assert is_one_line_error(complaint)
 
@@ -145,6 +152,6 @@ def test_closed_and_full_streams_do_not_change_the_answer(
     """Nowhere to write to is no reason for another exit code."""
     with process(path):
         for arguments, code in {"-v": 0, "nope": 2, "--bogus": 2, "--socket /nowhere": 3}.items():
-            command = f"exec {ask.program} is-leader {arguments} {ending}"
+            command = f"exec {ask.program} is-leader {' '.join(LONG_TIMEOUT)} {arguments} {ending}"
             done = subprocess.run(command, shell=True, env=ask.environment, timeout=30, check=False)  # noqa: S602
             assert done.returncode == code

@@ -91,14 +91,14 @@ def test_each_check_of_the_script_is_needed(tmp_path: Path, path: Path, leases: 
     text = SCRIPT.read_text()
     assert text.count(old) == 1
     bent = Script(tmp_path / "bent", text.replace(old, new))
-    caught = []
     for fault in FAULTS:
         fault.make(leases, valid_fields())
-        ended = bent("is-leader", entrance=("timeout", "1"), **environment(path))
+        ended = bent("is-leader", **environment(path))
         for lease in leases.iterdir():
             lease.unlink()
-        caught += [fault.name] if ended.code != FALLBACK_EXIT_CODE else []
-    assert caught
+        if ended.code != FALLBACK_EXIT_CODE:
+            return
+    pytest.fail("the script rejects every faulty lease file without this check")
 
 
 @needs_shells

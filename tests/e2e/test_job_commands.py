@@ -65,8 +65,8 @@ def agents() -> Iterator[Cluster]:
 
 @pytest.fixture
 def leader(agents: Cluster) -> Node:
-    """The leading node."""
-    return agents.wait_for_leader()
+    """Return the leader, once the follower knows it."""
+    return agents.settle(instances=1)
 
 
 def on_terminal(node: Node, *arguments: str) -> str:

@@ -11,6 +11,7 @@ from leader.base.clock import MINUTE_NS, now_ns
 from tests.e2e.released import install_release
 from tests.e2e.terminal import on_terminal
 from tests.e2e.test_top import top_of
+from tests.e2e.timeouts import LONG_TIMEOUT
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.example_jobs import install_crontab, record_runs
 from tests.support.job_api import run_job, status_of
@@ -53,7 +54,7 @@ def terminal_output(node: Node, *arguments: str) -> str:
 def test_commands_and_the_page_show_the_same_jobs(leader: Node) -> None:
     """Only `leader jobs` on a terminal shows commands, which can contain secrets."""
     piped, listing = leader.run("jobs").output, terminal_output(leader, "jobs")
-    status = terminal_output(leader, "status")
+    status = terminal_output(leader, "status", *LONG_TIMEOUT)
     page = send_request(str(leader.socket), "/", now_ns() + MINUTE_NS)[1].decode()
     for text in (piped, listing, status, page):
         assert (
@@ -111,7 +112,7 @@ def test_displays_work_against_a_released_agent(node: Node, tmp_path: Path) -> N
     assert first[:3] == ["backup", "failed", "web-1"]
     assert json.loads(node.run("jobs", "backup", "--json").output)["runs"][0]["code"] == 3
     assert "failed" in terminal_output(node, "jobs", "backup")
-    assert "failed (3)" in terminal_output(node, "status")
+    assert "failed (3)" in terminal_output(node, "status", *LONG_TIMEOUT)
     assert node.run("jobs", "other").code == 1
     with top_of(node, node.directory) as screen:
         screen.shows("WARNING", "failed (3)")

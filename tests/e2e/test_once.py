@@ -15,11 +15,13 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+from uuid import uuid4
 
 import pytest
 
 from leader.demo.local_servers import LocalRedisServers
 from tests.e2e.terminal import on_terminal
+from tests.e2e.timeouts import STABLE_LEASE
 from tests.support.agents import (
     PROJECT,
     Cluster,
@@ -48,7 +50,7 @@ def quorum() -> Iterator[LocalRedisServers]:
 @pytest.fixture(scope="module")
 def shared(quorum: LocalRedisServers) -> Iterator[Cluster]:
     """Three agents on them."""
-    settings = Settings(quorum.urls, more='[api]\ngroup = "games"\n[jobs]\nusers = ["daemon"]')
+    settings = Settings(quorum.urls, STABLE_LEASE, more='[api]\ngroup = "games"\n[jobs]\nusers = ["daemon"]')
     with short_directory() as directory, Cluster(directory, settings, quorum=quorum) as cluster:
         yield cluster
 
@@ -62,9 +64,9 @@ def cluster(shared: Cluster, quorum: LocalRedisServers) -> Cluster:
 
 
 @pytest.fixture
-def job(request: pytest.FixtureRequest) -> str:
-    """A job of this test's own."""
-    return "".join(char for char in request.node.name if char.isalnum() or char in "._-")[-60:]
+def job() -> str:
+    """Return a job name that no other test uses."""
+    return f"job-{uuid4().hex[:12]}"
 
 
 def start(node: Node, job: str, *words: str, options: tuple[str, ...] = ()) -> "subprocess.Popen[str]":
@@ -111,8 +113,8 @@ def test_of_three_nodes_that_call_at_the_same_tick_one_starts_the_job(cluster: C
     assert ended.pop(leader) == (3, "ran\n", "")
     assert list(ended.values()) == [(SKIPPED, "", "")] * 2
     for node in cluster.nodes.values():
-        (run,) = ledger(node, job)
-        assert (run["state"], run["node"], run["code"]) == ("failed", leader.name, 3)
+        until(lambda node=node: outcomes(node, job) == [("failed", 3)], f"{node} shows the result")
+        assert [run["node"] for run in ledger(node, job)] == [leader.name]
 
 
 def test_the_job_finds_its_token_and_its_tick_in_the_environment(cluster: Cluster, job: str) -> None:
@@ -167,7 +169,8 @@ def test_a_tick_in_a_leaderless_moment_is_run_by_the_next_leader(cluster: Cluste
     calls = [start(node, job, "echo", "ran") for node in cluster.nodes.values()]
     ended = [end(process) for process in calls]
     assert sorted(output for _, output, _ in ended) == ["", "", "ran\n"]
-    assert [run["state"] for run in ledger(cluster.wait_for_leader(), job)] == ["done"]
+    successor = cluster.wait_for_leader()
+    until(lambda: outcomes(successor, job) == [("done", 0)], "the new leader shows one successful run")
 
 
 def test_an_agent_that_is_restarted_while_once_waits_is_asked_again(cluster: Cluster, job: str) -> None:
@@ -283,7 +286,8 @@ def test_a_job_that_is_to_stop_at_a_loss_does_so_before_the_next_leader(
     cluster.wait_for_leader(other_than=leader)
     assert told.read_text() == "stopped\n"
     assert end(process)[0] == UNDECIDED
-    assert state(cluster.others(leader)[0], job) in ("stopped", "running", "interrupted")
+    other = cluster.others(leader)[0]
+    assert until(lambda: state(other, job), f"{other} shows the run") in ("stopped", "running", "interrupted")
     leader.wait()
 
 

@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 
+from tests.e2e.timeouts import STABLE_LEASE
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.job_api import operate, status_of
 from tests.support.polling import until
@@ -23,7 +24,8 @@ DATA = random.Random(1).randbytes(3_000_000)
 def agents() -> Iterator[Cluster]:
     """One agent that keeps output."""
     with quorum_of(1) as quorum, short_directory() as directory:
-        with Cluster(directory, Settings(quorum.urls, more="[jobs]\nkeep_output = true"), "a") as cluster:
+        settings = Settings(quorum.urls, STABLE_LEASE, more="[jobs]\nkeep_output = true")
+        with Cluster(directory, settings, "a") as cluster:
             yield cluster
 
 

@@ -11,6 +11,7 @@ import pytest
 
 from tests.e2e.released import RELEASES_WITH_SETUP, install_release
 from tests.support.node import PROJECT
+from tests.support.polling import until
 from tests.support.shell import Shell, network, shells
 
 pytestmark = [
@@ -29,6 +30,7 @@ NOT_ROOT = "setpriv --reuid 65534 --inh-caps +dac_override --ambient-caps +dac_o
 
 NO_SERVER = "found on this machine: apt install redis-tools, or"
 LOOK = "ls -l --time-style=full-iso /etc/leader; cat /etc/leader/*"
+IS_PORT_TAKEN = f"grep -q ':{7380:04X} 00000000:0000 0A' /proc/net/tcp"  # state 0A is LISTEN
 STORED = "/etc/leader/leader.toml"
 
 
@@ -71,7 +73,8 @@ def test_a_wrong_first_call_is_refused(nodes: list[Shell]) -> None:
     }.items():
         refuse(node, line, told)
     node.run("mv /run/redis-* /usr/bin")
-    node.run(f"python3 -m http.server --bind {ADDRESS} 7380 > /dev/null 2>&1 & sleep 1")
+    node.run(f"python3 -m http.server --bind {ADDRESS} 7380 > /dev/null 2>&1 &")
+    until(lambda: node.run(IS_PORT_TAKEN).code == 0, "the other program listens")
     refuse(node, f"leader setup {ADDRESS}", f"another program uses port 7380 of {ADDRESS}, which")
     assert node.run(f"kill %1; wait %1; leader setup {ADDRESS}").code == 0
 

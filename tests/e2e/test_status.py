@@ -14,6 +14,7 @@ import pytest
 
 from leader.api.client import Client
 from tests.e2e.terminal import SIZE, on_terminal
+from tests.e2e.timeouts import LONG_TIMEOUT
 from tests.support.agents import PROJECT, Cluster, Node, ProcessResult, Settings, quorum_of, short_directory
 from tests.support.polling import until
 from tests.support.schemas import check
@@ -28,11 +29,15 @@ ELECTIONS = {"default": 100, "reports": 50}
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
-    """Two agents with two elections on three servers."""
+    """Run two agents with two elections on three servers.
+
+    A Redis request times out after a tenth of the lease. With a short lease, a busy machine would make
+    an agent report, correctly, that it sees no majority.
+    """
     with (
         quorum_of(3) as quorum,
         short_directory() as directory,
-        Cluster(directory, Settings(quorum.urls, elections=ELECTIONS), "ab") as cluster,
+        Cluster(directory, Settings(quorum.urls, "10s", elections=ELECTIONS), "ab") as cluster,
     ):
         yield cluster
 
@@ -49,6 +54,11 @@ def candidate(cluster: Cluster, leader: Node) -> Node:
     return cluster.others(leader)[0]
 
 
+def run_status(node: Node, *arguments: str) -> ProcessResult:
+    """Run `leader status` with a long timeout."""
+    return node.run("status", *arguments, *LONG_TIMEOUT)
+
+
 def one_sentence(ended: ProcessResult) -> bool:
     """Whether nothing was said but one line on standard error."""
     return not ended.output and ended.complaint.startswith("leader: ") and ended.complaint.count("\n") == 1
@@ -57,14 +67,14 @@ def one_sentence(ended: ProcessResult) -> bool:
 def test_json_has_the_form_that_is_written_down(leader: Node, candidate: Node) -> None:
     """On the leader and on another node, every field is there, of its type, and none besides."""
     for node in (leader, candidate):
-        said = node.run("status", "--json")
+        said = run_status(node, "--json")
         assert said.code == 0
         check(json.loads(said.output), "status")
 
 
 def test_json_of_one_election_has_the_form_that_is_written_down(leader: Node) -> None:
     """The same as in the whole status."""
-    said = json.loads(leader.run("status", "reports", "--json").output)
+    said = json.loads(run_status(leader, "reports", "--json").output)
     check(said, "status", "election")
     assert said["election"] == "reports"
 
@@ -75,14 +85,14 @@ def test_json_of_a_node_without_a_majority_keeps_its_form(cluster: Cluster) -> N
     alone.start()
     try:
         until(lambda: all(alone.problems().values()), "it has missed them all")
-        said = json.loads(alone.run("status", "--json").output)
+        said = json.loads(run_status(alone, "--json").output)
         check(said, "status")
         assert said["tolerates"] == -1
-        told = alone.run("status").output
+        told = run_status(alone).output
         assert "no majority" in told.splitlines()[1]
         assert "who leads default is unknown: this node sees no majority" in told
-        assert "nobody" not in told + alone.run("status", "default").output
-        asked = alone.run("is-leader", "-v")
+        assert "nobody" not in told + run_status(alone, "default").output
+        asked = alone.run("is-leader", "-v", *LONG_TIMEOUT)
         who = "who does is unknown: this node sees no majority"
         assert (asked.code, asked.output) == (1, f"alone does not lead default; {who}\n")
         assert who in alone.run("step-down").complaint
@@ -98,7 +108,7 @@ def test_a_node_that_has_just_started_is_not_shown_as_cut_off(cluster: Cluster, 
         seen = until(
             lambda: [node for node in leader.status()["nodes"] if node["name"] == "new"], "it has registered"
         )
-        assert seen[0]["sees_majority"]
+        assert seen[0]["sees_majority"], new.log()
         until(
             lambda: {node["ahead_s"] for node in leader.status()["nodes"]} == {0},
             "each tells how its clock stands to those of the instances",
@@ -110,7 +120,7 @@ def test_a_node_that_has_just_started_is_not_shown_as_cut_off(cluster: Cluster, 
 
 def test_json_is_what_the_api_says(leader: Node) -> None:
     """The command adds nothing and leaves nothing out; only what ages differs between two questions."""
-    said = json.loads(leader.run("status", "--json").output)
+    said = json.loads(run_status(leader, "--json").output)
     asked = Client(leader.socket, 5).status()
     assert said.keys() == asked.keys()
     assert [said[name] for name in ("cluster", "node", "version", "majority")] == [
@@ -121,7 +131,7 @@ def test_json_is_what_the_api_says(leader: Node) -> None:
 def test_every_node_names_the_leader(leader: Node, candidate: Node) -> None:
     """Piped, it is plain text: one line for the election, with leader and role."""
     for node, role in ((leader, "holder"), (candidate, "candidate")):
-        said = node.run("status")
+        said = run_status(node)
         (line,) = (line for line in said.output.splitlines() if line.startswith("default "))
         assert line.split()[1] == leader.name
         assert line.split()[3] == role
@@ -130,7 +140,7 @@ def test_every_node_names_the_leader(leader: Node, candidate: Node) -> None:
 
 def test_one_election_is_explained(leader: Node, candidate: Node) -> None:
     """Who leads, why this node does not, when it could, and who voted."""
-    first, second, third, *rest = candidate.run("status", "default").output.splitlines()
+    first, second, third, *rest = run_status(candidate, "default").output.splitlines()
     assert first.startswith(f"election default: {leader.name} leads with term ")
     assert second.startswith(f"this node, {candidate.name}, does not lead it; it has been a candidate")
     assert second.endswith(f": {leader.name} leads")
@@ -143,7 +153,7 @@ def test_an_explanation_ranks_both_nodes(leader: Node, candidate: Node) -> None:
     both = {leader.name, candidate.name}
 
     def rows() -> list[list[str]] | None:
-        said = candidate.run("status", "default").output
+        said = run_status(candidate, "default").output
         found = [line.split() for line in said[said.index("RANK") :].splitlines()[1:]]
         return found if {row[1] for row in found if row[:1] in (["1"], ["2"], ["3"])} == both else None
 
@@ -163,7 +173,7 @@ def test_wrong_usage_is_2_in_a_sentence(leader: Node) -> None:
 def test_an_unknown_election_is_2_and_those_there_are_are_named(leader: Node) -> None:
     """With and without --json."""
     for options in (["status", "nope"], ["status", "nope", "--json"]):
-        said = leader.run(*options)
+        said = leader.run(*options, *LONG_TIMEOUT)
         assert said.code == 2
         assert one_sentence(said)
         assert "default, reports" in said.complaint
@@ -202,7 +212,7 @@ def test_a_reader_that_leaves_is_no_traceback(leader: Node) -> None:
     os.close(reading)
     try:
         done = subprocess.run(
-            leader.command("status"),
+            leader.command("status", *LONG_TIMEOUT),
             env=leader.places(),
             cwd=PROJECT,
             stdout=writing,
@@ -222,7 +232,7 @@ def test_a_full_disk_is_told_in_a_sentence(leader: Node) -> None:
     """`leader status >file` where there is no room."""
     with Path("/dev/full").open("w") as full:
         done = subprocess.run(
-            leader.command("status"),
+            leader.command("status", *LONG_TIMEOUT),
             env=leader.places(),
             cwd=PROJECT,
             stdout=full,
@@ -248,7 +258,7 @@ def test_on_a_terminal_it_is_coloured(leader: Node) -> None:
     """For people; NO_COLOR is respected, and no line is longer than the terminal is wide."""
     coloured = {**leader.places(), "TERM": "xterm-256color"}
     for environment, colour in ((coloured, True), ({**coloured, "NO_COLOR": "1"}, False)):
-        with on_terminal(leader.command("status"), environment) as terminal:
+        with on_terminal(leader.command("status", *LONG_TIMEOUT), environment) as terminal:
             assert terminal.ends() == 0
         assert ("\x1b[32m" in terminal.output) is colour
         assert ("\x1b" in terminal.output) is colour

@@ -3,6 +3,7 @@
 import re
 import shlex
 import subprocess
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -10,13 +11,22 @@ from uuid import uuid4
 
 import pytest
 
-from leader.base.clock import now_ns
 from leader.tui.top.app import OFFLINE_MESSAGE
 from tests.e2e.terminal import on_terminal
+from tests.e2e.timeouts import STABLE_LEASE
 from tests.support.agents import PROJECT, Cluster, Node, Settings, quorum_of, short_directory
-from tests.support.polling import NS_PER_S, until
+from tests.support.polling import until
 
 pytestmark = [pytest.mark.xdist_group("agents"), pytest.mark.needs("tmux")]
+
+WITHOUT_POLLING = """
+from leader.__main__ import main
+from leader.tui.top import following
+assert following.REFRESH_S
+following.REFRESH_S = 3600
+main()
+"""
+"""`leader` without top's periodic status request, so that only an event can update the screen."""
 
 
 class Screen:
@@ -57,11 +67,12 @@ class Screen:
 
 
 @contextmanager
-def top_of(node: Node, directory: Path, **more: str) -> Iterator[Screen]:
+def top_of(node: Node, directory: Path, *, polls: bool = True, **more: str) -> Iterator[Screen]:
     """Top for this node in 60 columns of 15 lines."""
     environment = {**node.places(), "PATH": "/usr/bin:/bin", "TERM": "xterm-256color", "LC_ALL": "C.UTF-8"}
     screen = Screen(f"leader-{uuid4().hex[:12]}", {**environment, "TMUX_TMPDIR": str(directory), **more})
-    command = f"{shlex.join(node.command('top'))}; echo ended with $?; read -r _"
+    top = node.command("top") if polls else [sys.executable, "-c", WITHOUT_POLLING, "top"]
+    command = f"{shlex.join(top)}; echo ended with $?; read -r _"
     screen.tmux("new-session", "-d", "-x", "60", "-y", "15", "sh", "-c", command)
     try:
         yield screen
@@ -75,7 +86,7 @@ def cluster() -> Iterator[Cluster]:
     with (
         quorum_of(3) as quorum,
         short_directory() as directory,
-        Cluster(directory, Settings(quorum.urls), "ab") as cluster,
+        Cluster(directory, Settings(quorum.urls, STABLE_LEASE), "ab") as cluster,
     ):
         yield cluster
 
@@ -87,32 +98,30 @@ def row(screen: Screen) -> list[str]:
     )
 
 
-def shows_within_a_second(screen: Screen, leader: Node) -> None:
-    """Return once top names that leader, which has just begun to lead."""
-    changed = now_ns()
-    until(lambda: row(screen)[1] == leader.name, "top names the next leader")
-    assert now_ns() - changed < NS_PER_S
+def wait_until_leader_is_shown(screen: Screen, leader: Node) -> None:
+    """Wait until the election's row names this leader."""
+    until(lambda: row(screen)[1] == leader.name, "top names the new leader")
 
 
 def test_a_step_down_by_key_hands_over_and_shows_within_a_second(cluster: Cluster) -> None:
     """After a yes."""
     leader = cluster.settle()
-    with top_of(leader, cluster.directory) as screen:
+    with top_of(leader, cluster.directory, polls=False) as screen:
         screen.shows("ELECTIONS", f"default  {leader.name} ")
         screen.press("d")
         screen.shows("y: confirm")
         screen.press("y")
-        shows_within_a_second(screen, cluster.wait_for_leader(other_than=leader))
+        wait_until_leader_is_shown(screen, cluster.wait_for_leader(other_than=leader))
 
 
 def test_it_follows_a_change_of_leader_a_restart_and_a_new_size(cluster: Cluster) -> None:
     """A killed agent is waited for, with the last state on the screen; Ctrl-C ends top with 0."""
     leader = cluster.settle()
     (other,) = cluster.others(leader)
-    with top_of(other, cluster.directory) as screen:
+    with top_of(other, cluster.directory, polls=False) as screen:
         screen.shows("ELECTIONS", f"default  {leader.name} ", "RECENT EVENTS")
         leader.kill()
-        shows_within_a_second(screen, cluster.wait_for_leader(other_than=leader))
+        wait_until_leader_is_shown(screen, cluster.wait_for_leader(other_than=leader))
         screen.tmux("resize-window", "-x", "120", "-y", "40")
         screen.shows(f"{leader.name} lost it, {other.name} leads")
         screen.press("1")

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.e2e.timeouts import STABLE_LEASE
 from tests.examples.site import Site, site
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.mail import Mailbox, mail_server
@@ -14,7 +15,7 @@ from tests.support.postgres import Postgres, postgres
 def agents() -> Iterator[Cluster]:
     """Run two agents."""
     with quorum_of(3) as quorum, short_directory() as directory:
-        with Cluster(directory, Settings(quorum.urls), "ab", quorum) as nodes:
+        with Cluster(directory, Settings(quorum.urls, STABLE_LEASE), "ab", quorum) as nodes:
             yield nodes
 
 

@@ -14,6 +14,7 @@ GROUP = "games"
 """The group that may claim ticks: an existing one, used instead of `leader`."""
 SCHEDULE = re.compile(r"^(?![#A-Z])\S+ \S+ \S+ \S+ \S+(?= )", re.MULTILINE)
 PRINTS = "echo printed"
+ONCE_JOBS = ("report", "send-mail", "archive", "roll-up")
 
 
 class Crons:
@@ -56,7 +57,10 @@ class Crons:
 
     def are_done(self, leader: Node) -> bool:
         """Return whether all jobs have finished, according to the run history, mail and published file."""
-        states = {state for runs in self.runs(leader).values() for _, state in runs}
+        runs = self.runs(leader)
+        if not runs.keys() >= set(ONCE_JOBS):
+            return False  # a job that has not claimed its run yet has no state
+        states = {state for job_runs in runs.values() for _, state in job_runs}
         is_published = (self.place.shared / "catalogue").exists()
         return states == {"done"} and is_published and len(self.mails(leader.name)) > 1
 

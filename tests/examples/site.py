@@ -72,6 +72,7 @@ class Site:
 
     def __init__(self, directory: Path, database: Postgres, mailbox: Mailbox, web: Service) -> None:
         self.database, self.mailbox, self.web = database, mailbox, web
+        self.created_s = wall_ms() / 1000
         self.srv = directory / "srv"
         self.shared = self.srv / "shared"
         self.scripts = directory / "scripts"
@@ -110,17 +111,23 @@ class Site:
 
     def make_ready(self, customer: str) -> None:
         """Create work for every job, regardless of the date, and mark the web service as down."""
-        now = wall_ms() / 1000
         for days in (-1, 0, 1):
-            self.log("web-1", time.strftime("%Y-%m-%d", time.localtime(now - days * DAY_S)), (200, 200, 500))
+            day = time.strftime("%Y-%m-%d", time.localtime(self.created_s - days * DAY_S))
+            self.log("web-1", day, (200, 200, 500))
         self.put_letter(customer)
         self.database.ask("-c", RECENT_VISITS)
         self.web.status = HTTPStatus.SERVICE_UNAVAILABLE
 
     @property
     def environment(self) -> dict[str, str]:
-        """The environment variables that point jobs at the servers."""
-        return {**self.database.environment, "SMTP_SERVER": self.mailbox.address}
+        """The environment variables that point jobs at the servers, and set their time zone."""
+        return {**self.database.environment, "SMTP_SERVER": self.mailbox.address, "TZ": self._noon_zone()}
+
+    def _noon_zone(self) -> str:
+        """Return a time zone in which the site was created at about noon, so that no test spans midnight."""
+        created = time.localtime(self.created_s)
+        hours_east = created.tm_gmtoff // 3600 + 12 - created.tm_hour
+        return f"NOON{-hours_east:+d}"  # POSIX counts hours west of Greenwich
 
     def of_this_site(self, text: str) -> str:
         """Replace the directories and servers in an example's text with this site's."""

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.e2e.timeouts import STABLE_LEASE
 from tests.examples.as_told import environment_of
 from tests.examples.running import started
 from tests.examples.street import VirtualHost, virtual_network
@@ -79,7 +80,7 @@ def town() -> Iterator[Town]:
         *houses, outside = stack.enter_context(virtual_network(4))
         hook = json.dumps([f"{HOOK} {VIRTUAL}/24 eth0"])
         more = f'on_gained = {hook}\non_lost = {hook}\n[api]\nlisten = "0.0.0.0:{PORT}"'
-        settings = Settings(quorum.urls, elections={"default": 100}, more=more)
+        settings = Settings(quorum.urls, STABLE_LEASE, elections={"default": 100}, more=more)
         cluster = Cluster(directory, settings, "abc", quorum)
         for node, house in zip(cluster.nodes.values(), houses, strict=True):
             node.entrance = house.entrance

@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 
-from leader.base.clock import wall_ms
 from tests.examples.as_told import documented_command, environment_of, shell
 from tests.examples.site import Site
 from tests.support.agents import Cluster, Node, ProcessResult
@@ -47,7 +46,7 @@ def test_what_is_due_is_done_by_the_leader_and_not_again_by_the_next_one(
     assert shell(follower, line) == ProcessResult(1, "")
     assert not list(spool.iterdir())
     assert shell(leader, line) == ProcessResult(0, "")
-    assert dates(spool) == dict.fromkeys(("archive", "report", "roll-up"), today())
+    assert dates(spool) == dict.fromkeys(("archive", "report", "roll-up"), today(place))
     report = yesterdays_report(place)
     report.unlink()
     leader.stop()
@@ -57,7 +56,7 @@ def test_what_is_due_is_done_by_the_leader_and_not_again_by_the_next_one(
     (spool / "report").write_text(LONG_AGO)
     assert shell(second, line) == ProcessResult(0, "")
     assert report.exists()
-    assert dates(spool)["report"] == today()
+    assert dates(spool)["report"] == today(place)
 
 
 def test_a_job_that_was_stopped_is_begun_again_by_the_next_leader(
@@ -76,7 +75,7 @@ def test_a_job_that_was_stopped_is_begun_again_by_the_next_leader(
     assert dates(spool).get("report", "") == ""
     second = agents.wait_for_leader(other_than=leader)
     assert shell(second, line) == ProcessResult(0, "")
-    assert dates(spool)["report"] == today()
+    assert dates(spool)["report"] == today(place)
 
 
 def dates(spool: Path) -> dict[str, str]:
@@ -84,9 +83,9 @@ def dates(spool: Path) -> dict[str, str]:
     return {file.name: file.read_text() for file in spool.iterdir()}
 
 
-def today() -> str:
+def today(place: Site) -> str:
     """As anacron writes it."""
-    return time.strftime("%Y%m%d\n", time.localtime(wall_ms() / 1000))
+    return time.strftime("%Y%m%d\n", time.localtime(place.created_s))
 
 
 def yesterdays_report(place: Site) -> Path:

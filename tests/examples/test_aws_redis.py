@@ -1,6 +1,7 @@
 """The user data of a Redis server: what it writes is what Redis reads, whatever the password."""
 
 import os
+import socket
 import subprocess
 from pathlib import Path
 
@@ -17,6 +18,12 @@ CONFIGURATION = "/etc/redis/redis.conf"
 NOTHING = "#!/bin/sh\n"
 
 
+def accepts_connections(path: Path) -> bool:
+    """Return whether a server listens on this socket. The file exists slightly earlier."""
+    with socket.socket(socket.AF_UNIX) as client:
+        return client.connect_ex(str(path)) == 0
+
+
 @pytest.mark.parametrize("password", ["s3cret", "two words", "q\"x'y", "#>$HOME%s\\", "käse"])
 def test_a_password_with_any_signs_opens_the_server(tmp_path: Path, password: str) -> None:
     """The commands of Amazon, of packages and of services do nothing but say the password."""
@@ -25,7 +32,7 @@ def test_a_password_with_any_signs_opens_the_server(tmp_path: Path, password: st
             NOTHING + ('printf "%s\\n" "$PASSWORD"\n' if command == "aws" else "")
         )
         (tmp_path / command).chmod(0o755)
-    configuration, socket = tmp_path / "redis.conf", tmp_path / "socket"
+    configuration, socket_path = tmp_path / "redis.conf", tmp_path / "socket"
     script = SCRIPT.read_text()
     assert CONFIGURATION in script
     environment = {"PATH": f"{tmp_path}:{os.environ['PATH']}", "PASSWORD": password}
@@ -33,9 +40,9 @@ def test_a_password_with_any_signs_opens_the_server(tmp_path: Path, password: st
         ["/bin/sh", "-c", script.replace(CONFIGURATION, str(configuration))], env=environment, check=True
     )
     assert password not in configuration.read_text()
-    places = ["--port", "0", "--unixsocket", str(socket), "--dir", str(tmp_path)]
+    places = ["--port", "0", "--unixsocket", str(socket_path), "--dir", str(tmp_path)]
     program = installed_servers().get("redis") or server_program("valkey")
     with running([str(program), str(configuration), *places]):
-        until(socket.exists, "the server listens")
-        with redis.Redis(unix_socket_path=str(socket), username="agent", password=password) as client:
+        until(lambda: accepts_connections(socket_path), "the server listens")
+        with redis.Redis(unix_socket_path=str(socket_path), username="agent", password=password) as client:
             assert client.ping()

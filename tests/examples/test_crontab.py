@@ -11,7 +11,7 @@ from leader.doctor import FindingSeverity
 from leader.doctor.crontab import check_text
 from tests.e2e.crontabs import next_minute
 from tests.e2e.installed import installed
-from tests.examples.crons import GROUP, PRINTS, Crons
+from tests.examples.crons import GROUP, ONCE_JOBS, PRINTS, Crons
 from tests.examples.site import USER, site
 from tests.support.agents import Cluster, Settings, quorum_of, short_directory
 from tests.support.examples import example
@@ -96,7 +96,7 @@ def assert_done_once_by(leader: Node, crons: Crons) -> None:
     """All six jobs, and nothing by the other node."""
     place, cluster = crons.place, crons.cluster
     (other,) = cluster.others(leader)
-    once = {job: [(leader.name, "done")] for job in ("report", "send-mail", "archive", "roll-up")}
+    once = {job: [(leader.name, "done")] for job in ONCE_JOBS}
     assert crons.runs(leader) == once, cluster.logs()
     (report,) = (place.shared / "reports").iterdir()
     assert report.read_text().splitlines()[1].split() == ["web-1", "3", "1", "failed"]

@@ -135,11 +135,12 @@ def test_apprise_delivers_to_slack_and_teams(url, response, path, tmp_path):
 
 def test_the_monitor_is_called_by_one_node_and_only_after_a_good_run(agents: Cluster, chat: Receiver) -> None:
     """On every node cron calls the line."""
-    agents.settle()
+    leader = agents.settle()
     (entry,) = (line for line in MONITOR.read_text().splitlines() if not line.startswith("#"))
     command = entry.split(maxsplit=5)[5].replace("https://monitor.example.org", chat.url)
     for program, calls in (("true", ["/report"]), ("false", ["/report"])):
         line = command.replace("/usr/local/bin/report", program).replace("once report", f"once {program}")
-        for node in agents.nodes.values():
+        # A follower that calls first would wait two leases for the leader's call.
+        for node in (leader, *agents.others(leader)):
             shell(node, line)
         assert chat.heard == calls

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.e2e.timeouts import STABLE_LEASE
 from tests.examples.running import started
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.examples import example
@@ -73,7 +74,7 @@ class Queue:
 def cluster() -> Iterator[Cluster]:
     """Two nodes."""
     with quorum_of() as quorum, short_directory() as directory:
-        with Cluster(directory, Settings(quorum.urls), "ab", quorum) as cluster:
+        with Cluster(directory, Settings(quorum.urls, STABLE_LEASE), "ab", quorum) as cluster:
             yield cluster
 
 

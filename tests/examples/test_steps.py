@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.e2e.timeouts import STABLE_LEASE
 from tests.examples.running import started
 from tests.support.agents import Node, Settings, quorum_of
 from tests.support.examples import example
@@ -22,7 +23,7 @@ def leader() -> Iterator[Node]:
     """A node that leads, with a lease that a loaded machine cannot outrun."""
     with ExitStack() as stack:
         quorum = stack.enter_context(quorum_of())
-        node = stack.enter_context(standalone_node(Settings(quorum.urls, lease="5s")))
+        node = stack.enter_context(standalone_node(Settings(quorum.urls, STABLE_LEASE)))
         node.start()
         until(node.leads, "it leads")
         yield node

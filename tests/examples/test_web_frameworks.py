@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.e2e.timeouts import STABLE_LEASE
 from tests.support.agents import (
     PROJECT,
     Cluster,
@@ -67,7 +68,7 @@ def cluster() -> Iterator[Cluster]:
     """Two nodes with a lease that a loaded machine cannot outrun."""
     with ExitStack() as stack:
         quorum, directory = stack.enter_context(quorum_of()), stack.enter_context(short_directory())
-        yield stack.enter_context(Cluster(directory, Settings(quorum.urls, lease="5s"), "ab", quorum))
+        yield stack.enter_context(Cluster(directory, Settings(quorum.urls, STABLE_LEASE), "ab", quorum))
 
 
 def django(directory: Path) -> Framework:
@@ -140,13 +141,14 @@ def test_a_report_of_django_is_not_overwritten_by_an_earlier_leader(
 ) -> None:
     """The row keeps the term that wrote it; the command ends with 75, and nothing is changed."""
     leader, framework = cluster.settle(), frameworks["django"]
-    assert framework.run(leader, "daily").code == 0
+    # No other test may use this report: the database is shared, and the row gets a future term.
+    assert framework.run(leader, "yearly").code == 0
     with closing(sqlite3.connect(framework.environment["DATABASE"])) as database:
-        database.execute("UPDATE reports_report SET text = 'later', term = term + 1 WHERE name = 'daily'")
+        database.execute("UPDATE reports_report SET text = 'later', term = term + 1 WHERE name = 'yearly'")
         database.commit()
-        ended = framework.run(leader, "daily")
+        ended = framework.run(leader, "yearly")
         assert ended.code == STOPPED
-        assert "a later leader has written daily" in ended.complaint
-        assert database.execute("SELECT text FROM reports_report WHERE name = 'daily'").fetchone() == (
+        assert "a later leader has written yearly" in ended.complaint
+        assert database.execute("SELECT text FROM reports_report WHERE name = 'yearly'").fetchone() == (
             "later",
         )

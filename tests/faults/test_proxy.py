@@ -11,6 +11,7 @@ import pytest
 from leader.base.clock import now_ns
 from tests.faults.proxy import Fault, Proxy, connect
 from tests.support.agents import short_directory
+from tests.support.polling import eventually
 
 SOON_S = 0.1
 LONG_S = 10.0
@@ -83,6 +84,13 @@ class Client:
             return b""
 
 
+async def assert_reply_is_swallowed(client: Client, echo: Echo) -> None:
+    """Send a line, wait until the server has replied, and check that the client receives nothing."""
+    client.writer.write(b"a\n")
+    await eventually(lambda: bool(echo.heard))
+    assert await client.hears(SOON_S) is None
+
+
 async def test_without_a_fault_everything_passes(proxy: Proxy) -> None:
     """Both ways, in order, for several clients."""
     async with Client(proxy) as one, Client(proxy) as other:
@@ -105,15 +113,15 @@ async def test_swallowed_replies_were_carried_out(proxy: Proxy, echo: Echo) -> N
     """One-way loss: the server did what was asked, and the client does not know."""
     async with Client(proxy) as client:
         proxy.misbehave(Fault.SWALLOW_REPLIES)
-        assert await client.asks(b"a", SOON_S) is None
+        await assert_reply_is_swallowed(client, echo)
     assert echo.heard == [b"a\n"]
 
 
-async def test_what_was_swallowed_leaves_no_gap(proxy: Proxy) -> None:
+async def test_what_was_swallowed_leaves_no_gap(proxy: Proxy, echo: Echo) -> None:
     """When the fault ends, the connection stays silent: later bytes are no answer to what came before."""
     async with Client(proxy) as client:
         proxy.misbehave(Fault.SWALLOW_REPLIES)
-        assert await client.asks(b"a", SOON_S) is None
+        await assert_reply_is_swallowed(client, echo)
         proxy.misbehave(Fault.NONE)
         assert await client.asks(b"b", SOON_S) is None
     async with Client(proxy) as client:

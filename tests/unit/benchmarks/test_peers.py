@@ -29,6 +29,7 @@ def test_peer_leader_that_exits_while_idle_is_replaced(tmp_path: Path) -> None:
     """The first leader exits immediately, and the signal still finds a leader."""
     once = f"test -e {tmp_path}/ended && exec sleep 60; touch {tmp_path}/ended"
     with Peers(command(tmp_path / "lock", once), 2) as peers:
+        until((tmp_path / "ended").exists, "the first leader reaches its last command")
         assert peers.replaced(signal.SIGKILL, 0.1) > 0
         assert len(peers.pids) == 2
 

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from leader.api.queries import ReadOnlyAgentClient
+from leader.base.clock import SECOND_NS
 from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView, StallOrClockJumpView
 from leader.cli.main import main
 from tests.unit.api.fakes import FakeSource, thread
@@ -46,15 +47,19 @@ def test_health_is_ok_after_brief_leaderless_period(
     )
 
 
-@pytest.mark.parametrize(("lease_ms", "timeout"), [(200, "30s"), (30_000, "200ms")])
+@pytest.mark.parametrize(("lease_ms", "timeout"), [(20_000, "40s"), (40_000, "20s")])
 def test_health_is_critical_without_leader_for_lease_or_timeout(
-    tmp_path: Path, lease_ms: int, timeout: str
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, lease_ms: int, timeout: str
 ) -> None:
-    """The shorter of the two applies, since a check must return."""
+    """The shorter of the two applies, since a check must return. Each pause takes one simulated second."""
+    pauses: list[float] = []
+    monkeypatch.setattr("leader.cli.status.sleep", pauses.append)
+    monkeypatch.setattr("leader.cli.status.now_ns", lambda: len(pauses) * SECOND_NS)
     source = InitiallyLeaderlessSource(lease_ms=lease_ms)
     source.leaderless_requests = 1_000_000
     assert health(source, tmp_path, "--timeout", timeout) == CRITICAL
-    assert source.status_requests > 1
+    assert len(pauses) == 20
+    assert source.status_requests > 20
 
 
 def test_health_of_named_election_is_ok_and_unknown_if_missing(tmp_path: Path) -> None:

@@ -141,7 +141,14 @@ def test_exceeding_line_or_cpu_limit_makes_inventory_incomplete(
     """Either limit makes the inventory incomplete."""
     tree.write(SHELL + "".join(f"@daily root j{n}\n" for n in range(MAX_LINES + 1)))
     assert scan(tree).scan_errors == (CrontabIssue("too-large", JOBS, MAX_LINES + 2),)
-    monkeypatch.setattr(scanner, "MAX_CPU_S", 0.02)
+
+    def parse_forever(*_: object) -> None:
+        while True:
+            pass
+
+    # A real file could be parsed within any limit on a fast enough machine.
+    monkeypatch.setattr(scanner, "load_crontab", parse_forever)
+    monkeypatch.setattr(scanner, "MAX_CPU_S", 0.2)
     assert scan(tree).scan_errors == (CrontabIssue("too-large", JOBS),)
 
 

@@ -319,18 +319,20 @@ def test_fence_times_out_waiting_for_lock(file: Path, timeout: str) -> None:
         assert f"another command has locked {file} and did not end within {timeout}" in message
         assert file.read_text() == "41\n"
     until(lambda: not have_open(file), "the lock is let go")
-    assert fence(file, "--timeout", timeout, *ECHO, term=42) == ProcessResult(0, "ran with 42\n")
+    # One attempt has no timer that a stall could trigger.
+    assert fence(file, "--timeout", "0s", *ECHO, term=42) == ProcessResult(0, "ran with 42\n")
 
 
-@pytest.mark.parametrize("timeout", ["1s", "99999999999999999999d"])
+@pytest.mark.parametrize("timeout", ["20s", "99999999999999999999d"])
 def test_lock_timeout_alarm_does_not_kill_command(file: Path, timeout: str) -> None:
-    """The command may run for longer than the timeout."""
+    """A timer survives exec, so it must be cancelled: the command may run for longer than the timeout."""
+    show_timer = "import signal; print(signal.getitimer(signal.ITIMER_REAL)[0])"
     with held(file, 1) as holder:
-        waiting = start_fence(file, "--timeout", timeout, "--", "sh", "-c", "sleep 1.2; echo done", term=1)
+        waiting = start_fence(file, "--timeout", timeout, "--", sys.executable, "-c", show_timer, term=1)
         until(lambda: waits_for_a_lock(waiting.pid) or waiting.poll() is not None, "it waits")
         release_fence(holder)
         output, errors = waiting.communicate(timeout=WAIT_TIMEOUT_S)
-    assert (waiting.returncode, output, errors) == (0, "done\n", "")
+    assert (waiting.returncode, output, errors) == (0, "0.0\n", "")
 
 
 @pytest.mark.needs("pidfd")
@@ -381,7 +383,7 @@ EXCLUSIVE_SCRIPT = 'mkdir "$0" && echo $LEADER_TERM >>"$0.log" && rmdir "$0"'
 def test_concurrent_fenced_commands_run_serially_in_term_order(tmp_path: Path) -> None:
     """No lower term starts after a higher one, and the file ends with the highest."""
     file, alone = tmp_path / "term", tmp_path / "alone"
-    terms = [random.Random(7).randint(1, 12) for _ in range(40)]
+    terms = random.Random(7).choices(range(1, 13), k=40)
     with ThreadPoolExecutor(8) as pool:
         done = list(
             pool.map(

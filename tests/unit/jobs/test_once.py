@@ -24,8 +24,8 @@ async def test_result_is_resent_until_majority_has_recorded_it(tmp_path: Path) -
         await eventually(lambda: bool(source.ended))
         source.writes = True
         await telling
-    first, second = source.ended
-    assert (first.nonce, second.nonce, second.state) == (call.nonce, call.nonce, "done")
+    assert len(source.ended) >= 2  # the retries continue until this test gets to allow the write
+    assert {(report.nonce, report.state) for report in source.ended} == {(call.nonce, "done")}
 
 
 @pytest.mark.parametrize("status", [400, 403])

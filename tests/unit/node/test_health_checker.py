@@ -92,12 +92,16 @@ async def test_hung_disk_makes_node_unfit_and_blocks_only_one_thread(
 
     monkeypatch.setattr(fitness, "read_vitals", hang)
     limits = HealthCheckConfig(interval_ms=1, timeout_ms=20, fall=5, min_free_disk_percent={"/": 0.0})
-    harness, threads = HealthCheckHarness(limits, leads=True), threading.active_count()
+    harness, threads = HealthCheckHarness(limits, leads=True), set(threading.enumerate())
     async with harness.running():
         try:
             await eventually(lambda: "reading the vitals timed out" in harness.reason)
+            await eventually(lambda: bool(readings))
             assert len(readings) == 1
-            assert threading.active_count() == threads + 1
+            # Threads of earlier tests may exit meanwhile, so only new ones count.
+            assert len(set(threading.enumerate()) - threads) == 1
+            # A loaded machine can need more than 20 ms to read a healthy disk.
+            monkeypatch.setattr(harness.fitness, "_timeout_s", WAIT_TIMEOUT_S)
         finally:
             disk_recovered.set()
         await eventually(lambda: not harness.reason)

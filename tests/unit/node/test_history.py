@@ -26,6 +26,14 @@ async def history_file(tmp_path: Path) -> LeadershipHistoryFile:
     return LeadershipHistoryFile(tmp_path)
 
 
+@pytest.fixture
+def frozen_clocks(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Stop both clocks at one hour after boot, so that neither a stall nor the real uptime matters."""
+    wall_ms = clock.wall_ms()
+    monkeypatch.setattr(clock, "wall_ms", lambda: wall_ms)
+    monkeypatch.setattr(clock, "now_ns", lambda: 3600 * SECOND)
+
+
 def load_history(directory: Path, node: str = "a", cluster: str = "prod") -> LeadershipHistory:
     """Load the history as a restarted agent would."""
     return LeadershipHistory(LeadershipHistoryFile(directory), node, cluster)
@@ -103,6 +111,7 @@ async def test_release_of_failed_claim_does_not_hide_earlier_release(
     assert causes(recorded.leaderships(SECOND)) == [(7, "a", ""), (5, "b", "released")]
 
 
+@pytest.mark.usefixtures("frozen_clocks")
 async def test_leadership_end_is_never_before_its_start(history_file: LeadershipHistoryFile) -> None:
     """The last renewal may precede this node's first observation of the records."""
     recorded = LeadershipHistory(history_file, "a", "prod")
@@ -219,6 +228,7 @@ async def test_history_recorded_under_another_cluster_name_is_ignored(
     assert causes(reloaded.leaderships(SECOND)) == [(5, "b", "")]
 
 
+@pytest.mark.usefixtures("frozen_clocks")
 async def test_start_of_leadership_first_seen_midway_is_derived_from_its_term(
     history_file: LeadershipHistoryFile,
 ) -> None:
@@ -227,7 +237,7 @@ async def test_start_of_leadership_first_seen_midway_is_derived_from_its_term(
     recorded.record_holder("default", held("b", clock.wall_ms() - 60_000), SECOND, BLIND)
     recorded.record_holder("others", held("b", clock.wall_ms() + 60_000), SECOND, BLIND)
     ahead, known = recorded.leaderships(SECOND)
-    assert 60_000 <= known.lasted_ms < 61_000
+    assert known.lasted_ms == 60_000
     assert ahead.lasted_ms == 0
 
 
@@ -282,6 +292,7 @@ async def test_history_and_its_file_are_bounded(
     assert len(reloaded.incidents()) == 10
 
 
+@pytest.mark.usefixtures("frozen_clocks")
 async def test_all_recent_leadership_ends_are_published(history_file: LeadershipHistoryFile) -> None:
     """Their number does not matter. Of old ends, only the last few are published."""
     recorded = LeadershipHistory(history_file, "a", "prod")

@@ -1,9 +1,11 @@
 """A container's resource limits and usage, read from files in the kernel's format and from real threads."""
 
+import math
 from pathlib import Path
 
 import pytest
 
+from leader.base.clock import MINUTE_NS
 from leader.node import vitals
 from tests.support.polling import until
 from tests.support.processes import running
@@ -67,8 +69,10 @@ def test_container_load_counts_its_runnable_threads(tmp_path: Path, monkeypatch:
         (proc / str(busy.pid)).symlink_to(f"/proc/{busy.pid}")
         monkeypatch.setattr(vitals, "PROC", proc)
         until(lambda: vitals.read_vitals([]).load_per_cpu == 2.0, "it runs")
+        monkeypatch.setattr(vitals, "now_ns", lambda: 0)
         load = vitals.ContainerLoadAverage()
         assert load.average() == 1.0
         busy.kill()
         until(lambda: vitals.read_vitals([]).load_per_cpu == 0.0, "it has ended")
-        assert 0.5 < load.average() < 1.0
+        monkeypatch.setattr(vitals, "now_ns", lambda: MINUTE_NS)
+        assert load.average() == pytest.approx(1 / math.e)

@@ -14,13 +14,19 @@ from contextlib import contextmanager
 
 import pytest
 
+from leader.setup.prompt import PASTE_IDLE_S
 from leader.setup.tokens import encode_token
 from tests.support.node import PROJECT
 
 FILES = {"leader.toml": random.Random(1).randbytes(4_000).hex()}
 TOKEN = encode_token(FILES)
 """Longer than a terminal's line buffer."""
-PROGRAM = "from leader.setup.prompt import read_token; print('length', len(read_token()['leader.toml']))"
+PROGRAM = """
+import sys
+from leader.setup import prompt
+prompt.PASTE_IDLE_S = float(sys.argv[1])
+print("length", len(prompt.read_token()["leader.toml"]))
+"""
 ACCEPTED = b"length 8000\r\n"
 
 
@@ -34,11 +40,11 @@ def read_until(terminal: int, ending: bytes) -> bytes:
 
 
 @contextmanager
-def prompt() -> Iterator[int]:
+def prompt(paste_idle_s: float = PASTE_IDLE_S) -> Iterator[int]:
     """Yield a terminal at the prompt; then check that it is restored and has no input left for a shell."""
     terminal, device = os.openpty()
     settings = termios.tcgetattr(device)
-    command = [sys.executable, "-c", PROGRAM]
+    command = [sys.executable, "-c", PROGRAM, str(paste_idle_s)]
     with subprocess.Popen(command, stdin=device, stdout=device, stderr=device, cwd=PROJECT) as process:
         try:
             read_until(terminal, b"node): ")
@@ -58,7 +64,8 @@ def prompt() -> Iterator[int]:
 )
 def test_pasted_token_is_read_completely_and_not_echoed(lines: list[str]) -> None:
     """Even if its lines arrive one by one."""
-    with prompt() as terminal:
+    # With the default, a stall of this test between two lines would count as the end of the paste.
+    with prompt(paste_idle_s=3) as terminal:
         for line in lines:
             os.write(terminal, f"{line}\r".encode())
             time.sleep(0.01)

@@ -3,6 +3,7 @@
 import os
 import subprocess
 import sys
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -26,26 +27,39 @@ async def test_top_screens_match_snapshot(size: tuple[int, int]) -> None:
     agent.past = LeadershipHistoryView(PAST, ())
     agent.job_report = JOBS
     app, screens = top(agent), []
+    file = SNAPSHOTS / f"top-{size[0]}x{size[1]}.txt"
+    rewrites = bool(os.environ.get("LEADER_TEST_REWRITE"))
+
+    async def capture() -> None:
+        await pilot.pause()
+        if not rewrites:
+            # Data and layout arrive over several frames. A blank line separates the recorded screens.
+            start = len(screens) * (size[1] + 1)
+            expected = "".join(file.read_text().splitlines(keepends=True)[start : start + size[1]])
+            with suppress(AssertionError):  # the comparison below shows the difference
+                await eventually(lambda: screen(app) == expected)
+            assert screen(app) == expected
+        screens.append(screen(app))
+
     async with app.run_test(size=size) as pilot:
         await eventually(lambda: app.state.history == agent.past)
         agent.publish(GAINED)
         await eventually(lambda: app.state.events[0] == GAINED)
         for key in "012345":
             await pilot.press(key)
-            await pilot.pause()
-            screens.append(screen(app))
+            await capture()
         await pilot.press("1", "enter")
         await shows(pilot, app, "this node, web-2, has led it")
-        screens.append(screen(app))
+        await capture()
     text = "\n".join(screens)
-    file = SNAPSHOTS / f"top-{size[0]}x{size[1]}.txt"
-    if os.environ.get("LEADER_TEST_REWRITE"):
+    if rewrites:
         file.write_text(text)
     assert text == file.read_text()
 
 
-async def test_top_refreshes_immediately_on_event() -> None:
+async def test_top_refreshes_immediately_on_event(monkeypatch: pytest.MonkeyPatch) -> None:
     """An event triggers a status request before the next poll is due."""
+    monkeypatch.setattr("leader.tui.top.following.REFRESH_S", 3600)
     agent = FakeAgent()
     app = top(agent)
     async with app.run_test(size=(80, 24)) as pilot:
@@ -86,7 +100,7 @@ async def test_filter_hides_non_matching_rows_and_escape_clears_it() -> None:
         await shows(pilot, app, "default", "reports")
         await pilot.press("slash", *"rep", "enter")
         await shows(pilot, app, "/rep")
-        assert "default " not in screen(app)
+        await eventually(lambda: "default " not in screen(app))
         await pilot.press("escape")
         await shows(pilot, app, "default ", "reports ")
 
@@ -197,13 +211,13 @@ async def test_top_dims_last_state_while_agent_is_offline_and_recovers() -> None
         agent.go_offline()
         await shows(pilot, app, OFFLINE_MESSAGE, "default ")
         assert app.query_one("#overview").dimmed
-        assert "healthy" not in screen(app)
+        await eventually(lambda: "healthy" not in screen(app))
         await pilot.press("1")
         await shows(pilot, app, OFFLINE_MESSAGE, "default ")
         assert app.query_one("#pane").dimmed
         agent.view, agent.is_offline = replace(CLUSTER, elections=(replace(DEFAULT, leader="web-9"),)), False
         await shows(pilot, app, "web-9")
-        assert OFFLINE_MESSAGE not in screen(app)
+        await eventually(lambda: OFFLINE_MESSAGE not in screen(app))
 
 
 async def test_top_shows_stalled_agent_as_offline() -> None:
