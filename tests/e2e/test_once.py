@@ -214,7 +214,7 @@ def test_claims_and_results_outlive_an_instance_that_loses_all_it_kept(
 ) -> None:
     """Whichever it is: a late call is refused by the others, which still know how the run ended."""
     leader = cluster.wait_for_leader()
-    assert end(start(leader, job, "sh", "-c", "exit 3"))[0] == 3
+    assert end(start(leader, job, "sh", "-c", "exit 3")) == (3, "", ""), cluster.logs()
     quorum.restart(index, keep_data=False)
     for node in cluster.nodes.values():
         assert end(start(node, job, "echo", "again"))[:2] == (SKIPPED, "")

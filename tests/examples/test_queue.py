@@ -58,6 +58,8 @@ class Queue:
 
     def consumes(self, other_than: Node | None = None) -> None:
         """Wait until another node than that has handled a file that was put now."""
+        # After its agent is killed, the old consumer keeps handling files while its lease is valid.
+        self.cluster.wait_for_leader(other_than=other_than)
         name, before = self.put(), other_than.name if other_than else ""
         until(
             lambda: any(words[0] != before and words[2] == name for words in self.handled()),
