@@ -1,4 +1,4 @@
-"""The changes of the quorum that the operator of the lab makes: each is one that the manual allows."""
+"""The quorum changes that the chaos lab applies are all allowed by the manual."""
 
 from itertools import islice, pairwise
 
@@ -11,8 +11,8 @@ SPARE = "redis://i4.chaos:6379/0"
 ONE_ROUND = 8
 
 
-def test_each_step_of_the_operator_is_a_neighbour_of_the_one_before() -> None:
-    """So agents of the two may share a quorum, whichever of them have taken the step."""
+def test_each_quorum_change_step_is_adjacent_to_previous_one() -> None:
+    """Agents with either configuration can therefore share a quorum."""
     with short_directory() as directory:
         file = directory / "leader.toml"
         configurations = []
@@ -23,8 +23,8 @@ def test_each_step_of_the_operator_is_a_neighbour_of_the_one_before() -> None:
     assert [configuration.generation for configuration in configurations] == list(range(1, ONE_ROUND + 2))
 
 
-def test_the_changes_of_the_operator_lead_back_to_the_first_list_and_lease() -> None:
-    """On the way there is one server more, then another one fewer, and then another lease."""
+def test_quorum_change_cycle_restores_original_servers_and_lease() -> None:
+    """The cycle adds a server, removes another one, and changes the lease twice."""
     ended = [step for step in islice(steps(FIRST, SPARE, "1200ms"), ONE_ROUND) if step.previous is None]
     assert [(len(step.urls), step.lease) for step in ended] == [
         (4, "1000ms"),

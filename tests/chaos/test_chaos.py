@@ -1,4 +1,4 @@
-"""A short run of the lab, which breaks no promise, and one with a bent protocol, which is found out."""
+"""Short chaos runs: the real protocol violates no guarantee, and a mutated one is detected."""
 
 import os
 import re
@@ -16,12 +16,12 @@ from tests.chaos.redis import Connection
 from tests.support.agents import PROJECT, short_directory
 from tests.support.polling import until
 
-LASTS_S = 1200.0
-"""Far longer than either run takes; what waits in the lab has bounds of its own."""
+TIMEOUT_S = 1200.0
+"""Far longer than either run takes; each wait inside the lab has its own timeout."""
 
 
-def chaos(*options: str, keeps_in: str = "/tmp") -> "subprocess.CompletedProcess[str]":  # noqa: S108 - the usual
-    """One run of the lab, to its end; what it keeps of a bad one is there."""
+def run_chaos(*options: str, keeps_in: str = "/tmp") -> "subprocess.CompletedProcess[str]":  # noqa: S108 - the usual
+    """Run the chaos lab to completion. The files of a failed run are kept in `keeps_in`."""
     command = [sys.executable, "-m", "tests.chaos", *options]
     return subprocess.run(
         command,
@@ -35,10 +35,10 @@ def chaos(*options: str, keeps_in: str = "/tmp") -> "subprocess.CompletedProcess
 
 @pytest.mark.xdist_group("chaos")
 @pytest.mark.needs("root", "unshare", "nsenter", "gcc")
-@pytest.mark.timeout(LASTS_S)
-def test_faults_break_no_promise(figures: Callable[[str], None]) -> None:
-    """Half a minute of faults on five agents and real servers: never two leaders, no crash, no leak."""
-    done = chaos("--minutes", "0.5", "--seed", "587")
+@pytest.mark.timeout(TIMEOUT_S)
+def test_chaos_run_violates_no_guarantee(figures: Callable[[str], None]) -> None:
+    """Half a minute of faults on five agents and real servers causes no second leader, crash or leak."""
+    done = run_chaos("--minutes", "0.5", "--seed", "587")
     figures(done.stdout)
     assert done.returncode == 0, done.stdout + done.stderr
     assert re.search(r"\b[1-9]\d* starts", done.stdout), "jobs ran meanwhile"
@@ -47,45 +47,48 @@ def test_faults_break_no_promise(figures: Callable[[str], None]) -> None:
 
 @pytest.mark.xdist_group("chaos")
 @pytest.mark.needs("root", "unshare", "nsenter", "gcc")
-@pytest.mark.timeout(LASTS_S)
-def test_a_bent_protocol_is_found() -> None:
-    """An agent that one server of many renews leads on beside the next leader, and the checker says so."""
+@pytest.mark.timeout(TIMEOUT_S)
+def test_chaos_run_detects_mutated_protocol() -> None:
+    """The mutant keeps leading while only one server renews its lease, and so overlaps the next leader."""
     with short_directory() as directory:
         bent = ("--bent", "the newest vote makes the deadline", "--only", "cut off from a majority")
-        done = chaos("--minutes", "2", "--seed", "133", *bent, keeps_in=str(directory))
+        done = run_chaos("--minutes", "2", "--seed", "133", *bent, keeps_in=str(directory))
     assert done.returncode == 1, done.stdout + done.stderr
     assert "BROKEN expiry" in done.stdout
 
 
-def test_a_server_that_is_made_to_evict_refuses_none_of_the_writes() -> None:
-    """Also when it had a replica before: were one write refused, the fault would end unhealed."""
+def test_eviction_fault_causes_no_rejected_writes() -> None:
+    """This holds even if the server had a replica.
+
+    A rejected write would abort the fault before its cleanup.
+    """
     with short_directory() as directory, LocalRedisServers(directory, 1) as quorum:
         path = quorum.urls[0].removeprefix("unix://")
         with Connection(path) as server:
             with Connection(path) as replica:
                 replica.send("SYNC")
-                until(lambda: replicas(server) == 1, "it has a replica")
+                until(lambda: replicas(server) == 1, "the server has a replica")
             until(lambda: replicas(server) == 0, "the replica is gone")
             evict(server)
             assert "evicted_keys:0" not in server.ask("INFO", "stats").split()
 
 
 def replicas(server: Connection) -> int:
-    """How many replicas are connected."""
+    """Return the number of connected replicas."""
     lines = server.ask("INFO", "replication").splitlines()
     return next(int(line.partition(":")[2]) for line in lines if line.startswith("connected_slaves:"))
 
 
-def test_one_seed_makes_one_plan() -> None:
-    """The same seed draws the same acts again, and another one draws others."""
+def test_fault_plan_is_determined_by_seed() -> None:
+    """The same seed gives the same faults, and another seed gives others."""
     kinds = kinds_for(ServerEffect.FORGETS, clocks=True)
     first, again, other = (plan_round(seed, Deck(kinds, seed), 5, 1000) for seed in ("1", "1", "2"))
     assert first == again
     assert first != other
 
 
-def test_no_kind_of_fault_comes_again_before_all_have_come() -> None:
-    """So a run of some minutes has them all."""
+def test_no_fault_kind_repeats_before_all_were_drawn() -> None:
+    """A run of a few minutes therefore covers every kind."""
     kinds = kinds_for(ServerEffect.LIES, clocks=True)
     deck = Deck(kinds, "1")
     drawn = [deck.draw() for _ in kinds]
@@ -93,15 +96,15 @@ def test_no_kind_of_fault_comes_again_before_all_have_come() -> None:
     assert {deck.draw().name for _ in kinds} == {kind.name for kind in kinds}
 
 
-def test_every_kind_of_fault_is_played_in_one_half_of_a_run_or_the_other() -> None:
-    """None is registered that no act would play; without a compiler only those are left out that need one."""
+def test_every_registered_fault_kind_is_used_in_some_phase() -> None:
+    """Without a compiler, only the faults that need the clock shim are omitted."""
     with_clocks, without = (names_played(clocks=clocks) for clocks in (True, False))
     assert with_clocks == set(KINDS)
     assert {name for name, kind in KINDS.items() if kind.needs_clock} == with_clocks - without
 
 
 def names_played(*, clocks: bool) -> set[str]:
-    """The kinds of both halves."""
+    """Return the names of the fault kinds in both phases of a run."""
     return {
         kind.name
         for harm in (ServerEffect.FORGETS, ServerEffect.LIES)
@@ -109,7 +112,7 @@ def names_played(*, clocks: bool) -> set[str]:
     }
 
 
-def test_servers_never_forget_while_clocks_lie() -> None:
-    """What could repeat a term for an agent that never saw it is not promised, so it is never played."""
+def test_data_loss_and_clock_faults_are_never_combined() -> None:
+    """Together they could repeat a term for an agent that never saw it, which no guarantee excludes."""
     for harm, other in ((ServerEffect.FORGETS, ServerEffect.LIES), (ServerEffect.LIES, ServerEffect.FORGETS)):
         assert other not in {kind.harm for kind in kinds_for(harm, clocks=True)}

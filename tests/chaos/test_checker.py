@@ -1,4 +1,4 @@
-"""The checker itself: good histories pass, and each promise has a history that breaks it and is rejected."""
+"""The chaos checker accepts valid histories, and rejects a violation of each guarantee."""
 
 import ast
 from collections.abc import Callable
@@ -26,43 +26,43 @@ from tests.chaos.history import (
 HERE = Path(__file__).parent
 INDEPENDENT = ("checker.py", "proof.py", "history.py", "prober.py", "listener.py")
 LEASE_MS = 1000
-SURE_MS = 900
+VALIDITY_MS = 900
 A_TICK = Tick(0, "job", 5_000 * NS_PER_MS, 8_000 * NS_PER_MS)
 
 
 def yes(
-    node: str, term: int, sent_ms: float, remaining_ms: int = SURE_MS, took_ms: float = 1.0
+    node: str, term: int, sent_ms: float, remaining_ms: int = VALIDITY_MS, took_ms: float = 1.0
 ) -> ProbeResponse:
-    """A node's word that it leads."""
+    """Build a response in which a node reports that it leads."""
     sent, received = int(sent_ms * NS_PER_MS), int((sent_ms + took_ms) * NS_PER_MS)
     return ProbeResponse(node, sent, received, 200, term, node, remaining_ms)
 
 
 def no(node: str, sent_ms: float) -> ProbeResponse:
-    """A node's word that it does not lead."""
+    """Build a response in which a node reports that it does not lead."""
     return replace(yes(node, 7, sent_ms), status=503, remaining_ms=0)
 
 
 def released(term: int, at_ms: float) -> Release:
-    """A server's word that a leadership was given up."""
+    """Build a server's notification that a lease was released."""
     return Release(term, int(at_ms * NS_PER_MS))
 
 
-def spell(
+def fault_interval(
     kind: str, begin_ms: int, end_ms: int, *touches: str, forgets: tuple[int, ...] = ()
 ) -> FaultInterval:
-    """A fault."""
+    """Build a fault interval."""
     return FaultInterval(kind, begin_ms * NS_PER_MS, end_ms * NS_PER_MS, touches, forgets)
 
 
-def calm(begin_ms: int, answered_ms: int | None, agreed_ms: int | None) -> RecoveryPeriod:
-    """A calm, in which the lab waited for a minute at most."""
+def recovery(begin_ms: int, answered_ms: int | None, agreed_ms: int | None) -> RecoveryPeriod:
+    """Build a fault-free period in which the lab waited up to a minute for a leader."""
     answered, agreed = (None if ms is None else ms * NS_PER_MS for ms in (answered_ms, agreed_ms))
     return RecoveryPeriod(begin_ms * NS_PER_MS, answered, agreed, begin_ms * NS_PER_MS + 60 * NS_PER_S)
 
 
-def with_calm(one: RecoveryPeriod, overload: Overload) -> Callable[[History], None]:
-    """The lab waited for a leader, for a while on a machine that was overloaded."""
+def with_recovery(one: RecoveryPeriod, overload: Overload) -> Callable[[History], None]:
+    """Return a change that adds a recovery period and a period of overload."""
 
     def change(history: History) -> None:
         history.calms.append(one)
@@ -71,18 +71,18 @@ def with_calm(one: RecoveryPeriod, overload: Overload) -> Callable[[History], No
     return change
 
 
-def with_calm_heard(*answers: ProbeResponse) -> Callable[[History], None]:
-    """The lab saw all agree on a leader once more, and this is all that was heard then."""
+def with_recovery_responses(*answers: ProbeResponse) -> Callable[[History], None]:
+    """Return a change that adds a successful recovery period with only these responses."""
 
     def change(history: History) -> None:
-        history.calms.append(calm(70_000, 70_000, 70_500))
+        history.calms.append(recovery(70_000, 70_000, 70_500))
         history.answers.extend(answers)
 
     return change
 
 
-def good() -> History:
-    """A run with a change of leader after a crash, one after a release, and ticks that started once."""
+def valid_history() -> History:
+    """Build a valid history with a failover, a hand-over and a tick that started once."""
     return History(
         servers=3,
         lease_ms=LEASE_MS,
@@ -100,57 +100,57 @@ def good() -> History:
         releases=[released(2, 4050), released(2, 4051)],
         ticks=[A_TICK],
         starts=[Start(0, "c")],
-        spells=[spell("agent killed", 110, 900, "agent:a")],
-        calms=[calm(900, 1000, 1200)],
+        spells=[fault_interval("agent killed", 110, 900, "agent:a")],
+        calms=[recovery(900, 1000, 1200)],
         sizes=[ResourceUsage("e", (20, 20), (40_000_000, 41_000_000))],
     )
 
 
 def with_yes(*answers: ProbeResponse) -> Callable[[History], None]:
-    """These answers are heard as well."""
+    """Return a change that adds these responses."""
     return lambda history: history.answers.extend(answers)
 
 
 def without_release(history: History) -> None:
-    """The second leadership was given up in silence."""
+    """Remove the release of the second leadership."""
     history.releases.clear()
 
 
 def with_late_release(history: History) -> None:
-    """The second leadership was given up only when the third was heard of already."""
+    """Delay the release of the second leadership until after the third was observed."""
     history.releases[:] = [released(2, 4200)]
 
 
 def with_second_start(history: History) -> None:
-    """Another node started the tick, too."""
+    """Start the tick on a second node."""
     history.starts.append(Start(0, "d"))
 
 
 def with_second_start_and_one_that_forgot(history: History) -> None:
-    """Another node started the tick, and a minority of the servers had forgotten it."""
+    """Start the tick on a second node after a minority of the servers lost their data."""
     with_second_start(history)
-    history.spells.append(spell("server flushed", 6000, 6001, "server:0", forgets=(0,)))
+    history.spells.append(fault_interval("server flushed", 6000, 6001, "server:0", forgets=(0,)))
 
 
 def without_start(history: History) -> None:
-    """Nobody started the tick, though nothing went on."""
+    """Remove the tick's start, with no fault to explain it."""
     history.starts.clear()
 
 
 def without_start_beside_a_kill(history: History) -> None:
-    """Nobody started the tick, and an agent was killed and came back, which is no excuse."""
+    """Remove the tick's start and restart an agent, which does not excuse it."""
     history.starts.clear()
-    history.spells.append(spell("agent killed", 5100, 6000, "agent:c"))
+    history.spells.append(fault_interval("agent killed", 5100, 6000, "agent:c"))
 
 
 def without_start_beside_a_server(history: History) -> None:
-    """Nobody started the tick, and one server of three was stopped, which is no excuse."""
+    """Remove the tick's start and stop one of three servers, which does not excuse it."""
     history.starts.clear()
-    history.spells.append(spell("server stopped", 5100, 9000, "server:1"))
+    history.spells.append(fault_interval("server stopped", 5100, 9000, "server:1"))
 
 
 def with_clock_set(one: FaultInterval) -> Callable[[History], None]:
-    """A node's clock was set, which it told."""
+    """Return a change that sets a node's clock, and has the node report the jump."""
 
     def change(history: History) -> None:
         history.spells.append(one)
@@ -159,7 +159,7 @@ def with_clock_set(one: FaultInterval) -> Callable[[History], None]:
     return change
 
 
-BAD: dict[str, tuple[str, Callable[[History], None]]] = {
+VIOLATIONS: dict[str, tuple[str, Callable[[History], None]]] = {
     "one term on two nodes": ("one node", with_yes(yes("d", 3, 7000))),
     "a lower term later": ("order", with_yes(yes("b", 2, 4150, 0))),
     "a lower term much later": ("order", with_yes(yes("a", 1, 9000))),
@@ -173,27 +173,36 @@ BAD: dict[str, tuple[str, Callable[[History], None]]] = {
     "a yes for longer than a lease": ("answer", with_yes(yes("c", 3, 6000, 901))),
     "an answer in another name": ("answer", with_yes(replace(yes("c", 3, 6000), node="d", asked="c"))),
     "an answer that is none": ("answer", with_yes(replace(no("a", 6000), status=500))),
-    "a leader whose clock was set": ("clock", with_clock_set(spell(SET_CLOCK, 4200, 5000, "agent:c"))),
+    "a leader whose clock was set": (
+        "clock",
+        with_clock_set(fault_interval(SET_CLOCK, 4200, 5000, "agent:c")),
+    ),
     "a jump where there was none": ("clock", lambda history: history.jumps.update(c=1)),
     "a second start": ("once", with_second_start),
     "a second start beside one server that forgot": ("once", with_second_start_and_one_that_forgot),
     "no start": ("missed", without_start),
     "no start beside a kill": ("missed", without_start_beside_a_kill),
     "no start beside one server": ("missed", without_start_beside_a_server),
-    "no leader": ("recovery", lambda history: history.calms.append(calm(0, 100, None))),
-    "a leader too late": ("recovery", lambda history: history.calms.append(calm(0, 100, 3101))),
+    "no leader": ("recovery", lambda history: history.calms.append(recovery(0, 100, None))),
+    "a leader too late": ("recovery", lambda history: history.calms.append(recovery(0, 100, 3101))),
     "a leader too late after an overload": (
         "recovery",
-        with_calm(calm(0, 100, 4000), Overload(0, 999_000_000)),
+        with_recovery(recovery(0, 100, 4000), Overload(0, 999_000_000)),
     ),
-    "no leader on a busy machine": ("recovery", with_calm(calm(0, 100, None), Overload(0, 59 * NS_PER_S))),
-    "no answer": ("recovery", lambda history: history.calms.append(calm(0, None, None))),
-    "an answer too late": ("recovery", lambda history: history.calms.append(calm(0, 15_001, 15_002))),
-    "a node that was heard no more": ("evidence", with_calm_heard(no("a", 70_000), yes("c", 3, 70_000))),
-    "nobody heard to lead": ("evidence", with_calm_heard(*(no(node, 70_000) for node in "abc"))),
+    "no leader on a busy machine": (
+        "recovery",
+        with_recovery(recovery(0, 100, None), Overload(0, 59 * NS_PER_S)),
+    ),
+    "no answer": ("recovery", lambda history: history.calms.append(recovery(0, None, None))),
+    "an answer too late": ("recovery", lambda history: history.calms.append(recovery(0, 15_001, 15_002))),
+    "a node that was heard no more": (
+        "evidence",
+        with_recovery_responses(no("a", 70_000), yes("c", 3, 70_000)),
+    ),
+    "nobody heard to lead": ("evidence", with_recovery_responses(*(no(node, 70_000) for node in "abc"))),
     "a leader without a lease": (
         "evidence",
-        with_calm_heard(no("a", 70_000), no("b", 70_000), yes("c", 3, 70_000, 0)),
+        with_recovery_responses(no("a", 70_000), no("b", 70_000), yes("c", 3, 70_000, 0)),
     ),
     "descriptors leaked": (
         "leak",
@@ -208,90 +217,92 @@ BAD: dict[str, tuple[str, Callable[[History], None]]] = {
 
 
 def with_second_start_that_a_majority_forgot(history: History) -> None:
-    """Another node started the tick, and a majority of the servers had forgotten it."""
+    """Start the tick on a second node after a majority of the servers lost their data."""
     with_second_start(history)
-    history.spells.append(spell("server flushed", 6000, 6001, forgets=(0, 2)))
+    history.spells.append(fault_interval("server flushed", 6000, 6001, forgets=(0, 2)))
 
 
 def without_start_beside_a_majority(history: History) -> None:
-    """Nobody started the tick, and a majority of the servers was stopped."""
+    """Remove the tick's start and stop a majority of the servers."""
     history.starts.clear()
-    history.spells.append(spell("server stopped", 5100, 9000, "server:0", "server:1"))
+    history.spells.append(fault_interval("server stopped", 5100, 9000, "server:0", "server:1"))
 
 
 def without_start_on_a_busy_machine(history: History) -> None:
-    """Nobody started the tick, and nobody could run for two seconds of the time."""
+    """Remove the tick's start and overload the machine for two seconds."""
     history.starts.clear()
     history.overloads += [Overload(6 * NS_PER_S, 7 * NS_PER_S), Overload(8 * NS_PER_S, 9 * NS_PER_S)]
 
 
 def without_start_and_leader(history: History) -> None:
-    """Nobody started the tick, and nobody led."""
+    """Remove the tick's start and the leader at that time."""
     history.starts.clear()
     del history.answers[5:]
 
 
-FINE: dict[str, Callable[[History], None]] = {
+ALLOWED: dict[str, Callable[[History], None]] = {
     "a lower term that was asked for before": with_yes(yes("b", 2, 4049, 0, 60)),
     "an answer that came after its lease": with_yes(yes("c", 3, 5500, 900, 3000), yes("d", 4, 6600)),
     "a second start, but a majority forgot": with_second_start_that_a_majority_forgot,
     "no start, but a majority was stopped": without_start_beside_a_majority,
     "no start, but nobody led": without_start_and_leader,
     "no start, but an overload": without_start_on_a_busy_machine,
-    "a leader as late as may be": with_calm(calm(0, 100, 3100), Overload(0, 0)),
-    "a leader late by an overload": with_calm(calm(0, 100, 4000), Overload(1 * NS_PER_S, 2 * NS_PER_S)),
-    "an agent that starts slowly": with_calm(calm(0, 14_000, 14_100), Overload(0, 0)),
-    "a leader whose clock was set before": with_clock_set(spell(SET_CLOCK, 4050, 4090, "agent:c")),
-    "a yes while the clock is set": with_clock_set(spell(SET_CLOCK, 4200, 5200, "agent:c")),
+    "a leader as late as may be": with_recovery(recovery(0, 100, 3100), Overload(0, 0)),
+    "a leader late by an overload": with_recovery(
+        recovery(0, 100, 4000), Overload(1 * NS_PER_S, 2 * NS_PER_S)
+    ),
+    "an agent that starts slowly": with_recovery(recovery(0, 14_000, 14_100), Overload(0, 0)),
+    "a leader whose clock was set before": with_clock_set(fault_interval(SET_CLOCK, 4050, 4090, "agent:c")),
+    "a yes while the clock is set": with_clock_set(fault_interval(SET_CLOCK, 4200, 5200, "agent:c")),
     "memory grew a little": lambda history: history.sizes.append(
         ResourceUsage("e", (20, 20), (0, 5_000_000))
     ),
 }
 
 
-def test_a_good_history_passes() -> None:
-    """A crash, a planned hand-over, and a tick that started once: nothing is found."""
-    assert check(good()) == []
+def test_checker_accepts_valid_history() -> None:
+    """It has a crash, a planned hand-over and a tick that started once."""
+    assert check(valid_history()) == []
 
 
-@pytest.mark.parametrize("doctor", FINE.values(), ids=FINE.keys())
-def test_what_is_allowed_passes(doctor: Callable[[History], None]) -> None:
-    """What the contract allows is not reported, close as it is to what it forbids."""
-    history = good()
-    doctor(history)
+@pytest.mark.parametrize("modify", ALLOWED.values(), ids=ALLOWED.keys())
+def test_checker_accepts_allowed_edge_cases(modify: Callable[[History], None]) -> None:
+    """Each is close to a violation."""
+    history = valid_history()
+    modify(history)
     assert check(history) == []
 
 
-@pytest.mark.parametrize(("rule", "doctor"), BAD.values(), ids=BAD.keys())
-def test_a_broken_promise_is_found(rule: str, doctor: Callable[[History], None]) -> None:
-    """Each doctored history is rejected, by the rule that it breaks and no other."""
-    history = good()
-    doctor(history)
+@pytest.mark.parametrize(("rule", "modify"), VIOLATIONS.values(), ids=VIOLATIONS.keys())
+def test_checker_reports_violation_under_the_right_rule(rule: str, modify: Callable[[History], None]) -> None:
+    """No other rule reports it."""
+    history = valid_history()
+    modify(history)
     assert {violation.rule for violation in check(history)} == {rule}
 
 
-def test_each_rule_has_a_history_that_breaks_it() -> None:
-    """No rule is there that nothing could break."""
+def test_every_checker_rule_is_violated_by_some_history() -> None:
+    """A rule that nothing violates would be untested."""
     for rule in RULES:
         broken = 0
-        for _, doctor in BAD.values():
-            history = good()
-            doctor(history)
+        for _, modify in VIOLATIONS.values():
+            history = valid_history()
+            modify(history)
             broken += bool(list(rule(history)))
         assert broken, rule.__name__
 
 
-def test_a_tick_is_promised_only_where_the_contract_says_so() -> None:
-    """The good history promises its tick; a fault in a network within its first seconds takes that back."""
-    assert promised(good()) == [A_TICK]
-    history = good()
-    history.spells.append(spell("cut off", 5500, 5600, "link:a:0"))
+def test_tick_is_not_guaranteed_during_network_fault() -> None:
+    """The valid history guarantees its tick; a network fault in the tick's first seconds voids that."""
+    assert promised(valid_history()) == [A_TICK]
+    history = valid_history()
+    history.spells.append(fault_interval("cut off", 5500, 5600, "link:a:0"))
     assert promised(history) == []
 
 
 @pytest.mark.parametrize("name", INDEPENDENT)
-def test_who_looks_on_imports_nothing_of_what_is_under_test(name: str) -> None:
-    """Neither the checker nor what records for it shares a line with `leader`, or a helper that does."""
+def test_checker_and_recorders_import_no_product_code(name: str) -> None:
+    """Nor do they import a helper that does."""
     for node in ast.walk(ast.parse((HERE / name).read_text())):
         match node:
             case ast.Import(names=names):

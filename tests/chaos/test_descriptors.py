@@ -6,7 +6,7 @@ import socket
 from tests.chaos.descriptors import count_descriptors
 
 
-def test_a_reconnect_keeps_the_count_and_a_leak_raises_it() -> None:
+def test_descriptor_count_ignores_reconnects_but_shows_leaks() -> None:
     """Connections count only beyond the expected number; files and unconnected sockets always count."""
     pid = os.getpid()
     with socket.create_server(("127.0.0.1", 0)) as server:

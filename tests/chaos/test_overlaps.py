@@ -1,4 +1,4 @@
-"""The count of overlaps, beside which faults: from doctored histories; and that both run in the lab."""
+"""Counting leadership overlaps and attributing them to faults, and a lab run of `leader` and Redlock."""
 
 import os
 import subprocess
@@ -12,73 +12,79 @@ from tests.chaos.nemesis import kinds_for
 from tests.chaos.overlaps import FORGETS, GROUPS, NONE, OverlapStats, group_of, overlaps_in, row, table
 from tests.support.agents import PROJECT
 
-LASTS_S = 120.0
+TIMEOUT_S = 120.0
 KINDS = {kind for harm in (ServerEffect.FORGETS, ServerEffect.LIES) for kind in kinds_for(harm, clocks=True)}
 
 
 def yes(node: str, number: int, sent_ms: int, remaining_ms: int = 900) -> ProbeResponse:
-    """A node's word that it leads."""
+    """Build a response in which a node reports that it leads."""
     sent = sent_ms * NS_PER_MS
     return ProbeResponse(node, sent, sent + NS_PER_MS, 200, number, node, remaining_ms)
 
 
-def spell(kind: str, begin_ms: int, end_ms: int) -> FaultInterval:
-    """A fault."""
+def fault_interval(kind: str, begin_ms: int, end_ms: int) -> FaultInterval:
+    """Build a fault interval."""
     return FaultInterval(kind, begin_ms * NS_PER_MS, end_ms * NS_PER_MS)
 
 
-def twice_led(*spells: FaultInterval) -> History:
-    """A leads, and from 500 ms on B does as well; both go on saying so."""
+def history_with_overlap(*spells: FaultInterval) -> History:
+    """Build a history in which a leads, and b also leads from 500 ms on."""
     answers = [yes("a", 1, 0), yes("b", 2, 500), yes("a", 1, 600), yes("b", 2, 700)]
     return History(3, 1000, answers, spells=list(spells))
 
 
-def test_two_that_lead_for_long_are_one_overlap() -> None:
-    """However often both say yes, one leadership beside another is counted once."""
-    assert list(overlaps_in(twice_led())) == [{NONE}]
+def test_long_overlap_is_counted_once() -> None:
+    """The number of responses during the overlap does not matter."""
+    assert list(overlaps_in(history_with_overlap())) == [{NONE}]
 
 
-def test_a_leader_after_another_is_no_overlap() -> None:
-    """Neither one who waits for the lease to end, nor one who follows a release, nor a node after itself."""
+def test_consecutive_leaderships_are_not_an_overlap() -> None:
+    """This covers a successor after expiry, one after a release, and a node that succeeds itself."""
     after = History(3, 1000, [yes("a", 1, 0), yes("b", 2, 950)])
     released = History(3, 1000, [yes("a", 1, 0), yes("b", 2, 500)], [Release(1, 480 * NS_PER_MS)])
     itself = History(3, 1000, [yes("a", 1, 0), yes("a", 2, 500)])
     assert [list(overlaps_in(history)) for history in (after, released, itself)] == [[], [], []]
 
 
-def test_faults_that_ran_or_had_just_ended_are_to_blame() -> None:
-    """One that is over for longer than a lease is not, and one that begins later is not either."""
-    history = twice_led(
-        spell("server flushed", 490, 492),
-        spell("delayed", -2000, -400),
-        spell("refused", -2000, -600),
-        spell("cut off", 510, 900),
+def test_overlap_is_attributed_to_active_and_recent_faults() -> None:
+    """Faults that ended more than a lease earlier, or began later, do not count."""
+    history = history_with_overlap(
+        fault_interval("server flushed", 490, 492),
+        fault_interval("delayed", -2000, -400),
+        fault_interval("refused", -2000, -600),
+        fault_interval("cut off", 510, 900),
     )
     assert list(overlaps_in(history)) == [{"server flushed", "delayed"}]
 
 
-def test_each_overlap_counts_beside_each_fault_and_alone_beside_one() -> None:
-    """The rows are of groups, then of kinds; within a group, two kinds are still one sort of fault."""
-    account = OverlapStats("Redlock")
-    account.add(twice_led(spell("server flushed", 490, 492)))
-    account.add(twice_led(spell("server flushed", 490, 492), spell("server evicting", 480, 500)))
-    account.add(twice_led(spell("server flushed", 490, 492), spell("delayed", 0, 500)))
-    rows = list(table([account, OverlapStats("leader")], KINDS, each_kind=True))
+def test_overlap_table_counts_concurrent_and_sole_faults() -> None:
+    """Rows list groups, then kinds. Two kinds of one group count as a sole fault of that group."""
+    stats = OverlapStats("Redlock")
+    stats.add(history_with_overlap(fault_interval("server flushed", 490, 492)))
+    stats.add(
+        history_with_overlap(
+            fault_interval("server flushed", 490, 492), fault_interval("server evicting", 480, 500)
+        )
+    )
+    stats.add(
+        history_with_overlap(fault_interval("server flushed", 490, 492), fault_interval("delayed", 0, 500))
+    )
+    rows = list(table([stats, OverlapStats("leader")], KINDS, each_kind=True))
     assert f"| {FORGETS} | 4 | 0 | 3 | 0 | 2 | 0 |" in rows
     assert "| - server flushed | 3 | 0 | 3 | 0 | 1 | 0 |" in rows
     assert "| - delayed | 1 | 0 | 1 | 0 | 0 | 0 |" in rows
-    assert str(account) == "Redlock: 3 overlaps beside 5 faults"
+    assert str(stats) == "Redlock: 3 overlaps beside 5 faults"
 
 
-def test_an_overlap_without_any_fault_is_shown() -> None:
-    """None is left out because nothing is to blame for it."""
-    account = OverlapStats("Redlock")
-    account.add(twice_led())
-    assert row(NONE, [account], [NONE]) == f"| {NONE} | 0 | 1 | 1 |"
+def test_overlap_without_fault_has_its_own_row() -> None:
+    """An overlap is not omitted for lack of a cause."""
+    stats = OverlapStats("Redlock")
+    stats.add(history_with_overlap())
+    assert row(NONE, [stats], [NONE]) == f"| {NONE} | 0 | 1 | 1 |"
 
 
-def test_each_kind_of_fault_is_in_a_group() -> None:
-    """All groups are played, and what makes servers forget is apart from what else befalls them."""
+def test_every_fault_kind_belongs_to_a_group() -> None:
+    """Every group is used, and data loss is separate from other server faults."""
     groups = {group_of(kind) for kind in KINDS}
     assert groups > set(GROUPS.values())
     assert {kind.harm for kind in KINDS if group_of(kind) == FORGETS} == {ServerEffect.FORGETS}
@@ -86,9 +92,9 @@ def test_each_kind_of_fault_is_in_a_group() -> None:
 
 @pytest.mark.xdist_group("chaos")
 @pytest.mark.needs("root", "unshare", "nsenter")
-@pytest.mark.timeout(LASTS_S)
-def test_both_lead_in_a_lab_without_faults() -> None:
-    """Through the same proxies and with the same questions, one of five nodes leads, of either sort."""
+@pytest.mark.timeout(TIMEOUT_S)
+def test_leader_and_redlock_both_elect_a_leader_without_faults() -> None:
+    """Each has five nodes, behind the same proxies and with the same probes."""
     done = subprocess.run(
         [sys.executable, "-m", "tests.chaos.compare", "--minutes", "0", "--seeds", "1"],
         cwd=PROJECT,

@@ -1,6 +1,6 @@
-"""The Redlock agent that is put on trial works: one leads, for longer than the lease, and is followed.
+"""The Redlock agent used for comparison elects a leader, renews its lock and fails over.
 
-It runs on real servers here, without the lab.
+These tests use real servers, without the chaos lab.
 """
 
 import sys
@@ -24,7 +24,7 @@ class PeerNode(Node):
     """A node with a Redlock agent."""
 
     def command(self, *arguments: str) -> list[str]:
-        """The agent's command, with the same words as for `leader agent`."""
+        """Return the agent's command, which takes the same arguments as `leader agent`."""
         return [*self.entrance, sys.executable, "-m", *REDLOCK.program, *arguments]
 
 
@@ -37,14 +37,14 @@ class RedlockCluster(Cluster):
 
 @pytest.fixture
 def quorum() -> Iterator[LocalRedisServers]:
-    """Three servers."""
+    """Run three Redis servers."""
     with quorum_of() as servers:
         yield servers
 
 
 @pytest.fixture
 def peers(quorum: LocalRedisServers) -> Iterator[Cluster]:
-    """Three Redlock agents on them."""
+    """Run three Redlock agents."""
     with short_directory() as directory:
         cluster = RedlockCluster(directory, Settings(quorum.urls, f"{LEASE_S}s"), names="")
         for name in "abc":
@@ -53,8 +53,8 @@ def peers(quorum: LocalRedisServers) -> Iterator[Cluster]:
             yield cluster
 
 
-def number_of(node: Node) -> int:
-    """What names the leadership that this node has now; 0 if it has none."""
+def own_term(node: Node) -> int:
+    """Return the term of this node's leadership, or 0 if it does not lead."""
     answer = node.leadership()
     return answer.term if answer and answer.leader else 0
 
@@ -63,56 +63,56 @@ def wait_for_leadership(peers: Cluster) -> tuple[Node, int]:
     """Return the leader and its term from one response, since a stall can move the lock between two."""
 
     def leadership() -> tuple[Node, int]:
-        return next((node, number) for node in peers.nodes.values() if (number := number_of(node)))
+        return next((node, term) for node in peers.nodes.values() if (term := own_term(node)))
 
     return until(leadership, "a node leads")
 
 
 def leads_beyond_its_lease(peers: Cluster) -> bool:
-    """Whether one leadership is told of for two leases; one that a busy machine ends does not count."""
+    """Return whether one leadership lasts for two leases. A loaded machine may end it earlier."""
     node = peers.wait_for_leader()
-    number, begin = number_of(node), now_ns()
-    while number and number_of(node) == number:
+    term, begin = own_term(node), now_ns()
+    while term and own_term(node) == term:
         if now_ns() - begin > 2 * LEASE_S * NS_PER_S:
             return True
         time.sleep(POLL_S)
     return False
 
 
-def test_a_lock_is_extended_beyond_its_lease(peers: Cluster) -> None:
-    """One leadership goes on for two leases."""
+def test_redlock_is_renewed_beyond_its_lease(peers: Cluster) -> None:
+    """One leadership lasts for two leases."""
     until(lambda: leads_beyond_its_lease(peers), "a Redlock is extended")
 
 
-def test_another_node_leads_after_a_kill(peers: Cluster) -> None:
-    """The lock of a node that is gone expires, and a new leadership begins at another."""
-    first, number = wait_for_leadership(peers)
+def test_redlock_fails_over_after_leader_is_killed(peers: Cluster) -> None:
+    """The dead node's lock expires, and another node acquires it."""
+    first, term = wait_for_leadership(peers)
     first.kill()
     others = peers.others(first)
-    until(lambda: any(number_of(node) > number for node in others), "another node leads")
+    until(lambda: any(own_term(node) > term for node in others), "another node leads")
 
 
-def ends_in_order(peers: Cluster) -> bool:
-    """Whether SIGTERM ended the node that leads, which wrote down what it gave up; if not, it is back."""
+def leader_releases_on_stop(peers: Cluster) -> bool:
+    """Stop the leader, and return whether it recorded a release. If it did not, restart it."""
     node = peers.wait_for_leader()
-    number = number_of(node)
+    term = own_term(node)
     assert node.stop() == 0
     released = [line["term"] for line in read_json_lines(node.directory / "releases")]
-    if number in released:
+    if term in released:
         return True
     node.start()
     return False
 
 
-def test_a_node_that_is_ended_releases_its_lock(peers: Cluster) -> None:
-    """SIGTERM ends it, and what it gave up is written down, as the excuse of who leads next."""
-    until(lambda: ends_in_order(peers), "a node gives up what it held")
+def test_redlock_is_released_on_sigterm(peers: Cluster) -> None:
+    """The release is recorded, so that the checker allows an immediate successor."""
+    until(lambda: leader_releases_on_stop(peers), "a stopped leader releases its lock")
 
 
-def test_a_lock_that_is_lost_is_noticed(peers: Cluster, quorum: LocalRedisServers) -> None:
-    """Where somebody else has the keys, all nodes say no."""
-    first, number = wait_for_leadership(peers)
+def test_redlock_agent_notices_lost_lock(peers: Cluster, quorum: LocalRedisServers) -> None:
+    """No node leads while another client owns the keys."""
+    first, term = wait_for_leadership(peers)
     for index in range(len(quorum.urls)):
         quorum.execute(index, "SET", f"redlock:{KEY}", "somebody else's", "PX", "60000")
-    until(lambda: number_of(first) != number, "it leads no more")
+    until(lambda: own_term(first) != term, "the leadership ends")
     until(lambda: peers.leader() is None, "nobody leads")

@@ -1,4 +1,4 @@
-"""What a run proves: one in which something never happened says so."""
+"""A chaos run reports the scenarios that it did not cover."""
 
 from dataclasses import replace
 
@@ -6,32 +6,34 @@ import pytest
 
 from tests.chaos.history import CHANGED, History
 from tests.chaos.proof import changes_of_leader, coverage_gaps
-from tests.chaos.test_checker import good, spell, yes
+from tests.chaos.test_checker import fault_interval, valid_history, yes
 
 
-def test_a_run_in_which_all_happened_lacks_nothing() -> None:
-    """Each kind ran, the leadership moved, and a tick was promised."""
-    assert list(coverage_gaps(good(), {"agent killed"})) == []
-    assert changes_of_leader(good()) == 2
+def test_complete_run_has_no_coverage_gaps() -> None:
+    """Every fault kind ran, the leader changed, and a tick was guaranteed."""
+    assert list(coverage_gaps(valid_history(), {"agent killed"})) == []
+    assert changes_of_leader(valid_history()) == 2
 
 
 @pytest.mark.parametrize(
     ("history", "kinds", "sentence"),
     [
-        (good(), {"agent killed", "jitter", "cut off"}, "never ran: cut off, jitter"),
+        (valid_history(), {"agent killed", "jitter", "cut off"}, "never ran: cut off, jitter"),
         (
-            replace(good(), spells=[spell(CHANGED, 110, 900, "agent:a")]),
+            replace(valid_history(), spells=[fault_interval(CHANGED, 110, 900, "agent:a")]),
             {CHANGED},
             "no change of the quorum came to its end",
         ),
-        (replace(good(), ticks=[]), {"agent killed"}, "no tick was promised to start exactly once"),
+        (replace(valid_history(), ticks=[]), {"agent killed"}, "no tick was promised to start exactly once"),
         (
-            replace(good(), answers=[yes("c", 3, 4100), yes("c", 4, 5100)]),
+            replace(valid_history(), answers=[yes("c", 3, 4100), yes("c", 4, 5100)]),
             {"agent killed"},
             "the leadership never passed from one node to another",
         ),
     ],
 )
-def test_what_never_happened_is_told(history: History, kinds: set[str], sentence: str) -> None:
-    """A run of some length fails by it, since it proves too little."""
+def test_missing_scenario_is_reported_as_coverage_gap(
+    history: History, kinds: set[str], sentence: str
+) -> None:
+    """A gap fails a long run, which would otherwise prove too little."""
     assert list(coverage_gaps(history, kinds)) == [sentence]

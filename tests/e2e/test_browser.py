@@ -1,4 +1,4 @@
-"""The agent's page in a real browser: all of it can be read, and the browser loads and blocks nothing."""
+"""The agent's status page in a real browser: it is readable, and loads no other resource."""
 
 from collections.abc import Iterator
 
@@ -10,20 +10,27 @@ from tests.support.browser import Page, browser
 from tests.support.ports import free_port
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs("chromium"), pytest.mark.timeout(120)]
-COMPLAINTS = ("Log.entryAdded", "Runtime.consoleAPICalled", "Runtime.exceptionThrown", "Audits.issueAdded")
-CUT = """
+PROBLEM_EVENTS = (
+    "Log.entryAdded",
+    "Runtime.consoleAPICalled",
+    "Runtime.exceptionThrown",
+    "Audits.issueAdded",
+)
+CLIPPED_TEXTS = """
 [...document.querySelectorAll("h1, h2, p, th, td")]
     .filter(one => one.scrollWidth > one.clientWidth + 1).map(one => one.textContent)
 """
-"""Texts that are wider than their place."""
-WIDE = '[...document.querySelectorAll("div")].filter(one => one.scrollWidth > one.clientWidth).length'
+"""Finds the texts that are wider than their element."""
+SCROLLING_TABLES = (
+    '[...document.querySelectorAll("div")].filter(one => one.scrollWidth > one.clientWidth).length'
+)
 FITS = "document.scrollingElement.scrollWidth <= innerWidth"
 COLOURS = "getComputedStyle(document.body).color"
 
 
 @pytest.fixture(scope="module")
 def url() -> Iterator[str]:
-    """The page of a cluster whose jobs ran, failed and were missed."""
+    """Return the page's URL for a cluster with a successful and a failed job."""
     port = free_port()
     with quorum_of(3) as quorum, short_directory() as directory:
         settings = Settings(quorum.urls, STABLE_LEASE, more=f'[api]\nlisten = "127.0.0.1:{port}"')
@@ -39,29 +46,29 @@ def url() -> Iterator[str]:
 
 @pytest.fixture(scope="module")
 def page() -> Iterator[Page]:
-    """A browser."""
+    """Run a browser."""
     with browser() as opened:
         yield opened
 
 
 @pytest.mark.parametrize("width", [360, 1200])
-def test_all_of_it_can_be_read(page: Page, url: str, width: int) -> None:
-    """On a phone and on a screen, light and dark: no text is cut, and wide tables scroll by themselves."""
+def test_page_is_readable_on_phone_and_desktop(page: Page, url: str, width: int) -> None:
+    """In light and dark mode, no text is clipped, and wide tables scroll separately."""
     colours = set()
     for scheme in ("light", "dark"):
         page.open(url, width, scheme)
         assert page.value("document.querySelectorAll('table').length") >= 5
         assert page.value(FITS)
-        assert page.value(CUT) == []
-        assert bool(page.value(WIDE)) is (width == 360)
+        assert page.value(CLIPPED_TEXTS) == []
+        assert bool(page.value(SCROLLING_TABLES)) is (width == 360)
         colours.add(page.value(COLOURS))
         assert [sent["request"]["url"] for sent in page.told("Network.requestWillBeSent")] == [url]
-        assert [complaint for kind in COMPLAINTS for complaint in page.told(kind)] == []
+        assert [complaint for kind in PROBLEM_EVENTS for complaint in page.told(kind)] == []
     assert len(colours) == 2
 
 
-def test_it_renews_itself_if_asked_to(page: Page, url: str) -> None:
-    """Every second, say."""
+def test_page_reloads_at_requested_interval(page: Page, url: str) -> None:
+    """`?every=1` reloads it every second."""
     page.open(f"{url}?every=1", 1200, "light")
     page.wait_for("Page.loadEventFired", times=3)
     assert {sent["request"]["url"] for sent in page.told("Network.requestWillBeSent")} == {f"{url}?every=1"}

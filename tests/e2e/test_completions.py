@@ -1,4 +1,4 @@
-"""The completions of bash, zsh and fish, in these shells: commands, options, files, what the agent knows."""
+"""Completion in real bash, zsh and fish: commands, options, files and names from the agent."""
 
 import os
 import shlex
@@ -29,7 +29,7 @@ printf '%s\\n' "${{COMPREPLY[@]}}"
 
 @pytest.fixture(scope="module")
 def directory(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Where the files were written."""
+    """Generate the completion scripts, and return their directory."""
     written = tmp_path_factory.mktemp("completions")
     main(["completions", str(written)])
     return written
@@ -37,13 +37,13 @@ def directory(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def node() -> Iterator[Node]:
-    """An agent of three elections, node `web-1`."""
+    """Run the node `web-1` with three elections."""
     elections = {"default": 100, "reports": 100, "roll-up": 100}
     with quorum_of(1) as quorum, short_directory() as directory:
         with Cluster(directory, Settings(quorum.urls, elections=elections), "") as cluster:
             found = cluster.add("web-1")
             found.start()
-            until(lambda: found.status()["nodes"], "the node has been seen")
+            until(lambda: found.status()["nodes"], "the node has registered")
             until(found.leads, "the node leads")
             run_job(found, "nightly")
             yield found
@@ -51,21 +51,21 @@ def node() -> Iterator[Node]:
 
 @pytest.fixture
 def environment(node: Node, tmp_path: Path) -> dict[str, str]:
-    """That of a shell which finds this checkout's command and that agent."""
+    """Return a shell environment that finds this checkout's command and the agent."""
     path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
     home = {"HOME": str(tmp_path), "TERM": "xterm", "LC_ALL": "C.UTF-8"}
     return {**home, "PATH": path, "LEADER_SOCKET": str(node.socket)}
 
 
 def bash(directory: Path, environment: dict[str, str], line: str) -> set[str]:
-    """What bash offers at the end of a line."""
+    """Return bash's completions at the end of a line."""
     words = " ".join(map(shlex.quote, line.split(" ")))
     code = BASH.format(file=directory / "leader.bash", words=words, line=shlex.quote(line))
     return _lines(["bash", "--norc", "-c", code], environment)
 
 
 def fish(directory: Path, environment: dict[str, str], line: str) -> set[str]:
-    """What fish offers at the end of a line, without what it says of each."""
+    """Return fish's completions at the end of a line, without descriptions."""
     code = f"source {directory / 'leader.fish'}; complete -C {shlex.quote(line)}"
     return {offer.partition("\t")[0] for offer in _lines(["fish", "--no-config", "-c", code], environment)}
 
@@ -80,7 +80,7 @@ def _lines(command: list[str], environment: dict[str, str]) -> set[str]:
 
 @pytest.fixture(params=[bash, fish])
 def complete(request: pytest.FixtureRequest, directory: Path, environment: dict[str, str]) -> Complete:
-    """What a shell offers at the end of a line."""
+    """Return a function that completes a line in bash or fish."""
     return lambda line: set(request.param(directory, environment, line))
 
 
@@ -103,21 +103,23 @@ def complete(request: pytest.FixtureRequest, directory: Path, environment: dict[
         ("leader pause --reason ", set()),
     ],
 )
-def test_bash_and_fish_offer_what_can_stand_there(complete: Complete, line: str, offers: set[str]) -> None:
-    """Commands, options, their words, files, elections and nodes; and nothing else."""
+def test_bash_and_fish_offer_exactly_the_valid_completions(
+    complete: Complete, line: str, offers: set[str]
+) -> None:
+    """These are commands, options, option values, files, elections and nodes."""
     assert complete(line) == offers
 
 
 @pytest.mark.parametrize("line", ["leader run reports -- mkd", "leader once job --gap 30s -- mkd"])
-def test_a_command_of_its_own_is_completed_behind_two_dashes(complete: Complete, line: str) -> None:
-    """As anywhere else in the shell."""
+def test_program_name_is_completed_after_double_dash(complete: Complete, line: str) -> None:
+    """It is completed like any other command in the shell."""
     assert "mkdir" in complete(line)
 
 
-def test_an_agent_that_is_away_leaves_names_out_and_says_nothing(
+def test_completion_without_agent_omits_names_and_prints_no_error(
     complete: Complete, environment: dict[str, str]
 ) -> None:
-    """A line that is typed is no place for errors."""
+    """An error would garble the line that is being typed."""
     environment["LEADER_SOCKET"] = "/nowhere.sock"
     assert complete("leader status r") == set()
     assert complete("leader status --j") == {"--json"}
@@ -136,10 +138,10 @@ def test_an_agent_that_is_away_leaves_names_out_and_says_nothing(
         ("leader run -- mkdi", "leader run -- mkdir"),
     ],
 )
-def test_zsh_completes_what_is_typed(
+def test_zsh_completes_line_on_tab(
     directory: Path, environment: dict[str, str], typed: str, completed: str
 ) -> None:
-    """On a terminal, by the tab key; what the line has become is printed by the key behind it."""
+    """Ctrl-X is bound to print the completed line."""
     keys = [
         f"fpath=({directory} $fpath)",
         "autoload -Uz compinit && compinit -u -D",

@@ -1,4 +1,4 @@
-"""The main job, for real: Debian's cron on three nodes, with `leader is-leader && job` and `leader once`."""
+"""`leader is-leader && job` and `leader once` under Debian's cron on three nodes."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -19,12 +19,12 @@ TWO_MINUTES_S = 130.0
 USER = "nobody"
 OTHER_USER = "daemon"
 GROUP = "games"
-"""Whose members may claim: `USER` is made one of them, `OTHER_USER` is not."""
+"""The group that may claim runs. `USER` is a member, `OTHER_USER` is not."""
 
 
 @pytest.fixture
 def cluster() -> Iterator[Cluster]:
-    """Three agents with the default lease, whose sockets every user may reach."""
+    """Run three agents with the default lease and sockets that every user can reach."""
     with quorum_of(3) as quorum, short_directory() as directory:
         directory.chmod(0o755)
         settings = Settings(quorum.urls, lease="10s", more=f'[api]\ngroup = "{GROUP}"')
@@ -33,7 +33,7 @@ def cluster() -> Iterator[Cluster]:
 
 
 class Runs:
-    """A job that notes the node in a file that all nodes share."""
+    """A job that appends its node's name to a shared file."""
 
     def __init__(self, directory: Path, name: str) -> None:
         self.notes = directory / f"{name}.notes"
@@ -44,12 +44,12 @@ class Runs:
         self.job.chmod(0o755)
 
     def all(self) -> list[str]:
-        """The node of each run."""
+        """Return the node of each run."""
         return self.notes.read_text().split()
 
 
 class Crons:
-    """The crons of three nodes: what they start, who ran it, and what they sent by mail."""
+    """The cron daemons of three nodes, with their jobs and mail."""
 
     def __init__(self, directory: Path, programs: Path, cluster: Cluster) -> None:
         self.asked, self.once, self.refused = (Runs(directory, name) for name in ("asked", "once", "refused"))
@@ -58,7 +58,7 @@ class Crons:
         ]
 
     def _machine(self, node: Node, machine: Machine) -> Machine:
-        """The node's cron: the lines in /etc/cron.d or in users' crontabs, and one that prints."""
+        """Install the node's lines in /etc/cron.d and user crontabs, plus one line that prints."""
         socket = f"LEADER_SOCKET={node.socket}"
         asked = f"{socket} leader is-leader && {self.asked.job} {node.name}"
         once = f"* * * * * {socket} leader once job -- {self.once.job} {node.name}\n"
@@ -76,36 +76,34 @@ class Crons:
         return machine
 
     def have_ticked(self, times: int) -> bool:
-        """Whether each cron ran its entries so often: each tick prints something once, and refuses one."""
+        """Return whether every cron has run its lines this often. Each minute causes two mails per node."""
         for machine in self.machines:
             machine.check()
         have_run = all(len(runs.all()) >= times for runs in (self.asked, self.once))
         return have_run and all(len(machine.subjects()) >= 2 * times for machine in self.machines)
 
 
-def test_one_node_runs_each_job_each_minute_and_the_others_are_silent(
-    cluster: Cluster, programs: Path
-) -> None:
-    """As ordinary users, with the PATH that cron gives, and nobody gets mail about it.
+def test_cron_jobs_run_once_per_minute_across_failover_without_mail(cluster: Cluster, programs: Path) -> None:
+    """The jobs run as ordinary users, with cron's PATH.
 
-    The leader is killed in between: no minute is missed, and none has two runs. The lease is the default,
-    as in production: a leader that stalls for a second or two, on a loaded machine, stays leader. A user who
-    may not claim is told by mail what to do, each time, and starts nothing.
+    The leader is killed between two minutes, and no run is missed or repeated. With the default lease, a
+    leader survives a stall of a second or two. A user who may not claim runs starts no job, and gets a mail
+    with the remedy each time.
     """
     with short_directory() as directory:
         directory.chmod(0o755)
         crons, first = Crons(directory, programs, cluster), cluster.settle()
         with next_minute() as minute, minute.comes_to(crons.machines):
-            until(lambda: crons.have_ticked(1), "each cron has had a minute, and each job ran", TWO_MINUTES_S)
+            until(lambda: crons.have_ticked(1), "the first minute's jobs have run", TWO_MINUTES_S)
             first.kill()
             second = cluster.wait_for_leader(other_than=first)
             first.start()
-            until(lambda: crons.have_ticked(2), "each cron has had another, and each job ran", TWO_MINUTES_S)
+            until(lambda: crons.have_ticked(2), "the second minute's jobs have run", TWO_MINUTES_S)
         for runs in (crons.asked, crons.once):
             assert runs.all() == [first.name, second.name], cluster.logs()
         assert not crons.refused.all()
         for machine in crons.machines:
             told = sorted(subject.rpartition(" ")[2] for subject in machine.subjects())
-            assert told == ["$?", "$?", "printed", "printed"], "who may ask or claim gets no mail"
+            assert told == ["$?", "$?", "printed", "printed"], "authorized users get no mail"
             sentence = f"put it in the group {GROUP}: adduser {OTHER_USER} {GROUP}\nexit 75\n"
             assert machine.mail_file.read_text().count(sentence) == 2

@@ -1,6 +1,6 @@
-"""`SHELL=/usr/bin/leader-once` for real: lines as people write them, under cron on three nodes.
+"""`SHELL=/usr/bin/leader-once` with typical crontab lines, under real cron on three nodes.
 
-Agents are killed around the minutes. The crons are Debian's and, in the long test, that of BusyBox.
+Agents are killed around the full minute. The slow test covers BusyBox's cron as well as Debian's.
 """
 
 import os
@@ -24,10 +24,10 @@ pytestmark = [
 ]
 USER = "nobody"
 BUSYBOX = os.environ.get("LEADER_TEST_BUSYBOX", "busybox")
-"""One that has `crond`: Debian's is that of `busybox-static`."""
+"""A BusyBox that includes `crond`; on Debian, that of `busybox-static`."""
 MINUTES = 5
 KILLS_MS = (-1000, 10_000, -3000, -200, -1000)
-"""When the leader's agent dies, from the beginning of each minute."""
+"""When the leader's agent is killed, relative to the start of each minute."""
 SHELL = "SHELL=/usr/bin/leader-once"
 LINES = {
     "cd SITE && ./note folder && ./note behind-and": ("folder", "behind-and"),
@@ -43,16 +43,16 @@ LINES = {
     "SITE/note-later background & SITE/note foreground": ("background", "foreground"),
     "setsid SITE/note-later daemon >/dev/null 2>&1 &": ("daemon",),
 }
-"""What each line notes when all of it runs, in the order of the line."""
-DEBIANS = {
+"""The words that each line records if it runs completely."""
+DEBIAN_ONLY_LINES = {
     "SITE/note-input%first%second": ("first", "second"),
     "leader once own --max-run 1m -c 'SITE/note own && SITE/note options'": ("own", "options"),
 }
-"""Lines with what BusyBox's cron does not know: input, and a place for `leader` on its PATH."""
+"""Lines that BusyBox's cron cannot run: they need input after `%`, or `leader` on the PATH."""
 
 
 class Site:
-    """Programs for the lines, the same on all nodes, and a file where they note which node ran them."""
+    """The programs that the lines call, and a shared file in which they record their node."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -73,22 +73,22 @@ class Site:
         file.chmod(0o755)
 
     def crontab(self, lines: Sequence[str], user: str = "") -> str:
-        """These lines, each minute."""
+        """Return a crontab that runs these lines every minute."""
         return "".join(f"* * * * * {user}{line.replace('SITE', str(self.directory))}\n" for line in lines)
 
     def nodes(self, word: str) -> list[str]:
-        """Where it was noted, in the order of time."""
+        """Return the nodes that recorded this word, oldest first."""
         pairs = (line.split("\t") for line in self.notes.read_text().splitlines())
         return [node for node, noted in pairs if noted == word]
 
     def have_run(self, words: Sequence[str], times: int) -> bool:
-        """Whether each of them was noted so often, or more."""
+        """Return whether each word was recorded at least this often."""
         return all(len(self.nodes(word)) >= times for word in words)
 
 
 @contextmanager
 def cluster_and_site() -> Iterator[tuple[Cluster, Site]]:
-    """Three agents with the default lease, which let an ordinary user run jobs."""
+    """Run three agents with the default lease that let an ordinary user run jobs."""
     with quorum_of(3) as quorum, short_directory() as directory, short_directory() as place:
         directory.chmod(0o755)
         place.chmod(0o755)
@@ -97,8 +97,8 @@ def cluster_and_site() -> Iterator[tuple[Cluster, Site]]:
             yield cluster, Site(place)
 
 
-def calls(cluster: Cluster) -> list[str]:
-    """The processes of `leader-once` that are there, on any node."""
+def running_calls(cluster: Cluster) -> list[str]:
+    """Return the PIDs of the cluster's `leader-once` processes."""
     found = []
     for process in Path("/proc").glob("[0-9]*"):
         try:
@@ -110,12 +110,12 @@ def calls(cluster: Cluster) -> list[str]:
     return found
 
 
-def debian(node: Node, site: Site, programs: Path) -> Machine:
-    """A node's cron, with the lines in a file of their own, and one for every node in another."""
+def debian_machine(node: Node, site: Site, programs: Path) -> Machine:
+    """Set up a node's cron, with the guarded lines in one file and an unguarded line in another."""
     machine = Machine(node.directory / "cron", programs)
     (machine.directory / "bin/leader-once").symlink_to(programs / "leader-once")
     machine.add_for_all(
-        f"{SHELL}\nLEADER_RUNTIME_DIR={node.directory}\n{site.crontab([*LINES, *DEBIANS], 'root ')}"
+        f"{SHELL}\nLEADER_RUNTIME_DIR={node.directory}\n{site.crontab([*LINES, *DEBIAN_ONLY_LINES], 'root ')}"
         f"{site.crontab(['SITE/note-user'], f'{USER} ')}{site.crontab(['echo said'], 'root ')}"
     )
     other = machine.directory / "cron.d/every-node"
@@ -125,55 +125,55 @@ def debian(node: Node, site: Site, programs: Path) -> Machine:
 
 
 def kill_and_restart(cluster: Cluster, at_ms: int) -> None:
-    """At that moment the leader's agent dies; it is back when another one leads."""
+    """Kill the leader's agent at this time, and restart it once another node leads."""
     leader = cluster.wait_for_leader()
-    until(lambda: wall_ms() >= at_ms, "the moment has come", MINUTE_MS / 1000 + 10)
+    until(lambda: wall_ms() >= at_ms, "it is time to kill the leader", MINUTE_MS / 1000 + 10)
     leader.kill()
     cluster.wait_for_leader(other_than=leader)
     leader.start()
 
 
 def assert_whole(site: Site, lines: dict[str, tuple[str, ...]], times: int, logs: Callable[[], str]) -> None:
-    """Each line ran so often, all parts of it on the same node."""
+    """Check that each line ran this often, with all its parts on the same node."""
     for line, words in lines.items():
         ran = [site.nodes(word) for word in words]
         assert all(len(nodes) == times and nodes == ran[0] for nodes in ran), f"{line}: {ran}\n{logs()}"
 
 
 @pytest.mark.timeout(180)
-def test_every_line_below_the_shell_runs_whole_and_on_one_node(programs: Path) -> None:
-    """While the leader's agent is killed just before the minute: whoever leads next runs them.
+def test_each_crontab_line_runs_completely_on_one_node_during_failover(programs: Path) -> None:
+    """The leader's agent is killed just before the minute, and its successor runs the lines.
 
-    Cron mails what the one node says, and nothing else; what stands in another file runs on every node.
+    Cron mails only that node's output. A line in another file still runs on every node.
     """
-    words = [word for several in (LINES | DEBIANS).values() for word in several]
+    words = [word for several in (LINES | DEBIAN_ONLY_LINES).values() for word in several]
     with cluster_and_site() as (cluster, site):
-        machines = [debian(node, site, programs) for node in cluster.nodes.values()]
+        machines = [debian_machine(node, site, programs) for node in cluster.nodes.values()]
         cluster.settle()
         with next_minute() as minute, minute.comes_to(machines):
             kill_and_restart(cluster, wall_ms() + STARTUP_MARGIN_MS - 1000)
             until(lambda: site.have_run([words[0]], 1), "a line has run")
-            until(lambda: not calls(cluster), "all calls have ended")
-            assert not site.have_run(["daemon"], 1), "it waits, and lives on behind its line"
+            until(lambda: not running_calls(cluster), "all calls have ended")
+            assert not site.have_run(["daemon"], 1), "the daemon outlives its line, and still waits"
             site.go.touch()
-            until(lambda: site.have_run([*words, USER], 1), "all has run")
-            until(lambda: sum(len(one.subjects()) for one in machines) > 3, "all mail has come")
-        assert_whole(site, LINES | DEBIANS | {"as a user": (USER,)}, 1, cluster.logs)
+            until(lambda: site.have_run([*words, USER], 1), "all lines have run")
+            until(lambda: sum(len(one.subjects()) for one in machines) > 3, "all mail has arrived")
+        assert_whole(site, LINES | DEBIAN_ONLY_LINES | {"as a user": (USER,)}, 1, cluster.logs)
         mails = [subject.rpartition(" ")[2] for machine in machines for subject in machine.subjects()]
         assert sorted(mails) == ["printed", "printed", "printed", "said"]
 
 
 @contextmanager
 def debians_cron(cluster: Cluster, site: Site, programs: Path) -> Iterator[int]:
-    """Debian's on each node; the moment at which its first minute begins."""
-    machines = [debian(node, site, programs) for node in cluster.nodes.values()]
+    """Run Debian's cron on each node, and yield the start of its first minute."""
+    machines = [debian_machine(node, site, programs) for node in cluster.nodes.values()]
     with next_minute() as minute, minute.comes_to(machines):
         yield wall_ms() + STARTUP_MARGIN_MS
 
 
 @contextmanager
 def busyboxs_cron(cluster: Cluster, site: Site, programs: Path) -> Iterator[int]:
-    """The same of BusyBox, which takes few variables from a crontab and leaves the others as they are."""
+    """Do the same with BusyBox's cron, which reads few variables from a crontab and inherits the rest."""
     applets = subprocess.run([BUSYBOX, "--list"], capture_output=True, text=True, check=False).stdout
     if "crond" not in applets.split():
         skip_for("busybox")  # Debian's dynamically linked build has no crond
@@ -193,10 +193,10 @@ def busyboxs_cron(cluster: Cluster, site: Site, programs: Path) -> Iterator[int]
 @pytest.mark.slow
 @pytest.mark.timeout(MINUTES * 60 + 180)
 @pytest.mark.parametrize("crons", [debians_cron, busyboxs_cron])
-def test_sixty_ticks_run_once_while_the_leaders_agent_is_killed_at_each_minute(
+def test_sixty_ticks_run_exactly_once_with_leader_killed_every_minute(
     programs: Path, crons: Callable[[Cluster, Site, Path], AbstractContextManager[int]]
 ) -> None:
-    """Twelve lines for five minutes: none is missed, none runs twice or in parts."""
+    """Twelve lines run for five minutes. None is missed, repeated or split between nodes."""
     words = [word for several in LINES.values() for word in several]
     with cluster_and_site() as (cluster, site):
         site.go.touch()
@@ -204,6 +204,6 @@ def test_sixty_ticks_run_once_while_the_leaders_agent_is_killed_at_each_minute(
         with crons(cluster, site, programs) as begins_ms:
             for minute, kill_ms in enumerate(KILLS_MS):
                 kill_and_restart(cluster, begins_ms + minute * MINUTE_MS + kill_ms)
-            until(lambda: site.have_run(words, MINUTES), "all has run", 60)
-            until(lambda: not calls(cluster), "all calls have ended")
+            until(lambda: site.have_run(words, MINUTES), "all lines have run", 60)
+            until(lambda: not running_calls(cluster), "all calls have ended")
         assert_whole(site, LINES, MINUTES, cluster.logs)

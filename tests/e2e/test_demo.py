@@ -1,4 +1,4 @@
-"""`leader demo`: the story comes true, the live display ends when told to, and nothing is left behind."""
+"""`leader demo`: its scripted story, its live display, and its cleanup."""
 
 import os
 import re
@@ -35,27 +35,27 @@ TIMES = {
 
 @pytest.fixture
 def place() -> Iterator[Path]:
-    """Where the demo keeps its files, with a path that leaves room for sockets."""
+    """Return a directory for the demo's files, with a path short enough for sockets."""
     with short_directory() as directory:
         yield directory
 
 
 @contextmanager
 def demo(place: Path, *options: str) -> "Iterator[subprocess.Popen[str]]":
-    """The demo, piped."""
+    """Run the demo with its output piped."""
     streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
     with running([*DEMO, *options], env=environment(place), cwd=PROJECT, **streams) as process:
         yield process
 
 
 def environment(place: Path, **more: str) -> dict[str, str]:
-    """What the demo is given: with the settings of another cluster, which must not reach its agents."""
+    """Return the demo's environment, with another cluster's settings that must not reach its agents."""
     foreign = {"LEADER_CLUSTER": "other", "LEADER_NODE": "other", "NOTIFY_SOCKET": "/nowhere"}
     return {"PATH": os.environ["PATH"], "TMPDIR": str(place), "TERM": "xterm-256color", **foreign, **more}
 
 
 def left_behind(place: Path) -> list[str]:
-    """The processes that have to do with that directory: servers, agents, jobs, watchers."""
+    """Return the processes that use this directory: servers, agents, jobs and watchers."""
     found = []
     for process in psutil.process_iter():
         try:
@@ -73,17 +73,17 @@ def wait_until_all_are_gone(place: Path) -> None:
 
 
 def read_until(process: "subprocess.Popen[str]", text: str) -> None:
-    """Return when a line with this text was told."""
+    """Read the output until a line contains this text."""
     assert process.stdout is not None
     for line in process.stdout:
         if text in line:
             return
-    raise AssertionError(f"the demo ended without telling {text!r}")
+    raise AssertionError(f"the demo ended without printing {text!r}")
 
 
 @pytest.mark.timeout(120)
-def test_the_story_comes_true(place: Path) -> None:
-    """Piped, the demo tells its story, measures each time, counts the ticks, and leaves nothing."""
+def test_piped_demo_completes_all_chapters_and_cleans_up(place: Path) -> None:
+    """It measures each recovery time and counts the ticks."""
     with demo(place) as process:
         told, _ = process.communicate(timeout=100)
     assert process.returncode == 0, told
@@ -100,8 +100,8 @@ def test_the_story_comes_true(place: Path) -> None:
     assert list(place.iterdir()) == []
 
 
-def test_on_a_terminal_it_is_live_until_ctrl_c(place: Path) -> None:
-    """Ctrl-C is its ordinary end: exit 0, a closing table, and nothing left."""
+def test_live_demo_exits_0_on_ctrl_c_and_cleans_up(place: Path) -> None:
+    """Ctrl-C is the normal way to end it, so it prints the closing table."""
     with on_terminal(DEMO, environment(place)) as terminal:
         terminal.shows("node-1")
         terminal.shows("leads with term")
@@ -114,15 +114,15 @@ def test_on_a_terminal_it_is_live_until_ctrl_c(place: Path) -> None:
     assert list(place.iterdir()) == []
 
 
-def test_the_live_display_ends_after_the_seconds_it_is_given(place: Path) -> None:
-    """For recordings."""
+def test_live_demo_exits_after_given_seconds(place: Path) -> None:
+    """The option is meant for recordings."""
     with on_terminal([*DEMO, "--seconds", "1"], environment(place)) as terminal:
         assert terminal.ends() == 0
     assert "ticks run twice" in terminal.output
 
 
-def test_ctrl_c_ends_the_story_with_130(place: Path) -> None:
-    """It was not told to its end; nothing is left all the same."""
+def test_story_exits_130_on_ctrl_c_and_cleans_up(place: Path) -> None:
+    """The story did not finish."""
     with on_terminal([*DEMO, "--story"], environment(place)) as terminal:
         terminal.shows("leads with term")
         terminal.press(INTERRUPT)
@@ -132,8 +132,8 @@ def test_ctrl_c_ends_the_story_with_130(place: Path) -> None:
     assert list(place.iterdir()) == []
 
 
-def test_sigterm_ends_it_and_takes_everything_down(place: Path) -> None:
-    """As a service manager would end it."""
+def test_demo_exits_143_on_sigterm_and_cleans_up(place: Path) -> None:
+    """A service manager would stop it this way."""
     with demo(place) as process:
         read_until(process, "three agents run")
         process.terminate()
@@ -142,8 +142,8 @@ def test_sigterm_ends_it_and_takes_everything_down(place: Path) -> None:
     assert list(place.iterdir()) == []
 
 
-def test_after_kill_9_no_server_and_no_agent_stays(place: Path) -> None:
-    """They belong to a group that ends with its owner, however that ends."""
+def test_killed_demo_leaves_no_server_or_agent_running(place: Path) -> None:
+    """Their process group is killed however its owner exits."""
     with demo(place) as process:
         read_until(process, "leads with term")
         assert len(left_behind(place)) >= 8
@@ -152,8 +152,8 @@ def test_after_kill_9_no_server_and_no_agent_stays(place: Path) -> None:
         wait_until_all_are_gone(place)
 
 
-def test_a_reader_that_leaves_ends_it_without_a_traceback(place: Path) -> None:
-    """`leader demo | head -1`."""
+def test_demo_exits_1_and_cleans_up_when_stdout_is_closed(place: Path) -> None:
+    """As in `leader demo | head -1`."""
     with demo(place) as process:
         assert process.stdout is not None
         process.stdout.readline()
@@ -163,8 +163,8 @@ def test_a_reader_that_leaves_ends_it_without_a_traceback(place: Path) -> None:
     assert list(place.iterdir()) == []
 
 
-def test_without_a_server_program_it_says_what_to_install(place: Path) -> None:
-    """One sentence, and exit 1."""
+def test_demo_without_redis_server_names_the_package_to_install(place: Path) -> None:
+    """It prints one line and exits with 1."""
     done = subprocess.run(
         DEMO,
         env=environment(place, LEADER_TEST_SERVER=str(place / "none")),
@@ -181,8 +181,8 @@ def test_without_a_server_program_it_says_what_to_install(place: Path) -> None:
     assert "redis-server" in done.stderr
 
 
-def test_seconds_are_for_the_live_display_only(place: Path) -> None:
-    """A story has its own end."""
+def test_seconds_option_is_rejected_with_story(place: Path) -> None:
+    """The story ends by itself."""
     done = subprocess.run(
         [*DEMO, "--story", "--seconds", "5"],
         env=environment(place),

@@ -1,4 +1,4 @@
-"""`leader agent --dev`, as the README says it word by word: two agents, and Ctrl-C on the first one."""
+"""`leader agent --dev`, with the exact commands in the README."""
 
 import os
 import re
@@ -19,14 +19,14 @@ pytestmark = pytest.mark.xdist_group("dev")
 
 
 def lines_to_try() -> list[str]:
-    """The commands under "Try it by hand", in their order; the environment is entered by the test's PATH."""
+    """Return the `leader` commands under "Try it by hand". The test's PATH replaces the activation step."""
     lines = "".join(blocks("sh", "Try it by hand")).splitlines()
     return [line for line in lines if line.startswith("leader ")]
 
 
 @pytest.fixture
 def environment() -> Iterator[dict[str, str]]:
-    """A user's environment in which nothing of this machine's own agents is found."""
+    """Return a user's environment in which none of this machine's own agents is found."""
     with short_directory() as directory:
         path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
         yield {"PATH": path, "HOME": str(directory), "XDG_RUNTIME_DIR": str(directory)}
@@ -34,7 +34,7 @@ def environment() -> Iterator[dict[str, str]]:
 
 @contextmanager
 def agent(line: str, environment: dict[str, str], log: Path) -> Iterator["subprocess.Popen[bytes]"]:
-    """The agent that this command line starts in the foreground of a terminal."""
+    """Run the agent that this command line starts."""
     with log.open("wb") as output:
         process = subprocess.Popen(line.split(), env=environment, stderr=output, stdout=output, cwd="/")
     try:
@@ -44,40 +44,38 @@ def agent(line: str, environment: dict[str, str], log: Path) -> Iterator["subpro
         process.wait()
 
 
-def ask(line: str, environment: dict[str, str]) -> int:
-    """The exit code of a command line in a shell; its words are of no interest."""
+def exit_code(line: str, environment: dict[str, str]) -> int:
+    """Run a command line in a shell, and return its exit code."""
     done = subprocess.run(line, shell=True, env=environment, capture_output=True, check=False)  # noqa: S602
     return done.returncode
 
 
-def test_two_commands_elect_a_leader_and_ctrl_c_on_the_first_agent_hands_over(
+def test_dev_agents_elect_leader_and_hand_over_on_ctrl_c(
     environment: dict[str, str],
 ) -> None:
-    """No configuration is there, the second agent joins the first one's servers, and nothing is left."""
+    """Without a configuration, the second agent joins the first one's servers. Nothing is left afterwards."""
     first_line, ask_line, status_line, second_line = lines_to_try()
     home = Path(environment["HOME"])
     with agent(first_line, environment, home / "first") as first:
-        until(
-            lambda: ask(ask_line, environment) == 0, "the first agent leads, where clients look by themselves"
-        )
-        until(lambda: ask(status_line, environment) == 0, "the status is shown within its 1 s timeout")
+        until(lambda: exit_code(ask_line, environment) == 0, "the first agent leads on the default socket")
+        until(lambda: exit_code(status_line, environment) == 0, "the status is shown within its 1 s timeout")
         with agent(second_line, environment, home / "second") as second:
             hint = until(
                 lambda: re.search(r"LEADER_SOCKET=\S+ leader is-leader", (home / "second").read_text()),
-                "the second agent says how to ask it",
+                "the second agent prints how to query it",
             ).group()
-            until(lambda: ask(hint, environment) == 1, "it is a candidate")
+            until(lambda: exit_code(hint, environment) == 1, "the second agent is a candidate")
             first.send_signal(signal.SIGINT)
-            until(lambda: ask(hint, environment) == 0, "it leads")
+            until(lambda: exit_code(hint, environment) == 0, "the second agent leads")
             assert first.wait(WAIT_TIMEOUT_S) == 0
-            assert ask(ask_line, environment) == 3
+            assert exit_code(ask_line, environment) == 3
             second.send_signal(signal.SIGINT)
             assert second.wait(WAIT_TIMEOUT_S) == 0
     until(lambda: not list(home.glob("leader-dev-*")), "the servers and their files are gone")
 
 
-def test_dev_needs_no_configuration_and_says_so(environment: dict[str, str]) -> None:
-    """`--dev --config` is a mistake: which of the two counts, nobody should have to guess."""
+def test_dev_option_with_config_option_exits_2(environment: dict[str, str]) -> None:
+    """Otherwise the user would have to guess which of the two applies."""
     done = subprocess.run(
         ["leader", "agent", "--dev", "--config", "x.toml"],
         env=environment,
@@ -89,11 +87,13 @@ def test_dev_needs_no_configuration_and_says_so(environment: dict[str, str]) -> 
     assert done.stderr == ("leader: --dev needs no configuration: leave out --config, or leave out --dev\n")
 
 
-def test_a_second_agent_without_a_name_is_told_to_take_one(environment: dict[str, str]) -> None:
-    """Who types the first line of the README twice gets no other directory but by `--node`."""
+def test_second_dev_agent_without_node_name_exits_75_with_remedy(environment: dict[str, str]) -> None:
+    """This happens if the README's first line is run twice. Only `--node` selects another directory."""
     home = Path(environment["HOME"])
     with agent("leader agent --dev", environment, home / "first"):
-        until(lambda: "agent starts" in (home / "first").read_text(), "the first one has its directory")
+        until(
+            lambda: "agent starts" in (home / "first").read_text(), "the first agent has taken its directory"
+        )
         done = subprocess.run(
             ["leader", "agent", "--dev"], env=environment, capture_output=True, text=True, check=False
         )

@@ -1,4 +1,4 @@
-"""The examples of fencing, as a user runs them, on real servers: a leader of yesterday changes nothing."""
+"""The fencing examples on real servers: a stale leader cannot write."""
 
 import importlib.util
 import json
@@ -35,7 +35,7 @@ KINDS = ["postgres", "redis", "s3", "file"]
 
 @dataclass(frozen=True)
 class Target:
-    """What one example writes: how it is called, what its clients need, how its value is read back."""
+    """The resource that an example writes, with the script, its environment and a way to read the value."""
 
     script: Path
     name: str
@@ -59,7 +59,7 @@ Make = Callable[[str], Target]
 
 
 class Servers:
-    """The servers behind the examples, each started when it is first asked for."""
+    """The servers that the examples write to, each started on first use."""
 
     def __init__(self, stack: ExitStack) -> None:
         self._stack = stack
@@ -70,7 +70,7 @@ class Servers:
         program.chmod(0o755)
 
     def target(self, kind: str, name: str) -> Target:
-        """A target that nothing has been written to, if the name is new."""
+        """Return a target, which is empty if its name is new."""
         if kind not in self._makers:
             self._makers[kind] = getattr(self, f"_{kind}")()
         return self._makers[kind](name)
@@ -81,7 +81,7 @@ class Servers:
 
         def make(name: str) -> Target:
             server.ask("-c", f"INSERT INTO report VALUES ('{name}', '', 0)")  # noqa: S608 - names of tests
-            value = f"SELECT value FROM report WHERE name = '{name}'"  # noqa: S608 - the same
+            value = f"SELECT value FROM report WHERE name = '{name}'"  # noqa: S608 - names of tests
             return Target(EXAMPLES / "postgres.sh", name, server.environment, lambda: server.ask("-c", value))
 
         return make
@@ -99,7 +99,7 @@ class Servers:
 
     def _s3(self) -> Make:
         store = self._stack.enter_context(objects())
-        return lambda name: of_store(store, name)
+        return lambda name: s3_target(store, name)
 
     def _file(self) -> Make:
         path = f"{self.directory}:{os.environ['PATH']}"
@@ -111,8 +111,8 @@ class Servers:
         return make
 
 
-def of_store(store: Objects, name: str) -> Target:
-    """An object of that store."""
+def s3_target(store: Objects, name: str) -> Target:
+    """Return a target for an object in this store."""
 
     def value() -> str:
         return str(json.loads(store.content[f"/bucket/{name}"])["value"])
@@ -123,14 +123,14 @@ def of_store(store: Objects, name: str) -> Target:
 
 @pytest.fixture(scope="module")
 def servers() -> Iterator[Servers]:
-    """The servers of this file."""
+    """Return the servers that this file's tests share."""
     with ExitStack() as stack:
         yield Servers(stack)
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_a_term_writes_and_writes_again_until_a_higher_one_has_written(servers: Servers, kind: str) -> None:
-    """Then it changes nothing and ends with 1 and a sentence that names both terms."""
+def test_write_is_rejected_after_higher_term_has_written(servers: Servers, kind: str) -> None:
+    """A term can write repeatedly until then. The rejection exits with 1 and names both terms."""
     target = servers.target(kind, "sequence")
     for term, value in ((41, "first"), (41, 'it\'s "again" $1'), (9_007_199_254_740_000, "later")):
         assert target.write(term, value) == ProcessResult(0, "")
@@ -144,8 +144,8 @@ def test_a_term_writes_and_writes_again_until_a_higher_one_has_written(servers: 
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_without_a_term_nothing_is_written(servers: Servers, kind: str) -> None:
-    """Whoever forgets `leader run` is told."""
+def test_write_without_term_is_rejected(servers: Servers, kind: str) -> None:
+    """The error tells the user to use `leader run`."""
     target = servers.target(kind, "no-term")
     assert target.write(1, "there").code == 0
     done = target.write(None, "unfenced")
@@ -157,8 +157,8 @@ def test_without_a_term_nothing_is_written(servers: Servers, kind: str) -> None:
 
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize("kind", KINDS)
-def test_racing_writers_of_many_terms_leave_the_highest(servers: Servers, kind: str) -> None:
-    """Whatever the order; who was refused had a lower term than another, and the highest is never refused."""
+def test_concurrent_writers_leave_value_of_highest_term(servers: Servers, kind: str) -> None:
+    """In any order, the highest term is never rejected."""
     target = servers.target(kind, "race")
     terms = random.Random(kind).sample(range(1, 1000), 12)
     with ThreadPoolExecutor(6) as pool:
@@ -170,10 +170,10 @@ def test_racing_writers_of_many_terms_leave_the_highest(servers: Servers, kind: 
 
 
 @pytest.mark.parametrize("value", ["the same", "another"])
-def test_an_object_that_was_written_since_it_was_read_is_read_again(value: str) -> None:
-    """A higher term comes in between reading and writing, with the very same bytes or others."""
+def test_s3_write_is_rejected_if_higher_term_writes_after_read(value: str) -> None:
+    """The higher term writes between the read and the write, with the same or another value."""
     with objects() as store:
-        target = of_store(store, "object")
+        target = s3_target(store, "object")
         assert target.write(5, "the same").code == 0
         store.before_a_put = lambda: _assert_written(target.write(7, value))
         done = target.write(6, "the same")
@@ -181,10 +181,10 @@ def test_an_object_that_was_written_since_it_was_read_is_read_again(value: str) 
         assert "was written by term 7, and ours is 6" in done.complaint
 
 
-def test_an_object_that_appears_or_is_deleted_meanwhile_is_read_again() -> None:
-    """Of two that make it, the later term stays; what is gone is made anew."""
+def test_s3_write_rereads_object_created_or_deleted_concurrently() -> None:
+    """Of two creators, the higher term wins. A deleted object is created again."""
     with objects() as store:
-        target = of_store(store, "object")
+        target = s3_target(store, "object")
         store.before_a_put = lambda: _assert_written(target.write(7, "seven"))
         assert target.write(6, "six").code == 1
         assert target.value() == "seven"
@@ -197,10 +197,10 @@ def _assert_written(done: ProcessResult) -> None:
     assert done.code == 0, done
 
 
-def test_a_store_that_is_down_or_holds_something_else_is_one_sentence() -> None:
-    """Nothing is overwritten, and no traceback is shown."""
+def test_s3_outage_or_foreign_object_gives_one_line_error() -> None:
+    """Nothing is overwritten, and there is no traceback."""
     with objects() as store:
-        target = of_store(store, "object")
+        target = s3_target(store, "object")
         store.content["/bucket/object"] = b"precious"
         done = target.write(6, "six")
     assert done.code == target.write(6, "six").code == 1
@@ -210,17 +210,17 @@ def test_a_store_that_is_down_or_holds_something_else_is_one_sentence() -> None:
         assert end.complaint.count("\n") == 1
 
 
-def test_a_key_that_may_not_list_the_bucket_is_told_which_right_it_needs() -> None:
-    """S3 answers 403 then, where an object is not there yet."""
+def test_s3_error_names_missing_list_bucket_permission() -> None:
+    """Without it, S3 responds with 403 for an object that does not exist yet."""
     with objects() as store:
         store.may_list = False
-        done = of_store(store, "object").write(6, "six")
+        done = s3_target(store, "object").write(6, "six")
     assert done.code == 1
     assert "status 403; the key needs s3:GetObject, and s3:ListBucket of the bucket" in done.complaint
 
 
-def example(name: str) -> ModuleType:
-    """An example as a module."""
+def import_example(name: str) -> ModuleType:
+    """Import an example as a module."""
     spec = importlib.util.spec_from_file_location(name, EXAMPLES / f"{name}.py")
     assert spec is not None
     assert spec.loader is not None
@@ -229,34 +229,29 @@ def example(name: str) -> ModuleType:
     return module
 
 
-def test_requests_are_signed_as_the_stores_expect(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The store's own example.
-
-    Source: the S3 API, "Signature Calculations for the Authorization Header", GET Object.
-    """
+def test_s3_request_signature_matches_documented_example(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The expected signature is published by AWS."""
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", "AKIAIOSFODNN7EXAMPLE")
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY")
     now = time.strptime("2013-05-24", "%Y-%m-%d")
     url = urlsplit("https://examplebucket.s3.amazonaws.com/test.txt")
-    headers = example("s3").signed(url, "GET", {"Range": "bytes=0-9"}, b"", now)
+    headers = import_example("s3").signed(url, "GET", {"Range": "bytes=0-9"}, b"", now)
     expected = "f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41"
     assert headers["Authorization"].endswith(f"Signature={expected}")
 
 
 @pytest.fixture(scope="module")
 def leader() -> Iterator[Node]:
-    """A node that leads."""
+    """Run a node that leads."""
     with quorum_of(3) as quorum, standalone_node(Settings(quorum.urls, lease="10s")) as node:
         node.start()
-        until(node.leads, "it leads")
+        until(node.leads, "the node leads")
         yield node
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_under_leader_run_the_term_is_that_of_the_leadership(
-    servers: Servers, leader: Node, kind: str
-) -> None:
-    """As the folder's page has it; afterwards the term before is refused."""
+def test_example_under_leader_run_writes_with_current_term(servers: Servers, leader: Node, kind: str) -> None:
+    """The README describes this use. The previous term is rejected afterwards."""
     target = servers.target(kind, "run")
     leader.environment = dict(target.environment)
     done = leader.run("run", "--", str(target.script), target.name, "led")
@@ -266,8 +261,8 @@ def test_under_leader_run_the_term_is_that_of_the_leadership(
     assert target.write(term_of(leader), "again").code == 0
 
 
-def test_a_fence_under_run_gives_back_the_code_and_leaves_nothing(leader: Node, tmp_path: Path) -> None:
-    """Its keeper is gone with the command, whatever that did with its descriptors, and says nothing."""
+def test_fence_under_run_passes_exit_code_through_silently(leader: Node, tmp_path: Path) -> None:
+    """The process that holds the lock exits with the command, even if that closes its descriptors."""
     script = f"import os; os.closerange(3, 1000); open({str(tmp_path / 'ran')!r}, 'w').close(); os._exit(7)"
     words = ["fence", str(tmp_path / "term"), "--", sys.executable, "-c", script]
     done = leader.run("run", "--", sys.executable, "-m", "leader", *words)

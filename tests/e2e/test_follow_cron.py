@@ -100,7 +100,7 @@ def assert_cause_is_shown(node: CronNode, cause: str) -> None:
         pytest.param(CronNode.remove_crontab, NO_LINES, id="missing crontab"),
     ],
 )
-def test_jobs_move_to_a_ready_node(
+def test_leadership_moves_to_node_with_working_cron(
     fault: Callable[[CronNode], object], cause: str, figures: Callable[[str], None]
 ) -> None:
     """The higher priority wins the leadership back only after the repair."""
@@ -129,7 +129,7 @@ def test_jobs_move_to_a_ready_node(
         pytest.param(lambda node: node.signal_cron(signal.SIGSTOP), "cron on a did not", id="hung cron"),
     ],
 )
-def test_an_is_leader_run_lost_before_the_handover_is_reported(fault, cause):
+def test_is_leader_run_lost_before_handover_is_reported(fault, cause):
     """The `once` run of the same minute is saved."""
     with ranked_cluster() as cluster:
         a, b, c = start(cluster)
@@ -144,7 +144,7 @@ def test_an_is_leader_run_lost_before_the_handover_is_reported(fault, cause):
         assert cluster.logs().count("scheduled jobs may not have run") == 1
 
 
-def test_a_hung_cron_loses_no_once_run() -> None:
+def test_hung_cron_loses_no_once_run() -> None:
     """The hung node stays last across a reload, until its cron calls again."""
     with ranked_cluster() as cluster:
         a, b, c = start(cluster)
@@ -159,7 +159,7 @@ def test_a_hung_cron_loses_no_once_run() -> None:
         until(a.leads, "a leads again", 100)
 
 
-def test_a_node_without_the_crontab_goes_last_unless_an_operator_chooses_it() -> None:
+def test_node_without_crontab_ranks_last_unless_operator_chooses_it() -> None:
     """The choice warns, and outlasts a reload and the shutdown of the node where it was made."""
     with ranked_cluster() as cluster:
         a, b, c = cluster.nodes.values()
@@ -178,7 +178,7 @@ def test_a_node_without_the_crontab_goes_last_unless_an_operator_chooses_it() ->
         assert NO_LINES in findings(c, "leader-cron-not-ready")
 
 
-def test_routine_changes_move_nothing() -> None:
+def test_routine_cron_changes_do_not_move_leadership() -> None:
     """Restart cron, replace the crontab, deploy a changed line leader last, and call a job on a follower."""
     with ranked_cluster() as cluster:
         a, b, c = start(cluster)
@@ -201,7 +201,7 @@ def test_routine_changes_move_nothing() -> None:
         assert (term_of(a), cluster.runs("manual")) == (term, [])
 
 
-def test_a_cluster_without_cron_jobs_is_unaffected() -> None:
+def test_leader_without_cron_jobs_stays_when_cron_stops() -> None:
     """An unprivileged user's crontab on a follower does not count, even with the leader's cron stopped."""
     with ranked_cluster(crontab="") as cluster:
         cluster.nodes["c"].machine.add_for_user("nobody", "* * * * * leader is-leader && record plain\n")
@@ -222,7 +222,7 @@ def test_follow_cron_can_be_turned_off() -> None:
         assert a.leads()
 
 
-def test_other_work_keeps_the_leader_and_is_reported() -> None:
+def test_cron_handover_is_blocked_by_other_work_and_reason_is_shown() -> None:
     """Each blocker is shown in turn: a guard, a timer's job and hooks."""
     with ranked_cluster() as cluster:
         a, b, _ = start(cluster)
@@ -243,7 +243,7 @@ def test_other_work_keeps_the_leader_and_is_reported() -> None:
         assert term_of(a) == term
 
 
-def test_an_older_candidate_causes_an_alert_instead_of_flapping(tmp_path: Path) -> None:
+def test_older_candidate_blocks_cron_handover_instead_of_flapping(tmp_path: Path) -> None:
     """A 0.1 agent would hand the leadership straight back. It moves once that agent is gone."""
     release = install_release(tmp_path, "c08ba84")
     with ranked_cluster() as cluster:

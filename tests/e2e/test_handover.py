@@ -50,8 +50,8 @@ def reports(node: CronNode) -> list[dict[str, Any]]:
 
 
 @pytest.mark.parametrize("command", ["stop", "step-down", "step-down --drain"])
-def test_a_planned_handover_waits_for_the_due_line(cluster: CronCluster, command: str) -> None:
-    """The old leader runs it, and nobody is alarmed."""
+def test_planned_handover_waits_for_due_cron_line(cluster: CronCluster, command: str) -> None:
+    """The old leader runs the line, and no uncertain run is reported."""
     leader, minute = start(cluster, -2.5)
     if command == "stop":
         assert leader.stop() == 0
@@ -77,7 +77,7 @@ INTERRUPTIONS: dict[str, Callable[[CronNode], object]] = {
 
 
 @pytest.mark.parametrize("interruption", INTERRUPTIONS)
-def test_the_wait_ends_early(cluster: CronCluster, interruption: str) -> None:
+def test_handover_wait_for_due_line_can_be_interrupted(cluster: CronCluster, interruption: str) -> None:
     """The stopping agent is gone before the window closes."""
     leader, minute = start(cluster, -2.9)
     leader.signal(signal.SIGTERM)
@@ -87,7 +87,7 @@ def test_the_wait_ends_early(cluster: CronCluster, interruption: str) -> None:
     assert cluster.time() < minute * MINUTE_S + 5
 
 
-def test_preemption_waits_for_the_due_line(cluster: CronCluster) -> None:
+def test_preemption_waits_for_due_cron_line(cluster: CronCluster) -> None:
     """The preferred node becomes eligible just as the window opens."""
     leader, preferred = cluster.nodes.values()
     more = 'preempt = true\npreempt_delay = "1s"'
@@ -106,7 +106,7 @@ def test_preemption_waits_for_the_due_line(cluster: CronCluster) -> None:
     assert [run.node for run in cluster.runs("job") if run.minute == minute] == [leader.name]
 
 
-def test_a_run_lost_to_a_crash_is_reported_once(cluster: CronCluster) -> None:
+def test_run_lost_to_leader_crash_is_reported_once(cluster: CronCluster) -> None:
     """Both surviving nodes show it, also after a restart; only the successor publishes the event."""
     cluster.add("c").write_crontab(CRONTAB)
     leader, _ = start(cluster, -0.2)
@@ -122,7 +122,7 @@ def test_a_run_lost_to_a_crash_is_reported_once(cluster: CronCluster) -> None:
 
 
 @pytest.mark.parametrize("stop", [CronNode.kill, CronNode.stop])
-def test_a_run_while_all_agents_were_down_is_reported(
+def test_run_due_while_all_agents_were_down_is_reported(
     cluster: CronCluster, stop: Callable[..., object]
 ) -> None:
     """The last leader remembers until when it led, whether it resumes its term or wins a new one."""
@@ -144,8 +144,8 @@ def test_a_run_while_all_agents_were_down_is_reported(
         pytest.param(CronNode.stop_cron, -6, -4, "", id="restart in time"),
     ],
 )
-def test_a_run_lost_to_a_brief_interruption_is_reported(cluster, fault, since_s, until_s, cause):
-    """It hits both nodes. The leader stays, and only its interruption matters."""
+def test_run_lost_to_brief_cron_interruption_is_reported(cluster, fault, since_s, until_s, cause):
+    """The interruption hits both nodes. The leader stays, and only its interruption matters."""
     leader, minute = start(cluster, -6)
     cluster.sleep_until(minute, since_s)
     for node in cluster.nodes.values():
@@ -168,8 +168,8 @@ def test_a_run_lost_to_a_brief_interruption_is_reported(cluster, fault, since_s,
     assert leader.leads()
 
 
-def test_a_run_during_a_redis_outage_is_reported(cluster: CronCluster) -> None:
-    """Whichever node leads afterwards."""
+def test_run_due_during_redis_outage_is_reported(cluster: CronCluster) -> None:
+    """The node that leads afterwards reports it."""
     _, minute = start(cluster, -6)
     assert cluster.quorum is not None
     for index in range(2):
@@ -181,7 +181,7 @@ def test_a_run_during_a_redis_outage_is_reported(cluster: CronCluster) -> None:
     assert minute not in [run.minute for run in cluster.runs("job")]
 
 
-def test_a_followers_downtime_and_a_damaged_file_report_nothing(cluster: CronCluster) -> None:
+def test_follower_downtime_and_corrupt_state_file_cause_no_report(cluster: CronCluster) -> None:
     """The follower misses a run that the leader starts, then takes over."""
     cluster.nodes["a"].state.mkdir()
     (cluster.nodes["a"].state / "uncertain-runs.json").write_text('{"cluster": "test", "leaders": [1]}')
@@ -192,6 +192,6 @@ def test_a_followers_downtime_and_a_damaged_file_report_nothing(cluster: CronClu
     follower.start()
     leader.stop()
     until(follower.leads, "the follower takes over")
-    until(lambda: follower.log().count("crontabs scanned") == 2, "it knows its lines")
+    until(lambda: follower.log().count("crontabs scanned") == 2, "the follower has scanned again")
     assert follower.stop() == 0  # evaluates every pending period
     assert EVENT not in cluster.logs()

@@ -1,4 +1,4 @@
-"""The command as installers leave it: in a path with blanks, behind links, and by its name."""
+"""The installed command, in a path with spaces and behind symbolic links."""
 
 import os
 import socket
@@ -17,12 +17,12 @@ pytestmark = pytest.mark.xdist_group("installed")  # otherwise each worker build
 
 @pytest.fixture(scope="module")
 def programs(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The folder of programs of an environment whose path has blanks."""
+    """Install the package in a path with spaces, and return its bin directory."""
     return install(tmp_path_factory.mktemp("a place") / "of our own")
 
 
-def said(command: Path, *arguments: str, **environment: str) -> tuple[int, str, str]:
-    """Code, output and complaint of a command."""
+def run_command(command: Path, *arguments: str, **environment: str) -> tuple[int, str, str]:
+    """Return a command's exit code, stdout and stderr."""
     done = subprocess.run(
         [str(command), *arguments],
         env={"PATH": os.defpath, **environment},
@@ -34,14 +34,14 @@ def said(command: Path, *arguments: str, **environment: str) -> tuple[int, str, 
     return done.returncode, done.stdout, done.stderr
 
 
-def test_the_script_is_installed_word_for_word(programs: Path) -> None:
-    """No installer has to put anything in."""
+def test_shell_script_is_installed_unmodified_and_executable(programs: Path) -> None:
+    """No installer has to rewrite it."""
     assert (programs / "leader").read_text() == SCRIPT.read_text()
     assert os.access(programs / "leader", os.X_OK)
 
 
-def test_it_works_in_a_path_with_blanks_and_behind_links(programs: Path, tmp_path: Path) -> None:
-    """By the shell and in Python: `ln -s` into a directory of the PATH, under any name, as pipx does."""
+def test_is_leader_works_in_path_with_spaces_and_through_symlinks(programs: Path, tmp_path: Path) -> None:
+    """This covers the shell and Python paths, and links under any name, such as those of pipx."""
     leases = tmp_path / "leader.sock.leases"
     leases.mkdir()
     write(leases, valid_fields())
@@ -49,8 +49,8 @@ def test_it_works_in_a_path_with_blanks_and_behind_links(programs: Path, tmp_pat
     (tmp_path / "ldr").symlink_to("leader")
     place = {"LEADER_SOCKET": str(tmp_path / "leader.sock")}
     for command in (programs / "leader", tmp_path / "leader", tmp_path / "ldr"):
-        assert said(command, "is-leader", **place) == (0, "", "")
-        code, _, complaint = said(command, "is-leader", "other", **place)
+        assert run_command(command, "is-leader", **place) == (0, "", "")
+        code, _, complaint = run_command(command, "is-leader", "other", **place)
         assert code == 3
         assert "no agent has a socket at" in complaint
 
@@ -61,11 +61,11 @@ def test_crontab_shell_works_in_a_path_with_spaces(programs: Path, tmp_path: Pat
     link.symlink_to(programs / "leader-once")
     line = "leader once job -- echo 'a  b'"  # has its own guard, so it reaches the shell without an agent
     for command in (programs / "leader-once", link):
-        assert said(command, "-c", line, LEADER_SHELL="/bin/echo") == (0, f"-c {line}\n", "")
+        assert run_command(command, "-c", line, LEADER_SHELL="/bin/echo") == (0, f"-c {line}\n", "")
 
 
-def test_the_process_is_called_by_its_name(programs: Path, tmp_path: Path) -> None:
-    """`pgrep -x leader`, `ps -C leader` and `killall leader` find what runs in Python, too."""
+def test_python_process_is_named_leader(programs: Path, tmp_path: Path) -> None:
+    """`pgrep -x leader` and `ps -C leader` then find it."""
     place = str(tmp_path / "s")
     with socket.socket(socket.AF_UNIX) as silent:
         silent.bind(place)

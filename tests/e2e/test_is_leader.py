@@ -1,4 +1,4 @@
-"""`leader is-leader`, installed from a wheel in a clean environment: what it answers, as cron calls it."""
+"""The exit codes and output of `leader is-leader`, installed from a wheel, in cron's environment."""
 
 import re
 from pathlib import Path
@@ -10,15 +10,15 @@ from tests.e2e.asking import IsLeaderRunner, is_one_line_error
 from tests.unit.api.fakes import process
 
 
-def test_it_is_0_for_the_leader_and_silent(path: Path, ask: IsLeaderRunner) -> None:
-    """`leader is-leader && job`: cron mails whatever is printed."""
+def test_is_leader_exits_0_silently_on_leader(path: Path, ask: IsLeaderRunner) -> None:
+    """Cron would mail any output of `leader is-leader && job`."""
     with process(path):
         assert ask() == (0, "", "")
         assert ask("reports") == (0, "", "")
 
 
-def test_it_is_1_for_the_others_and_silent(path: Path, ask: IsLeaderRunner) -> None:
-    """Two of three nodes say no each minute, and nobody wants mail about it."""
+def test_is_leader_exits_1_silently_on_follower(path: Path, ask: IsLeaderRunner) -> None:
+    """Otherwise every follower would send a mail every minute."""
     with process(path, leads=False):
         assert ask() == (1, "", "")
 
@@ -31,7 +31,7 @@ def test_it_is_1_for_the_others_and_silent(path: Path, ask: IsLeaderRunner) -> N
     ],
     ids=["leads", "lease too short"],
 )
-def test_verbose_says_it_in_words(
+def test_verbose_prints_remaining_lease(
     path: Path, ask: IsLeaderRunner, arguments: list[str], expected_code: int, pattern: str
 ) -> None:
     """The exit codes are unchanged. The request's duration is deducted from the remaining lease."""
@@ -45,20 +45,20 @@ def test_verbose_says_it_in_words(
     assert 100 - elapsed_s <= float(match[1]) < 100
 
 
-def test_verbose_names_who_leads_instead(path: Path, ask: IsLeaderRunner) -> None:
-    """The next question of whoever asks."""
+def test_verbose_on_follower_names_the_leader(path: Path, ask: IsLeaderRunner) -> None:
+    """That is the user's next question."""
     with process(path, leads=False):
         assert ask("-v") == (1, "web-1 does not lead default; web-2 does\n", "")
 
 
-def test_for_asks_for_a_lease_that_lasts_so_much_longer(path: Path, ask: IsLeaderRunner) -> None:
+def test_for_option_requires_that_much_remaining_lease(path: Path, ask: IsLeaderRunner) -> None:
     """The agent's lease is valid for another 100 s."""
     with process(path, remaining_ms=100_000):
         assert ask("--for", "70s") == (0, "", "")
         assert ask("--for=101s") == (1, "", "")
 
 
-def test_an_unknown_election_is_2_and_names_those_that_exist(path: Path, ask: IsLeaderRunner) -> None:
+def test_unknown_election_exits_2_and_lists_elections(path: Path, ask: IsLeaderRunner) -> None:
     """A typo in a crontab must not look like "another node leads"."""
     with process(path):
         for name in ("report", "näme", "a/b", "a b", "%41"):
@@ -83,10 +83,10 @@ def test_an_unknown_election_is_2_and_names_those_that_exist(path: Path, ask: Is
         (["--", "--bogus", "b"], "one election at a time"),
     ],
 )
-def test_wrong_usage_is_2_and_one_sentence(
+def test_usage_error_exits_2_with_one_line(
     path: Path, ask: IsLeaderRunner, arguments: list[str], words: str
 ) -> None:
-    """Neither a yes nor a no, also while the agent leads."""
+    """It exits with neither 0 nor 1, even while the node leads."""
     with process(path):
         code, said, complaint = ask(*arguments)
     assert (code, said) == (2, "")
@@ -94,8 +94,8 @@ def test_wrong_usage_is_2_and_one_sentence(
     assert words in complaint
 
 
-def test_a_client_looks_where_the_interface_says(path: Path, ask: IsLeaderRunner) -> None:
-    """`--socket`, LEADER_SOCKET, LEADER_RUNTIME_DIR; never RUNTIME_DIRECTORY, and empty is not set."""
+def test_socket_is_found_by_option_and_environment_variables(path: Path, ask: IsLeaderRunner) -> None:
+    """`--socket`, LEADER_SOCKET and LEADER_RUNTIME_DIR count; RUNTIME_DIRECTORY and empty values do not."""
     runtime = str(path.parent)
     with process(path):
         assert ask(LEADER_SOCKET="", LEADER_RUNTIME_DIR=runtime)[0] == 0

@@ -1,4 +1,4 @@
-"""`leader is-leader` when nobody can tell: never a yes, never a no, never a traceback."""
+"""`leader is-leader` when leadership is unknown: it never exits with 0 or 1, or prints a traceback."""
 
 import signal
 import socket
@@ -18,8 +18,8 @@ MAX_STARTUP_S = 4.0
 """The time that a loaded machine may need to start and end Python, which the timeout does not cover."""
 
 
-def test_no_agent_is_3_with_the_remedy(tmp_path: Path, ask: IsLeaderRunner) -> None:
-    """Missing, stale, below a file, too long: each its sentence."""
+def test_missing_agent_exits_3_with_remedy(tmp_path: Path, ask: IsLeaderRunner) -> None:
+    """The socket is missing, stale, below a file, or has too long a path."""
     (tmp_path / "file").write_text("")
     with socket.socket(socket.AF_UNIX) as stale:
         stale.bind(str(tmp_path / "stale"))
@@ -38,8 +38,8 @@ def test_no_agent_is_3_with_the_remedy(tmp_path: Path, ask: IsLeaderRunner) -> N
 
 
 @pytest.mark.needs("root")
-def test_a_socket_that_may_not_be_opened_is_3_with_the_remedy(path: Path) -> None:
-    """The command runs as `nobody`, in this environment: the clean one may be closed to that user too."""
+def test_socket_permission_error_exits_3_with_remedy(path: Path) -> None:
+    """The command runs as `nobody` in this Python environment: that user may not reach the clean one."""
     forbidden = (
         "import os, sys; from leader.fastpath import is_leader\n"
         "os.setgid(65534); os.setuid(65534)\n"
@@ -55,7 +55,7 @@ def test_a_socket_that_may_not_be_opened_is_3_with_the_remedy(path: Path) -> Non
 
 
 @pytest.mark.parametrize(("arguments", "timeout_s"), [((), 1.0), (("--timeout", "1500ms"), 1.5)])
-def test_a_stopped_agent_is_3_within_the_time_out(
+def test_stopped_agent_exits_3_after_timeout(
     path: Path, ask: IsLeaderRunner, arguments: tuple[str, ...], timeout_s: float
 ) -> None:
     """After SIGSTOP the socket accepts connections, but nothing responds. The default timeout is 1 s."""
@@ -71,26 +71,26 @@ def test_a_stopped_agent_is_3_within_the_time_out(
         assert ask()[0] == 0
 
 
-def test_a_yes_that_waited_too_long_is_asked_for_again(path: Path, ask: IsLeaderRunner) -> None:
-    """As while an agent restarts, which answers at once by then: 0, not 3."""
+def test_expired_response_is_retried(path: Path, ask: IsLeaderRunner) -> None:
+    """This happens while an agent restarts. It responds promptly to the retry, so the exit code is 0."""
     with thread(path, InitiallyExpiredSource()):
         assert ask("--timeout", "20s") == (0, "", "")
 
 
-def test_a_yes_that_is_older_than_its_lease_is_3(path: Path, ask: IsLeaderRunner) -> None:
-    """The asker is stopped between question and answer: no pause carries a yes past the deadline (R6)."""
+def test_response_read_after_lease_expiry_exits_3(path: Path, ask: IsLeaderRunner) -> None:
+    """The client is stopped between request and response. No pause extends a lease (rule R6)."""
     with process(path, remaining_ms=500) as agent:
         agent.send_signal(signal.SIGSTOP)
-        with ask.start("--timeout", "2s") as asker:
-            wait_until_polling(asker.pid)
-            asker.send_signal(signal.SIGSTOP)
+        with ask.start("--timeout", "2s") as client:
+            wait_until_polling(client.pid)
+            client.send_signal(signal.SIGSTOP)
             agent.send_signal(signal.SIGCONT)
             ends_ns = now_ns() + 2 * SECOND_NS
             while now_ns() < ends_ns:
-                time.sleep(0.01)  # the lease runs out meanwhile, and the asker's patience
-            asker.send_signal(signal.SIGCONT)
-            _, complaint = asker.communicate(timeout=30)
-    assert asker.returncode == 3
+                time.sleep(0.01)  # the lease and the client's timeout expire meanwhile
+            client.send_signal(signal.SIGCONT)
+            _, complaint = client.communicate(timeout=30)
+    assert client.returncode == 3
     assert "unknown: the answer is too old" in complaint
 
 
@@ -110,8 +110,8 @@ def test_a_yes_that_is_older_than_its_lease_is_3(path: Path, ask: IsLeaderRunner
         b"",
     ],
 )
-def test_what_is_no_answer_of_an_agent_is_3(path: Path, ask: IsLeaderRunner, answer: bytes) -> None:
-    """Cut off, another program, another status: never a yes, never a no, never a traceback."""
+def test_invalid_response_exits_3(path: Path, ask: IsLeaderRunner, answer: bytes) -> None:
+    """It is truncated, comes from another program, or has an unexpected status."""
     # Only a timeout ends the wait for incomplete headers. Complete ones must be read and rejected.
     timeout = LONG_TIMEOUT if b"\r\n\r\n" in answer else ("--timeout", "300ms")
     with fixed_response_server(path, answer):
@@ -120,36 +120,34 @@ def test_what_is_no_answer_of_an_agent_is_3(path: Path, ask: IsLeaderRunner, ans
     assert is_one_line_error(complaint)
 
 
-def test_an_agent_that_ends_under_the_question_is_3(path: Path, ask: IsLeaderRunner) -> None:
-    """`kill -9` between question and answer."""
+def test_agent_killed_during_request_exits_3(path: Path, ask: IsLeaderRunner) -> None:
+    """It gets SIGKILL between request and response."""
     with process(path) as agent:
         agent.send_signal(signal.SIGSTOP)
-        with ask.start("--timeout", "20s") as asker:
-            wait_until_polling(asker.pid)
+        with ask.start("--timeout", "20s") as client:
+            wait_until_polling(client.pid)
             agent.kill()
-            _, complaint = asker.communicate(timeout=30)
-    assert asker.returncode == 3
+            _, complaint = client.communicate(timeout=30)
+    assert client.returncode == 3
     assert "closed the connection without an answer" in complaint
 
 
-def test_ctrl_c_is_130_without_a_traceback(path: Path, ask: IsLeaderRunner) -> None:
-    """While it waits for an agent that hangs."""
+def test_ctrl_c_exits_130_without_traceback(path: Path, ask: IsLeaderRunner) -> None:
+    """The command is waiting for a hung agent."""
     with process(path) as agent:
         agent.send_signal(signal.SIGSTOP)
-        with ask.start("--timeout", "20s") as asker:
-            wait_until_polling(asker.pid)
-            asker.send_signal(signal.SIGINT)
-            assert asker.communicate(timeout=30) == ("", "")
-    assert asker.returncode == 130
+        with ask.start("--timeout", "20s") as client:
+            wait_until_polling(client.pid)
+            client.send_signal(signal.SIGINT)
+            assert client.communicate(timeout=30) == ("", "")
+    assert client.returncode == 130
 
 
 @pytest.mark.parametrize(
     "ending", [">&-", "2>&-", ">&- 2>&-", ">/dev/full", ">/dev/full 2>&1", "<&- >&- 2>&-"]
 )
-def test_closed_and_full_streams_do_not_change_the_answer(
-    path: Path, ask: IsLeaderRunner, ending: str
-) -> None:
-    """Nowhere to write to is no reason for another exit code."""
+def test_closed_or_full_streams_do_not_change_exit_code(path: Path, ask: IsLeaderRunner, ending: str) -> None:
+    """A failure to write output is ignored."""
     with process(path):
         for arguments, code in {"-v": 0, "nope": 2, "--bogus": 2, "--socket /nowhere": 3}.items():
             command = f"exec {ask.program} is-leader {' '.join(LONG_TIMEOUT)} {arguments} {ending}"

@@ -1,4 +1,4 @@
-"""`leader is-leader` is cheap, and stays so a thousand times at once."""
+"""`leader is-leader` imports little, and handles a thousand concurrent calls."""
 
 import signal
 import subprocess
@@ -14,7 +14,7 @@ from tests.support.lone import standalone_node
 from tests.support.polling import until
 from tests.unit.api.fakes import process
 
-NEEDED = {
+ALLOWED_MODULES = {
     "_socket",
     "leader",
     "leader.__main__",
@@ -23,9 +23,9 @@ NEEDED = {
     "leader.fastpath",
     "leader.base.paths",
 }
-"""All that is-leader may load on top of what Python itself loads."""
+"""The modules that is-leader may load in addition to those of Python's startup."""
 
-LOADED = """
+PRINT_MODULES = """
 import atexit, posix, sys
 sys.argv = {argv!r}
 end = posix._exit
@@ -38,8 +38,8 @@ exec(compile(open({script!r}).read(), {script!r}, "exec"))
 """
 
 
-def test_nothing_outside_the_allow_list_is_loaded(path: Path, ask: IsLeaderRunner, programs: Path) -> None:
-    """The hot path stays hot: only `_socket` and files of its own, with any answer and any complaint."""
+def test_is_leader_imports_only_allowed_modules(path: Path, ask: IsLeaderRunner, programs: Path) -> None:
+    """It loads only `_socket` and its own modules, whatever the response or error."""
     python = str(programs / "python")
     plain = subprocess.run(
         [python, "-c", "import sys; print(*sys.modules, sep='\\n')"],
@@ -51,21 +51,25 @@ def test_nothing_outside_the_allow_list_is_loaded(path: Path, ask: IsLeaderRunne
     )
     with process(path):
         for arguments in ([], ["-v"], ["nope"], ["--bogus"], ["--socket", "/nowhere"]):
-            code = LOADED.format(argv=[ask.program, "is-leader", *arguments], script=f"{ask.program}-python")
+            code = PRINT_MODULES.format(
+                argv=[ask.program, "is-leader", *arguments], script=f"{ask.program}-python"
+            )
             command = [python, "-c", code]
             done = subprocess.run(
                 command, env=ask.environment, capture_output=True, text=True, timeout=30, check=False
             )
             loaded = set(done.stderr.splitlines()) - set(plain.stdout.split()) - {"atexit"}
-            assert {name for name in loaded if not name.startswith("leader is-leader: ")} == NEEDED
+            assert {name for name in loaded if not name.startswith("leader is-leader: ")} == ALLOWED_MODULES
 
 
-def test_a_duration_loads_its_parser_and_nothing_else(
+def test_duration_option_imports_only_the_duration_parser(
     path: Path, ask: IsLeaderRunner, programs: Path
 ) -> None:
-    """`--for` and `--timeout` are as hot."""
+    """`--for` and `--timeout` must be fast too."""
     with process(path):
-        code = LOADED.format(argv=[ask.program, "is-leader", "--for", "1s"], script=f"{ask.program}-python")
+        code = PRINT_MODULES.format(
+            argv=[ask.program, "is-leader", "--for", "1s"], script=f"{ask.program}-python"
+        )
         done = subprocess.run(
             [str(programs / "python"), "-c", code],
             env=ask.environment,
@@ -75,15 +79,15 @@ def test_a_duration_loads_its_parser_and_nothing_else(
             check=False,
         )
     own = {name for name in done.stderr.splitlines() if name.partition(".")[0] == "leader"}
-    assert own == {*NEEDED, "leader.base.durations"} - {"_socket"}
+    assert own == {*ALLOWED_MODULES, "leader.base.durations"} - {"_socket"}
     assert "re" not in done.stderr.splitlines()
 
 
 @pytest.mark.timeout(240)
-def test_a_thousand_at_once_are_all_answered_right(ask: IsLeaderRunner) -> None:
-    """Crontabs start many jobs in one second, and a real agent leads; some ask about what does not exist.
+def test_thousand_concurrent_calls_all_get_correct_exit_code(ask: IsLeaderRunner) -> None:
+    """Cron starts many jobs in one second. The agent is real, and some calls name an unknown election.
 
-    They have a session of their own, like cron's jobs: the scheduler shares processors between sessions.
+    Like cron's jobs, the calls have their own session, because the scheduler shares CPUs between sessions.
     """
     script = (
         f'for i in $(seq 100); do {ask.program} is-leader nope --timeout 50s 2>/dev/null & b="$b $!"; '
@@ -92,7 +96,7 @@ def test_a_thousand_at_once_are_all_answered_right(ask: IsLeaderRunner) -> None:
     )
     with quorum_of(3) as quorum, standalone_node(Settings(quorum.urls, lease="10s")) as node:
         node.start()
-        until(node.leads, "it leads")
+        until(node.leads, "the node leads")
         done = subprocess.run(
             ["/bin/sh", "-c", script],
             env=ask.environment | {"LEADER_SOCKET": str(node.socket)},
@@ -107,8 +111,8 @@ def test_a_thousand_at_once_are_all_answered_right(ask: IsLeaderRunner) -> None:
     assert done.stderr == ""
 
 
-def test_a_thousand_wait_for_a_stopped_agent_and_are_answered_when_it_goes_on(path: Path) -> None:
-    """None is turned away by a full backlog: all of them get their answer."""
+def test_thousand_requests_queued_at_stopped_agent_succeed_after_resume(path: Path) -> None:
+    """A full listen backlog rejects none of them."""
     answers: list[bool] = []
     with process(path, remaining_ms=100_000) as agent:
         agent.send_signal(signal.SIGSTOP)

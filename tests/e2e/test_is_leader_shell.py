@@ -1,4 +1,4 @@
-"""`leader is-leader` in the shell: when a lease file is a yes; about all else the agent is asked."""
+"""The shell path of `leader is-leader`: a valid lease file exits with 0, and all else goes to Python."""
 
 import os
 import shutil
@@ -15,14 +15,14 @@ from tests.support.agents import short_directory
 
 needs_shells = pytest.mark.needs("dash", "bash", "busybox")
 NOBODY = ("setpriv", "--reuid", "65534", "--regid", "65534", "--clear-groups", "--")
-"""The command that runs another one as a user without rights."""
+"""A command prefix that switches to an unprivileged user."""
 
 each_shell = pytest.mark.parametrize("shell", SHELLS, ids=lambda shell: shell[0])
 
 
 @pytest.fixture
 def tmp_path() -> Iterator[Path]:
-    """A directory that others may enter."""
+    """Return a directory that other users can enter."""
     with short_directory() as directory:
         directory.chmod(0o755)
         yield directory
@@ -30,7 +30,7 @@ def tmp_path() -> Iterator[Path]:
 
 @pytest.fixture
 def leases(path: Path) -> Path:
-    """The directory of the lease files of this test's agent."""
+    """Create the directory for the agent's lease files."""
     directory = path.with_name(f"{path.name}.leases")
     directory.mkdir()
     return directory
@@ -38,21 +38,21 @@ def leases(path: Path) -> Path:
 
 @pytest.fixture
 def script(tmp_path: Path) -> Script:
-    """The script beside a stand-in for Python."""
+    """Return a copy of the script, next to a stub for Python."""
     return Script(tmp_path / "bin")
 
 
 def environment(path: Path) -> dict[str, str]:
-    """What names the socket of this test's agent."""
+    """Return the variable that names the agent's socket."""
     return {"LEADER_SOCKET": str(path)}
 
 
 @needs_shells
 @each_shell
-def test_a_good_lease_file_is_a_yes_in_silence(
+def test_valid_lease_file_exits_0_silently(
     script: Script, path: Path, leases: Path, shell: Sequence[str]
 ) -> None:
-    """For the default election and for one that is named, without any other process."""
+    """No other process is started, for the default election or a named one."""
     write(leases, valid_fields())
     write(leases, valid_fields("re_ports-2.x"))
     assert script("is-leader", by=shell, **environment(path)).said_yes
@@ -63,37 +63,39 @@ def test_a_good_lease_file_is_a_yes_in_silence(
 @needs_shells
 @each_shell
 @pytest.mark.parametrize("fault", FAULTS, ids=lambda fault: fault.name)
-def test_any_other_file_is_no_answer_and_the_agent_is_asked(
+def test_invalid_lease_file_falls_back_to_python(
     script: Script, path: Path, leases: Path, shell: Sequence[str], fault: Fault
 ) -> None:
-    """Never a yes, never a no, and not a word of the shell's."""
+    """The script neither decides nor prints a shell error."""
     fault.make(leases, valid_fields())
     assert not script("is-leader", by=shell, **environment(path)).said_yes
 
 
-BENT = {
-    "that there is one alone": ("[ $# = 1 ] || return", ":"),
-    "words too many": ("[ $# = 7 ] || return", ":"),
-    "what is no number": ("in *[!0-9]*) return ;; esac", "in *) ;; esac"),
-    "whether the thread is there": ('<"/proc/$thread/comm" && ', '<"/proc/$thread/comm" || exit 0; '),
-    "what the thread is called": ('[ "$name" = "$sign" ] || return', ":"),
-    "when it was written": ('[ "$since" -le "$now" ] && ', ""),
-    "the deadline": (' && [ "$now" -lt "$until" ] || return', " || return"),
-    "that it is not empty": ('[ -s "$lease" ]', '[ -f "$lease" ]'),
+MUTATIONS = {
+    "single file": ("[ $# = 1 ] || return", ":"),
+    "field count": ("[ $# = 7 ] || return", ":"),
+    "numeric fields": ("in *[!0-9]*) return ;; esac", "in *) ;; esac"),
+    "thread exists": ('<"/proc/$thread/comm" && ', '<"/proc/$thread/comm" || exit 0; '),
+    "thread name": ('[ "$name" = "$sign" ] || return', ":"),
+    "start time": ('[ "$since" -le "$now" ] && ', ""),
+    "expiry": (' && [ "$now" -lt "$until" ] || return', " || return"),
+    "file not empty": ('[ -s "$lease" ]', '[ -f "$lease" ]'),
 }
-"""By what a script would not check, how its text is bent."""
+"""For each check, the replacement that removes it from the script."""
 
 
-@pytest.mark.parametrize("left_out", BENT)
-def test_each_check_of_the_script_is_needed(tmp_path: Path, path: Path, leases: Path, left_out: str) -> None:
-    """A script without it takes one of the faulty files for a yes."""
-    old, new = BENT[left_out]
+@pytest.mark.parametrize("left_out", MUTATIONS)
+def test_removing_any_script_check_accepts_an_invalid_lease_file(
+    tmp_path: Path, path: Path, leases: Path, left_out: str
+) -> None:
+    """This shows that each check is needed and tested."""
+    old, new = MUTATIONS[left_out]
     text = SCRIPT.read_text()
     assert text.count(old) == 1
-    bent = Script(tmp_path / "bent", text.replace(old, new))
+    mutant = Script(tmp_path / "bent", text.replace(old, new))
     for fault in FAULTS:
         fault.make(leases, valid_fields())
-        ended = bent("is-leader", **environment(path))
+        ended = mutant("is-leader", **environment(path))
         for lease in leases.iterdir():
             lease.unlink()
         if ended.code != FALLBACK_EXIT_CODE:
@@ -103,10 +105,10 @@ def test_each_check_of_the_script_is_needed(tmp_path: Path, path: Path, leases: 
 
 @needs_shells
 @each_shell
-def test_the_file_must_still_stand_when_the_clock_was_read(
+def test_lease_file_revoked_during_check_falls_back_to_python(
     tmp_path: Path, path: Path, leases: Path, shell: Sequence[str]
 ) -> None:
-    """Removed, renamed or emptied while the script looks at the rest: each is no answer."""
+    """The file is removed, renamed or emptied just before the script reads the clock."""
     text = SCRIPT.read_text()
     clock = "IFS='. ' read -r seconds"
     assert text.count(clock) == 1
@@ -118,13 +120,13 @@ def test_the_file_must_still_stand_when_the_clock_was_read(
             lease.unlink()
 
 
-def test_the_look_at_whether_it_still_stands_is_needed(tmp_path: Path, path: Path, leases: Path) -> None:
-    """Without it, a file that was taken away is a yes."""
+def test_removing_final_file_check_accepts_revoked_lease(tmp_path: Path, path: Path, leases: Path) -> None:
+    """This shows that the check is needed and tested."""
     text = SCRIPT.read_text().replace("IFS='. ' read", "rm \"$lease\"\n    IFS='. ' read")
     assert text.count('[ -s "$lease" ] && ') == 1
     write(leases, valid_fields())
-    bent = Script(tmp_path / "bent", text.replace('[ -s "$lease" ] && ', ""))
-    assert bent("is-leader", **environment(path)).said_yes
+    mutant = Script(tmp_path / "bent", text.replace('[ -s "$lease" ] && ', ""))
+    assert mutant("is-leader", **environment(path)).said_yes
 
 
 @needs_shells
@@ -149,10 +151,10 @@ def test_the_look_at_whether_it_still_stands_is_needed(tmp_path: Path, path: Pat
         ("run", "--", "sh", "-c", "echo  'a  b' \"$HOME\" \\*", ""),
     ],
 )
-def test_all_else_goes_to_python_word_for_word(
+def test_other_arguments_are_passed_to_python_unchanged(
     script: Script, path: Path, leases: Path, shell: Sequence[str], arguments: tuple[str, ...]
 ) -> None:
-    """Options, odd names, other commands; blanks, quotes and empty words among them."""
+    """This covers options, odd names and other commands, with spaces, quotes and empty arguments."""
     write(leases, valid_fields())
     ended = script(*arguments, by=shell, **environment(path))
     assert not ended.said_yes
@@ -161,10 +163,10 @@ def test_all_else_goes_to_python_word_for_word(
 
 @needs_shells
 @each_shell
-def test_the_callers_settings_of_the_shell_change_nothing(
+def test_inherited_shell_variables_and_options_do_not_affect_result(
     script: Script, path: Path, leases: Path, shell: Sequence[str]
 ) -> None:
-    """Variables that a shell reads, names that the script uses, and options of its own."""
+    """This includes variables with the same names as the script's own."""
     write(leases, valid_fields())
     odd = {"IFS": "/1", "CDPATH": "/usr", "ENV": "/nowhere", "POSIXLY_CORRECT": "1", "rest": "x", "now": "0"}
     for more in (
@@ -182,10 +184,10 @@ def test_the_callers_settings_of_the_shell_change_nothing(
 
 @needs_shells
 @each_shell
-def test_names_that_differ_in_case_are_two_elections(
+def test_election_names_are_case_sensitive(
     script: Script, path: Path, leases: Path, shell: Sequence[str]
 ) -> None:
-    """Also where the caller lets bash find files in any case."""
+    """This holds even if the caller turns on bash's case-insensitive globbing."""
     write(leases, valid_fields("Reports"))
     asked = environment(path) | {"BASHOPTS": "nocaseglob:nocasematch"}
     assert script("is-leader", "Reports", by=shell, **asked).said_yes
@@ -195,10 +197,10 @@ def test_names_that_differ_in_case_are_two_elections(
 @needs_shells
 @each_shell
 @pytest.mark.parametrize("ending", [">&-", "2>&-", "<&-", "<&- >&- 2>&-", ">/dev/full 2>&1"])
-def test_closed_and_full_streams_change_nothing(
+def test_closed_or_full_streams_do_not_change_exit_code(
     script: Script, path: Path, leases: Path, shell: Sequence[str], ending: str
 ) -> None:
-    """A yes is said by the exit code alone."""
+    """The result is only in the exit code."""
     write(leases, valid_fields())
     for election, code in (("default", 0), ("other", FALLBACK_EXIT_CODE)):
         line = f"exec {' '.join(shell)} {script.path} is-leader {election} {ending}"
@@ -206,7 +208,7 @@ def test_closed_and_full_streams_change_nothing(
         assert done.returncode == code
 
 
-PLACES = """
+TRY_SOCKET_LOCATIONS = """
 import itertools, os, pathlib, shutil, subprocess, sys
 from leader.base.paths import choose_client_socket
 script, name, base = sys.argv[1:]
@@ -235,14 +237,23 @@ for there in ("nothing", "a directory", "a socket"):
 
 
 @pytest.mark.needs("root", "unshare")
-def test_the_socket_is_looked_for_where_python_does(tmp_path: Path, script: Script) -> None:
-    """Each mix of variables, set, empty or absent, with and without an agent of the system.
+def test_script_resolves_same_socket_path_as_python(tmp_path: Path, script: Script) -> None:
+    """Each variable is set, empty or absent, with and without a system agent.
 
-    Where its directory is there and its socket is not, it may be closed to this user: Python sees to it.
+    If the system directory exists but its socket is not visible, this user may lack access: Python decides.
     """
     name = ":".join(valid_fields())
     (tmp_path / "three").mkdir()
-    command = ["unshare", "-m", sys.executable, "-c", PLACES, str(script.path), name, str(tmp_path)]
+    command = [
+        "unshare",
+        "-m",
+        sys.executable,
+        "-c",
+        TRY_SOCKET_LOCATIONS,
+        str(script.path),
+        name,
+        str(tmp_path),
+    ]
     done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=True)
     told = [line.rsplit(" ", 2) for line in done.stdout.splitlines() if len(line.split()) > 1]
     assert len(told) == 81
@@ -257,8 +268,8 @@ def test_the_socket_is_looked_for_where_python_does(tmp_path: Path, script: Scri
     }
 
 
-def in_a_world(path: Path, unshare: str, change: str) -> list[str]:
-    """The command that enters new namespaces and changes something there, before what follows it."""
+def in_namespaces(path: Path, unshare: str, change: str) -> list[str]:
+    """Return a command prefix that enters new namespaces and runs `change` in them."""
     return ["unshare", *unshare.split(), "sh", "-ec", f'{change}; exec "$@"', str(path)]
 
 
@@ -277,19 +288,19 @@ def in_a_world(path: Path, unshare: str, change: str) -> list[str]:
         ("--pid --fork --mount-proc", ":"),
     ],
 )
-def test_another_clock_or_other_processes_make_it_ask(
+def test_foreign_clock_or_process_namespace_falls_back_to_python(
     tmp_path: Path, script: Script, path: Path, leases: Path, unshare: str, change: str
 ) -> None:
-    """A container sees the file through a directory it shares, and not what the agent sees."""
+    """A container can share the lease directory without sharing the agent's clock or processes."""
     write(leases, valid_fields())
     assert script("is-leader", **environment(path)).said_yes
-    entrance = in_a_world(tmp_path, unshare, f"cd {tmp_path}; {change}")
+    entrance = in_namespaces(tmp_path, unshare, f"cd {tmp_path}; {change}")
     assert not script("is-leader", entrance=entrance, **environment(path)).said_yes
 
 
 @pytest.mark.needs("root", "setpriv")
-def test_a_directory_that_may_not_be_read_is_no_answer(script: Script, path: Path, leases: Path) -> None:
-    """Another user is told nothing, and the shell complains of nothing."""
+def test_unreadable_lease_directory_falls_back_to_python(script: Script, path: Path, leases: Path) -> None:
+    """The shell prints no error."""
     write(leases, valid_fields())
     assert script("is-leader", entrance=NOBODY, **environment(path)).said_yes
     for mode in (0o711, 0o744, 0o700):
@@ -299,10 +310,13 @@ def test_a_directory_that_may_not_be_read_is_no_answer(script: Script, path: Pat
 
 @pytest.mark.needs("root", "prlimit", "dash", "busybox")
 @pytest.mark.parametrize("shell", [SHELLS[0], SHELLS[2]], ids=lambda shell: shell[0])
-def test_behind_a_link_and_without_processes_the_code_is_no_other_answer(
+def test_fork_failure_resolving_symlink_gives_the_commands_error_code(
     script: Script, tmp_path: Path, shell: Sequence[str]
 ) -> None:
-    """To find out where the link leads takes one; the shell alone would end with 2. bash tries for long."""
+    """Resolving the link needs a process; the shell alone would exit with 2.
+
+    bash is omitted: it retries long.
+    """
     (tmp_path / "link").symlink_to(script.path)
     script.path = tmp_path / "link"
     limited = (*NOBODY, "prlimit", "--nproc=0")
@@ -314,8 +328,8 @@ def test_behind_a_link_and_without_processes_the_code_is_no_other_answer(
 
 @needs_shells
 @each_shell
-def test_the_command_is_found_through_links_and_behind_blanks(tmp_path: Path, shell: Sequence[str]) -> None:
-    """`ln -s /opt/leader/bin/leader /usr/local/bin`, under another name, one link after the other."""
+def test_python_program_is_found_through_symlinks_and_spaces(tmp_path: Path, shell: Sequence[str]) -> None:
+    """This covers `ln -s /opt/leader/bin/leader /usr/local/bin`, another name, and a chain of links."""
     program = Script(tmp_path / "a place")
     python = tmp_path / "a place/leader-python"
     python.write_text(f"#!{tmp_path}/a place/sh\n" + python.read_text().partition("\n")[2])
@@ -329,10 +343,10 @@ def test_the_command_is_found_through_links_and_behind_blanks(tmp_path: Path, sh
 
 @needs_shells
 @each_shell
-def test_a_link_is_followed_whatever_the_path_of_the_caller(
+def test_symlink_is_resolved_with_any_caller_path(
     script: Script, tmp_path: Path, shell: Sequence[str]
 ) -> None:
-    """A crontab may name its own programs' directory alone."""
+    """A crontab may set PATH to only its own directory."""
     (tmp_path / "link").symlink_to(script.path)
     script.path = tmp_path / "link"
     by = (shutil.which(shell[0]) or "", *shell[1:])

@@ -79,7 +79,7 @@ def on_terminal(node: Node, *arguments: str) -> str:
         return b"".join(iter(lambda: reader.read(1), b"\0")).decode()
 
 
-def test_a_failure_is_read_and_cleared_on_a_follower(agents: Cluster, leader: Node) -> None:
+def test_job_failure_is_read_and_cleared_on_follower(agents: Cluster, leader: Node) -> None:
     """A manual run is referred to the leader."""
     (follower,) = agents.others(leader)
     leader.run("once", "backup", "-c", r"printf '\033[31mdisk full' >&2; exit 3")
@@ -94,7 +94,7 @@ def test_a_failure_is_read_and_cleared_on_a_follower(agents: Cluster, leader: No
     assert f"{leader} leads default, so run this there: leader job run report" in referral
 
 
-def test_a_manual_run_has_crons_environment_and_input(leader: Node) -> None:
+def test_manual_run_gets_cron_environment_and_input(leader: Node) -> None:
     """A scheduled run within the gap does not suppress it."""
     run_job(leader, "report", 1, gap_ms=45_000)
     result = leader.run("job", "run", "report")
@@ -102,18 +102,18 @@ def test_a_manual_run_has_crons_environment_and_input(leader: Node) -> None:
     assert status_of(leader, "report")["failure"] is None
 
 
-def test_a_line_cannot_hide_a_manual_run_or_its_failure(leader: Node) -> None:
+def test_crontab_line_cannot_hide_manual_run_or_its_failure(leader: Node) -> None:
     """This one clears the environment, and discards the output and the exit code."""
     assert leader.run("job", "run", "hidden").code == 1
     assert [run["manual"] for run in status_of(leader, "hidden")["runs"]] == [True]
 
 
-def test_one_of_several_lines_can_be_chosen(leader: Node) -> None:
+def test_line_option_selects_one_of_several_crontab_lines(leader: Node) -> None:
     """The location is the one that the error message lists."""
     assert leader.run("job", "run", "twice", "--line", "/etc/cron.d/jobs:7").output == "second\n"
 
 
-def test_a_manual_run_respects_overlap_and_can_be_stopped(leader: Node, tmp_path: Path) -> None:
+def test_manual_run_respects_overlap_and_stops_on_sigterm(leader: Node, tmp_path: Path) -> None:
     """The signal reaches the job, although it has its own session."""
     (output := tmp_path / "output").touch()
     first = leader.begin("job", "run", "slow", output=output)
@@ -126,7 +126,7 @@ def test_a_manual_run_respects_overlap_and_can_be_stopped(leader: Node, tmp_path
     until(lambda: not status_of(leader, "slow")["running"], "the job ends")
 
 
-def test_a_disabled_job_still_runs_manually(leader: Node) -> None:
+def test_disabled_job_can_be_run_manually(leader: Node) -> None:
     """Its escape sequences do not reach the terminal."""
     disabled = leader.run("job", "disable", GENERATED, "--for", "1h", "--reason", "Umzug für 🙂")
     assert f"LEADER_JOB={GENERATED}" in disabled.complaint
@@ -135,7 +135,7 @@ def test_a_disabled_job_still_runs_manually(leader: Node) -> None:
     assert "is enabled" in leader.run("job", "enable", GENERATED).output
 
 
-def test_once_explains_a_skip_only_on_a_terminal(leader: Node) -> None:
+def test_once_explains_skip_only_on_terminal(leader: Node) -> None:
     """Cron would mail the message from every node. A job keeps its terminal despite keep_output."""
     assert on_terminal(leader, "once", "repeat", "-c", "test -t 1 && test -t 2") == ""
     assert "within the gap of 45s" in on_terminal(leader, "once", "repeat", "--", "false")
@@ -159,7 +159,9 @@ def test_once_explains_a_skip_only_on_a_terminal(leader: Node) -> None:
         (("run", "never"), 75, "without starting never"),
     ],
 )
-def test_errors_are_explained(leader: Node, arguments: tuple[str, ...], code: int, message: str) -> None:
+def test_job_command_errors_have_exit_code_and_explanation(
+    leader: Node, arguments: tuple[str, ...], code: int, message: str
+) -> None:
     """No job runs."""
     result = leader.run("job", *arguments)
     assert (result.code, result.output) == (code, "")
@@ -169,10 +171,10 @@ def test_errors_are_explained(leader: Node, arguments: tuple[str, ...], code: in
 @pytest.mark.parametrize(
     ("name", "mode"), [("/etc/other", 0o600), ("/etc/cron.d/../other", 0o600), ("/etc/cron.d/jobs", 0o666)]
 )
-def test_commands_come_only_from_files_that_cron_loads(
+def test_manual_run_rejects_file_that_cron_does_not_load(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, mode: int
 ) -> None:
-    """The agent's word for a file is not enough."""
+    """The file name that the agent reports is not trusted."""
     CrontabTree(tmp_path).write("@daily root leader once report -- true\n", name, mode)
     monkeypatch.setenv("LEADER_CRON_ROOT", str(tmp_path))
     with pytest.raises(Refused, match="does not load"):
@@ -180,7 +182,7 @@ def test_commands_come_only_from_files_that_cron_loads(
 
 
 @pytest.mark.parametrize(("options", "path"), [("-f", "/usr/bin:/bin"), ("-f -P", "/opt/bin")])
-def test_the_path_depends_on_crons_options(
+def test_manual_run_path_depends_on_cron_options(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, options: str, path: str
 ) -> None:
     """Ubuntu starts cron with -P, so jobs get the PATH in /etc/environment."""

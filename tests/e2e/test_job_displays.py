@@ -51,7 +51,7 @@ def terminal_output(node: Node, *arguments: str) -> str:
     return terminal.output
 
 
-def test_commands_and_the_page_show_the_same_jobs(leader: Node) -> None:
+def test_commands_and_status_page_show_same_jobs(leader: Node) -> None:
     """Only `leader jobs` on a terminal shows commands, which can contain secrets."""
     piped, listing = leader.run("jobs").output, terminal_output(leader, "jobs")
     status = terminal_output(leader, "status", *LONG_TIMEOUT)
@@ -98,7 +98,7 @@ def test_top_opens_disables_and_clears_a_job(leader: Node) -> None:
 @pytest.mark.slow
 @pytest.mark.needs("git", "tmux")
 @pytest.mark.timeout(300)
-def test_displays_work_against_a_released_agent(node: Node, tmp_path: Path) -> None:
+def test_job_displays_work_against_released_agent(node: Node, tmp_path: Path) -> None:
     """That is the state between installing an upgrade and reloading."""
     current, node.program = node.program, install_release(tmp_path, "c08ba84").command
     node.start()

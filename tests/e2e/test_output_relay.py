@@ -56,7 +56,7 @@ def test_every_byte_reaches_the_right_stream(node: Node, tmp_path: Path) -> None
     assert (tmp_path / "errors").read_bytes() == DATA * 2
 
 
-def test_a_shared_pipe_keeps_its_order_and_the_tail_is_exact(node: Node) -> None:
+def test_shared_pipe_keeps_order_and_stored_tail_is_exact(node: Node) -> None:
     """Cron gives a job one pipe for both streams."""
     line = "seq 300000; for n in $(seq 300001 2 300200); do echo $n; echo $((n + 1)) >&2; done; exit 1"
     output = start(node, "order", line, stderr=STDOUT).communicate()[0].decode()
@@ -65,7 +65,7 @@ def test_a_shared_pipe_keeps_its_order_and_the_tail_is_exact(node: Node) -> None
     assert (stored["text"], stored["truncated"]) == (output[-8192:], True)
 
 
-def test_a_background_process_writes_after_once_has_exited(node: Node) -> None:
+def test_background_process_can_write_after_once_has_exited(node: Node) -> None:
     """It gets no SIGPIPE and delays no result, and the relay keeps no inherited descriptor open."""
     reading, writing = os.pipe()
     line = f"exec {writing}>&-; (read word; echo $word) <&0 & echo early"
@@ -77,7 +77,7 @@ def test_a_background_process_writes_after_once_has_exited(node: Node) -> None:
         assert process.communicate(b"late\n") == (b"early\nlate\n", b"")
 
 
-def test_a_job_gets_sigpipe_when_its_reader_exits(node: Node) -> None:
+def test_job_gets_sigpipe_when_its_reader_exits(node: Node) -> None:
     """As in `job | head`."""
     with start(node, "head", "exec yes") as process:
         assert process.stdout.readline() == b"y\n"
@@ -85,7 +85,7 @@ def test_a_job_gets_sigpipe_when_its_reader_exits(node: Node) -> None:
         assert process.wait(30) == 141
 
 
-def test_a_full_disk_fails_the_run_without_stopping_the_job(node: Node) -> None:
+def test_full_disk_fails_run_without_stopping_job(node: Node) -> None:
     """The job cannot see the error, and a truncated backup must not count as a success."""
     with Path("/dev/full").open("wb") as full:
         process = start(node, "full", "seq 100000 && echo finished >&2", stdout=full)
@@ -94,7 +94,7 @@ def test_a_full_disk_fails_the_run_without_stopping_the_job(node: Node) -> None:
     assert "No space left" in operate(node, "full", "logs")["text"]
 
 
-def test_a_killed_supervisor_loses_no_output(node: Node) -> None:
+def test_killed_supervisor_loses_no_output(node: Node) -> None:
     """The job's whole process tree is killed then, and the relay is not part of it."""
     with start(node, "stopped", "echo before; read _; kill -9 $PPID; sleep 60") as process:
         assert process.stdout.readline() == b"before\n"
@@ -103,14 +103,14 @@ def test_a_killed_supervisor_loses_no_output(node: Node) -> None:
 
 
 @pytest.mark.slow
-def test_a_stalled_reader_does_not_hide_the_result(node: Node) -> None:
+def test_stalled_reader_does_not_block_result_report(node: Node) -> None:
     """The output is still complete when the reader continues."""
     with start(node, "stalled", "head -c 70000 /dev/zero; exit 4") as process:
         until(lambda: status_of(node, "stalled").get("failure"), "the result is reported", 60)
         assert process.communicate()[0] == bytes(70_000)
 
 
-def test_a_frozen_agent_does_not_block_the_job(node: Node) -> None:
+def test_frozen_agent_does_not_block_job_output(node: Node) -> None:
     """Only the report waits for it."""
     with start(node, "frozen", "echo started; read _; head -c 5000000 /dev/zero") as process:
         assert process.stdout.readline() == b"started\n"

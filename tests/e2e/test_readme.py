@@ -20,7 +20,7 @@ QUORUM = (
 
 
 def commands(text: str) -> set[str]:
-    """Every command of `leader` that a text has in its code."""
+    """Return the `leader` subcommands in a text's code spans and blocks."""
     code = [
         *re.findall(r"(?<!`)`([^`\n]+)`(?!`)", text),
         *re.findall(r"```\w+\n(.*?)```", text, re.DOTALL),
@@ -28,20 +28,20 @@ def commands(text: str) -> set[str]:
     return set(re.findall(r"\bleader ([a-z][a-z-]+)", re.sub(r"# .*", "", "\n".join(code))))
 
 
-def test_every_command_that_is_named_is_there() -> None:
-    """Nobody types a command from the README or the guide in vain."""
+def test_every_documented_command_exists() -> None:
+    """This covers the README and the guide."""
     assert commands(MANUAL) <= set(COMMANDS)
 
 
 def completed(text: str) -> str:
-    """A part of a configuration with the cluster and the quorum that it leaves out."""
+    """Add the cluster and quorum settings that a configuration fragment omits."""
     cluster = "" if "cluster =" in text else 'cluster = "prod"\n'
     return f"{cluster}{text}{'' if '[quorum]' in text else QUORUM}"
 
 
 @pytest.mark.needs("openssl")
-def test_every_configuration_is_good(tmp_path: Path) -> None:
-    """Copied word by word, each passes the check without a warning, given the files that it names."""
+def test_every_documented_configuration_passes_check(tmp_path: Path) -> None:
+    """There is no warning either, once the files that it names exist."""
     file = tmp_path / "leader.toml"
     Authority(tmp_path).issue("client")
     (tmp_path / "password").write_text("sesame")
@@ -55,8 +55,8 @@ def test_every_configuration_is_good(tmp_path: Path) -> None:
         assert "warning" not in done.stdout
 
 
-def test_the_rights_are_those_that_agents_need() -> None:
-    """The line that messages tell, for the cluster of the example."""
+def test_documented_acl_matches_minimal_acl() -> None:
+    """Error messages suggest the same line."""
     (line,) = blocks("redis")
     assert line == f"ACL SETUSER agent on >PASSWORD {MINIMAL_ACL.format(cluster='prod')}\n"
 
@@ -67,12 +67,12 @@ def test_install_commands_match_any_version() -> None:
 
 
 @pytest.mark.parametrize("target", sorted(set(re.findall(r"^make ([a-z]+)", MANUAL, re.MULTILINE))))
-def test_every_make_target_is_there(target: str) -> None:
-    """`make` knows what users are told to call."""
+def test_every_documented_make_target_exists(target: str) -> None:
+    """The Makefile defines it."""
     assert re.search(rf"^{target}:", (PROJECT / "Makefile").read_text(), re.MULTILINE)
 
 
-def test_both_ways_to_guard_are_shown_first() -> None:
+def test_readme_starts_with_both_crontab_guards() -> None:
     """The README's first screen shows both guards."""
     plain, shell = re.findall(r"```crontab\n(.*?)```", (PROJECT / "README.md").read_text(), re.DOTALL)[:2]
     assert "leader is-leader && " in plain

@@ -1,4 +1,4 @@
-"""`leader run -- CMD`: what the command gets, what its caller gets back, as if the shell had started it."""
+"""`leader run -- CMD`: the command's environment, streams, signals and exit code."""
 
 import signal
 import socket
@@ -22,26 +22,26 @@ STOPPED = 75
 
 @pytest.fixture(scope="module")
 def leader() -> Iterator[Node]:
-    """A node that leads, with the default lease: nothing here is to end its leadership."""
+    """Run a leader with the default lease, so that it keeps its term throughout."""
     with (
         quorum_of(3) as quorum,
         standalone_node(Settings(quorum.urls, lease="10s", elections={"default": 1, "o": 0})) as node,
     ):
         node.start()
-        until(node.leads, "it leads")
+        until(node.leads, "the node leads")
         yield node
 
 
 def start(
     node: Node, *words: str, stdin: int = subprocess.DEVNULL
 ) -> "AbstractContextManager[subprocess.Popen[str]]":
-    """`leader run` with these words, piped."""
+    """Start `leader run` with these arguments and its output piped."""
     output = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
     return running(node.command("run", *words), env=node.places(), cwd=PROJECT, stdin=stdin, **output)
 
 
-def test_the_command_finds_the_fencing_token_in_its_environment(leader: Node) -> None:
-    """Election, term, node, cluster and socket, for whatever checks them where it writes."""
+def test_run_sets_fencing_token_in_command_environment(leader: Node) -> None:
+    """It also sets the election, node, cluster and socket."""
     ended = leader.run("run", "--", "sh", "-c", "env | grep ^LEADER_ | sort")
     assert (ended.code, ended.complaint) == (0, "")
     assert (
@@ -66,8 +66,8 @@ def test_the_command_finds_the_fencing_token_in_its_environment(leader: Node) ->
         (["sh", "-c", "kill -TERM $$"], 128 + 15),
     ],
 )
-def test_the_exit_code_is_the_commands_own(leader: Node, command: list[str], code: int) -> None:
-    """Never changed; death by a signal as a shell tells it.
+def test_run_passes_through_exit_code_of_command(leader: Node, command: list[str], code: int) -> None:
+    """Death by a signal gives the code that a shell reports.
 
     Source: consul#947: the job's own exit code was lost.
     """
@@ -83,18 +83,18 @@ def test_the_exit_code_is_the_commands_own(leader: Node, command: list[str], cod
         ("/etc/passwd", 126, "Permission"),
     ],
 )
-def test_what_cannot_be_run_is_127_or_126(leader: Node, word: str, code: int, why: str) -> None:
-    """As a shell has it, with one sentence."""
+def test_missing_or_non_executable_command_exits_127_or_126(
+    leader: Node, word: str, code: int, why: str
+) -> None:
+    """These are the shell's codes. The error is one line."""
     ended = leader.run("run", "--", word)
     assert ended.code == code
     assert ended.complaint.startswith(f"leader run: {word!r} cannot be run: {why}")
     assert ended.complaint.count("\n") == 1
 
 
-def test_a_script_without_a_first_line_for_the_kernel_is_run_by_the_shell(
-    leader: Node, tmp_path: Path
-) -> None:
-    """As by cron, under `leader run` and `leader once`."""
+def test_script_without_shebang_is_run_by_shell(leader: Node, tmp_path: Path) -> None:
+    """`leader run` and `leader once` both do this, as cron does."""
     script = tmp_path / "report"
     script.write_text("echo $LEADER_ELECTION $1\nexit 7\n")
     script.chmod(0o755)
@@ -118,31 +118,31 @@ def test_a_script_without_a_first_line_for_the_kernel_is_run_by_the_shell(
         (["nope", "--", "true"], "there is no election 'nope' here; there is: default, o"),
     ],
 )
-def test_wrong_usage_is_2_and_one_sentence(leader: Node, words: list[str], told: str) -> None:
-    """And nothing is started."""
+def test_run_usage_error_exits_2_with_one_line(leader: Node, words: list[str], told: str) -> None:
+    """Nothing is started."""
     ended = leader.run("run", *words)
     assert (ended.code, ended.output) == (2, "")
     assert told in ended.complaint
     assert ended.complaint.count("\n") == 1
 
 
-def test_a_node_that_does_not_lead_waits_and_gives_up_with_75(leader: Node) -> None:
-    """Patience ended: one line says who leads, or that nobody does."""
+def test_run_on_follower_exits_75_after_timeout(leader: Node) -> None:
+    """One line names the leader, or says that there is none."""
     ended = leader.run("run", "o", "--timeout", "300ms", "--", "touch", str(leader.directory / "started"))
     assert ended.code == STOPPED
     assert ended.complaint == "leader run: the command was not started: a does not lead o; nobody does\n"
     assert not (leader.directory / "started").exists()
 
 
-def test_without_an_agent_it_goes_on_trying_and_gives_up_with_75(leader: Node) -> None:
-    """An agent that is being restarted is waited for."""
+def test_run_without_agent_retries_and_exits_75_after_timeout(leader: Node) -> None:
+    """The agent may be restarting."""
     ended = leader.run("run", "--timeout", "300ms", "--socket", "/nowhere/leader.sock", "--", "true")
     assert ended.code == STOPPED
     assert "the command was not started: no agent has a socket at /nowhere/leader.sock" in ended.complaint
 
 
-def test_standard_streams_are_the_commands_own(leader: Node) -> None:
-    """Input in, output out, both to their ends, and a thousand arguments."""
+def test_command_inherits_standard_streams_and_arguments(leader: Node) -> None:
+    """This covers 3 MB of input and output, and a thousand arguments."""
     many = [str(number) for number in range(1000)]
     with start(
         leader,
@@ -160,15 +160,15 @@ def test_standard_streams_are_the_commands_own(leader: Node) -> None:
 
 
 @pytest.mark.parametrize("closed", ["<&-", ">&-", "<&- >&-", "<&- >&- 2>&-"])
-def test_a_caller_that_has_closed_its_streams_is_no_obstacle(leader: Node, closed: str) -> None:
-    """As some daemons do: what we open must not get their numbers."""
+def test_run_works_with_closed_standard_streams(leader: Node, closed: str) -> None:
+    """Some daemons close them. Files that `leader run` opens must not get their descriptors."""
     script = f"{' '.join(leader.command('run', '--', 'sh', '-c'))} 'sleep 0.3; exit 7' {closed}"
     done = subprocess.run(["sh", "-c", script], env=leader.places(), cwd=PROJECT, check=False, timeout=30)
     assert done.returncode == 7
 
 
-def test_no_patience_is_one_honest_try(leader: Node) -> None:
-    """`--timeout 0s`: as `flock -n` has it."""
+def test_run_with_zero_timeout_tries_once(leader: Node) -> None:
+    """`--timeout 0s` works like `flock -n`."""
     ended = leader.run("run", "--timeout", "0s", "--", "echo", "ran")
     assert (ended.code, ended.output, ended.complaint) == (0, "ran\n", "")
     ended = leader.run("run", "o", "--timeout", "0s", "--", "echo", "ran")
@@ -176,8 +176,8 @@ def test_no_patience_is_one_honest_try(leader: Node) -> None:
     assert ended.complaint == "leader run: the command was not started: a does not lead o; nobody does\n"
 
 
-def test_a_reader_that_goes_away_ends_the_command_by_sigpipe(leader: Node) -> None:
-    """`leader run -- yes | head -1`: nothing is left behind, and no traceback."""
+def test_command_gets_sigpipe_when_its_reader_exits(leader: Node) -> None:
+    """`leader run -- yes | head -1` ends without a traceback."""
     script = f"{' '.join(leader.command('run', '--', 'yes'))} | head -1"
     done = subprocess.run(
         ["sh", "-c", script],
@@ -192,8 +192,8 @@ def test_a_reader_that_goes_away_ends_the_command_by_sigpipe(leader: Node) -> No
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGUSR1])
-def test_signals_are_forwarded(leader: Node, number: signal.Signals) -> None:
-    """The command decides what they mean.
+def test_run_forwards_signals_to_command(leader: Node, number: signal.Signals) -> None:
+    """The command decides how to handle them.
 
     Source: consul#4439: Ctrl-C was ignored.
     """
@@ -206,8 +206,8 @@ def test_signals_are_forwarded(leader: Node, number: signal.Signals) -> None:
     assert (process.returncode, output, errors) == (9, "got\n", "")
 
 
-def test_a_signal_while_it_waits_to_lead_ends_it(leader: Node) -> None:
-    """Ctrl-C before there is a command: 130 and no traceback."""
+def test_ctrl_c_while_waiting_to_lead_exits_130(leader: Node) -> None:
+    """There is no traceback."""
     path = leader.directory / "mute.sock"
     with socket.socket(socket.AF_UNIX) as mute:
         mute.bind(str(path))
@@ -220,8 +220,8 @@ def test_a_signal_while_it_waits_to_lead_ends_it(leader: Node) -> None:
     assert (process.returncode, errors) == (130, "")
 
 
-def test_on_a_terminal_the_command_has_it(leader: Node) -> None:
-    """An interactive shell works, Ctrl-C reaches what runs in it, and its exit code comes back."""
+def test_run_gives_terminal_to_command(leader: Node) -> None:
+    """An interactive shell works, Ctrl-C reaches its foreground job, and its exit code is returned."""
     environment = {**leader.places(), "TERM": "dumb", "PS1": "> "}
     with on_terminal(leader.command("run", "--", "sh", "-i"), environment) as terminal:
         terminal.press(b"echo term is $LEADER_TERM\n")
@@ -237,7 +237,7 @@ def test_on_a_terminal_the_command_has_it(leader: Node) -> None:
                     check=False,
                 ).stdout
             ),
-            "it sleeps",
+            "the shell has started sleep",
         )
         terminal.press(INTERRUPT)
         terminal.press(b"echo still $((40 + 2))\n")
@@ -247,13 +247,13 @@ def test_on_a_terminal_the_command_has_it(leader: Node) -> None:
 
 
 def _shell(pid: int) -> str:
-    """The process id of the command below `leader run`: its watcher's child."""
-    watcher = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()[0]
-    return Path(f"/proc/{watcher}/task/{watcher}/children").read_text().split()[0]
+    """Return the PID of the command under `leader run`, which is the supervisor's child."""
+    supervisor = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()[0]
+    return Path(f"/proc/{supervisor}/task/{supervisor}/children").read_text().split()[0]
 
 
-def test_it_starts_without_what_takes_long_to_load(leader: Node) -> None:
-    """No typer, rich, redis or asyncio: the command starts in little more than Python's own time."""
+def test_run_imports_no_slow_modules(leader: Node) -> None:
+    """Without typer, rich, redis and asyncio, it starts almost as fast as Python itself."""
     code = (
         "import atexit, sys; sys.argv = ['leader', 'run', '--', 'true']\n"
         "atexit.register(lambda: print(*sys.modules, sep='\\n'))\n"

@@ -1,4 +1,4 @@
-"""Where no process or open file is left, the commands that cron calls say so, and to try again later."""
+"""The commands that cron calls report a shortage of processes or file descriptors as a temporary error."""
 
 import grp
 import subprocess
@@ -28,16 +28,16 @@ resource.setrlimit(resource.{limit}, ({value}, {value}))
 sys.argv = ["leader", *{words}]
 leader.__main__.main()
 """
-"""A command of an ordinary user, whom limits bind, from the moment at which its program is loaded."""
+"""Runs a command as an ordinary user, to whom limits apply, and sets the limit after the imports."""
 
 
 @pytest.fixture(scope="module")
 def leader() -> Iterator[Node]:
-    """A node that leads, and lets an ordinary user claim ticks."""
+    """Run a leader that lets an ordinary user claim runs."""
     more = '[api]\ngroup = "games"'
     with quorum_of(3) as quorum, standalone_node(Settings(quorum.urls, lease="10s", more=more)) as node:
         node.start()
-        until(node.leads, "it leads")
+        until(node.leads, "the node leads")
         for directory in (node.directory, node.directory.parent):
             directory.chmod(0o755)
         (node.directory / "terms").mkdir(mode=0o777)
@@ -45,8 +45,8 @@ def leader() -> Iterator[Node]:
         yield node
 
 
-def limited(node: Node, name: str, limit: str, value: int) -> ProcessResult:
-    """What becomes of a command under a limit of the system."""
+def run_with_limit(node: Node, name: str, limit: str, value: int) -> ProcessResult:
+    """Run a command under a resource limit."""
     names = {"JOB": f"job-{limit}-{value}", "FILE": f"{node.directory}/terms/{limit}-{value}"}
     group = grp.getgrnam("games").gr_gid
     words = [names.get(word, word) for word in COMMANDS[name][0]]
@@ -64,26 +64,26 @@ def limited(node: Node, name: str, limit: str, value: int) -> ProcessResult:
 
 @pytest.mark.needs("root")
 @each_command
-def test_without_open_files_a_command_says_so_and_when_there_are_enough_it_works(
-    leader: Node, name: str
-) -> None:
-    """However far it gets before they run out: never a traceback, nor a code that means something else."""
-    said = [limited(leader, name, "RLIMIT_NOFILE", most) for most in (3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 40)]
+def test_file_descriptor_shortage_gives_one_line_error(leader: Node, name: str) -> None:
+    """At no limit is there a traceback or a misleading exit code. With enough descriptors, it succeeds."""
+    said = [
+        run_with_limit(leader, name, "RLIMIT_NOFILE", most) for most in (3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 40)
+    ]
     for ended in said[:-1]:
-        assert ended == ProcessResult(0, "") or is_told(ended, name), ended
-    assert is_told(said[0], name), said[0]
+        assert ended == ProcessResult(0, "") or reports_shortage(ended, name), ended
+    assert reports_shortage(said[0], name), said[0]
     assert said[-1] == ProcessResult(0, "")
 
 
 @pytest.mark.needs("root")
 @pytest.mark.parametrize("name", ["run", "once", pytest.param("fence", marks=pytest.mark.needs("pidfd"))])
-def test_without_processes_a_command_is_not_started(leader: Node, name: str) -> None:
-    """75, which is worth another try."""
-    assert is_told(limited(leader, name, "RLIMIT_NPROC", 0), name)
+def test_process_shortage_exits_75_without_starting_command(leader: Node, name: str) -> None:
+    """75 tells the caller to retry later."""
+    assert reports_shortage(run_with_limit(leader, name, "RLIMIT_NPROC", 0), name)
 
 
-def is_told(ended: ProcessResult, name: str) -> bool:
-    """Whether that is one sentence with the remedy, and the code for it."""
+def reports_shortage(ended: ProcessResult, name: str) -> bool:
+    """Return whether the result is a one-line error about the shortage, with the right exit code."""
     return (
         (ended.code, ended.output) == (COMMANDS[name][1], "")
         and ended.complaint.startswith(f"leader {name}: ")

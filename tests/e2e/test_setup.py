@@ -1,6 +1,6 @@
-"""What can be wrong with a call of `leader setup`: each is told in one sentence, and changes nothing.
+"""Errors of `leader setup`: each prints one line and changes nothing.
 
-The machines have no systemd, so what it names is run by hand. tests/packaging/test_setup.py has more.
+The machines have no systemd, so services are started by hand. See also tests/packaging/test_setup.py.
 """
 
 import sys
@@ -18,7 +18,7 @@ pytestmark = [
     pytest.mark.needs("root", "unshare", "nsenter", "ip", "openssl", "redis-check-rdb"),
     pytest.mark.timeout(120),
 ]
-ADDRESS, NOBODYS = "10.0.0.11", "10.0.9.99"
+ADDRESS, UNUSED_ADDRESS = "10.0.0.11", "10.0.9.99"
 COMMAND = f"""
 printf '#!/bin/sh\\nPYTHONPATH={PROJECT} exec {sys.executable} -m leader "$@"\\n' > /usr/bin/leader
 chmod 755 /usr/bin/leader
@@ -26,40 +26,40 @@ rm -rf /etc/leader
 mkdir /etc/leader
 """
 NOT_ROOT = "setpriv --reuid 65534 --inh-caps +dac_override --ambient-caps +dac_override"
-"""Another user, who can start a Python that lies in root's folders."""
+"""A command prefix for a non-root user who can still start a Python in root's directories."""
 
 NO_SERVER = "found on this machine: apt install redis-tools, or"
-LOOK = "ls -l --time-style=full-iso /etc/leader; cat /etc/leader/*"
+SHOW_FILES = "ls -l --time-style=full-iso /etc/leader; cat /etc/leader/*"
 IS_PORT_TAKEN = f"grep -q ':{7380:04X} 00000000:0000 0A' /proc/net/tcp"  # state 0A is LISTEN
-STORED = "/etc/leader/leader.toml"
+CONFIG_FILE = "/etc/leader/leader.toml"
 
 
 @pytest.fixture
 def nodes(tmp_path: Path) -> Iterator[list[Shell]]:
-    """Two machines that share one address, where only the first can have a server."""
+    """Run two machines that share one address, so that only the first can have a server."""
     with network([ADDRESS]) as keeper, shells(keeper, ["web-1", "web-2"], tmp_path) as found:
         for node in found:
             assert node.run(COMMAND).code == 0
         yield found
 
 
-def refuse(node: Shell, line: str, told: str) -> None:
-    """The command fails with this sentence alone, and leaves all files as they were."""
-    before = node.run(LOOK).said
+def assert_refused(node: Shell, line: str, told: str) -> None:
+    """Check that the command fails with this one-line error, and changes no file."""
+    before = node.run(SHOW_FILES).said
     said, code = node.run(line)
     assert (told in said, code > 0, said.count("\n")) == (True, True, 1), said
-    assert node.run(LOOK).said == before
+    assert node.run(SHOW_FILES).said == before
 
 
-def test_a_wrong_first_call_is_refused(nodes: list[Shell]) -> None:
-    """Wrong users, numbers, addresses, words and tokens, a taken port, and programs that are missing."""
+def test_first_setup_rejects_invalid_input_and_missing_prerequisites(nodes: list[Shell]) -> None:
+    """This covers wrong users, counts, addresses, arguments and tokens, a used port, and missing programs."""
     node = nodes[0]
     for line, told in {
         f"{NOT_ROOT} leader setup {ADDRESS}": "run it as root, as in",
         "leader setup": "begin with `leader setup ADDRESS…` on one machine",
         f"leader setup --join {ADDRESS}": "paste the token at its prompt or pipe it in",
         f"leader setup {ADDRESS}:7380": f"leave out the port and write {ADDRESS}:",
-        f"leader setup {ADDRESS},{NOBODYS}": "list 1, 3 or 5; with two machines",
+        f"leader setup {ADDRESS},{UNUSED_ADDRESS}": "list 1, 3 or 5; with two machines",
         "leader setup 10.0.0.256": "must have an IPv4 address of four numbers",
         "leader setup 127.0.0.1": "other machines cannot reach an address such as",
         "leader setup nobody.invalid": "nobody.invalid",
@@ -71,16 +71,16 @@ def test_a_wrong_first_call_is_refused(nodes: list[Shell]) -> None:
         f"ln -s /usr/bin/false /usr/bin/openssl; leader setup {ADDRESS}": "openssl could not create",
         f"mv /run/openssl /usr/bin; mv /usr/bin/redis-* /run; leader setup {ADDRESS}": NO_SERVER,
     }.items():
-        refuse(node, line, told)
+        assert_refused(node, line, told)
     node.run("mv /run/redis-* /usr/bin")
     node.run(f"python3 -m http.server --bind {ADDRESS} 7380 > /dev/null 2>&1 &")
     until(lambda: node.run(IS_PORT_TAKEN).code == 0, "the other program listens")
-    refuse(node, f"leader setup {ADDRESS}", f"another program uses port 7380 of {ADDRESS}, which")
+    assert_refused(node, f"leader setup {ADDRESS}", f"another program uses port 7380 of {ADDRESS}, which")
     assert node.run(f"kill %1; wait %1; leader setup {ADDRESS}").code == 0
 
 
-def test_a_node_takes_no_other_cluster_and_gives_no_token_that_others_cannot_use(nodes: list[Shell]) -> None:
-    """Its files stay, whatever is asked for; an old token is found out by what the servers keep."""
+def test_configured_node_rejects_other_cluster_and_unusable_tokens(nodes: list[Shell]) -> None:
+    """Its files are unchanged. A mismatched token is detected from the data on the servers."""
     first, second = nodes
     said, code = first.run(f"leader setup {ADDRESS}")
     assert ("let your supervisor run `leader redis` and `leader agent`" in said, code) == (True, 0)
@@ -89,33 +89,33 @@ def test_a_node_takes_no_other_cluster_and_gives_no_token_that_others_cannot_use
     assert first.run("leader wait --any --timeout 30s").code == 0
     assert first.run(f"leader setup {ADDRESS}").code == 0, "its own server has the port"
 
-    first.run(f'sed -i \'s/"5s"/"7s"/\' {STORED}')
+    first.run(f'sed -i \'s/"5s"/"7s"/\' {CONFIG_FILE}')
     other = first.run("leader setup --token").said.strip()
-    refuse(second, f"echo {other} | leader setup --join", "there with other servers or another lease")
-    refuse(second, f"echo {token[:400]} | leader setup --join", "the join token is invalid")
+    assert_refused(second, f"echo {other} | leader setup --join", "there with other servers or another lease")
+    assert_refused(second, f"echo {token[:400]} | leader setup --join", "the join token is invalid")
     assert second.run(f"echo {token} | leader setup --join").code == 0
-    refuse(second, f"echo {other} | leader setup --join", "there with other servers or another lease")
-    refuse(second, f"leader setup {NOBODYS}", "and another node has joined: to change them")
+    assert_refused(second, f"echo {other} | leader setup --join", "there with other servers or another lease")
+    assert_refused(second, f"leader setup {UNUSED_ADDRESS}", "and another node has joined: to change them")
 
     assert second.run(f"rm /etc/leader/password; echo {token} | leader setup --join").code == 0
     second.run("cp /etc/leader/* /run")
-    second.run(f"sed 's|/etc/leader/server.pem|/run/server.pem|' /run/leader.toml > {STORED}")
-    refuse(second, "leader setup --token", "a join token cannot include /run/server.pem")
-    second.run(f"grep -v -e tls -e user -e password /run/leader.toml > {STORED}")
-    refuse(second, "leader redis", "lists externally managed servers")
+    second.run(f"sed 's|/etc/leader/server.pem|/run/server.pem|' /run/leader.toml > {CONFIG_FILE}")
+    assert_refused(second, "leader setup --token", "a join token cannot include /run/server.pem")
+    second.run(f"grep -v -e tls -e user -e password /run/leader.toml > {CONFIG_FILE}")
+    assert_refused(second, "leader redis", "lists externally managed servers")
 
 
-def test_a_server_that_cannot_start_fails_the_setup(nodes: list[Shell]) -> None:
+def test_setup_fails_if_redis_server_cannot_start(nodes: list[Shell]) -> None:
     """The message quotes the server's log. Here the certificate file lacks its key."""
     node = nodes[0]
     assert "Warning: no cron is running" in node.run(f"leader setup {ADDRESS}").said
     node.run("sed -i '/BEGIN PRIVATE/,/END PRIVATE/d' /etc/leader/server.pem")
-    refuse(node, "leader setup", "Failed to load private key")
+    assert_refused(node, "leader setup", "Failed to load private key")
 
 
 def test_own_addresses_are_recognised_under_nonlocal_bind(nodes: list[Shell]) -> None:
     """Primary, secondary and IPv6 addresses count; neighbours do not, although they can be bound."""
-    own, others = ["10.1.0.1", "10.1.0.2", "fd00::1", "fd00::2"], ["10.1.0.3", "fd00::3", NOBODYS]
+    own, others = ["10.1.0.1", "10.1.0.2", "fd00::1", "fd00::2"], ["10.1.0.3", "fd00::3", UNUSED_ADDRESS]
     program = f"from leader.setup.addresses import *; print(*filter(local_addresses, {own + others}))"
     answer = nodes[0].run(f"""
         ip link add lan type veth peer name far; ip link set lan up; ip link set far up
@@ -129,7 +129,7 @@ def test_own_addresses_are_recognised_under_nonlocal_bind(nodes: list[Shell]) ->
 @pytest.mark.slow
 @pytest.mark.needs("git")
 @pytest.mark.parametrize("commit", RELEASES_WITH_SETUP)
-def test_tokens_work_between_versions(nodes: list[Shell], commit: str, tmp_path: Path) -> None:
+def test_join_tokens_work_between_versions(nodes: list[Shell], commit: str, tmp_path: Path) -> None:
     """Each version joins with the other's token, and this one takes over the released version's files."""
     (released,) = install_release(tmp_path, commit).command
     first, second = nodes

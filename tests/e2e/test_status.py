@@ -1,4 +1,4 @@
-"""`leader status` of a real agent: for people, piped, and as JSON that keeps its form."""
+"""`leader status` against a real agent: on a terminal, piped and as JSON."""
 
 import json
 import os
@@ -21,8 +21,8 @@ from tests.support.schemas import check
 
 pytestmark = pytest.mark.xdist_group("agents")
 
-HEAVY = {"typer", "rich", "asyncio", "subprocess", "redis", "h11", "psutil"}
-HEAVY |= {"threading", "ssl", "pathlib", "shutil", "urllib.parse"}
+SLOW_MODULES = {"typer", "rich", "asyncio", "subprocess", "redis", "h11", "psutil"}
+SLOW_MODULES |= {"threading", "ssl", "pathlib", "shutil", "urllib.parse"}
 COLUMNS = struct.unpack("HHHH", SIZE)[1]
 ELECTIONS = {"default": 100, "reports": 50}
 
@@ -44,13 +44,13 @@ def cluster() -> Iterator[Cluster]:
 
 @pytest.fixture
 def leader(cluster: Cluster) -> Node:
-    """The node that leads `default`, when all is settled."""
+    """Return the leader of `default`, once the cluster has settled."""
     return cluster.settle()
 
 
 @pytest.fixture
 def candidate(cluster: Cluster, leader: Node) -> Node:
-    """The other one."""
+    """Return the other node."""
     return cluster.others(leader)[0]
 
 
@@ -59,32 +59,32 @@ def run_status(node: Node, *arguments: str) -> ProcessResult:
     return node.run("status", *arguments, *LONG_TIMEOUT)
 
 
-def one_sentence(ended: ProcessResult) -> bool:
-    """Whether nothing was said but one line on standard error."""
+def is_one_line_error(ended: ProcessResult) -> bool:
+    """Return whether the only output is one line on stderr."""
     return not ended.output and ended.complaint.startswith("leader: ") and ended.complaint.count("\n") == 1
 
 
-def test_json_has_the_form_that_is_written_down(leader: Node, candidate: Node) -> None:
-    """On the leader and on another node, every field is there, of its type, and none besides."""
+def test_status_json_matches_schema(leader: Node, candidate: Node) -> None:
+    """On both nodes, every field is present with its type, and there are no others."""
     for node in (leader, candidate):
         said = run_status(node, "--json")
         assert said.code == 0
         check(json.loads(said.output), "status")
 
 
-def test_json_of_one_election_has_the_form_that_is_written_down(leader: Node) -> None:
-    """The same as in the whole status."""
+def test_election_status_json_matches_schema(leader: Node) -> None:
+    """It has the same form as an election in the full status."""
     said = json.loads(run_status(leader, "reports", "--json").output)
     check(said, "status", "election")
     assert said["election"] == "reports"
 
 
-def test_json_of_a_node_without_a_majority_keeps_its_form(cluster: Cluster) -> None:
-    """A node whose instances are all out of reach knows little, in the same form."""
+def test_status_without_majority_matches_schema_and_shows_leader_as_unknown(cluster: Cluster) -> None:
+    """The node cannot reach any Redis server."""
     alone = cluster.add("alone", Settings(["unix:///nowhere/1", "unix:///nowhere/2", "unix:///nowhere/3"]))
     alone.start()
     try:
-        until(lambda: all(alone.problems().values()), "it has missed them all")
+        until(lambda: all(alone.problems().values()), "every server has failed to respond")
         said = json.loads(run_status(alone, "--json").output)
         check(said, "status")
         assert said["tolerates"] == -1
@@ -100,26 +100,27 @@ def test_json_of_a_node_without_a_majority_keeps_its_form(cluster: Cluster) -> N
         cluster.remove(alone)
 
 
-def test_a_node_that_has_just_started_is_not_shown_as_cut_off(cluster: Cluster, leader: Node) -> None:
-    """What it registers first, before any answer can have come, does not say that it sees no majority."""
+def test_newly_started_node_is_not_shown_as_cut_off(cluster: Cluster, leader: Node) -> None:
+    """It first registers before any server has replied, which must not count as a missing majority."""
     new = cluster.add("new")
     new.start()
     try:
         seen = until(
-            lambda: [node for node in leader.status()["nodes"] if node["name"] == "new"], "it has registered"
+            lambda: [node for node in leader.status()["nodes"] if node["name"] == "new"],
+            "the new node registers",
         )
         assert seen[0]["sees_majority"], new.log()
         until(
             lambda: {node["ahead_s"] for node in leader.status()["nodes"]} == {0},
-            "each tells how its clock stands to those of the instances",
+            "every node reports its clock offset from the servers",
         )
     finally:
         new.stop()  # so that it leaves the list of nodes
         cluster.remove(new)
 
 
-def test_json_is_what_the_api_says(leader: Node) -> None:
-    """The command adds nothing and leaves nothing out; only what ages differs between two questions."""
+def test_status_json_matches_api_response(leader: Node) -> None:
+    """The command adds and omits nothing. Only ages differ between two requests."""
     said = json.loads(run_status(leader, "--json").output)
     asked = Client(leader.socket, 5).status()
     assert said.keys() == asked.keys()
@@ -128,8 +129,8 @@ def test_json_is_what_the_api_says(leader: Node) -> None:
     ]
 
 
-def test_every_node_names_the_leader(leader: Node, candidate: Node) -> None:
-    """Piped, it is plain text: one line for the election, with leader and role."""
+def test_piped_status_names_leader_on_every_node(leader: Node, candidate: Node) -> None:
+    """It is plain text, with the leader and this node's role in the election's line."""
     for node, role in ((leader, "holder"), (candidate, "candidate")):
         said = run_status(node)
         (line,) = (line for line in said.output.splitlines() if line.startswith("default "))
@@ -138,8 +139,8 @@ def test_every_node_names_the_leader(leader: Node, candidate: Node) -> None:
         assert "\x1b" not in said.output
 
 
-def test_one_election_is_explained(leader: Node, candidate: Node) -> None:
-    """Who leads, why this node does not, when it could, and who voted."""
+def test_election_status_explains_leader_takeover_and_votes(leader: Node, candidate: Node) -> None:
+    """It also says why this node does not lead."""
     first, second, third, *rest = run_status(candidate, "default").output.splitlines()
     assert first.startswith(f"election default: {leader.name} leads with term ")
     assert second.startswith(f"this node, {candidate.name}, does not lead it; it has been a candidate")
@@ -148,8 +149,8 @@ def test_one_election_is_explained(leader: Node, candidate: Node) -> None:
     assert sum(f"for {leader.name}" in line for line in rest) == 3
 
 
-def test_an_explanation_ranks_both_nodes(leader: Node, candidate: Node) -> None:
-    """Each with its priority, and who of them leads."""
+def test_election_status_ranks_both_nodes(leader: Node, candidate: Node) -> None:
+    """It shows each node's priority, and marks the leader."""
     both = {leader.name, candidate.name}
 
     def rows() -> list[list[str]] | None:
@@ -157,39 +158,39 @@ def test_an_explanation_ranks_both_nodes(leader: Node, candidate: Node) -> None:
         found = [line.split() for line in said[said.index("RANK") :].splitlines()[1:]]
         return found if {row[1] for row in found if row[:1] in (["1"], ["2"], ["3"])} == both else None
 
-    ranked = until(rows, "both are registered, and nobody else is any more")[:2]
+    ranked = until(rows, "exactly these two nodes are registered")[:2]
     assert [line[2] for line in ranked] == ["100", "100"]
     assert [line[1] for line in ranked if "leads" in line] == [leader.name]
 
 
-def test_wrong_usage_is_2_in_a_sentence(leader: Node) -> None:
-    """An option that there is not, one without its value, a second election."""
+def test_status_usage_error_exits_2_with_one_line(leader: Node) -> None:
+    """This covers an unknown option, a missing value and a second election."""
     for options in (["--nope"], ["--timeout"], ["default", "reports"]):
         said = leader.run("status", *options)
         assert said.code == 2
-        assert one_sentence(said)
+        assert is_one_line_error(said)
 
 
-def test_an_unknown_election_is_2_and_those_there_are_are_named(leader: Node) -> None:
+def test_unknown_election_exits_2_and_lists_elections(leader: Node) -> None:
     """With and without --json."""
     for options in (["status", "nope"], ["status", "nope", "--json"]):
         said = leader.run(*options, *LONG_TIMEOUT)
         assert said.code == 2
-        assert one_sentence(said)
+        assert is_one_line_error(said)
         assert "default, reports" in said.complaint
 
 
-def test_without_an_agent_it_is_3(tmp_path: Path, leader: Node) -> None:
-    """The sentence names the socket."""
+def test_status_without_agent_exits_3(tmp_path: Path, leader: Node) -> None:
+    """The error names the socket."""
     path = tmp_path / "none.sock"
     said = leader.run("status", "--socket", str(path))
     assert said.code == 3
-    assert one_sentence(said)
+    assert is_one_line_error(said)
     assert str(path) in said.complaint
 
 
-def test_a_hung_agent_is_3_within_the_timeout(candidate: Node) -> None:
-    """A stopped agent does not stop the command."""
+def test_status_with_hung_agent_exits_3_after_timeout(candidate: Node) -> None:
+    """A stopped agent does not block the command."""
     candidate.signal(signal.SIGSTOP)
     try:
         said = candidate.run("status", "--timeout", "200ms", within_s=10)
@@ -199,15 +200,15 @@ def test_a_hung_agent_is_3_within_the_timeout(candidate: Node) -> None:
     assert "--timeout" in said.complaint
 
 
-def test_a_timeout_that_is_no_duration_is_wrong_usage(leader: Node) -> None:
-    """The sentence says how to write one."""
+def test_invalid_timeout_exits_2(leader: Node) -> None:
+    """The error is one line."""
     said = leader.run("status", "--timeout", "soon")
     assert said.code == 2
-    assert one_sentence(said)
+    assert is_one_line_error(said)
 
 
-def test_a_reader_that_leaves_is_no_traceback(leader: Node) -> None:
-    """`leader status | head -0`."""
+def test_status_exits_1_silently_when_stdout_is_closed(leader: Node) -> None:
+    """As in `leader status | head -0`."""
     reading, writing = os.pipe()
     os.close(reading)
     try:
@@ -228,8 +229,8 @@ def test_a_reader_that_leaves_is_no_traceback(leader: Node) -> None:
 
 
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="needs /dev/full")
-def test_a_full_disk_is_told_in_a_sentence(leader: Node) -> None:
-    """`leader status >file` where there is no room."""
+def test_status_on_full_disk_exits_1_with_one_line(leader: Node) -> None:
+    """As in `leader status >file` without free space."""
     with Path("/dev/full").open("w") as full:
         done = subprocess.run(
             leader.command("status", *LONG_TIMEOUT),
@@ -245,17 +246,17 @@ def test_a_full_disk_is_told_in_a_sentence(leader: Node) -> None:
     assert done.stderr == "leader: the output cannot be written: No space left on device\n"
 
 
-def test_little_is_loaded_for_the_answer() -> None:
-    """No typer, rich or asyncio: they would take longer than the agent."""
+def test_status_imports_no_slow_modules() -> None:
+    """Importing typer, rich or asyncio would take longer than the request."""
     program = "import sys; from leader.cli.main import main; main(['status', '--nope']); print(*sys.modules)"
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
     loaded = set(done.stdout.split())
     assert "leader.cli.status" in loaded
-    assert not loaded & HEAVY
+    assert not loaded & SLOW_MODULES
 
 
-def test_on_a_terminal_it_is_coloured(leader: Node) -> None:
-    """For people; NO_COLOR is respected, and no line is longer than the terminal is wide."""
+def test_status_on_terminal_is_coloured_and_fits_width(leader: Node) -> None:
+    """NO_COLOR turns the colours off."""
     coloured = {**leader.places(), "TERM": "xterm-256color"}
     for environment, colour in ((coloured, True), ({**coloured, "NO_COLOR": "1"}, False)):
         with on_terminal(leader.command("status", *LONG_TIMEOUT), environment) as terminal:

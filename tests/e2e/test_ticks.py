@@ -1,4 +1,4 @@
-"""`leader once` in the crontabs of three nodes whose clocks differ, with a misfortune at each tick."""
+"""`leader once` on three nodes with skewed clocks, with a fault at each tick."""
 
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -13,22 +13,22 @@ from tests.support.ticker import Tick
 
 pytestmark = [pytest.mark.xdist_group("ticks"), pytest.mark.timeout(240)]
 PLAN = Plan(round_s=9.5, jobs_per_round=2, skews={"a": 0.0, "b": -0.4, "c": 0.4})
-HALVES, MISFORTUNES = 2, 9
+HALVES, FAULT_COUNT = 2, 9
 LINE = "leader once {{job}} --gap 16s --wait 6s -- {job} once {{job}}"
 
 
-def test_each_tick_is_started_once_whatever_befalls_the_leader_or_the_instances(programs: Path) -> None:
-    """None is started twice, and none is missed; what died within its claim is told as interrupted.
+def test_each_tick_starts_once_under_leader_and_server_faults(programs: Path) -> None:
+    """No tick is repeated or missed. A caller that died after its claim is recorded as interrupted.
 
-    Two clusters have half of the misfortunes each, side by side.
+    Two clusters run in parallel, each with half of the faults.
     """
     with ThreadPoolExecutor() as pool:
-        ticks = list(pool.map(partial(play, programs), range(HALVES)))
-    assert sum(ticks) == PLAN.jobs_per_round * MISFORTUNES
+        ticks = list(pool.map(partial(run_faults, programs), range(HALVES)))
+    assert sum(ticks) == PLAN.jobs_per_round * FAULT_COUNT
 
 
-def play(programs: Path, half: int) -> int:
-    """Let one cluster have its half, and judge; how many ticks there were."""
+def run_faults(programs: Path, half: int) -> int:
+    """Run and check one cluster's half of the faults, and return the number of ticks."""
     with (
         short_directory() as directory,
         quorum_of(3, save=True) as quorum,
@@ -46,5 +46,5 @@ def play(programs: Path, half: int) -> int:
 
 
 def was_interrupted(rounds: Rounds, tick: Tick) -> bool:
-    """Whether the ledger says that who claimed it died before its job began, or was heard of no more."""
+    """Return whether the history shows that the claimant died before the job began, or stopped reporting."""
     return "interrupted" in {run["state"] for run in rounds.ledger(tick)}

@@ -36,7 +36,7 @@ class Screen:
         self._name, self._environment = name, environment
 
     def tmux(self, *words: str) -> str:
-        """What one tmux command says."""
+        """Run a tmux command, and return its output."""
         command = ["tmux", "-L", self._name, "-f", "/dev/null", *words]
         done = subprocess.run(
             command,
@@ -50,25 +50,25 @@ class Screen:
         return done.stdout
 
     def press(self, *keys: str) -> None:
-        """Type."""
+        """Send keystrokes."""
         self.tmux("send-keys", *keys)
 
     def text(self) -> str:
-        """What stands there."""
+        """Return the screen's text."""
         return self.tmux("capture-pane", "-p")
 
     def shows(self, *texts: str) -> str:
-        """All that stands there, once these do."""
+        """Wait until the screen contains all these texts, and return its text."""
         try:
             until(lambda: all(text in self.text() for text in texts), f"top shows {texts}")
         except AssertionError as error:
-            raise AssertionError(f"{error}, and not:\n{self.text()}") from None
+            raise AssertionError(f"{error}; the screen has:\n{self.text()}") from None
         return self.text()
 
 
 @contextmanager
 def top_of(node: Node, directory: Path, *, polls: bool = True, **more: str) -> Iterator[Screen]:
-    """Top for this node in 60 columns of 15 lines."""
+    """Run top for this node in 60 columns and 15 lines. Unless it `polls`, only events update it."""
     environment = {**node.places(), "PATH": "/usr/bin:/bin", "TERM": "xterm-256color", "LC_ALL": "C.UTF-8"}
     screen = Screen(f"leader-{uuid4().hex[:12]}", {**environment, "TMUX_TMPDIR": str(directory), **more})
     top = node.command("top") if polls else [sys.executable, "-c", WITHOUT_POLLING, "top"]
@@ -82,7 +82,7 @@ def top_of(node: Node, directory: Path, *, polls: bool = True, **more: str) -> I
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
-    """Two agents on three servers."""
+    """Run two agents on three servers."""
     with (
         quorum_of(3) as quorum,
         short_directory() as directory,
@@ -92,7 +92,7 @@ def cluster() -> Iterator[Cluster]:
 
 
 def row(screen: Screen) -> list[str]:
-    """The words of the election's line."""
+    """Return the words in the election's row."""
     return next(
         (line.split() for line in screen.text().splitlines() if line.startswith("default ")), [""] * 3
     )
@@ -103,8 +103,8 @@ def wait_until_leader_is_shown(screen: Screen, leader: Node) -> None:
     until(lambda: row(screen)[1] == leader.name, "top names the new leader")
 
 
-def test_a_step_down_by_key_hands_over_and_shows_within_a_second(cluster: Cluster) -> None:
-    """After a yes."""
+def test_step_down_key_hands_over_and_shows_new_leader_without_polling(cluster: Cluster) -> None:
+    """It asks for confirmation first."""
     leader = cluster.settle()
     with top_of(leader, cluster.directory, polls=False) as screen:
         screen.shows("ELECTIONS", f"default  {leader.name} ")
@@ -114,8 +114,8 @@ def test_a_step_down_by_key_hands_over_and_shows_within_a_second(cluster: Cluste
         wait_until_leader_is_shown(screen, cluster.wait_for_leader(other_than=leader))
 
 
-def test_it_follows_a_change_of_leader_a_restart_and_a_new_size(cluster: Cluster) -> None:
-    """A killed agent is waited for, with the last state on the screen; Ctrl-C ends top with 0."""
+def test_top_follows_failover_agent_restart_and_resize(cluster: Cluster) -> None:
+    """It keeps the last state on screen while its agent is down. Ctrl-C exits with 0."""
     leader = cluster.settle()
     (other,) = cluster.others(leader)
     with top_of(other, cluster.directory, polls=False) as screen:
@@ -129,13 +129,13 @@ def test_it_follows_a_change_of_leader_a_restart_and_a_new_size(cluster: Cluster
         other.kill()
         screen.shows(OFFLINE_MESSAGE, "default")
         other.start()
-        until(lambda: OFFLINE_MESSAGE not in screen.text() and "default" in screen.text(), "top goes on")
+        until(lambda: OFFLINE_MESSAGE not in screen.text() and "default" in screen.text(), "top reconnects")
         screen.press("C-c")
         screen.shows("ended with 0")
 
 
-def test_without_colour_nothing_is_coloured(cluster: Cluster) -> None:
-    """By NO_COLOR; the cursor is seen all the same."""
+def test_no_color_disables_colours_but_keeps_cursor_visible(cluster: Cluster) -> None:
+    """The cursor uses reverse video."""
     leader = cluster.settle()
     with top_of(leader, cluster.directory, NO_COLOR="1") as screen:
         screen.shows("ELECTIONS")
@@ -147,8 +147,8 @@ def test_without_colour_nothing_is_coloured(cluster: Cluster) -> None:
         assert "\x1b[38;" not in told
 
 
-def test_without_a_terminal_it_points_to_status(cluster: Cluster) -> None:
-    """Piped, or on a terminal that shows no screens."""
+def test_top_without_terminal_exits_2_and_suggests_status(cluster: Cluster) -> None:
+    """This covers a pipe and a dumb terminal."""
     node = next(iter(cluster.nodes.values()))
     with on_terminal(node.command("top"), {**node.places(), "TERM": "dumb"}) as terminal:
         assert terminal.ends() == 2

@@ -21,7 +21,7 @@ class VirtualHost:
 
     def __init__(self) -> None:
         self._holder = subprocess.Popen(NAMESPACE_COMMAND, stdin=subprocess.DEVNULL)
-        self.pid = until(self._first_process, "the namespace is there")
+        self.pid = until(self._first_process, "the namespace exists")
         self.entrance = ("nsenter", "--target", str(self.pid), "--net", "--")
 
     def _first_process(self) -> int | None:
@@ -64,29 +64,29 @@ def run_in_namespace(pid: int, *words: str) -> str:
 def virtual_network(count: int) -> Iterator[list[VirtualHost]]:
     """Yield `count` hosts on an isolated network, starting at 10.9.0.1."""
     with ExitStack() as stack:
-        houses = []
+        hosts = []
         for _ in range(count):
-            houses.append(VirtualHost())
-            stack.callback(houses[-1].lose_power)
+            hosts.append(VirtualHost())
+            stack.callback(hosts[-1].lose_power)
         addresses = [f"10.9.0.{number}/24" for number in range(1, count + 1)]
-        with connected([house.pid for house in houses], addresses):
-            yield houses
+        with connected([host.pid for host in hosts], addresses):
+            yield hosts
 
 
 @contextmanager
 def connected(pids: Sequence[int], addresses: Sequence[str]) -> Iterator[None]:
     """Connect the processes' network namespaces to a bridge, and assign each `eth0` its address."""
-    middle = VirtualHost()
+    bridge_host = VirtualHost()
     try:
-        run_in_namespace(middle.pid, "ip", "link", "add", "bridge", "type", "bridge")
-        run_in_namespace(middle.pid, "ip", "link", "set", "bridge", "up")
+        run_in_namespace(bridge_host.pid, "ip", "link", "add", "bridge", "type", "bridge")
+        run_in_namespace(bridge_host.pid, "ip", "link", "set", "bridge", "up")
         for number, (pid, address) in enumerate(zip(pids, addresses, strict=True)):
             peer = ("peer", "name", "eth0", "netns", str(pid))
-            run_in_namespace(middle.pid, "ip", "link", "add", f"port{number}", "type", "veth", *peer)
-            run_in_namespace(middle.pid, "ip", "link", "set", f"port{number}", "master", "bridge", "up")
+            run_in_namespace(bridge_host.pid, "ip", "link", "add", f"port{number}", "type", "veth", *peer)
+            run_in_namespace(bridge_host.pid, "ip", "link", "set", f"port{number}", "master", "bridge", "up")
             run_in_namespace(pid, "ip", "link", "set", "lo", "up")
             run_in_namespace(pid, "ip", "address", "add", address, "dev", "eth0")
             run_in_namespace(pid, "ip", "link", "set", "eth0", "up")
         yield
     finally:
-        middle.lose_power()
+        bridge_host.lose_power()

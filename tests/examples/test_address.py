@@ -1,4 +1,4 @@
-"""The example of a virtual address, on machines of their own: it answers on whichever node leads."""
+"""The virtual IP example, on separate virtual hosts: the address is on the node that leads."""
 
 import json
 import subprocess
@@ -26,7 +26,7 @@ pytestmark = [
 HOOK, CONFIGURATION = example("address/address.sh"), example("address/leader.toml")
 VIRTUAL = "10.9.0.100"
 PORT = 8009
-CALLER = f"""
+CLIENT = f"""
 import json, time
 from http.client import HTTPConnection, HTTPException
 
@@ -40,81 +40,81 @@ while True:
     connection.close()
     time.sleep(0.02)
 """
-"""Says all the time who answers at the virtual address, as a client on another machine sees it."""
+"""A client that keeps printing which node responds at the virtual address."""
 
 
-class Town:
-    """Three nodes in houses of their own, and a client in a fourth."""
+class Network:
+    """Three nodes on their own hosts, and a client on a fourth."""
 
-    def __init__(self, cluster: Cluster, houses: dict[str, VirtualHost], heard: Path) -> None:
+    def __init__(self, cluster: Cluster, hosts: dict[str, VirtualHost], responses: Path) -> None:
         self.cluster = cluster
-        self.houses = houses
-        self._heard = heard
+        self.hosts = hosts
+        self._responses = responses
 
     def has_the_address(self, node: Node) -> bool:
-        """Whether the address is on that node's card."""
-        return VIRTUAL in self.houses[node.name].addresses()
+        """Return whether the node's network interface has the virtual address."""
+        return VIRTUAL in self.hosts[node.name].addresses()
 
-    def arrives(self, other_than: Node | None = None) -> Node:
-        """The node that leads, that alone has the address, and that the client's calls come to since then."""
+    def wait_for_address(self, other_than: Node | None = None) -> Node:
+        """Wait until only the leader has the address and the client reaches it, and return the leader."""
 
         def arrived() -> Node | None:
-            begin, leader = len(self._heard.read_text()), self.cluster.leader()
+            begin, leader = len(self._responses.read_text()), self.cluster.leader()
             if leader is None or leader is other_than or not self._is_only_at(leader):
                 return None
-            until(lambda: len(self._heard.read_text()) > begin + 2, "the client has called again")
-            return leader if self._heard.read_text()[begin:].split()[-1] == leader.name else None
+            until(lambda: len(self._responses.read_text()) > begin + 2, "the client has sent another request")
+            return leader if self._responses.read_text()[begin:].split()[-1] == leader.name else None
 
-        return until(arrived, f"the address is with the leader, which is other than {other_than}")
+        return until(arrived, f"the address is on a leader other than {other_than}")
 
     def _is_only_at(self, node: Node) -> bool:
-        standing = [self.cluster.nodes[name] for name in self.houses]
-        return [other for other in standing if self.has_the_address(other)] == [node]
+        powered = [self.cluster.nodes[name] for name in self.hosts]
+        return [other for other in powered if self.has_the_address(other)] == [node]
 
 
 @pytest.fixture
-def town() -> Iterator[Town]:
-    """The nodes with the example's hooks and its service, and a client that calls."""
+def network() -> Iterator[Network]:
+    """Run the nodes with the example's hooks and service, and a client that keeps sending requests."""
     with ExitStack() as stack:
         quorum, directory = stack.enter_context(quorum_of()), stack.enter_context(short_directory())
-        *houses, outside = stack.enter_context(virtual_network(4))
+        *hosts, outside = stack.enter_context(virtual_network(4))
         hook = json.dumps([f"{HOOK} {VIRTUAL}/24 eth0"])
         more = f'on_gained = {hook}\non_lost = {hook}\n[api]\nlisten = "0.0.0.0:{PORT}"'
         settings = Settings(quorum.urls, STABLE_LEASE, elections={"default": 100}, more=more)
         cluster = Cluster(directory, settings, "abc", quorum)
-        for node, house in zip(cluster.nodes.values(), houses, strict=True):
-            node.entrance = house.entrance
+        for node, host in zip(cluster.nodes.values(), hosts, strict=True):
+            node.entrance = host.entrance
             node.environment = environment_of(node)
         stack.enter_context(cluster)
         for node in cluster.nodes.values():
             service = [str(HOOK), f"{VIRTUAL}/24", "eth0"]
             stack.enter_context(started(node, service, {}, directory / "said"))
-        heard = directory / "heard"
-        caller = [*outside.entrance, sys.executable, "-c", CALLER]
-        with heard.open("wb") as file, running(caller, stdout=file):
-            yield Town(cluster, dict(zip("abc", houses, strict=True)), heard)
+        responses = directory / "responses"
+        caller = [*outside.entrance, sys.executable, "-c", CLIENT]
+        with responses.open("wb") as file, running(caller, stdout=file):
+            yield Network(cluster, dict(zip("abc", hosts, strict=True)), responses)
 
 
-def test_the_address_follows_the_leader(town: Town) -> None:
-    """By a hand-over, which waits until it is gone here; after kill -9 of the agent; after a power cut."""
-    cluster = town.cluster
-    town.arrives()
+def test_virtual_address_follows_leader(network: Network) -> None:
+    """It moves after a hand-over, which waits for its removal, after SIGKILL, and after a power failure."""
+    cluster = network.cluster
+    network.wait_for_address()
     first = cluster.settle()
     assert first.run("step-down").code == 0
     cluster.wait_for_leader(other_than=first)
-    assert not town.has_the_address(first)
-    second = town.arrives(other_than=first)
+    assert not network.has_the_address(first)
+    second = network.wait_for_address(other_than=first)
 
     second.kill()
-    third = town.arrives(other_than=second)
+    third = network.wait_for_address(other_than=second)
 
     cluster.settle()
-    town.houses.pop(third.name).lose_power()
-    town.arrives(other_than=third)
+    network.hosts.pop(third.name).lose_power()
+    network.wait_for_address(other_than=third)
 
 
-def test_the_configuration_of_the_example_is_good() -> None:
-    """Word by word as it stands, with the hooks in it."""
+def test_example_configuration_passes_check() -> None:
+    """The file is checked unmodified, including its hooks."""
     command = [sys.executable, "-m", "leader", "config", "check", "--config", str(CONFIGURATION)]
     done = subprocess.run(command, cwd=PROJECT, capture_output=True, text=True, timeout=30, check=False)
     assert done.returncode == 0, done.stderr

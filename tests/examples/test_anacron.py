@@ -1,4 +1,4 @@
-"""anacron, for real, with the anacrontab of the examples: what is due is done by whoever leads, once."""
+"""The example anacrontab under real anacron: the leader runs each due job once."""
 
 import time
 from pathlib import Path
@@ -22,7 +22,7 @@ LONG_AGO = "20200101\n"
 
 @pytest.fixture
 def spool(tmp_path: Path, place: Site) -> Path:
-    """Where anacron keeps the dates of this test; there is something to do for each job."""
+    """Create work for every job, and return anacron's timestamp directory."""
     place.make_ready("anacron")
     made = tmp_path / "spool"
     made.mkdir()
@@ -31,17 +31,17 @@ def spool(tmp_path: Path, place: Site) -> Path:
 
 @pytest.fixture
 def line(tmp_path: Path, place: Site, spool: Path) -> str:
-    """The line of the header, without the minutes that anacron waits before each job (`-n`)."""
+    """Return the documented command, with `-n` to skip anacron's delay before each job."""
     table = tmp_path / "anacrontab"
     table.write_text(place.of_this_site(example(ANACRONTAB).read_text()))
     words = {f"examples/{ANACRONTAB}": table, "SPOOL": spool, "anacron -d": "anacron -n -d"}
     return documented_command(ANACRONTAB, words).replace("'anacron -n -d'", "anacron -n -d")
 
 
-def test_what_is_due_is_done_by_the_leader_and_not_again_by_the_next_one(
+def test_due_jobs_run_on_leader_and_are_not_repeated_by_successor(
     agents: Cluster, leader: Node, place: Site, spool: Path, line: str
 ) -> None:
-    """The spool is shared: as long as it is the same day nobody does it again, whoever leads."""
+    """The spool is shared, so no leader repeats a job on the same day."""
     follower = agents.others(leader)[0]
     assert shell(follower, line) == ProcessResult(1, "")
     assert not list(spool.iterdir())
@@ -59,10 +59,10 @@ def test_what_is_due_is_done_by_the_leader_and_not_again_by_the_next_one(
     assert dates(spool)["report"] == today(place)
 
 
-def test_a_job_that_was_stopped_is_begun_again_by_the_next_leader(
+def test_stopped_job_is_restarted_by_next_leader(
     agents: Cluster, leader: Node, place: Site, spool: Path, line: str, tmp_path: Path
 ) -> None:
-    """It ends with the leadership, in the middle of its job, so the date is not written down."""
+    """The end of the leadership stops anacron before it records the job's date."""
     began = tmp_path / "began"
     script = place.scripts / "report.sh"
     text = script.read_text()
@@ -79,15 +79,15 @@ def test_a_job_that_was_stopped_is_begun_again_by_the_next_leader(
 
 
 def dates(spool: Path) -> dict[str, str]:
-    """By job, the date that anacron has written down."""
+    """Return the date that anacron recorded for each job."""
     return {file.name: file.read_text() for file in spool.iterdir()}
 
 
 def today(place: Site) -> str:
-    """As anacron writes it."""
+    """Return the site's date in anacron's format."""
     return time.strftime("%Y%m%d\n", time.localtime(place.created_s))
 
 
 def yesterdays_report(place: Site) -> Path:
-    """The one that was written last."""
+    """Return the most recently written report."""
     return max((place.shared / "reports").iterdir(), key=lambda file: file.stat().st_mtime)

@@ -1,4 +1,4 @@
-"""The user data of a Redis server: what it writes is what Redis reads, whatever the password."""
+"""The user data for a Redis server writes a valid configuration for any password."""
 
 import os
 import socket
@@ -15,7 +15,7 @@ from tests.support.servers import installed_servers, server_program
 
 SCRIPT = PROJECT / "examples" / "aws" / "redis.sh"
 CONFIGURATION = "/etc/redis/redis.conf"
-NOTHING = "#!/bin/sh\n"
+EMPTY_SCRIPT = "#!/bin/sh\n"
 
 
 def accepts_connections(path: Path) -> bool:
@@ -25,11 +25,11 @@ def accepts_connections(path: Path) -> bool:
 
 
 @pytest.mark.parametrize("password", ["s3cret", "two words", "q\"x'y", "#>$HOME%s\\", "käse"])
-def test_a_password_with_any_signs_opens_the_server(tmp_path: Path, password: str) -> None:
-    """The commands of Amazon, of packages and of services do nothing but say the password."""
+def test_password_with_special_characters_authenticates(tmp_path: Path, password: str) -> None:
+    """`aws`, `apt-get` and `systemctl` are stubs, of which `aws` prints the password."""
     for command in ("apt-get", "systemctl", "aws"):
         (tmp_path / command).write_text(
-            NOTHING + ('printf "%s\\n" "$PASSWORD"\n' if command == "aws" else "")
+            EMPTY_SCRIPT + ('printf "%s\\n" "$PASSWORD"\n' if command == "aws" else "")
         )
         (tmp_path / command).chmod(0o755)
     configuration, socket_path = tmp_path / "redis.conf", tmp_path / "socket"

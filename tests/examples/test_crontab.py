@@ -1,4 +1,4 @@
-"""The crontabs of the examples, in both forms: real cron on every node, as an ordinary user, all six jobs."""
+"""The example system and user crontabs, with all six jobs, under real cron as an ordinary user."""
 
 import subprocess
 from collections.abc import Iterator
@@ -23,12 +23,12 @@ from tests.unit.doctor.crontab_cases import HOST
 
 pytestmark = pytest.mark.xdist_group("cron-of-examples")
 NAMES = {"crontab/system": "/etc/cron.d/cluster-jobs", "crontab/user": "www-data"}
-A_MINUTE_AND_MORE_S = 130.0
+TICK_TIMEOUT_S = 130.0
 
 
 @pytest.mark.parametrize("path", NAMES)
-def test_the_doctor_finds_nothing_wrong_with_it(path: str) -> None:
-    """All that it notes is that cron mails what the jobs print, which is meant."""
+def test_doctor_finds_no_problem_in_example_crontab(path: str) -> None:
+    """It only notes that cron mails the jobs' output, which is intended."""
     found = check_text(NAMES[path], example(path).read_text(), ("default",), HOST)
     assert [(finding.code, finding.severity) for finding in found] == [
         ("crontab-mailed", FindingSeverity.INFO)
@@ -36,8 +36,8 @@ def test_the_doctor_finds_nothing_wrong_with_it(path: str) -> None:
 
 
 @pytest.mark.needs("crontab", "root")
-def test_crontab_would_install_the_one_for_a_user() -> None:
-    """It has no objection (`-n` installs nothing)."""
+def test_crontab_command_accepts_user_crontab() -> None:
+    """`-n` checks the file without installing it."""
     command = ["crontab", "-u", USER, "-n", str(example("crontab/user"))]
     done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=30)
     assert done.returncode == 0, done.stderr
@@ -45,7 +45,7 @@ def test_crontab_would_install_the_one_for_a_user() -> None:
 
 @contextmanager
 def cluster() -> Iterator[Cluster]:
-    """Two nodes with the default lease, whose sockets every user may reach."""
+    """Run two nodes with the default lease and sockets that every user can reach."""
     with quorum_of(3) as quorum, short_directory() as directory:
         directory.chmod(0o755)
         settings = Settings(quorum.urls, lease="10s", more=f'[api]\ngroup = "{GROUP}"')
@@ -55,7 +55,7 @@ def cluster() -> Iterator[Cluster]:
 
 @contextmanager
 def crons_of_both_forms(programs: Path) -> Iterator[list[Crons]]:
-    """Two clusters, each with a site of its own: one has the crontab for all users, one that of a user."""
+    """Run two clusters with separate sites: one with the system crontab, one with the user crontab."""
     with ExitStack() as stack:
         clusters = {form: stack.enter_context(cluster()) for form in ("system", "user")}
         server, mailbox = stack.enter_context(postgres()), stack.enter_context(mail_server())
@@ -75,10 +75,10 @@ def crons_of_both_forms(programs: Path) -> Iterator[list[Crons]]:
     "root", "cron", "unshare", "mount", "gcc", "initdb", "postgres", "psql", "setpriv", "import:aiosmtpd"
 )
 @pytest.mark.timeout(240)
-def test_all_six_jobs_run_on_the_leader_alone_and_the_others_cron_is_silent(
+def test_all_six_jobs_run_only_on_leader_and_follower_sends_no_mail(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
-    """As www-data, with the PATH that cron gives; all that is mailed is that a service is down."""
+    """They run as www-data with cron's PATH. The only mail from a job says that a service is down."""
     with crons_of_both_forms(installed(tmp_path_factory)) as crons:
         leaders = [each.cluster.settle() for each in crons]
         with next_minute() as minute:
@@ -86,14 +86,14 @@ def test_all_six_jobs_run_on_the_leader_alone_and_the_others_cron_is_silent(
                 each.set(minute.of_the_hour)
             with minute.comes_to(machine for each in crons for machine in each.machines.values()):
                 for each in crons:
-                    until(each.have_ticked, "each cron has ticked", A_MINUTE_AND_MORE_S)
+                    until(each.have_ticked, "each cron has ticked", TICK_TIMEOUT_S)
         for each, leader in zip(crons, leaders, strict=True):
-            until(lambda: each.are_done(leader), "what was started has ended")  # noqa: B023 - called at once
+            until(lambda: each.are_done(leader), "all jobs have finished")  # noqa: B023 - called at once
             assert_done_once_by(leader, each)
 
 
 def assert_done_once_by(leader: Node, crons: Crons) -> None:
-    """All six jobs, and nothing by the other node."""
+    """Check that the leader ran all six jobs once, and that the other node ran none."""
     place, cluster = crons.place, crons.cluster
     (other,) = cluster.others(leader)
     once = {job: [(leader.name, "done")] for job in ONCE_JOBS}

@@ -15,34 +15,34 @@ SHELL = [path for path in SCRIPTS if re.match(r"#!.*\b(?:ba)?sh\n", example(path
 
 
 @pytest.mark.parametrize("path", all_examples())
-def test_a_test_runs_it(path: str) -> None:
-    """The tests' code names it; what the tests do not name is not run."""
+def test_every_example_is_referenced_by_a_test(path: str) -> None:
+    """An example that no test names is never run."""
     assert is_run(path), f"no test names examples/{path}"
 
 
-def test_a_path_is_found_however_a_test_writes_it() -> None:
-    """In one string or joined; what is only a word of another meaning is none."""
+def test_path_scan_finds_string_literals_and_joined_paths() -> None:
+    """A plain word does not count as a path."""
     code = 'A = P / "examples" / "a"\nuse(A / "one.sh", "b/two.sh", "three", x + "four.sh", A / name)\n'
     found = set(paths_in(ast.parse(code)))
     assert {"examples/a/one.sh", "b/two.sh"} <= found
     assert not {"three", "four.sh", "a/four.sh"} & found
 
 
-def test_the_index_links_every_folder() -> None:
+def test_index_links_every_example_directory() -> None:
     """`examples/README.md` omits none."""
     linked = set(re.findall(r"\]\((\w+)", INDEX.read_text()))
     assert linked == {path.partition("/")[0] for path in all_examples()}
 
 
 @pytest.mark.parametrize("path", SCRIPTS)
-def test_what_begins_as_a_script_can_be_started(path: str) -> None:
-    """Its file is executable."""
+def test_example_with_shebang_is_executable(path: str) -> None:
+    """It can be started directly."""
     assert os.access(example(path), os.X_OK)
 
 
 @pytest.mark.needs("shellcheck")
-def test_shellcheck_has_nothing_to_say_of_the_scripts() -> None:
-    """Nor anything to note."""
+def test_shell_examples_pass_shellcheck() -> None:
+    """Notes count as failures too."""
     assert SHELL
     done = subprocess.run(
         ["shellcheck", *SHELL], cwd=EXAMPLES, capture_output=True, text=True, check=False, timeout=60

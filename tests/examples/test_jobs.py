@@ -1,4 +1,4 @@
-"""The six classic jobs of a cluster, each by the line of its header, on real agents and real servers."""
+"""The six example jobs, each run with the command in its header, on real agents and servers."""
 
 import tarfile
 from collections.abc import Mapping
@@ -19,8 +19,8 @@ pytestmark = [
 ]
 
 
-def on_each(agents: Cluster, path: str, words: Mapping[str, object]) -> list[ProcessResult]:
-    """The line of the header, on every node at once."""
+def run_on_all_nodes(agents: Cluster, path: str, words: Mapping[str, object]) -> list[ProcessResult]:
+    """Run the example's documented command on all nodes at once."""
     line = documented_command(
         path, words
     )  # not in the threads: Python 3.11 cannot parse in two of them at once
@@ -29,18 +29,16 @@ def on_each(agents: Cluster, path: str, words: Mapping[str, object]) -> list[Pro
 
 
 def runs(node: Node, job: str) -> list[tuple[str, str]]:
-    """Where the job ran, and with which result."""
+    """Return the node and state of each run of a job."""
     entries = node.client(5).jobs(job)
     return [(run["node"], run["state"]) for entry in entries for run in entry["runs"]]
 
 
-def test_the_report_is_written_once_and_the_same_when_it_is_written_again(
-    agents: Cluster, leader: Node, place: Site
-) -> None:
-    """Every node has the line; a day without logs is a complaint, and no empty report."""
+def test_report_is_written_once_and_is_idempotent(agents: Cluster, leader: Node, place: Site) -> None:
+    """Every node runs the command. A day without logs gives an error instead of an empty report."""
     reports = place.shared / "reports"
     words = {"LOGS": place.shared / "logs", "REPORTS": reports, "[YYYY-MM-DD]": DAY}
-    assert on_each(agents, "jobs/report.sh", words) == [ProcessResult(0, "")] * 2
+    assert run_on_all_nodes(agents, "jobs/report.sh", words) == [ProcessResult(0, "")] * 2
     assert runs(leader, "report") == [(leader.name, "done")]
     written = (reports / f"{DAY}.txt").read_text()
     assert [line.split() for line in written.splitlines()[1:]] == [
@@ -56,14 +54,14 @@ def test_the_report_is_written_once_and_the_same_when_it_is_written_again(
     assert [file.name for file in reports.iterdir()] == [f"{DAY}.txt"]
 
 
-def test_each_waiting_message_is_sent_once(agents: Cluster, leader: Node, place: Site) -> None:
-    """What the server is not there for, or what is no message, stays and is named; the rest is sent."""
+def test_each_queued_mail_is_sent_once(agents: Cluster, leader: Node, place: Site) -> None:
+    """An invalid message stays in the outbox and is named in the error; the others are sent."""
     outbox = place.shared / "outbox"
     for to in ("ada", "bob"):
         place.put_letter(to)
     broken = place.put_letter("broken", "Subject: to nobody\n\n")
     words = {"mail.example.org:25": place.mailbox.address, "OUTBOX": outbox}
-    first, second = on_each(agents, "jobs/send-mail.py", words)
+    first, second = run_on_all_nodes(agents, "jobs/send-mail.py", words)
     assert sorted((first.code, second.code)) == [0, 1]
     assert first.complaint + second.complaint == (
         f"send-mail.py: broken.eml was not sent, and stays: {broken} has no From or no To\n"
@@ -75,8 +73,8 @@ def test_each_waiting_message_is_sent_once(agents: Cluster, leader: Node, place:
     assert [place.letters_to(to) for to in ("ada", "bob")] == [1, 1]
 
 
-def test_a_message_that_is_sent_again_is_told_by_its_message_id(leader: Node, place: Site) -> None:
-    """As when the machine dies after it was sent, and before it was moved."""
+def test_resent_mail_keeps_its_message_id(leader: Node, place: Site) -> None:
+    """This happens if the machine dies after sending a message and before moving its file."""
     outbox = place.shared / "outbox"
     place.put_letter("eve")
     assert run_unguarded(leader, "jobs/send-mail.py", outbox, term=1).code == 0
@@ -86,8 +84,8 @@ def test_a_message_that_is_sent_again_is_told_by_its_message_id(leader: Node, pl
     assert ids == ["<eve@127.0.0.1>"] * 2
 
 
-def test_a_mail_server_that_is_down_loses_no_message(leader: Node, place: Site, tmp_path: Path) -> None:
-    """It stays for the next tick, and the complaint is one sentence."""
+def test_mail_stays_queued_while_mail_server_is_down(leader: Node, place: Site, tmp_path: Path) -> None:
+    """The next run sends it. The error is one line."""
     (tmp_path / "zoe.eml").write_text(EMAIL_TEMPLATE.format(to="zoe"))
     leader.environment = place.environment | {"SMTP_SERVER": f"127.0.0.1:{free_port()}"}
     done = run_unguarded(leader, "jobs/send-mail.py", tmp_path, term=1)
@@ -98,10 +96,10 @@ def test_a_mail_server_that_is_down_loses_no_message(leader: Node, place: Site, 
     assert (tmp_path / "zoe.eml").exists()
 
 
-def test_a_directory_is_published_whole_and_never_by_a_leader_of_yesterday(
+def test_directory_is_published_atomically_and_never_by_stale_leader(
     agents: Cluster, leader: Node, place: Site
 ) -> None:
-    """What has not changed stays; the last three versions are kept; a lower term changes nothing."""
+    """Unchanged content is not published again, and the last three versions are kept."""
     source, shared = place.srv / "catalogue", place.shared / "catalogue"
     words = {"SOURCE": source, "SHARED": shared}
     published = "jobs/publish.sh"
@@ -126,15 +124,15 @@ def test_a_directory_is_published_whole_and_never_by_a_leader_of_yesterday(
     assert run_as_documented(agents.others(leader)[0], published, words) == ProcessResult(1, "")
 
 
-def test_an_archive_is_made_once_a_day_and_again_if_it_is_damaged(
+def test_archive_is_created_once_a_day_and_recreated_if_corrupt(
     agents: Cluster, leader: Node, place: Site
 ) -> None:
-    """It holds what was archived; the oldest goes only when a new one is there."""
+    """The oldest archive is deleted only once a new one exists."""
     contracts, archives = place.srv / "contracts", place.shared / "archives"
     for month in range(10, 13):
         (archives / f"contracts-2025-{month}-01.tar.gz").write_text("old")
     words = {"DIRECTORY": contracts, "ARCHIVES": archives, "[COUNT]": 3}
-    assert on_each(agents, "jobs/archive.sh", words) == [ProcessResult(0, "")] * 2
+    assert run_on_all_nodes(agents, "jobs/archive.sh", words) == [ProcessResult(0, "")] * 2
     assert runs(leader, "archive") == [(leader.name, "done")]
     kept = sorted(file.name for file in archives.glob("contracts-*.tar.gz"))
     assert kept[:-1] == ["contracts-2025-11-01.tar.gz", "contracts-2025-12-01.tar.gz"]
@@ -150,19 +148,19 @@ def test_an_archive_is_made_once_a_day_and_again_if_it_is_damaged(
 
 
 def content(archive: Path, name: str) -> str:
-    """What an archive has under a name."""
+    """Return the content of a file in an archive."""
     with tarfile.open(archive) as file:
         member = file.extractfile(name)
         assert member is not None
         return member.read().decode()
 
 
-def test_a_month_is_rolled_up_in_one_transaction_and_not_by_a_leader_of_yesterday(
+def test_monthly_roll_up_is_repeatable_and_rejects_stale_leader(
     agents: Cluster, leader: Node, place: Site
 ) -> None:
-    """From its first moment to its last in UTC; again it counts anew, and a lower term changes nothing."""
+    """It covers the whole month in UTC, in one transaction. A repeated run counts again from the start."""
     rolled_up, month = "jobs/roll-up.sh", "2026-02"
-    assert on_each(agents, rolled_up, {"[YYYY-MM]": month}) == [ProcessResult(0, "")] * 2
+    assert run_on_all_nodes(agents, rolled_up, {"[YYYY-MM]": month}) == [ProcessResult(0, "")] * 2
     assert runs(leader, "roll-up") == [(leader.name, "done")]
     assert place.rolled_up() == ["/|2|15.0", "/order|1|5.0"]
     assert place.database.ask("-c", "SELECT count(*) FROM visits_by_month") == "2"
@@ -178,8 +176,8 @@ def test_a_month_is_rolled_up_in_one_transaction_and_not_by_a_leader_of_yesterda
     assert place.rolled_up() == ["/|2|15.0", "/late|1|7.0", "/order|1|5.0"]
 
 
-def test_a_roll_up_that_fails_half_way_leaves_what_was_there(leader: Node, place: Site) -> None:
-    """Neither the rows nor the term are changed."""
+def test_failed_roll_up_is_rolled_back(leader: Node, place: Site) -> None:
+    """Neither the rows nor the term change."""
     ask = place.database.ask
     ask("-c", "ALTER TABLE visits_by_month ADD CONSTRAINT few CHECK (visits < 1000)")
     ask("-c", "INSERT INTO visit SELECT '2025-06-01Z', '/', 1 FROM generate_series(1, 1000)")
@@ -192,19 +190,19 @@ def test_a_roll_up_that_fails_half_way_leaves_what_was_there(leader: Node, place
     assert ask("-c", "SELECT term FROM fence") == before
 
 
-def test_a_service_is_told_of_when_it_goes_down_and_when_it_comes_back(
+def test_health_check_reports_each_outage_and_recovery_once(
     agents: Cluster, leader: Node, place: Site
 ) -> None:
-    """Once each, by the leader's node alone; the next leader knows what was told."""
+    """Only the leader reports, and the next leader knows what was reported."""
     words = {"STATE": place.shared / "health.json", "URL…": place.web.url}
-    told = "jobs/health-check.py"
+    script = "jobs/health-check.py"
     follower = agents.others(leader)[0]
-    assert run_as_documented(leader, told, words) == ProcessResult(0, "")
+    assert run_as_documented(leader, script, words) == ProcessResult(0, "")
     place.web.status = HTTPStatus.SERVICE_UNAVAILABLE
     down = ProcessResult(1, f"DOWN {place.web.url}: HTTP Error 503: Service Unavailable\n")
-    assert run_as_documented(follower, told, words) == ProcessResult(1, "")
-    assert run_as_documented(leader, told, words) == down
-    assert run_unguarded(follower, told, *words.values(), term=1) == ProcessResult(1, "")
+    assert run_as_documented(follower, script, words) == ProcessResult(1, "")
+    assert run_as_documented(leader, script, words) == down
+    assert run_unguarded(follower, script, *words.values(), term=1) == ProcessResult(1, "")
     place.web.status = HTTPStatus.OK
-    assert run_as_documented(leader, told, words) == ProcessResult(0, f"UP {place.web.url}\n")
-    assert run_as_documented(leader, told, words) == ProcessResult(0, "")
+    assert run_as_documented(leader, script, words) == ProcessResult(0, f"UP {place.web.url}\n")
+    assert run_as_documented(leader, script, words) == ProcessResult(0, "")

@@ -34,13 +34,13 @@ MONITOR = example("messages/monitor.crontab")
 
 @pytest.fixture
 def chat() -> Iterator[Receiver]:
-    """A server that keeps what it is sent."""
+    """Run a server that records its requests."""
     with receiver() as found:
         yield found
 
 
-def test_each_receiver_is_notified_of_a_failed_job(chat: Receiver, mailbox: Mailbox, tmp_path: Path) -> None:
-    """A line for a pager, a text for a chat, a card, and a mail."""
+def test_each_receiver_is_notified_of_failed_job(chat: Receiver, mailbox: Mailbox, tmp_path: Path) -> None:
+    """The formats are a line for a pager, a chat message, a card and a mail."""
     secret = tmp_path / "url"
     secret.write_text(f'url = "{chat.url}"\n')
     commands = [*(f"{script} {secret}" for script in (NTFY, SLACK, TEAMS))]
@@ -133,8 +133,8 @@ def test_apprise_delivers_to_slack_and_teams(url, response, path, tmp_path):
     assert json.dumps(TEXT)[1:-1] in body
 
 
-def test_the_monitor_is_called_by_one_node_and_only_after_a_good_run(agents: Cluster, chat: Receiver) -> None:
-    """On every node cron calls the line."""
+def test_monitor_is_pinged_by_one_node_and_only_after_success(agents: Cluster, chat: Receiver) -> None:
+    """Cron runs the line on every node."""
     leader = agents.settle()
     (entry,) = (line for line in MONITOR.read_text().splitlines() if not line.startswith("#"))
     command = entry.split(maxsplit=5)[5].replace("https://monitor.example.org", chat.url)

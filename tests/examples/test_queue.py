@@ -1,4 +1,4 @@
-"""The example of a singleton daemon: a queue has one consumer, on the node that leads, and never two."""
+"""The singleton daemon example: a queue has one consumer, on the leader, and never two."""
 
 import subprocess
 from collections.abc import Iterator
@@ -19,21 +19,21 @@ pytestmark = [pytest.mark.xdist_group("examples-queue"), pytest.mark.needs("floc
 CONSUMER = example("queue/consumer.sh")
 OVERLAP = 99
 HANDLER = """#!/bin/sh
-echo "$LEADER_NODE $LEADER_TERM ${1##*/}" >>"$DIARY"
+echo "$LEADER_NODE $LEADER_TERM ${1##*/}" >>"$HANDLER_LOG"
 sleep 0.05
 """
-ODD = """
+HANG_AND_FAIL = """
 case $1 in
-*1) [ "$(grep -c 0001 "$DIARY")" -gt 1 ] || exec sleep 1000 ;;
+*1) [ "$(grep -c 0001 "$HANDLER_LOG")" -gt 1 ] || exec sleep 1000 ;;
 *2) exit 3 ;;
 esac
 """
-"""The first file takes for ever at its first time, and the second one fails."""
+"""The first file hangs on its first attempt, and the second one fails."""
 
 
 @dataclass
 class Queue:
-    """A queue with a consumer on each node, and what the handlers wrote down."""
+    """A queue with a consumer on each node, and the handlers' log."""
 
     directory: Path
     cluster: Cluster
@@ -41,23 +41,23 @@ class Queue:
 
     @property
     def lock(self) -> Path:
-        """Held as long as anything of a consumer lives: the kernel's word that there is only one."""
+        """A lock that is held while any process of a consumer lives, which proves that there is only one."""
         return self.directory / "lock"
 
     def handled(self) -> list[list[str]]:
-        """Of each call of the handler: node, term, file."""
-        diary = self.directory / "diary"
-        return [line.split() for line in diary.read_text().splitlines()] if diary.exists() else []
+        """Return the node, term and file of each handler call."""
+        log = self.directory / "handler.log"
+        return [line.split() for line in log.read_text().splitlines()] if log.exists() else []
 
     def put(self) -> str:
-        """One more file in the queue; its name."""
+        """Add a file to the queue, and return its name."""
         name = f"{next(self.names):04}"
         (self.directory / name).touch()
         (self.directory / name).rename(self.directory / "queue/new" / name)
         return name
 
-    def consumes(self, other_than: Node | None = None) -> None:
-        """Wait until another node than that has handled a file that was put now."""
+    def wait_for_consumer(self, other_than: Node | None = None) -> None:
+        """Add a file, and wait until a node other than `other_than` handles it."""
         # After its agent is killed, the old consumer keeps handling files while its lease is valid.
         self.cluster.wait_for_leader(other_than=other_than)
         name, before = self.put(), other_than.name if other_than else ""
@@ -66,15 +66,15 @@ class Queue:
             f"a node other than {other_than} handles {name}",
         )
 
-    def is_consumed(self) -> bool:
-        """Whether some consumer lives."""
+    def has_consumer(self) -> bool:
+        """Return whether a consumer is running."""
         command = ["flock", "--nonblock", "--conflict-exit-code", str(OVERLAP), str(self.lock), "true"]
         return subprocess.run(command, check=False).returncode == OVERLAP
 
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
-    """Two nodes."""
+    """Run two nodes."""
     with quorum_of() as quorum, short_directory() as directory:
         with Cluster(directory, Settings(quorum.urls, STABLE_LEASE), "ab", quorum) as cluster:
             yield cluster
@@ -82,7 +82,7 @@ def cluster() -> Iterator[Cluster]:
 
 @pytest.fixture
 def queue(cluster: Cluster, tmp_path: Path) -> Iterator[Queue]:
-    """A queue for which each node runs `leader run --forever` of the example."""
+    """Return a queue for which each node runs the example under `leader run --forever`."""
     (tmp_path / "queue/new").mkdir(parents=True)
     (tmp_path / "handler").write_text(HANDLER)
     (tmp_path / "handler").chmod(0o755)
@@ -90,7 +90,7 @@ def queue(cluster: Cluster, tmp_path: Path) -> Iterator[Queue]:
     witness = ["flock", "--nonblock", "--conflict-exit-code", str(OVERLAP), str(queue.lock)]
     consumer = [str(CONSUMER), str(tmp_path / "queue"), str(tmp_path / "handler")]
     command = ["leader", "run", "--forever", "--", *witness, *consumer]
-    settings = {"DIARY": str(tmp_path / "diary"), "PAUSE": "0.05"}
+    settings = {"HANDLER_LOG": str(tmp_path / "handler.log"), "PAUSE": "0.05"}
     cluster.settle()
     with ExitStack() as stack:
         runs = [
@@ -100,40 +100,40 @@ def queue(cluster: Cluster, tmp_path: Path) -> Iterator[Queue]:
         assert [run.poll() for run in runs] == [None, None], said.read_text()
 
 
-def test_one_consumer_follows_the_leader_and_there_are_never_two(queue: Queue) -> None:
-    """Through a hand-over, and a kill -9 of the agent; each file is handled, in the order of terms.
+def test_single_consumer_follows_leader_without_overlap(queue: Queue) -> None:
+    """After a hand-over and a SIGKILL of the agent, every file has been handled, in term order.
 
-    A second consumer that began while anything of the first lived would not get the lock, and end its `run`.
+    A second consumer that overlapped the first would fail to get the lock, which would end its `run`.
     """
     cluster = queue.cluster
-    queue.consumes()
+    queue.wait_for_consumer()
     first = cluster.settle()
-    assert queue.is_consumed()
+    assert queue.has_consumer()
 
     files = [queue.put() for _ in range(20)]
     assert first.run("step-down").code == 0
-    queue.consumes(other_than=first)
+    queue.wait_for_consumer(other_than=first)
 
     second = cluster.settle()
     files += [queue.put() for _ in range(20)]
     second.kill()
-    queue.consumes(other_than=second)
+    queue.wait_for_consumer(other_than=second)
 
-    until(lambda: len(list((queue.directory / "queue/handled").iterdir())) == 43, "all are handled")
+    until(lambda: len(list((queue.directory / "queue/handled").iterdir())) == 43, "all files are handled")
     assert {words[2] for words in queue.handled()} >= set(files)
     terms = [int(words[1]) for words in queue.handled()]
     assert terms == sorted(terms)
     assert len(set(terms)) >= 3
 
 
-def test_what_was_at_work_is_done_again_first_and_what_fails_is_put_aside(queue: Queue) -> None:
-    """What the stopped consumer has left comes before what waits, and a file that fails holds up none."""
+def test_interrupted_file_is_retried_first_and_failed_file_is_set_aside(queue: Queue) -> None:
+    """The stopped consumer's file precedes the waiting ones, and a failing file blocks no other."""
     handler = queue.directory / "handler"
-    handler.write_text(f"{HANDLER}{ODD}")
-    queue.consumes()
+    handler.write_text(f"{HANDLER}{HANG_AND_FAIL}")
+    queue.wait_for_consumer()
     stuck, fails, last = queue.put(), queue.put(), queue.put()
-    until(lambda: [words[2] for words in queue.handled()] == ["0000", stuck], "it is at work")
+    until(lambda: [words[2] for words in queue.handled()] == ["0000", stuck], "the handler hangs")
     assert queue.cluster.settle().run("step-down").code == 0
-    until((queue.directory / "queue/handled" / last).exists, "the last one is handled")
+    until((queue.directory / "queue/handled" / last).exists, "the last file is handled")
     assert [words[2] for words in queue.handled()] == ["0000", stuck, stuck, fails, last]
     assert [file.name for file in (queue.directory / "queue/failed").iterdir()] == [fails]

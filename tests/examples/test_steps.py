@@ -1,4 +1,4 @@
-"""The example of a long loop that asks before each step whether it may go on."""
+"""The example of a long loop that checks its leadership before each step."""
 
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -20,25 +20,25 @@ STOPPED = 75
 
 @pytest.fixture
 def leader() -> Iterator[Node]:
-    """A node that leads, with a lease that a loaded machine cannot outrun."""
+    """Run a leader whose lease survives a stall."""
     with ExitStack() as stack:
         quorum = stack.enter_context(quorum_of())
         node = stack.enter_context(standalone_node(Settings(quorum.urls, STABLE_LEASE)))
         node.start()
-        until(node.leads, "it leads")
+        until(node.leads, "the node leads")
         yield node
 
 
 def step(directory: Path) -> str:
-    """A command that writes its item down."""
+    """Create a command that records its argument, and return its path."""
     program = directory / "step"
     program.write_text(f'#!/bin/sh\necho "$1" >>{directory}/done\n')
     program.chmod(0o755)
     return str(program)
 
 
-def test_a_loop_goes_to_its_end_under_a_leader_and_stops_without(leader: Node, tmp_path: Path) -> None:
-    """No step begins that could not end under the lease; it says which one would be the next."""
+def test_loop_completes_on_leader_and_stops_when_leadership_is_lost(leader: Node, tmp_path: Path) -> None:
+    """No step starts unless the lease outlasts it. The error names the next item."""
     words, said = [str(STEPS), step(tmp_path)], tmp_path / "said"
     environment = {"STEP": "1s"}
     done = tmp_path / "done"

@@ -1,6 +1,6 @@
-"""The systemd units of the examples: sound as systemd reads them, and right in what they start.
+"""The example systemd units are valid, and their commands work.
 
-systemd itself does not run here. What it would start is started as it would: the condition first.
+systemd itself does not run here. The tests run the commands in its order: the condition first.
 """
 
 import shutil
@@ -25,18 +25,18 @@ UNITS = [
     "systemd/report.timer",
 ]
 SKIPS = range(1, 255)
-"""Codes of a condition for which the unit is skipped and has not failed. Source: systemd.service(5)."""
+"""A condition's exit codes that skip the unit without failing it. Source: systemd.service(5)."""
 
 
 def settings(path: str) -> dict[str, str]:
-    """What a unit says, by key."""
+    """Return a unit's settings by key."""
     lines = [line for line in example(path).read_text().splitlines() if "=" in line and line[0] != "#"]
     return {key: value for key, _, value in (line.partition("=") for line in lines)}
 
 
 @pytest.mark.needs("systemd-analyze")
-def test_systemd_has_no_objection(tmp_path: Path) -> None:
-    """In a root of its own, in which there is what they start; whatever it says would be a complaint."""
+def test_units_pass_systemd_analyze_verify(tmp_path: Path) -> None:
+    """They are checked in a separate root that has their programs. Any output counts as a failure."""
     shutil.copytree("/lib/systemd/system", tmp_path / "usr/lib/systemd/system", symlinks=True)
     units = tmp_path / "etc/systemd/system"
     units.mkdir(parents=True)
@@ -57,18 +57,16 @@ def test_systemd_has_no_objection(tmp_path: Path) -> None:
     assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
 
 
-def test_a_timer_ticks_at_the_same_moment_on_all_nodes() -> None:
-    """Within a second, and none makes up for a tick later, which would be another one."""
+def test_timers_fire_simultaneously_on_all_nodes() -> None:
+    """They are accurate to a second, and do not catch up on a missed run, which would be a new tick."""
     for path in UNITS[1::2]:
         said = settings(path)
         assert said["AccuracySec"] == "1s"
         assert not {"Persistent", "RandomizedDelaySec", "OnBootSec", "OnUnitActiveSec"} & said.keys()
 
 
-def test_the_condition_lets_the_leader_alone_do_the_health_check(
-    agents: Cluster, leader: Node, place: Site
-) -> None:
-    """Elsewhere its code is one for which systemd skips the unit; also where the agent is down."""
+def test_exec_condition_runs_health_check_only_on_leader(agents: Cluster, leader: Node, place: Site) -> None:
+    """On a follower, or if the agent is down, its exit code makes systemd skip the unit."""
     said = settings("systemd/health-check.service")
     condition = said["ExecCondition"].removeprefix("/usr/bin/")
     follower = agents.others(leader)[0]
@@ -80,8 +78,8 @@ def test_the_condition_lets_the_leader_alone_do_the_health_check(
     assert shell(leader, start) == ProcessResult(0, "")
 
 
-def test_the_report_is_started_on_one_node(agents: Cluster, leader: Node, place: Site) -> None:
-    """Its service calls `leader once` on each."""
+def test_report_service_runs_job_on_one_node(agents: Cluster, leader: Node, place: Site) -> None:
+    """The service calls `leader once` on every node."""
     place.make_ready("systemd")
     start = place.of_this_site(settings("systemd/report.service")["ExecStart"]).removeprefix("/usr/bin/")
     start = start.replace("once report", "once report-of-systemd")

@@ -1,4 +1,4 @@
-"""The examples of Django and Flask: commands that work under a leadership, and are silent without one."""
+"""The Django and Flask examples: commands that run on the leader and are silent elsewhere."""
 
 import os
 import sqlite3
@@ -31,13 +31,13 @@ DJANGO = EXAMPLES / "django"
 APP = example("flask/app.py")
 STOPPED, UNREACHABLE = 75, 3
 ENVIRONMENT = {"PYTHONDONTWRITEBYTECODE": "1", "PYTHONUNBUFFERED": "1"}
-NARROW = 4096
-"""Bytes of a pipe: whoever writes does not run far ahead of who reads."""
+PIPE_BYTES = 4096
+"""A small pipe buffer, so that the writer cannot get far ahead of the reader."""
 
 
 @dataclass(frozen=True)
 class Framework:
-    """How its example is started, and in which environment."""
+    """The command, environment and directory of a framework's example."""
 
     words: list[str]
     environment: dict[str, str]
@@ -46,18 +46,18 @@ class Framework:
     def start(
         self, node: Node, *names: str, **environment: str
     ) -> "AbstractContextManager[subprocess.Popen[str]]":
-        """The command `report`, on that node."""
+        """Start the `report` command on this node."""
         return running(
             [sys.executable, "-m", *self.words, *names],
             env={**node.places(), **self.environment, **environment},
             cwd=self.where,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
-            pipesize=NARROW,
+            pipesize=PIPE_BYTES,
         )
 
     def run(self, node: Node, *names: str, **environment: str) -> ProcessResult:
-        """The same, to its end."""
+        """Run the `report` command to completion."""
         with self.start(node, *names, **environment) as process:
             output, complaint = process.communicate(timeout=WAIT_TIMEOUT_S)
         return ProcessResult(process.returncode, output, complaint)
@@ -65,14 +65,14 @@ class Framework:
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
-    """Two nodes with a lease that a loaded machine cannot outrun."""
+    """Run two nodes whose lease survives a stall."""
     with ExitStack() as stack:
         quorum, directory = stack.enter_context(quorum_of()), stack.enter_context(short_directory())
         yield stack.enter_context(Cluster(directory, Settings(quorum.urls, STABLE_LEASE), "ab", quorum))
 
 
 def django(directory: Path) -> Framework:
-    """A project with a database of its own."""
+    """Set up the Django project with its own database."""
     place = {"DJANGO_SETTINGS_MODULE": "settings", "DATABASE": str(directory / "db")}
     framework = Framework(["django", "report"], {**ENVIRONMENT, **place}, DJANGO)
     migrate = [sys.executable, "-m", "django", "migrate", "--run-syncdb", "--verbosity", "0"]
@@ -81,27 +81,25 @@ def django(directory: Path) -> Framework:
 
 
 def flask(directory: Path) -> Framework:
-    """The application, from wherever one is."""
+    """Set up the Flask application, which runs from any directory."""
     return Framework(["flask", "--app", str(APP), "report"], ENVIRONMENT, directory)
 
 
 @pytest.fixture(scope="module")
 def frameworks(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Framework]:
-    """Both, with what they need."""
+    """Set up both frameworks."""
     directory = tmp_path_factory.mktemp("frameworks")
     return {"django": django(directory), "flask": flask(directory)}
 
 
 @pytest.fixture(params=["django", "flask"])
 def framework(request: pytest.FixtureRequest, frameworks: dict[str, Framework]) -> Framework:
-    """One after the other."""
+    """Return each framework in turn."""
     return frameworks[request.param]
 
 
-def test_the_command_works_where_this_node_leads_and_is_silent_elsewhere(
-    cluster: Cluster, framework: Framework
-) -> None:
-    """No output is no mail from cron. Where nobody can say, there is one sentence and a code of its own."""
+def test_command_runs_on_leader_and_is_silent_on_follower(cluster: Cluster, framework: Framework) -> None:
+    """Cron would mail any output. If the agent is unreachable, it prints one line and exits with 3."""
     leader = cluster.settle()
     (other,) = cluster.others(leader)
     ended = framework.run(leader, "daily", "weekly")
@@ -115,12 +113,10 @@ def test_the_command_works_where_this_node_leads_and_is_silent_elsewhere(
     assert ended.complaint.count("\n") == 1
 
 
-def test_a_command_that_loses_the_leadership_stops_between_two_reports(
-    cluster: Cluster, framework: Framework
-) -> None:
-    """The hand-over waits for that; it ends with 75, and says why.
+def test_command_stops_between_reports_on_handover(cluster: Cluster, framework: Framework) -> None:
+    """The hand-over waits for it. It exits with 75 and gives the reason.
 
-    Nobody reads the pipe faster than a line at a time, so all the reports would take longer than a test may.
+    The test reads the pipe slowly, so that the command cannot finish all reports first.
     """
     leader = cluster.settle()
     with framework.start(leader, *(f"n{number}" for number in range(10_000))) as process:
@@ -128,7 +124,7 @@ def test_a_command_that_loses_the_leadership_stops_between_two_reports(
         assert process.stdout.readline()
         lines = process.stdout
         with running(leader.command("step-down"), env=leader.places(), cwd=PROJECT) as step_down:
-            until(lambda: not lines.readline(), "it stops")
+            until(lambda: not lines.readline(), "the command stops")
             assert step_down.wait(WAIT_TIMEOUT_S) == 0
         _, complaint = process.communicate(timeout=WAIT_TIMEOUT_S)
     assert process.returncode == STOPPED
@@ -136,10 +132,10 @@ def test_a_command_that_loses_the_leadership_stops_between_two_reports(
     assert "hands its leadership over" in complaint
 
 
-def test_a_report_of_django_is_not_overwritten_by_an_earlier_leader(
+def test_django_report_is_not_overwritten_by_stale_leader(
     cluster: Cluster, frameworks: dict[str, Framework]
 ) -> None:
-    """The row keeps the term that wrote it; the command ends with 75, and nothing is changed."""
+    """The row stores the term that wrote it. The command exits with 75 and changes nothing."""
     leader, framework = cluster.settle(), frameworks["django"]
     # No other test may use this report: the database is shared, and the row gets a future term.
     assert framework.run(leader, "yearly").code == 0
