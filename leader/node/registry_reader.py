@@ -15,6 +15,7 @@ from redis.exceptions import ResponseError
 from leader.base.sanitize import is_valid_name
 from leader.base.validators import parse_unsigned, require_list, require_strings
 from leader.election.rules.calls import RawNodeRegistryEntry
+from leader.election.wire import registration_digest
 from leader.redis_client.connection import RedisConnection, raise_on_error
 from leader.redis_client.keyspace import ClusterRedisKeyspace
 
@@ -161,16 +162,22 @@ async def _fetch(
     cached: NodeRegistryPayloadCache,
     index: NodeRegistryIndex,
 ) -> None:
-    """Fetch from Redis the node registry entries that `index` lists and the cache lacks."""
-    missing = [(node, digest) for node, _, digest in index.entries if cached.get(node, digest) is None]
+    """Fetch from Redis the node registry entries that `index` lists and the cache lacks.
+
+    The digests in `index` are updated to those of the fetched entries.
+    """
+    fetched_digests: dict[str, str] = {}
+    missing = [node for node, _, digest in index.entries if cached.get(node, digest) is None]
     for start in range(0, len(missing), _BATCH_SIZE):
         part = missing[start : start + _BATCH_SIZE]
-        found = require_list(
-            await connection.execute("HMGET", keyspace.about_key, *(node for node, _ in part))
-        )
-        for (node, digest), text in zip(part, found, strict=True):
+        found = require_list(await connection.execute("HMGET", keyspace.about_key, *part))
+        for node, text in zip(part, found, strict=True):
             if isinstance(text, str) and len(text) <= MAX_REGISTRATION_CHARS:
-                cached.put(node, digest, text)
+                # The entry may have changed since the index was read. Cached under the index's digest, it
+                # would be served whenever the node returns to that earlier entry.
+                fetched_digests[node] = registration_digest(text)
+                cached.put(node, fetched_digests[node], text)
+    index.entries = [(node, age, fetched_digests.get(node, digest)) for node, age, digest in index.entries]
 
 
 async def _clean_up(

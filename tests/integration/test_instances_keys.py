@@ -110,6 +110,17 @@ async def test_a_node_that_is_forgotten_is_dropped_at_the_instance(
     assert admin(server, "KEYS", "*:about") == []
 
 
+async def test_registry_entry_that_changes_during_a_read_is_not_cached_as_the_earlier_one(
+    hand: LeaseTestClient, server: LocalRedisServers
+) -> None:
+    """The index has the digest of the first entry, but the fetch finds the second. Then the first returns."""
+    await hand.send(registration="first")
+    admin(server, "HSET", "leader:test:about", "n1", "second")
+    assert await said(hand) == {"n1": "second"}
+    admin(server, "HSET", "leader:test:about", "n1", "first")
+    assert await said(hand) == {"n1": "first"}
+
+
 async def test_a_vanished_node_ages_out_of_the_registry(
     hand: LeaseTestClient, server: LocalRedisServers
 ) -> None:
