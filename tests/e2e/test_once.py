@@ -28,7 +28,6 @@ from tests.support.agents import (
     Node,
     Settings,
     quorum_of,
-    record_of,
     short_directory,
     term_of,
 )
@@ -71,13 +70,6 @@ def cluster(shared: Cluster, quorum: LocalRedisServers) -> Cluster:
     """Return the shared cluster, after restarting anything that an earlier test stopped."""
     quorum.start()
     shared.settle()  # restarts stopped agents
-    # The agents' cached votes can predate a server's restart, so ask the servers themselves.
-    # Restarting a second server while the first has no vote yet would cost the leader its majority.
-    until(
-        lambda: all(record_of(quorum, index).get("state") == "held" for index in range(3)),
-        "every server holds the lease",
-    )
-    shared.settle()
     return shared
 
 

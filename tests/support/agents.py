@@ -172,6 +172,8 @@ class Cluster:
             leader = self.leader()
             if leader is None or sum(self._is_renewed(vote, leader) for vote in leader.votes()) < instances:
                 return None
+            if not self._servers_hold_lease(instances):
+                return None
             known = [node.leadership() for node in self.nodes.values()]
             if not all(answer and answer.holder == leader.name for answer in known):
                 return None
@@ -195,6 +197,13 @@ class Cluster:
         """Return whether an instance has recently renewed the leader's lease."""
         held = vote["state"] == "held" and vote["holder"] == leader.name
         return bool(held and vote["standing_ms"] < self._lease_ms / 2)
+
+    def _servers_hold_lease(self, instances: int) -> bool:
+        """Ask the servers themselves, since an agent may still show a vote from before their restart."""
+        if self.quorum is None:
+            return True
+        records = [record_of(self.quorum, index) for index in range(len(self.quorum.urls))]
+        return sum(record.get("state") == "held" for record in records) >= instances
 
     def logs(self) -> str:
         """Return all agents' logs, for a failure report."""

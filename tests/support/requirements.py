@@ -28,6 +28,7 @@ DEBIAN_PACKAGES = {
     "flock": "util-linux",
     "initdb": "postgresql",
     "ip": "iproute2",
+    "ldd": "libc-bin",
     "man": "man-db",
     "nsenter": "util-linux",
     "postgres": "postgresql",

@@ -11,7 +11,7 @@ from tests.support.requirements import (
     describe_remedies,
 )
 
-ESSENTIAL_PACKAGES = {"bash", "bsdutils", "dash", "dpkg"}
+ESSENTIAL_PACKAGES = {"bash", "bsdutils", "dash", "dpkg", "libc-bin"}
 
 
 def test_remedies_merge_into_one_line_with_one_apt_command() -> None:
