@@ -1,6 +1,6 @@
 """Construction of job status from histories and crontab lines.
 
-It is separate from `job_status.py`, so that commands which only display jobs start faster.
+It is separate from `status.py`, so that commands which only display jobs start faster.
 """
 
 from collections.abc import Collection, Iterable

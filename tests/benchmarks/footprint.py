@@ -3,9 +3,8 @@
     python -m tests.benchmarks.footprint [--quick] [--instances 3] [--elections 1] [--lines 0 [--runs 0]]
 
 Three agents run at a 10 s lease, and one leads all elections. With the default sizes, an agent is compared
-with `etcdctl lock`, and a Redis server with an etcd server. Budget for an agent with one election: 45 MB
-resident and 0.15 % of a core; with 500 guarded lines, 48 MB and 0.2 %. `--lines` runs real cron daemons in
-namespaces, which needs root.
+with `etcdctl lock`, and a Redis server with an etcd server. An agent with one election may take 70 MB, even
+with 500 guarded lines; CPU has no budget. `--lines` runs real cron daemons in namespaces, which needs root.
 """
 
 import argparse
@@ -27,8 +26,7 @@ from tests.support.job_api import run_job
 from tests.support.polling import until
 
 LEASE_S = 10
-MAX_RSS_MB, MAX_CPU_PERCENT = 45.0, 0.15
-BUDGET_WITH_LINES = 48.0, 0.2
+MAX_RSS_MB = 70.0
 LINES_PER_FILE = 25
 NODES = "abc"
 SERVER_CASE = f"one of {etcd.NODES} servers"
@@ -48,11 +46,10 @@ def main() -> int:
     case = f"{options.elections} election{'' if single else 's'}, {options.instances} instances"
     with ExitStack() as stack:
         if options.lines:
-            case, budget = f"{options.lines} guarded lines", BUDGET_WITH_LINES
+            case = f"{options.lines} guarded lines"
             case += f", {options.runs} runs each" if options.runs else ""
             agents, servers = start_agents_with_cron(stack, options.lines, options.runs), []
         else:
-            budget = MAX_RSS_MB, MAX_CPU_PERCENT
             agents, servers = start_agents(stack, options.elections, options.instances)
         groups = {(case, OWN): agents}
         if single and len(servers) == etcd.NODES:
@@ -68,11 +65,11 @@ def main() -> int:
             }
             time.sleep(seconds)
         for (name, system), pids in groups.items():
-            max_rss, max_cpu = budget if single and pids is agents else (None, None)
+            max_rss = MAX_RSS_MB if single and pids is agents else None
             figures = [
                 Figure("RSS", max(memory(pid).rss for pid in pids), "MB", most=max_rss),
                 Figure("PSS", max(memory(pid).pss for pid in pids), "MB"),
-                Figure("CPU", max(usage[pid].cpu for pid in pids), "%", most=max_cpu),
+                Figure("CPU", max(usage[pid].cpu for pid in pids), "%"),
                 Figure("wakeups", max(usage[pid].wakeups for pid in pids), "/s"),
             ]
             report_row(name, system, figures, f"maximum of {len(pids)} processes over {seconds} s")

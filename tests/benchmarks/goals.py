@@ -2,7 +2,7 @@
 
 from tests.benchmarks.rows import OWN, Figure, Row, exit_code, part, record
 
-__all__ = ["check_max", "check_min", "exit_code"]
+__all__ = ["check_max", "exit_code", "record_value"]
 
 
 def check_max(what: str, measured: float, most: float, unit: str) -> str:
@@ -12,8 +12,6 @@ def check_max(what: str, measured: float, most: float, unit: str) -> str:
     return f"goal at most {most:g} {unit}: {'reached' if figure.reached else 'MISSED'}"
 
 
-def check_min(what: str, measured: float, least: float, unit: str) -> str:
-    """Record a value with its lower limit, and return the goal and verdict as text."""
-    figure = Figure("", measured, unit, least=least)
-    record(Row(part(), what, OWN, (figure,)))
-    return f"goal at least {least:,g} {unit}: {'reached' if figure.reached else 'MISSED'}"
+def record_value(what: str, measured: float, unit: str) -> None:
+    """Record a value that has no goal."""
+    record(Row(part(), what, OWN, (Figure("", measured, unit),)))

@@ -73,8 +73,14 @@ def expect(pager: Receiver, *texts: str) -> None:
         return "\n".join(pager.heard).splitlines()
 
     until(lambda: len(lines()) >= len(texts), f"{texts} arrive", 90)
-    assert [sum(text in line for line in lines()) for text in texts] == [1] * len(texts), lines()
-    always(lambda: len(lines()) == len(texts), f"nothing but {texts} arrives: {lines()}", 2)
+
+    def has_only_expected_lines() -> bool:
+        received = lines()
+        assert [sum(text in line for line in received) for text in texts] == [1] * len(texts), received
+        assert len(received) == len(texts), received
+        return True
+
+    always(has_only_expected_lines, f"nothing but {texts} arrives", 2)
     pager.heard.clear()
 
 
