@@ -38,7 +38,7 @@ test: $(STAMP) ## all tests except the slow ones (SEEDS=n for each simulation; S
 	@$(PYTEST) $(if $(SEEDS),--seeds $(SEEDS))
 
 cron-test: $(STAMP) ## the slow tests of failover, hand-overs and alerts under real cron; as root
-	@$(PYTEST) -n 6 -m slow tests/e2e tests/integration --ignore tests/e2e/test_browser.py
+	@$(PYTEST) -n 8 -m slow tests/e2e tests/integration --ignore tests/e2e/test_browser.py
 
 simulation-test: $(STAMP) ## the slow simulations: months of alerts, cron mutants and the Redlock comparison
 	@$(PYTEST) -n 2 -m slow tests/simulation

@@ -20,7 +20,6 @@ from tests.support.requirements import skip_for
 pytestmark = [
     pytest.mark.cron,
     pytest.mark.needs("root", "cron", "unshare", "mount", "gcc", "bash", "setsid"),
-    pytest.mark.xdist_group("cron-shell"),
 ]
 USER = "nobody"
 BUSYBOX = os.environ.get("LEADER_TEST_BUSYBOX", "busybox")
