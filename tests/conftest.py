@@ -10,6 +10,7 @@ from functools import partial
 import pytest
 from hypothesis import HealthCheck, settings
 
+from tests.support.agents import Cluster
 from tests.support.reporting import FIGURES_PROPERTY, FiguresReport, ProgressReport, SkipReport
 from tests.support.requirements import IN_CI, is_available, skip_for
 
@@ -78,6 +79,17 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
     missing = [requirement for requirement in requirements if not is_available(requirement)]
     if missing:
         skip_for(*missing)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Add the logs of a failed test's cluster fixtures to its report, since a race may not recur."""
+    report = yield
+    if report.failed:
+        fixtures = getattr(item, "funcargs", {}).values()
+        for cluster in {fixture for fixture in fixtures if isinstance(fixture, Cluster)}:
+            report.sections.append(("agent logs", cluster.log_tails()))
+    return report
 
 
 @pytest.fixture

@@ -47,6 +47,7 @@ __all__ = [
     "term_of",
 ]
 
+MAX_REPORTED_LOG_CHARS = 8000
 SETTLE_POLL_S = 0.1
 """Each check takes about ten requests, which compete for the CPU with the agents that are starting."""
 
@@ -81,8 +82,7 @@ class Cluster:
             until(self._nodes_see_each_other, "all nodes see each other", poll_s=SETTLE_POLL_S)
         except BaseException as error:
             # A failed __enter__ gets no __exit__, and leaked agents would slow down other tests.
-            error.add_note(self.logs())
-            self.__exit__(type(error))
+            self.__exit__(type(error), error)
             raise
         return self
 
@@ -101,9 +101,11 @@ class Cluster:
                 return False
         return True
 
-    def __exit__(self, kind: object = None, *_: object) -> None:
+    def __exit__(self, kind: object = None, error: BaseException | None = None, *_: object) -> None:
         if kind is None:
             self._hand_over()
+        elif error is not None:
+            error.add_note(self.log_tails())  # the files are deleted before the failure is reported
         self.group.close()
         for node in self.nodes.values():
             node.kill()
@@ -206,8 +208,12 @@ class Cluster:
         return sum(record.get("state") == "held" for record in records) >= instances
 
     def logs(self) -> str:
-        """Return all agents' logs, for a failure report."""
+        """Return all agents' logs."""
         return "\n".join(f"{node}:\n{node.log()}" for node in self.nodes.values())
+
+    def log_tails(self) -> str:
+        """Return the end of each agent's log, for a failure report."""
+        return "\n".join(f"{node}:\n{node.log()[-MAX_REPORTED_LOG_CHARS:]}" for node in self.nodes.values())
 
     def _all_listen(self) -> bool:
         """Return whether every node is subscribed to every instance's notifications."""

@@ -24,7 +24,9 @@ def test_now_ns_uses_boot_clock() -> None:
 @pytest.mark.needs("root", "unshare")
 def test_now_ns_includes_suspended_time() -> None:
     """A time namespace puts the boot clock 5,000 s ahead, as a suspend of that length would."""
-    script = "import time; from leader.base import clock; print(clock.now_ns() // 10**9 - int(time.monotonic()))"
+    script = (
+        "import time; from leader.base import clock; print(clock.now_ns() // 10**9 - int(time.monotonic()))"
+    )
     command = ["unshare", "--time", "--boottime", "5000", "--fork", sys.executable, "-c", script]
     slept = [int(subprocess.check_output(part, cwd=PROJECT)) for part in (command, command[5:])]
     assert 4990 < slept[0] - slept[1] < 5010
