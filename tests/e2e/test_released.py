@@ -1,7 +1,7 @@
-"""What is released stays: commands, options, library, configuration, JSON, exit codes, all that is stored.
+"""Backward compatibility of commands, options, library, configuration, JSON, exit codes and stored data.
 
-The released version is installed beside this one. Its agents, commands and library write and read; then those
-of today take their places, node by node.
+Each released version is installed beside the current one. Its agents, commands and library write and read
+data. Current agents then replace the released ones, node by node.
 """
 
 import json
@@ -24,7 +24,7 @@ from tests.support.polling import WAIT_TIMEOUT_S, until
 from tests.support.watch import LeaderMonitor
 
 pytestmark = [pytest.mark.xdist_group("released"), pytest.mark.needs("git")]
-TODAY = (sys.executable, "-m", "leader")
+CURRENT = (sys.executable, "-m", "leader")
 SURFACE = PROJECT / "tests/e2e/surface.py"
 SKIPPED = 9
 LAZY_ROUTES = ("/metrics", "/")
@@ -113,7 +113,7 @@ EXIT_CODES: dict[tuple[str, ...], int] = {
     ("health",): 0,
     ("config", "check", "--config", "/nowhere"): 78,
 }
-"""Of calls on a node that does not lead, within the gap after `report` was started on another one."""
+"""Expected exit codes on a follower, within the gap after `report` was started on another node."""
 
 ROUTES = {
     "/leader": 503,
@@ -129,7 +129,7 @@ ROUTES = {
     "/v1/elections/default/leader": 503,
     "/v1/elections/other/leader": 404,
 }
-"""What an agent that does not lead answers."""
+"""Expected HTTP status codes on a follower."""
 
 LIBRARY = """
 import leader
@@ -149,8 +149,8 @@ def release(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
 def surfaces(release: Release) -> tuple[dict[str, Any], dict[str, Any]]:
     """Options and names of the library, as released and as they are."""
     pythons = release.python, sys.executable
-    was, now = (json.loads(output_of([python, str(SURFACE)], COLUMNS="200")) for python in pythons)
-    return was, now
+    old, new = (json.loads(output_of([python, str(SURFACE)], COLUMNS="200")) for python in pythons)
+    return old, new
 
 
 @pytest.fixture
@@ -168,7 +168,7 @@ def cluster(release: Release) -> Iterator[Cluster]:
 
 
 def output_of(command: Sequence[str], **environment: str) -> str:
-    """What it prints; it must end well."""
+    """Run a command that must succeed, and return its output."""
     done = subprocess.run(
         command,
         env={"PATH": os.defpath, **environment},
@@ -182,8 +182,8 @@ def output_of(command: Sequence[str], **environment: str) -> str:
     return done.stdout
 
 
-def begin(node: Node, program: Sequence[str], *words: str) -> "subprocess.Popen[str]":
-    """A command of either version on a node."""
+def start_command(node: Node, program: Sequence[str], *words: str) -> "subprocess.Popen[str]":
+    """Start a command of either version on a node."""
     return subprocess.Popen(
         [*program, *words],
         env=node.places(),
@@ -196,39 +196,39 @@ def begin(node: Node, program: Sequence[str], *words: str) -> "subprocess.Popen[
     )
 
 
-def end(process: "subprocess.Popen[str]") -> tuple[int, str]:
-    """Its exit code and all that it said."""
-    output, complaint = process.communicate(timeout=WAIT_TIMEOUT_S)
-    return process.returncode, output + complaint
+def wait_for_exit(process: "subprocess.Popen[str]") -> tuple[int, str]:
+    """Wait for the process, and return its exit code and all its output."""
+    output, errors = process.communicate(timeout=WAIT_TIMEOUT_S)
+    return process.returncode, output + errors
 
 
-def do(node: Node, program: Sequence[str], *words: str) -> str:
-    """What a command says that must end well."""
-    code, said = end(begin(node, program, *words))
-    assert code == 0, f"{words}: {said}"
-    return said
+def run_ok(node: Node, program: Sequence[str], *words: str) -> str:
+    """Run a command on a node, assert that it succeeds, and return its output."""
+    code, reported = wait_for_exit(start_command(node, program, *words))
+    assert code == 0, f"{words}: {reported}"
+    return reported
 
 
-def test_every_command_and_option_is_still_there(surfaces: tuple[dict[str, Any], dict[str, Any]]) -> None:
-    """All that `--help` shows."""
-    was, now = (surface["options"] for surface in surfaces)
-    lost = {name: set(options) - set(now.get(name, ())) for name, options in was.items()}
-    assert was.keys() <= now.keys()
+def test_released_commands_and_options_still_exist(surfaces: tuple[dict[str, Any], dict[str, Any]]) -> None:
+    """They are read from `--help`."""
+    old, new = (surface["options"] for surface in surfaces)
+    lost = {name: set(options) - set(new.get(name, ())) for name, options in old.items()}
+    assert old.keys() <= new.keys()
     assert not any(lost.values()), lost
 
 
-def test_every_name_of_the_library_takes_what_it_took(
+def test_released_library_names_and_parameters_still_exist(
     surfaces: tuple[dict[str, Any], dict[str, Any]],
 ) -> None:
-    """By the names that callers give."""
-    was, now = (surface["library"] for surface in surfaces)
-    lost = {name: set(taken) - set(now.get(name, ())) for name, taken in was.items()}
-    assert was.keys() <= now.keys()
+    """Callers may pass parameters by keyword."""
+    old, new = (surface["library"] for surface in surfaces)
+    lost = {name: set(taken) - set(new.get(name, ())) for name, taken in old.items()}
+    assert old.keys() <= new.keys()
     assert not any(lost.values()), lost
 
 
 @pytest.mark.parametrize("environment", [{}, ENVIRONMENT], ids=["file", "environment"])
-def test_a_released_configuration_means_the_same(
+def test_released_configuration_keeps_its_meaning(
     release: Release, tmp_path: Path, environment: dict[str, str]
 ) -> None:
     """Every key and every variable is known, and has the effect that it had."""
@@ -236,11 +236,11 @@ def test_a_released_configuration_means_the_same(
     for password in (secret, tmp_path / "secret.new"):
         password.write_text("secret")
     file.write_text(CONFIGURATION.format(file=secret))
-    said = {name: value.format(file=secret) for name, value in environment.items()}
+    reported = {name: value.format(file=secret) for name, value in environment.items()}
     show = ("config", "show", "--config", str(file))
-    was = tomllib.loads(output_of([*release.command, *show], **said))
-    now = tomllib.loads(output_of([*TODAY, *show], PYTHONPATH=str(PROJECT), **said))
-    assert merged(now, was) == now
+    old = tomllib.loads(output_of([*release.command, *show], **reported))
+    new = tomllib.loads(output_of([*CURRENT, *show], PYTHONPATH=str(PROJECT), **reported))
+    assert merged(new, old) == new
 
 
 @pytest.mark.slow
@@ -250,91 +250,99 @@ def test_later_configuration_keys_mean_the_same(commit: str, tmp_path: Path) -> 
     file = tmp_path / "leader.toml"
     file.write_text(LATER_CONFIGURATION.format(certificate=SAMPLES / commit / "setup/server.pem"))
     show = ("config", "show", "--config", str(file))
-    was = tomllib.loads(output_of([*install_release(tmp_path, commit).command, *show]))
-    now = tomllib.loads(output_of([*TODAY, *show], PYTHONPATH=str(PROJECT)))
-    assert merged(now, was) == now
-    assert now["jobs"]["users"] == ["nobody"]
+    old = tomllib.loads(output_of([*install_release(tmp_path, commit).command, *show]))
+    new = tomllib.loads(output_of([*CURRENT, *show], PYTHONPATH=str(PROJECT)))
+    assert merged(new, old) == new
+    assert new["jobs"]["users"] == ["nobody"]
 
 
 def merged(base: dict[str, Any], over: dict[str, Any]) -> dict[str, Any]:
-    """The base, with all that the other one says."""
+    """Return the recursive merge of two tables, in which `over` takes precedence."""
     return base | {
         key: merged(base.get(key, {}), value) if isinstance(value, dict) else value
         for key, value in over.items()
     }
 
 
-def test_agents_take_the_places_of_released_ones(release: Release, cluster: Cluster) -> None:
-    """One by one, with all that those kept, and never two leaders, whatever is asked meanwhile."""
+def test_rolling_upgrade_keeps_state_and_never_has_two_leaders(release: Release, cluster: Cluster) -> None:
+    """Commands of both versions run during the upgrade."""
     first, second, last = cluster.nodes.values()
     fence = str(cluster.directory / "fence")
-    term = let_released_commands_write(release, cluster, first, fence)
-    with LeaderMonitor(cluster.nodes.values()) as watch:
+    term = write_state_with_release(release, cluster, first, fence)
+    with LeaderMonitor(cluster.nodes.values()) as monitor:
         for node in (first, second):
-            replace(node, watch)
+            replace_agent(node, monitor)
             cluster.wait_for_leader()
             start_jobs_by_both_versions(release, cluster, f"beside-{node}")
-        hand_over(cluster, last, watch)
+        hand_over(cluster, last, monitor)
         with cluster.alone(last):
             upgrade_in_place(last)
-    see_what_was_kept(release, last, first, term)
-    assert end(begin(last, TODAY, "fence", fence, "--term", str(term - 1), "--", "true"))[0] == 1
-    do(last, TODAY, "fence", fence, "--term", str(term), "--", "true")
+    assert_state_preserved(release, last, first, term)
+    assert (
+        wait_for_exit(start_command(last, CURRENT, "fence", fence, "--term", str(term - 1), "--", "true"))[0]
+        == 1
+    )
+    run_ok(last, CURRENT, "fence", fence, "--term", str(term), "--", "true")
 
 
-def test_commands_and_agents_of_both_versions_understand_each_other(
-    release: Release, cluster: Cluster
-) -> None:
-    """The same exit codes, routes and library, whichever of the two is older."""
+def test_released_and_current_commands_and_agents_interoperate(release: Release, cluster: Cluster) -> None:
+    """Exit codes, routes and library results are the same, whichever side is older."""
     leader = cluster.settle()
-    released, todays = cluster.others(leader)
-    assert todays.stop() == 0
-    todays.program = TODAY
-    todays.start()
-    do(leader, TODAY, "once", "report", "--", "true")
-    for node, command in ((todays, release.command), (released, TODAY)):
-        said = {words: end(begin(node, command, *words)) for words in EXIT_CODES}
-        assert {words: code for words, (code, _) in said.items()} == EXIT_CODES, said
-    assert {path: todays.get(path) for path in ROUTES} == ROUTES
-    for node, python, library in ((leader, TODAY[0], PROJECT), (todays, release.python, release.library)):
-        told = output_of([python, "-c", LIBRARY], **node.places() | {"PYTHONPATH": str(library)})
-        assert told.split() == [str(node is leader), str(term_of(leader)), node.name]
+    released, upgraded = cluster.others(leader)
+    assert upgraded.stop() == 0
+    upgraded.program = CURRENT
+    upgraded.start()
+    run_ok(leader, CURRENT, "once", "report", "--", "true")
+    for node, command in ((upgraded, release.command), (released, CURRENT)):
+        reported = {words: wait_for_exit(start_command(node, command, *words)) for words in EXIT_CODES}
+        assert {words: code for words, (code, _) in reported.items()} == EXIT_CODES, reported
+    assert {path: upgraded.get(path) for path in ROUTES} == ROUTES
+    for node, python, library in ((leader, CURRENT[0], PROJECT), (upgraded, release.python, release.library)):
+        printed = output_of([python, "-c", LIBRARY], **node.places() | {"PYTHONPATH": str(library)})
+        assert printed.split() == [str(node is leader), str(term_of(leader)), node.name]
 
 
-def let_released_commands_write(release: Release, cluster: Cluster, paused: Node, fence: str) -> int:
-    """A run, a pause, a hand-over and the file of a fence; the term in that."""
+def write_state_with_release(release: Release, cluster: Cluster, paused: Node, fence: str) -> int:
+    """Create a run, a pause, a handover and a fence file, and return the fence's term."""
     leader = cluster.settle()
-    do(leader, release.command, "once", "written", "--", "true")
-    do(paused, release.command, "pause", "--reason", "for the upgrade")
+    run_ok(leader, release.command, "once", "written", "--", "true")
+    run_ok(paused, release.command, "pause", "--reason", "for the upgrade")
     leader = cluster.wait_for_leader(other_than=paused)
     term = term_of(leader)
-    do(leader, release.command, "fence", fence, "--term", str(term), "--", "true")
+    run_ok(leader, release.command, "fence", fence, "--term", str(term), "--", "true")
     return term
 
 
-def replace(node: Node, watch: LeaderMonitor) -> None:
-    """End a released agent, and start one of today on what it left."""
+def replace_agent(node: Node, monitor: LeaderMonitor) -> None:
+    """Stop a released agent, and start a current one on its files."""
     if node.leads():
-        watch.hands_over(node)
+        monitor.hands_over(node)
     assert node.stop() == 0
-    node.program = TODAY
+    node.program = CURRENT
     node.start()
 
 
 def start_jobs_by_both_versions(release: Release, cluster: Cluster, job: str) -> None:
     """Of the calls of `leader once` at one tick, on all nodes by both versions, one starts the job."""
     words = ("once", job, "--skipped-exit", str(SKIPPED), "--", "echo", "ran")
-    calls = [begin(node, by, *words) for node in cluster.nodes.values() for by in (release.command, TODAY)]
-    assert sorted(end(call) for call in calls) == [(0, "ran\n"), *[(SKIPPED, "")] * (len(calls) - 1)]
+    calls = [
+        start_command(node, by, *words)
+        for node in cluster.nodes.values()
+        for by in (release.command, CURRENT)
+    ]
+    assert sorted(wait_for_exit(call) for call in calls) == [
+        (0, "ran\n"),
+        *[(SKIPPED, "")] * (len(calls) - 1),
+    ]
 
 
-def hand_over(cluster: Cluster, heir: Node, watch: LeaderMonitor) -> None:
+def hand_over(cluster: Cluster, successor: Node, monitor: LeaderMonitor) -> None:
     """Let that node lead, if it does not."""
     leader = cluster.settle()
-    if leader is not heir:
-        watch.hands_over(leader)
-        do(leader, TODAY, "step-down", "--to", heir.name)
-        until(heir.leads, f"{heir} leads")
+    if leader is not successor:
+        monitor.hands_over(leader)
+        run_ok(leader, CURRENT, "step-down", "--to", successor.name)
+        until(successor.leads, f"{successor} leads")
 
 
 def upgrade_in_place(node: Node) -> None:
@@ -345,7 +353,7 @@ def upgrade_in_place(node: Node) -> None:
     script = ("sh", "-c", 'echo started; until [ -e "$0" ]; do sleep 0.1; done; echo finished')
     lease_bound = {"service": ("run",), "guarded": ("once", "guarded", "--stop-on-loss")}
     jobs = {
-        name: begin(node, node.program, *command, "--", *script, str(finish / name))
+        name: start_command(node, node.program, *command, "--", *script, str(finish / name))
         for name, command in {"plain": ("once", "plain"), **lease_bound}.items()
     }
     assert {job.stdout.readline() for job in jobs.values()} == {"started\n"}
@@ -356,30 +364,31 @@ def upgrade_in_place(node: Node) -> None:
         with suppress(ConnectionResetError):  # the old agent closes the connection if the import fails
             node.get(route)
     assert node.leads()
-    do(node, TODAY, "once", "before-reload", "--", "true")
-    findings = end(begin(node, TODAY, "doctor", "--json"))[1]
+    run_ok(node, CURRENT, "once", "before-reload", "--", "true")
+    findings = wait_for_exit(start_command(node, CURRENT, "doctor", "--json"))[1]
     assert "agent-version" in findings
     for name in lease_bound:  # these must stop if a reload outlasts the lease, so they finish first
         (finish / name).touch()
-        assert end(jobs[name]) == (0, "finished\n")
+        assert wait_for_exit(jobs[name]) == (0, "finished\n")
 
     node.reload()
     until(node.leads, "the agent resumes its lease")
     assert (term_of(node), node.status()["version"]) == (term, __version__)
     assert {node.get(route) for route in LAZY_ROUTES} == {200}
     (finish / "plain").touch()
-    assert end(jobs["plain"]) == (0, "finished\n")
-    node.program = TODAY
+    assert wait_for_exit(jobs["plain"]) == (0, "finished\n")
+    node.program = CURRENT
 
 
-def see_what_was_kept(release: Release, leader: Node, paused: Node, term: int) -> None:
-    """The JSON has the form that was released, and tells of what the released version did."""
-    told = {
-        command: json.loads(do(leader, TODAY, command, "--json")) for command in ("status", "history", "jobs")
+def assert_state_preserved(release: Release, leader: Node, paused: Node, term: int) -> None:
+    """Assert that the JSON matches the released schemas and includes the released version's data."""
+    printed = {
+        command: json.loads(run_ok(leader, CURRENT, command, "--json"))
+        for command in ("status", "history", "jobs")
     }
-    for command, document in told.items():
+    for command, document in printed.items():
         release.check_schema(document, command)
-    assert term in [leadership["term"] for leadership in told["history"]["leaderships"]]
-    jobs = {entry["job"]: [run["state"] for run in entry["runs"]] for entry in told["jobs"]["jobs"]}
+    assert term in [leadership["term"] for leadership in printed["history"]["leaderships"]]
+    jobs = {entry["job"]: [run["state"] for run in entry["runs"]] for entry in printed["jobs"]["jobs"]}
     assert jobs["written"] == ["done"]
     assert paused.status()["pause"]["reason"] == "for the upgrade"

@@ -152,7 +152,7 @@ def back_up(server: LocalRedisServers, index: int = 0) -> None:
         assert replica.connection is not None
         replica.execute_command("REPLCONF", "capa", "eof")
         replica.connection.send_command("SYNC")
-        until(lambda: admin(server, "INFO", "replication", index=index)["connected_slaves"], "it is there")
+        until(lambda: admin(server, "INFO", "replication", index=index)["connected_slaves"], "SYNC starts")
 
 
 def holder(term: int, node: str = "n1", incarnation: str = "i1") -> LeaseHolder:

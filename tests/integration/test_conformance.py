@@ -1,6 +1,6 @@
-"""The model instance of the simulation, and real servers: the same answers to the same sequences of calls.
+"""The simulation's server model and real servers give the same replies to the same requests.
 
-Processes are compared after each has been given the model's name for it; clocks are not compared.
+Real process ids are mapped to the model's before the comparison. Clocks are not compared.
 """
 
 import asyncio
@@ -40,35 +40,35 @@ def server(request: pytest.FixtureRequest) -> Iterator[LocalRedisServers]:
         yield quorum
 
 
-class Told(NamedTuple):
-    """What was answered, and the registry if that was read."""
+class HeartbeatResult(NamedTuple):
+    """A heartbeat reply, and the registry if it was read."""
 
     reply: HeartbeatReply
     registry: list[RawNodeRegistryEntry] | None
 
 
 @dataclass(kw_only=True)
-class Twins(ServerAndModel):
-    """A model and a real instance to which the same happens."""
+class HeartbeatComparison(ServerAndModel):
+    """A model and a real server that receive the same requests and faults."""
 
-    hands: list[LeaseTestClient]
+    clients: list[LeaseTestClient]
     verdicts: Counter[LeaseVerdict] = field(default_factory=Counter)
     _processes: dict[str, str] = field(default_factory=dict)
 
-    async def suffer(self, fault: ServerFault) -> None:
+    async def inject_and_reconnect(self, fault: ServerFault) -> None:
         """Inject the fault, and reconnect the clients."""
         self.inject(fault)
         await self._reconnect()
 
     async def _reconnect(self) -> None:
-        """Let the callers notice that their connections are gone, where nothing hangs on it."""
-        for hand in self.hands:
+        """Let each client detect its closed connection in a request whose reply is not compared."""
+        for client in self.clients:
             with contextlib.suppress(RedisNoReplyError):
-                await hand.send()
+                await client.send()
 
-    async def beat(self, beat: HeartbeatCall) -> tuple[Told, Told]:
-        """What both answer to the same call: the real one, in the model's words, and the model."""
-        request, client = beat.request, self.hands[beat.caller]
+    async def beat(self, beat: HeartbeatCall) -> tuple[HeartbeatResult, HeartbeatResult]:
+        """Send a heartbeat to both, and return the normalized results: the server's, then the model's."""
+        request, client = beat.request, self.clients[beat.caller]
         real = await client.send(*request.calls, registration=request.registration)
         shown = await client.registry() if request.wants_registry else None
         executed = self.model.execute(request, wall_ms=0)
@@ -76,70 +76,75 @@ class Twins(ServerAndModel):
         self._processes.setdefault(real.process, model.process)
         self.verdicts.update(answer.verdict for answer in model.results)
         return (
-            Told(self._in_models_words(real, request), timeless(shown)),
-            Told(replace(model, wall_ms=0), timeless(executed.registry)),
+            HeartbeatResult(self._normalize_reply(real, request), registry_without_ages(shown)),
+            HeartbeatResult(replace(model, wall_ms=0), registry_without_ages(executed.registry)),
         )
 
-    def _in_models_words(self, reply: HeartbeatReply, request: Request) -> HeartbeatReply:
+    def _normalize_reply(self, reply: HeartbeatReply, request: Request) -> HeartbeatReply:
         assert len(reply.results) == len(request.calls)
         answers = tuple(
-            LeaseOperationResult(answer.verdict, self.renamed(answer.record)) for answer in reply.results
+            LeaseOperationResult(answer.verdict, self.normalize_record(answer.record))
+            for answer in reply.results
         )
         return replace(reply, process=self._processes[reply.process], results=answers, wall_ms=0)
 
-    def renamed(self, record: LeaseRecord) -> LeaseRecord:
+    def normalize_record(self, record: LeaseRecord) -> LeaseRecord:
         """A real record with the model's name for its process."""
         return replace(record, process=self._processes[record.process])
 
 
-def timeless(registry: Iterable[RawNodeRegistryEntry] | None) -> list[RawNodeRegistryEntry] | None:
-    """The registry without what clocks say, in order; None if it was not read."""
+def registry_without_ages(
+    registry: Iterable[RawNodeRegistryEntry] | None,
+) -> list[RawNodeRegistryEntry] | None:
+    """Return the sorted registry with all ages zeroed, or None if it was not read."""
     if registry is None:
         return None
     return sorted((replace(entry, age_ms=0) for entry in registry), key=lambda entry: entry.node)
 
 
 @pytest.fixture
-async def twins(server: LocalRedisServers) -> AsyncIterator[Twins]:
-    """Both, empty, with a hand for each caller."""
+async def comparison(server: LocalRedisServers) -> AsyncIterator[HeartbeatComparison]:
+    """A model and a server, with one client per caller."""
     async with contextlib.AsyncExitStack() as stack:
-        hands = [
+        clients = [
             await stack.enter_async_context(
                 lease_client(server.urls[0], node=node, configuration=configuration)
             )
             for node, configuration in CALLERS
         ]
-        yield Twins(server, hands=hands)
+        yield HeartbeatComparison(server, clients=clients)
 
 
-async def test_model_and_server_give_the_same_answers(twins: Twins, figures: Callable[[str], None]) -> None:
+async def test_model_and_server_give_the_same_replies(
+    comparison: HeartbeatComparison, figures: Callable[[str], None]
+) -> None:
     """Over thousands of calls of every kind, granted and refused, with restarts and flushes between them."""
     for seed in SEEDS:
-        await twins.suffer(ServerFault.RESTART_EMPTY)
-        sequence = Sequence(seed, twins.model)
+        await comparison.inject_and_reconnect(ServerFault.RESTART_EMPTY)
+        sequence = Sequence(seed, comparison.model)
         for step in range(STEPS):
             action = sequence.next()
             if isinstance(action, ServerFault):
-                await twins.suffer(action)
+                await comparison.inject_and_reconnect(action)
                 continue
-            real, model = await twins.beat(action)
+            real, model = await comparison.beat(action)
             assert real == model, f"seed {seed}, step {step}: {action}"
-    counts = {verdict.value: twins.verdicts[verdict] for verdict in LeaseVerdict}
-    faults = {fault.name.lower(): twins.faults[fault] for fault in ServerFault}
-    figures(f"{twins.hands[0].instance.server}: {counts}, {faults}")
-    assert all(twins.verdicts[verdict] for verdict in LeaseVerdict), twins.verdicts
-    assert all(twins.faults[fault] for fault in ServerFault), twins.faults
+    counts = {verdict.value: comparison.verdicts[verdict] for verdict in LeaseVerdict}
+    faults = {fault.name.lower(): comparison.faults[fault] for fault in ServerFault}
+    figures(f"{comparison.clients[0].instance.server}: {counts}, {faults}")
+    assert all(comparison.verdicts[verdict] for verdict in LeaseVerdict), comparison.verdicts
+    assert all(comparison.faults[fault] for fault in ServerFault), comparison.faults
 
 
-async def test_model_and_server_publish_the_same_notices(twins: Twins) -> None:
-    """Every granted call is published, with the record as it then stands, and nothing else is."""
-    heard: list[PublishedLeaseRecord] = []
-    listening = asyncio.create_task(subscribe_to_cluster(twins.hands[0].instance, heard.append))
+async def test_model_and_server_publish_the_same_notifications(comparison: HeartbeatComparison) -> None:
+    """Exactly the granted requests are published, each with the resulting record."""
+    received: list[PublishedLeaseRecord] = []
+    listening = asyncio.create_task(subscribe_to_cluster(comparison.clients[0].instance, received.append))
     try:
-        await twins.suffer(ServerFault.RESTART_EMPTY)
-        sequence = Sequence(99, twins.model)
+        await comparison.inject_and_reconnect(ServerFault.RESTART_EMPTY)
+        sequence = Sequence(99, comparison.model)
         expected: list[PublishedLeaseRecord] = []
-        await eventually(lambda: admin(twins.server, "PUBSUB", "CHANNELS") != [])
+        await eventually(lambda: admin(comparison.server, "PUBSUB", "CHANNELS") != [])
         for _ in range(STEPS):
             action = sequence.next()
             if isinstance(action, ServerFault):
@@ -147,15 +152,16 @@ async def test_model_and_server_publish_the_same_notices(twins: Twins) -> None:
             published = [
                 PublishedLeaseRecord(call.election, answer.record)
                 for call, answer in zip(
-                    action.request.calls, (await twins.beat(action))[0].reply.results, strict=True
+                    action.request.calls, (await comparison.beat(action))[0].reply.results, strict=True
                 )
                 if answer.verdict is LeaseVerdict.GRANTED
             ]
             expected += published
-        await eventually(lambda: len(heard) >= len(expected))
+        await eventually(lambda: len(received) >= len(expected))
     finally:
         listening.cancel()
     assert len(expected) > STEPS // 4
     assert [
-        PublishedLeaseRecord(notice.election, twins.renamed(notice.record)) for notice in heard
+        PublishedLeaseRecord(notice.election, comparison.normalize_record(notice.record))
+        for notice in received
     ] == expected

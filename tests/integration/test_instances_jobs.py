@@ -1,4 +1,4 @@
-"""Claims, reports and looks at real servers: what `jobs.lua` answers, and what it keeps."""
+"""Claims, reports and reads on real servers: the replies of `jobs.lua`, and the runs that it stores."""
 
 import asyncio
 import json
@@ -54,28 +54,28 @@ def server(request: pytest.FixtureRequest) -> Iterator[LocalRedisServers]:
 
 
 @pytest.fixture
-async def hand(server: LocalRedisServers) -> AsyncIterator[LeaseTestClient]:
-    """An agent's hand on an emptied server, whose record names `HOLDER`."""
+async def client(server: LocalRedisServers) -> AsyncIterator[LeaseTestClient]:
+    """A lease client on an empty server whose lease is held by `HOLDER`."""
     server.flush(0)
     async with lease_client(server.urls[0]) as found:
         await hold(found, HOLDER)
         yield found
 
 
-async def hold(hand: LeaseTestClient, who: LeaseHolder) -> None:
-    """Let the record name that holder."""
-    seen = await hand.ask(ObserveLease())
-    await hand.ask(TakeLease(seen.record.version, who, 10_000))
+async def hold(client: LeaseTestClient, lease_holder: LeaseHolder) -> None:
+    """Take the lease for the given holder."""
+    seen = await client.ask(ObserveLease())
+    await client.ask(TakeLease(seen.record.version, lease_holder, 10_000))
 
 
 def run(nonce: str, state: RunState = RunState.RUNNING, *, job: str = "report", **more: int) -> RunRecord:
-    """A run in few words."""
+    """Build a run record with default values."""
     return RunRecord(job, nonce, state, "n1", "default", 4610, 1_790_000_000_000, **more)
 
 
-def claim(nonce: str, *judged: str, who: LeaseHolder = HOLDER) -> ClaimScheduledRun:
-    """A claim in few words, which names these starts."""
-    return ClaimScheduledRun(who, run(nonce), GAP_MS, judged)
+def claim(nonce: str, *judged: str, lease_holder: LeaseHolder = HOLDER) -> ClaimScheduledRun:
+    """Build a claim that lists the runs that the claimant has already judged."""
+    return ClaimScheduledRun(lease_holder, run(nonce), GAP_MS, judged)
 
 
 async def ask(
@@ -86,103 +86,105 @@ async def ask(
     return reply.results[0]
 
 
-async def test_the_holder_claims_a_tick_and_nobody_claims_beside_a_start_that_it_does_not_name(
-    hand: LeaseTestClient,
+async def test_claim_is_refused_unless_it_lists_every_stored_start(
+    client: LeaseTestClient,
 ) -> None:
-    """The same nonce is answered as before; another one is shown the start, however old that is."""
+    """A repeated nonce is accepted. A different nonce receives the stored start, however old it is."""
     # Runs are dated by an estimate of the server's clock, which is ahead by the time that the last beat took
     # to reach the server: at most its round trip, plus rounding to milliseconds.
-    max_error_ms = hand.instance.round_trip_ns // 1_000_000 + 2
+    max_error_ms = client.instance.round_trip_ns // 1_000_000 + 2
     old = claim("a")
     old = replace(old, run=replace(old.run, age_ms=10 * GAP_MS))
-    assert (await ask(hand.instance, old)).verdict is RunOperationVerdict.GRANTED
-    assert (await ask(hand.instance, old)).verdict is RunOperationVerdict.YOURS
-    refused = await ask(hand.instance, claim("b"))
+    assert (await ask(client.instance, old)).verdict is RunOperationVerdict.GRANTED
+    assert (await ask(client.instance, old)).verdict is RunOperationVerdict.YOURS
+    refused = await ask(client.instance, claim("b"))
     assert refused.verdict is RunOperationVerdict.STARTED
     assert [seen.nonce for seen in refused.runs] == ["a"]
     assert 10 * GAP_MS - max_error_ms <= refused.runs[0].age_ms < 11 * GAP_MS
-    assert (await ask(hand.instance, claim("b", "a"))).verdict is RunOperationVerdict.GRANTED
-    assert (await ask(hand.instance, claim("c", "a"))).verdict is RunOperationVerdict.STARTED
+    assert (await ask(client.instance, claim("b", "a"))).verdict is RunOperationVerdict.GRANTED
+    assert (await ask(client.instance, claim("c", "a"))).verdict is RunOperationVerdict.STARTED
 
 
-async def test_a_job_of_that_name_in_another_election_is_another_job(hand: LeaseTestClient) -> None:
-    """Its starts need no judgement, and push out no others."""
+async def test_same_job_name_in_another_election_is_a_separate_job(client: LeaseTestClient) -> None:
+    """Its runs neither block a claim nor evict this election's runs."""
     for number in range(MAX_STORED_RUNS + 2):
         theirs = replace(run(f"r{number}", RunState.DONE), election="reports")
-        await ask(hand.instance, ReportRunOutcome(theirs))
-    assert (await ask(hand.instance, claim("a"))).verdict is RunOperationVerdict.GRANTED
-    seen = (await ask(hand.instance, ReadRuns())).runs
+        await ask(client.instance, ReportRunOutcome(theirs))
+    assert (await ask(client.instance, claim("a"))).verdict is RunOperationVerdict.GRANTED
+    seen = (await ask(client.instance, ReadRuns())).runs
     assert sorted(found.election for found in seen) == ["default", *["reports"] * MAX_STORED_RUNS]
 
 
-async def test_only_whom_the_record_names_may_claim(hand: LeaseTestClient) -> None:
-    """Another holder, another term, and nobody at all once it is released."""
-    for who in (holder(4610, "n2"), holder(4609), holder(4610, "n1", "i2")):
-        assert (await ask(hand.instance, claim("a", who=who))).verdict is RunOperationVerdict.NOT_HOLDER
-    await hand.ask(ReleaseLease(HOLDER))
-    assert (await ask(hand.instance, claim("a"))).verdict is RunOperationVerdict.NOT_HOLDER
-    assert (await ask(hand.instance, ReadRuns())).runs == ()
+async def test_only_the_lease_holder_may_claim(client: LeaseTestClient) -> None:
+    """Another node, term or incarnation is refused, and so is the holder after a release."""
+    for lease_holder in (holder(4610, "n2"), holder(4609), holder(4610, "n1", "i2")):
+        assert (
+            await ask(client.instance, claim("a", lease_holder=lease_holder))
+        ).verdict is RunOperationVerdict.NOT_HOLDER
+    await client.ask(ReleaseLease(HOLDER))
+    assert (await ask(client.instance, claim("a"))).verdict is RunOperationVerdict.NOT_HOLDER
+    assert (await ask(client.instance, ReadRuns())).runs == ()
 
 
-async def test_the_holder_may_claim_at_a_server_that_was_just_backed_up(
-    hand: LeaseTestClient, server: LocalRedisServers
+async def test_holder_may_claim_after_a_server_backup(
+    client: LeaseTestClient, server: LocalRedisServers
 ) -> None:
-    """Its record is of the process that had another replication id, and stands."""
+    """The lease stays valid although the replication id has changed."""
     before = replication_id(server)
     back_up(server)
     assert replication_id(server) != before
-    assert (await ask(hand.instance, claim("a"))).verdict is RunOperationVerdict.GRANTED
+    assert (await ask(client.instance, claim("a"))).verdict is RunOperationVerdict.GRANTED
 
 
-async def test_a_record_of_a_process_before_does_not_let_anybody_claim(
-    hand: LeaseTestClient, server: LocalRedisServers
+async def test_lease_from_a_previous_server_process_allows_no_claim(
+    client: LeaseTestClient, server: LocalRedisServers
 ) -> None:
-    """After a restart with its data the record is as good as none."""
+    """A lease that was restored from disk is not trusted."""
     admin(server, "HSET", "leader:test:election:default", "process", "before:1")
-    assert (await ask(hand.instance, claim("a"))).verdict is RunOperationVerdict.NOT_HOLDER
+    assert (await ask(client.instance, claim("a"))).verdict is RunOperationVerdict.NOT_HOLDER
 
 
-async def test_a_clock_that_was_not_seen_for_a_lease_is_not_known(server: LocalRedisServers) -> None:
+async def test_server_clock_estimate_expires_after_one_lease(server: LocalRedisServers) -> None:
     """Ages of runs would be wrong by as much as the two hosts' clocks have drifted apart meanwhile."""
     server.flush(0)
-    async with lease_client(server.urls[0], configuration=replace(CONFIGURATION, lease_ms=2000)) as hand:
-        assert hand.instance.wall_ms() == 0
-        await hand.ask(ObserveLease())
-        assert hand.instance.wall_ms() > 0
-        await eventually(lambda: hand.instance.wall_ms() == 0)
-        await hand.ask(ObserveLease())
-        assert hand.instance.wall_ms() > 0
+    async with lease_client(server.urls[0], configuration=replace(CONFIGURATION, lease_ms=2000)) as client:
+        assert client.instance.wall_ms() == 0
+        await client.ask(ObserveLease())
+        assert client.instance.wall_ms() > 0
+        await eventually(lambda: client.instance.wall_ms() == 0)
+        await client.ask(ObserveLease())
+        assert client.instance.wall_ms() > 0
 
 
-async def test_later_news_of_a_run_replace_earlier_ones_and_not_the_other_way_round(
-    hand: LeaseTestClient,
+async def test_run_state_is_not_overwritten_by_an_earlier_state(
+    client: LeaseTestClient,
 ) -> None:
-    """An end that was told stays, whatever is supposed afterwards."""
-    await ask(hand.instance, claim("a"))
-    await ask(hand.instance, ReportRunOutcome(run("a", RunState.INTERRUPTED)))
-    await ask(hand.instance, ReportRunOutcome(run("a", RunState.FAILED, duration_ms=1200, code=3)))
+    """A reported exit outranks a later report of "running" or "interrupted"."""
+    await ask(client.instance, claim("a"))
+    await ask(client.instance, ReportRunOutcome(run("a", RunState.INTERRUPTED)))
+    await ask(client.instance, ReportRunOutcome(run("a", RunState.FAILED, duration_ms=1200, code=3)))
     for late in (RunState.RUNNING, RunState.INTERRUPTED):
-        await ask(hand.instance, ReportRunOutcome(run("a", late)))
-    (seen,) = (await ask(hand.instance, ReadRuns())).runs
+        await ask(client.instance, ReportRunOutcome(run("a", late)))
+    (seen,) = (await ask(client.instance, ReadRuns())).runs
     assert (seen.state, seen.duration_ms, seen.code) == (RunState.FAILED, 1200, 3)
 
 
-async def test_a_missed_tick_is_written_only_where_nothing_was_started(hand: LeaseTestClient) -> None:
-    """A claim that comes after all removes it."""
-    await ask(hand.instance, ReportRunOutcome(run("m", RunState.MISSED), GAP_MS))
-    await ask(hand.instance, ReportRunOutcome(run("m2", RunState.MISSED), GAP_MS))
-    assert [seen.nonce for seen in (await ask(hand.instance, ReadRuns())).runs] == ["m"]
-    assert (await ask(hand.instance, claim("a"))).verdict is RunOperationVerdict.GRANTED
-    await ask(hand.instance, ReportRunOutcome(run("m3", RunState.MISSED), GAP_MS))
-    assert [seen.nonce for seen in (await ask(hand.instance, ReadRuns())).runs] == ["a"]
+async def test_missed_run_is_stored_only_if_no_run_started(client: LeaseTestClient) -> None:
+    """A late claim removes the missed run."""
+    await ask(client.instance, ReportRunOutcome(run("m", RunState.MISSED), GAP_MS))
+    await ask(client.instance, ReportRunOutcome(run("m2", RunState.MISSED), GAP_MS))
+    assert [seen.nonce for seen in (await ask(client.instance, ReadRuns())).runs] == ["m"]
+    assert (await ask(client.instance, claim("a"))).verdict is RunOperationVerdict.GRANTED
+    await ask(client.instance, ReportRunOutcome(run("m3", RunState.MISSED), GAP_MS))
+    assert [seen.nonce for seen in (await ask(client.instance, ReadRuns())).runs] == ["a"]
 
 
-async def test_the_ledger_is_bounded_by_runs_and_by_jobs(hand: LeaseTestClient) -> None:
-    """The run, and the job, that is farthest from now makes room, be it in the future of a clock set back."""
+async def test_stored_runs_and_jobs_are_limited(client: LeaseTestClient) -> None:
+    """The run or job farthest from now is evicted, even if it is in the future after a clock step."""
     runs: tuple[RunRecord, ...] = ()
     for number in range(MAX_STORED_RUNS + 3):
         old = run(f"n{number:02}", RunState.DONE, age_ms=(50 - number) * GAP_MS)
-        runs = (await ask(hand.instance, ReportRunOutcome(old))).runs
+        runs = (await ask(client.instance, ReportRunOutcome(old))).runs
     assert [seen.nonce for seen in runs] == [f"n{n:02}" for n in reversed(range(3, MAX_STORED_RUNS + 3))]
     calls = [
         JobRunsRedisRequest(
@@ -191,32 +193,36 @@ async def test_the_ledger_is_bounded_by_runs_and_by_jobs(hand: LeaseTestClient) 
         for n in range(MAX_JOBS + 5)
     ]
     for first in range(0, len(calls), 100):
-        await call_jobs(hand.instance, calls[first : first + 100], timeout_ns=TIMEOUT_NS)
-    kept = {seen.job for seen in (await ask(hand.instance, ReadRuns(), "")).runs}
+        await call_jobs(client.instance, calls[first : first + 100], timeout_ns=TIMEOUT_NS)
+    kept = {seen.job for seen in (await ask(client.instance, ReadRuns(), "")).runs}
     assert len(kept) == MAX_JOBS
     assert "report" not in kept
 
 
-async def test_a_look_at_all_jobs_shows_what_looks_at_each_do(hand: LeaseTestClient) -> None:
+async def test_reading_all_jobs_returns_every_run_unchanged(client: LeaseTestClient) -> None:
     """Every field comes back as it was written."""
     one = run("a", RunState.FAILED, duration_ms=7, code=255)
     other = replace(run("b", RunState.MISSED, job="mail"), election="reports", node="n2")
-    await ask(hand.instance, ReportRunOutcome(one))
-    await ask(hand.instance, ReportRunOutcome(other), "mail")
-    seen = {found.job: replace(found, age_ms=0) for found in (await ask(hand.instance, ReadRuns(), "")).runs}
+    await ask(client.instance, ReportRunOutcome(one))
+    await ask(client.instance, ReportRunOutcome(other), "mail")
+    seen = {
+        found.job: replace(found, age_ms=0) for found in (await ask(client.instance, ReadRuns(), "")).runs
+    }
     assert seen == {"report": one, "mail": other}
 
 
-async def test_whoever_listens_hears_of_a_claim(hand: LeaseTestClient, server: LocalRedisServers) -> None:
-    """So a node that waits leaves at once."""
-    heard: list[RunRecord] = []
+async def test_claim_is_published_to_subscribers(client: LeaseTestClient, server: LocalRedisServers) -> None:
+    """This lets a waiting node exit immediately."""
+    received: list[RunRecord] = []
     async with lease_client(server.urls[0], name="listening") as other:
-        task = asyncio.create_task(subscribe_to_cluster(other.instance, lambda _notice: None, heard.append))
+        task = asyncio.create_task(
+            subscribe_to_cluster(other.instance, lambda _notice: None, received.append)
+        )
         await eventually(lambda: b":1\r\n" in server.execute(0, "PUBSUB", "NUMSUB", "leader:test:0:jobs"))
-        await ask(hand.instance, claim("a"))
-        await eventually(lambda: bool(heard))
+        await ask(client.instance, claim("a"))
+        await eventually(lambda: bool(received))
         task.cancel()
-    assert replace(heard[0], age_ms=0) == run("a")
+    assert replace(received[0], age_ms=0) == run("a")
 
 
 @pytest.mark.parametrize(
@@ -231,36 +237,36 @@ async def test_whoever_listens_hears_of_a_claim(hand: LeaseTestClient, server: L
     ],
 )
 async def test_corrupt_runs_are_refused_and_left_unchanged(
-    hand: LeaseTestClient, server: LocalRedisServers, stored: str
+    client: LeaseTestClient, server: LocalRedisServers, stored: str
 ) -> None:
     """The error names the key. Overwriting the value could erase a start and allow a duplicate."""
     admin(server, "HSET", JOBS_KEY, "report", stored)
     requests = ((claim("b"), "report"), (ReportRunOutcome(run("b")), "report"), (ReadRuns(), ""))
     for operation, job in requests:
         with pytest.raises(RedisRefusalError, match="that leader did not write") as refused:
-            await ask(hand.instance, operation, job)
+            await ask(client.instance, operation, job)
         assert JOBS_KEY in str(refused.value)
     assert admin(server, "HGET", JOBS_KEY, "report") == stored
 
 
 async def test_claim_is_granted_when_publish_is_denied(
-    hand: LeaseTestClient, server: LocalRedisServers
+    client: LeaseTestClient, server: LocalRedisServers
 ) -> None:
     """A lost notification only delays the other nodes."""
     admin(server, "ACL", "SETUSER", "default", "-publish")
     try:
-        assert (await ask(hand.instance, claim("a"))).verdict is RunOperationVerdict.GRANTED
+        assert (await ask(client.instance, claim("a"))).verdict is RunOperationVerdict.GRANTED
     finally:
         admin(server, "ACL", "SETUSER", "default", "+publish")
-    assert [seen.nonce for seen in (await ask(hand.instance, ReadRuns())).runs] == ["a"]
+    assert [seen.nonce for seen in (await ask(client.instance, ReadRuns())).runs] == ["a"]
 
 
-async def test_runs_with_equal_timestamps_are_trimmed_to_the_limit(hand: LeaseTestClient) -> None:
+async def test_runs_with_equal_timestamps_are_trimmed_to_the_limit(client: LeaseTestClient) -> None:
     """The comparison with the model avoids ties, because any of the tied runs may be evicted."""
     tied = [run(f"tied{number}", RunState.DONE, age_ms=GAP_MS) for number in range(MAX_STORED_RUNS + 3)]
     # All requests of one call are dated from the same instant.
     requests = [JobRunsRedisRequest("report", ReportRunOutcome(each)) for each in (run("newest"), *tied)]
-    reply = await call_jobs(hand.instance, requests, timeout_ns=TIMEOUT_NS)
+    reply = await call_jobs(client.instance, requests, timeout_ns=TIMEOUT_NS)
     nonces = [seen.nonce for seen in reply.results[-1].runs]
     assert nonces[0] == "newest"
     assert len(nonces) == len(set(nonces)) == MAX_STORED_RUNS

@@ -1,4 +1,4 @@
-"""What else an instance keeps: the registry, keys that others wrote there, and what a purge leaves."""
+"""The node registry, foreign keys and purging, on real servers."""
 
 from collections.abc import AsyncIterator, Iterator
 
@@ -39,98 +39,98 @@ def server(request: pytest.FixtureRequest) -> Iterator[LocalRedisServers]:
 
 
 @pytest.fixture
-async def hand(server: LocalRedisServers) -> AsyncIterator[LeaseTestClient]:
-    """An agent's hand on it."""
+async def client(server: LocalRedisServers) -> AsyncIterator[LeaseTestClient]:
+    """A lease client connected to the server."""
     async with lease_client(server.urls[0]) as one:
         yield one
 
 
 async def take(
-    hand: LeaseTestClient, term: int, *, sitting: bool = False, released: bool = False
+    client: LeaseTestClient, term: int, *, incumbent: bool = False, released: bool = False
 ) -> LeaseVerdict:
-    """Observe, then take what stands there."""
-    seen = await hand.ask(ObserveLease())
-    operation = TakeLease(seen.record.version, holder(term), LEASE_MS, incumbent=sitting, released=released)
-    return (await hand.ask(operation)).verdict
+    """Observe the lease, then take it at the observed version."""
+    seen = await client.ask(ObserveLease())
+    operation = TakeLease(seen.record.version, holder(term), LEASE_MS, incumbent=incumbent, released=released)
+    return (await client.ask(operation)).verdict
 
 
-async def test_the_registry_shows_who_registered_and_how_long_ago(
-    hand: LeaseTestClient, server: LocalRedisServers
+async def test_registry_stores_each_nodes_text_and_age(
+    client: LeaseTestClient, server: LocalRedisServers
 ) -> None:
-    """Empty leaves the entry, another text takes its place, and `-` leaves nothing but that it has left."""
+    """An empty text keeps the entry, a new text replaces it, and `-` leaves only a tombstone."""
     async with lease_client(server.urls[0], node="n2") as other:
         await other.send(registration="second: {}")
-        await hand.send(registration="first")
-        assert await said(hand) == {"n1": "first", "n2": "second: {}"}
+        await client.send(registration="first")
+        assert await registry_texts(client) == {"n1": "first", "n2": "second: {}"}
         await other.send()
-        await hand.send(registration="news")
-        assert await said(hand) == {"n1": "news", "n2": "second: {}"}
-        assert all(0 <= entry.age_ms < 60_000 for entry in await hand.registry())
+        await client.send(registration="news")
+        assert await registry_texts(client) == {"n1": "news", "n2": "second: {}"}
+        assert all(0 <= entry.age_ms < 60_000 for entry in await client.registry())
         await other.send(registration="-")
-    assert await said(hand) == {"n1": "news", "n2": ""}
+    assert await registry_texts(client) == {"n1": "news", "n2": ""}
     assert admin(server, "HGETALL", "leader:test:about") == {"n1": "news"}
 
 
-async def said(hand: LeaseTestClient) -> dict[str, str]:
-    """What each node has registered."""
-    return {entry.node: entry.text for entry in await hand.registry()}
+async def registry_texts(client: LeaseTestClient) -> dict[str, str]:
+    """Return each node's registration text."""
+    return {entry.node: entry.text for entry in await client.registry()}
 
 
-async def test_a_text_that_is_known_is_not_read_again(
-    hand: LeaseTestClient, server: LocalRedisServers
+async def test_cached_registry_text_is_not_fetched_again(
+    client: LeaseTestClient, server: LocalRedisServers
 ) -> None:
-    """Not by another instance of the same agent either: a beat costs no more if nodes say much."""
-    await hand.send(registration="a" * 9000)
-    assert await said(hand) == {"n1": "a" * 9000}
+    """The cache is shared between an agent's clients, so long texts add no cost to a heartbeat."""
+    await client.send(registration="a" * 9000)
+    assert await registry_texts(client) == {"n1": "a" * 9000}
     async with lease_client(server.urls[0]) as another:
-        another.registry_client = hand.registry_client
+        another.registry_client = client.registry_client
         admin(server, "CONFIG", "RESETSTAT")
-        assert await said(hand) == await said(another) == {"n1": "a" * 9000}
+        assert await registry_texts(client) == await registry_texts(another) == {"n1": "a" * 9000}
     assert "cmdstat_hmget" not in str(admin(server, "INFO", "commandstats"))
 
 
-async def test_many_texts_are_read_in_parts(hand: LeaseTestClient, server: LocalRedisServers) -> None:
-    """None of them is too long for one reply, and none is left out."""
+async def test_large_registry_is_read_completely_in_batches(
+    client: LeaseTestClient, server: LocalRedisServers
+) -> None:
+    """No reply exceeds the size limit, and no entry is omitted."""
     for number in range(250):
         async with lease_client(server.urls[0], node=f"x{number}") as other:
             await other.send(registration=f"number {number}")
-    assert await said(hand) == {f"x{number}": f"number {number}" for number in range(250)}
+    assert await registry_texts(client) == {f"x{number}": f"number {number}" for number in range(250)}
 
 
-async def test_a_node_that_is_forgotten_is_dropped_at_the_instance(
-    hand: LeaseTestClient, server: LocalRedisServers
+async def test_forgetting_a_node_leaves_only_a_tombstone(
+    client: LeaseTestClient, server: LocalRedisServers
 ) -> None:
-    """Only a mark remains that it has left, which overrides the entries on other servers."""
-    await hand.send(registration="here")
-    assert await forget_on_server(hand.instance, "n1", TIMEOUT_NS)
-    assert not await forget_on_server(hand.instance, "n1", TIMEOUT_NS, 60_000)
-    (mark,) = await hand.registry()
+    """The tombstone overrides the node's entries on other servers."""
+    await client.send(registration="here")
+    assert await forget_on_server(client.instance, "n1", TIMEOUT_NS)
+    assert not await forget_on_server(client.instance, "n1", TIMEOUT_NS, 60_000)
+    (mark,) = await client.registry()
     assert (mark.node, mark.text) == ("n1", "")
     assert mark.age_ms >= 60_000
     assert admin(server, "KEYS", "*:about") == []
 
 
 async def test_registry_entry_that_changes_during_a_read_is_not_cached_as_the_earlier_one(
-    hand: LeaseTestClient, server: LocalRedisServers
+    client: LeaseTestClient, server: LocalRedisServers
 ) -> None:
     """The index has the digest of the first entry, but the fetch finds the second. Then the first returns."""
-    await hand.send(registration="first")
+    await client.send(registration="first")
     admin(server, "HSET", "leader:test:about", "n1", "second")
-    assert await said(hand) == {"n1": "second"}
+    assert await registry_texts(client) == {"n1": "second"}
     admin(server, "HSET", "leader:test:about", "n1", "first")
-    assert await said(hand) == {"n1": "first"}
+    assert await registry_texts(client) == {"n1": "first"}
 
 
-async def test_a_vanished_node_ages_out_of_the_registry(
-    hand: LeaseTestClient, server: LocalRedisServers
-) -> None:
-    """After a day; one that seems to come from the future, for a clock was set back, ages from now on."""
-    now = (await hand.send()).wall_ms
+async def test_registry_entry_expires_after_a_day(client: LeaseTestClient, server: LocalRedisServers) -> None:
+    """An entry dated in the future, because a clock was set back, is redated to now."""
+    now = (await client.send()).wall_ms
     assert abs(now - clock.wall_ms()) < 60_000
     for node, at in (("old", now - DAY_MS - 10), ("recent", now - 1000), ("future", now + 2 * DAY_MS)):
         admin(server, "HSET", "leader:test:nodes", node, f"{at}:s")
         admin(server, "HSET", "leader:test:about", node, "x")
-    registry = await hand.registry()
+    registry = await client.registry()
     assert [entry.node for entry in registry] == ["future", "recent"]
     assert registry[0] == RawNodeRegistryEntry("future", 0, "x")
     assert 1000 <= registry[1].age_ms < 60_000
@@ -140,15 +140,15 @@ async def test_a_vanished_node_ages_out_of_the_registry(
 
 
 @pytest.mark.parametrize("key", ["election:default", "configuration", "nodes"])
-async def test_a_foreign_key_is_named_and_nothing_is_written(
-    hand: LeaseTestClient, server: LocalRedisServers, key: str
+async def test_key_of_wrong_type_is_reported_and_nothing_is_written(
+    client: LeaseTestClient, server: LocalRedisServers, key: str
 ) -> None:
-    """Something that is no hash where a record belongs."""
+    """The key holds a string where a hash is expected."""
     admin(server, "SET", f"leader:test:{key}", "mine")
     with pytest.raises(
         RedisRefusalError, match=f"has another program's data under the key leader:test:{key}; .*DEL"
     ):
-        await hand.send(hand.call(ObserveLease()), registration="me")
+        await client.send(client.call(ObserveLease()), registration="me")
     assert admin(server, "KEYS", "*") == [f"leader:test:{key}"]
 
 
@@ -160,21 +160,21 @@ async def test_a_foreign_key_is_named_and_nothing_is_written(
         ("format", "2", "upgrade this node"),
     ],
 )
-async def test_an_unreadable_record_is_named(
-    hand: LeaseTestClient, server: LocalRedisServers, field: str, value: str, words: str
+async def test_unreadable_lease_record_is_reported_with_its_key(
+    client: LeaseTestClient, server: LocalRedisServers, field: str, value: str, words: str
 ) -> None:
-    """Also one that a later version wrote."""
-    await hand.ask(ObserveLease())
+    """This includes a record in a newer format."""
+    await client.ask(ObserveLease())
     admin(server, "HSET", "leader:test:election:default", field, value)
     with pytest.raises(RedisRefusalError, match=words) as refused:
-        await hand.ask(ObserveLease())
+        await client.ask(ObserveLease())
     assert "leader:test:election:default" in str(refused.value)
 
 
-async def test_no_key_ever_expires(hand: LeaseTestClient, server: LocalRedisServers) -> None:
-    """So no clock of a server decides about a lease."""
-    await take(hand, 7)
-    await hand.send(registration="me")
+async def test_no_key_has_a_ttl(client: LeaseTestClient, server: LocalRedisServers) -> None:
+    """A server's clock must never decide when a lease ends."""
+    await take(client, 7)
+    await client.send(registration="me")
     keys = admin(server, "KEYS", "*")
     assert isinstance(keys, list)
     assert len(keys) == 4
@@ -182,22 +182,22 @@ async def test_no_key_ever_expires(hand: LeaseTestClient, server: LocalRedisServ
         assert admin(server, "PTTL", str(key)) == -1
 
 
-async def test_an_instance_shows_its_server_and_its_round_trip(hand: LeaseTestClient) -> None:
-    """For `status`; nothing is wrong."""
-    assert (hand.instance.server, hand.instance.round_trip_ns) == ("", None)
-    await hand.send()
-    assert hand.instance.server.startswith(("Valkey ", "Redis "))
-    assert 0 < (hand.instance.round_trip_ns or 0) < TIMEOUT_NS
-    assert hand.instance.problem is None
+async def test_client_reports_server_version_and_round_trip_time(client: LeaseTestClient) -> None:
+    """`leader status` displays both."""
+    assert (client.instance.server, client.instance.round_trip_ns) == ("", None)
+    await client.send()
+    assert client.instance.server.startswith(("Valkey ", "Redis "))
+    assert 0 < (client.instance.round_trip_ns or 0) < TIMEOUT_NS
+    assert client.instance.problem is None
 
 
-async def test_a_purge_leaves_nothing_of_the_cluster_and_touches_nothing_else(
-    hand: LeaseTestClient, server: LocalRedisServers
+async def test_purge_deletes_only_the_clusters_keys(
+    client: LeaseTestClient, server: LocalRedisServers
 ) -> None:
-    """It is then an instance that lost its data."""
+    """Afterwards the server behaves as if it had lost its data."""
     admin(server, "SET", "leader:other:election:default", "theirs")
-    await take(hand, 7)
-    await hand.send(registration="me")
-    assert await purge_server(hand.instance, ["default", "never-held"], TIMEOUT_NS) == 4
+    await take(client, 7)
+    await client.send(registration="me")
+    assert await purge_server(client.instance, ["default", "never-held"], TIMEOUT_NS) == 4
     assert admin(server, "KEYS", "*") == ["leader:other:election:default"]
-    assert (await hand.ask(ObserveLease())).record.state is LeaseState.FRESH
+    assert (await client.ask(ObserveLease())).record.state is LeaseState.FRESH

@@ -1,4 +1,4 @@
-"""What real servers say when they cannot vote becomes one sentence with a remedy that works."""
+"""Each error of a real server that cannot vote becomes one message with a working remedy."""
 
 import asyncio
 import contextlib
@@ -44,70 +44,70 @@ PASSWORD = "s3cret"
 AGENT = RedisCredentials("agent", PASSWORD)
 
 
-async def refusal(hand: LeaseTestClient) -> RedisProblem:
-    """The problem of an instance that answers that it cannot vote."""
+async def refusal_problem(client: LeaseTestClient) -> RedisProblem:
+    """Send a request that the server must refuse, and return the problem."""
     with pytest.raises(RedisRefusalError) as refused:
-        await hand.send(hand.call(ObserveLease()), registration="me")
-    problem = hand.instance.problem
+        await client.send(client.call(ObserveLease()), registration="me")
+    problem = client.instance.problem
     assert problem is not None
     assert str(refused.value) == problem.message
     return problem
 
 
-async def test_a_replica_does_not_vote_although_a_writable_one_would(program: str) -> None:
-    """It answers OK to writes: the script asks for its role."""
+async def test_writable_replica_does_not_vote(program: str) -> None:
+    """It accepts writes, so the script checks the server's role."""
     with servers(program) as quorum:
         admin(quorum, "REPLICAOF", "127.0.0.1", "1")
         admin(quorum, "CONFIG", "SET", "replica-read-only", "no")
-        async with lease_client(quorum.urls[0]) as hand:
-            assert (await refusal(hand)).kind is RedisProblemKind.REPLICA
+        async with lease_client(quorum.urls[0]) as client:
+            assert (await refusal_problem(client)).kind is RedisProblemKind.REPLICA
         assert admin(quorum, "DBSIZE") == 0
 
 
-async def test_a_replica_that_serves_nothing_stale_is_told_as_one(program: str) -> None:
+async def test_masterdown_error_is_reported_as_replica(program: str) -> None:
     """MASTERDOWN comes before the script runs."""
     with servers(program) as quorum:
         admin(quorum, "CONFIG", "SET", "replica-serve-stale-data", "no")
         admin(quorum, "REPLICAOF", "127.0.0.1", "1")
-        async with lease_client(quorum.urls[0]) as hand:
-            assert (await refusal(hand)).kind is RedisProblemKind.REPLICA
+        async with lease_client(quorum.urls[0]) as client:
+            assert (await refusal_problem(client)).kind is RedisProblemKind.REPLICA
 
 
-async def test_a_cluster_node_does_not_vote(program: str) -> None:
+async def test_redis_cluster_node_does_not_vote(program: str) -> None:
     """It would refuse the keys, or lose them at a fail-over."""
     port = free_port_below(50_000)
     with servers(program, options=("--port", str(port), "--cluster-enabled", "yes")) as quorum:
-        async with lease_client(quorum.urls[0]) as hand:
-            assert (await refusal(hand)).kind is RedisProblemKind.CLUSTER
+        async with lease_client(quorum.urls[0]) as client:
+            assert (await refusal_problem(client)).kind is RedisProblemKind.CLUSTER
 
 
 @pytest.mark.parametrize(
     ("policy", "maxmemory", "votes"),
     [("allkeys-lru", "100mb", False), ("allkeys-lru", "0", True), ("volatile-lru", "100mb", True)],
 )
-async def test_an_instance_that_may_evict_leases_does_not_vote(
+async def test_server_that_may_evict_leases_does_not_vote(
     program: str, policy: str, maxmemory: str, *, votes: bool
 ) -> None:
     """Keys without a TTL survive every policy but allkeys-*, which needs a limit to act."""
     with servers(program, options=("--maxmemory", maxmemory, "--maxmemory-policy", policy)) as quorum:
-        async with lease_client(quorum.urls[0]) as hand:
+        async with lease_client(quorum.urls[0]) as client:
             if votes:
-                assert (await hand.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
+                assert (await client.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
             else:
-                assert policy in (await refusal(hand)).message
+                assert policy in (await refusal_problem(client)).message
                 assert admin(quorum, "DBSIZE") == 0
 
 
-async def test_a_full_instance_is_told(program: str) -> None:
-    """At maxmemory without eviction writes fail, and the first of the script does before any other."""
+async def test_out_of_memory_is_reported(program: str) -> None:
+    """At maxmemory without eviction, the script's first write fails, so nothing is stored."""
     with servers(program, options=("--maxmemory", "1")) as quorum:
-        async with lease_client(quorum.urls[0]) as hand:
-            assert (await refusal(hand)).kind is RedisProblemKind.OUT_OF_MEMORY
+        async with lease_client(quorum.urls[0]) as client:
+            assert (await refusal_problem(client)).kind is RedisProblemKind.OUT_OF_MEMORY
         assert admin(quorum, "DBSIZE") == 0
 
 
-async def test_an_instance_that_cannot_save_is_told(program: str) -> None:
-    """Its disk is gone, so it refuses writes."""
+async def test_failed_snapshot_is_reported(program: str) -> None:
+    """The data directory is gone, so the server refuses writes."""
     with servers(program) as quorum:
         admin(quorum, "CONFIG", "SET", "save", "3600 1")
         shutil.rmtree(Path(quorum.urls[0].removeprefix("unix://")).with_suffix(""))
@@ -115,140 +115,143 @@ async def test_an_instance_that_cannot_save_is_told(program: str) -> None:
         with contextlib.suppress(redis.ResponseError):
             admin(quorum, "BGSAVE")
         await eventually(lambda: "bgsave_status:err" in str(quorum.execute(0, "INFO", "persistence")))
-        async with lease_client(quorum.urls[0]) as hand:
-            assert (await refusal(hand)).kind is RedisProblemKind.CANNOT_SAVE
+        async with lease_client(quorum.urls[0]) as client:
+            assert (await refusal_problem(client)).kind is RedisProblemKind.CANNOT_SAVE
 
 
-async def test_an_instance_that_waits_for_replicas_is_told(program: str) -> None:
-    """It refuses writes until they are there."""
+async def test_too_few_replicas_is_reported(program: str) -> None:
+    """The server refuses writes until enough replicas are connected."""
     with servers(program, options=("--min-replicas-to-write", "1")) as quorum:
-        async with lease_client(quorum.urls[0]) as hand:
+        async with lease_client(quorum.urls[0]) as client:
             if "redis_version:6.2.6" in str(admin(quorum, "EVAL", "return redis.call('INFO')", "0")).split():
                 # This version does not apply the setting to scripts, so it still votes.
-                await hand.send(hand.call(ObserveLease()), registration="me")
-                assert hand.instance.problem is None
+                await client.send(client.call(ObserveLease()), registration="me")
+                assert client.instance.problem is None
             else:
-                assert (await refusal(hand)).kind is RedisProblemKind.TOO_FEW_REPLICAS
+                assert (await refusal_problem(client)).kind is RedisProblemKind.TOO_FEW_REPLICAS
 
 
-async def test_an_instance_that_runs_somebodys_endless_script_is_told(program: str) -> None:
+async def test_busy_script_is_reported_until_it_is_killed(program: str) -> None:
     """It answers BUSY at once, and votes again when the script is killed."""
     with servers(program, options=("--lua-time-limit", "10")) as quorum:
         endless = asyncio.create_task(asyncio.to_thread(run_endless_script, quorum.urls[0]))
-        async with lease_client(quorum.urls[0]) as hand:
+        async with lease_client(quorum.urls[0]) as client:
             await eventually(lambda: quorum.execute(0, "PING").startswith(b"-BUSY"))
-            problem = await refusal(hand)
+            problem = await refusal_problem(client)
             assert problem.kind is RedisProblemKind.BUSY
             assert problem.message.endswith("with SCRIPT KILL or SHUTDOWN NOSAVE")
             quorum.execute(0, "SCRIPT", "KILL")
             await endless
-            assert (await hand.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
-            assert hand.instance.problem is None
+            assert (await client.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
+            assert client.instance.problem is None
 
 
-async def test_an_instance_without_room_for_a_connection_is_told(program: str) -> None:
-    """At maxclients the server says so before it hangs up, and is heard."""
+async def test_max_clients_is_reported(program: str) -> None:
+    """The server's error is read although it disconnects immediately."""
     with servers(program) as quorum:
-        async with lease_client(quorum.urls[0], name="first") as first, lease_client(quorum.urls[0]) as hand:
+        async with (
+            lease_client(quorum.urls[0], name="first") as first,
+            lease_client(quorum.urls[0]) as client,
+        ):
             await first.send()
             admin(quorum, "CONFIG", "SET", "maxclients", "1")
-            assert (await refusal(hand)).kind is RedisProblemKind.TOO_MANY_CLIENTS
+            assert (await refusal_problem(client)).kind is RedisProblemKind.TOO_MANY_CLIENTS
 
 
-async def test_a_database_that_is_not_there_is_told(program: str) -> None:
-    """The number stands in the URL."""
+async def test_invalid_database_number_is_reported(program: str) -> None:
+    """The number comes from the URL."""
     with servers(program) as quorum:
-        async with lease_client(f"{quorum.urls[0]}?db=99") as hand:
-            assert (await refusal(hand)).kind is RedisProblemKind.DATABASE
+        async with lease_client(f"{quorum.urls[0]}?db=99") as client:
+            assert (await refusal_problem(client)).kind is RedisProblemKind.DATABASE
 
 
-async def test_passwords_are_checked(program: str) -> None:
-    """None, a wrong one, one too many, the right one: in the URL or for the whole quorum."""
+async def test_each_password_error_is_reported(program: str) -> None:
+    """The password is unneeded, missing or wrong. The correct one, given in the URL, works."""
     with servers(program) as quorum:
         url = quorum.urls[0]
-        async with lease_client(url, credentials=RedisCredentials(password=PASSWORD)) as hand:
-            assert (await refusal(hand)).kind is RedisProblemKind.NO_PASSWORD_SET
+        async with lease_client(url, credentials=RedisCredentials(password=PASSWORD)) as client:
+            assert (await refusal_problem(client)).kind is RedisProblemKind.NO_PASSWORD_SET
         admin(quorum, "CONFIG", "SET", "requirepass", PASSWORD)
-        async with lease_client(url) as hand:
-            assert (await refusal(hand)).kind is RedisProblemKind.NOT_AUTHENTICATED
-        async with lease_client(url, credentials=RedisCredentials(password="wrong")) as hand:
-            problem = await refusal(hand)
+        async with lease_client(url) as client:
+            assert (await refusal_problem(client)).kind is RedisProblemKind.NOT_AUTHENTICATED
+        async with lease_client(url, credentials=RedisCredentials(password="wrong")) as client:
+            problem = await refusal_problem(client)
             assert problem.kind is RedisProblemKind.WRONG_PASSWORD
             assert "wrong" not in problem.message
-        async with lease_client(url.replace("unix://", f"unix://:{PASSWORD}@")) as hand:
-            assert (await hand.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
+        async with lease_client(url.replace("unix://", f"unix://:{PASSWORD}@")) as client:
+            assert (await client.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
 
 
-async def test_the_minimal_acl_is_enough_for_all_that_an_agent_does(program: str) -> None:
-    """Registry, calls, jobs, publishing, listening and forgetting a node, in a database of its own."""
+async def test_minimal_acl_allows_agent_operations(program: str) -> None:
+    """This covers the registry, leases, jobs, pub/sub and forgetting a node, in a non-default database."""
     with servers(program) as quorum:
         admin(quorum, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *ACL.split())
-        heard: list[object] = []
-        async with lease_client(f"{quorum.urls[0]}?db=1", credentials=AGENT) as hand:
-            listening = asyncio.create_task(subscribe_to_cluster(hand.instance, heard.append))
+        received: list[object] = []
+        async with lease_client(f"{quorum.urls[0]}?db=1", credentials=AGENT) as client:
+            listening = asyncio.create_task(subscribe_to_cluster(client.instance, received.append))
             await eventually(lambda: b"leader:test:1" in quorum.execute(0, "PUBSUB", "CHANNELS"))
-            await hand.send(registration="me")
-            seen = await hand.ask(ObserveLease())
-            await hand.ask(TakeLease(seen.record.version, holder(5), CONFIGURATION.lease_ms))
+            await client.send(registration="me")
+            seen = await client.ask(ObserveLease())
+            await client.ask(TakeLease(seen.record.version, holder(5), CONFIGURATION.lease_ms))
             run = RunRecord("report", "nonce", RunState.RUNNING, "n1", "default", 5, 0)
             for operation in (ClaimScheduledRun(holder(5), run, 45_000), ReportRunOutcome(run), ReadRuns()):
                 await call_jobs(
-                    hand.instance, [JobRunsRedisRequest("report", operation)], timeout_ns=TIMEOUT_NS
+                    client.instance, [JobRunsRedisRequest("report", operation)], timeout_ns=TIMEOUT_NS
                 )
-            await call_jobs(hand.instance, [JobRunsRedisRequest("", ReadRuns())], timeout_ns=TIMEOUT_NS)
-            assert [entry.node for entry in await hand.registry()] == ["n1"]
-            assert not await forget_on_server(hand.instance, "nobody", TIMEOUT_NS)
-            await hand.send(registration="-")
-            await eventually(lambda: len(heard) == 1)
-            assert hand.instance.problem is None
+            await call_jobs(client.instance, [JobRunsRedisRequest("", ReadRuns())], timeout_ns=TIMEOUT_NS)
+            assert [entry.node for entry in await client.registry()] == ["n1"]
+            assert not await forget_on_server(client.instance, "nobody", TIMEOUT_NS)
+            await client.send(registration="-")
+            await eventually(lambda: len(received) == 1)
+            assert client.instance.problem is None
             await end(listening)
 
 
 @pytest.mark.parametrize("right", ["+evalsha", "+script|load", "+hmget", "+hset", "+info", "+time"])
-async def test_each_missing_right_is_named_with_the_rule_that_grants_it(program: str, right: str) -> None:
-    """And pasting that rule mends it."""
+async def test_missing_permission_is_reported_with_the_acl_rule_to_grant(program: str, right: str) -> None:
+    """Running the suggested command fixes the problem."""
     rights = [rule for rule in ACL.split() if rule != right]
     with servers(program) as quorum:
         admin(quorum, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *rights)
-        async with lease_client(quorum.urls[0], credentials=AGENT) as hand:
-            sentence = (await refusal(hand)).message
-            assert sentence.endswith(f"ACL SETUSER agent {right}")
-            admin(quorum, *sentence.partition("there: ")[2].split())
-            await hand.send(hand.call(ObserveLease()), registration="me")
+        async with lease_client(quorum.urls[0], credentials=AGENT) as client:
+            message = (await refusal_problem(client)).message
+            assert message.endswith(f"ACL SETUSER agent {right}")
+            admin(quorum, *message.partition("there: ")[2].split())
+            await client.send(client.call(ObserveLease()), registration="me")
 
 
-async def test_whoever_may_not_read_the_registry_votes_all_the_same(program: str) -> None:
-    """And it is told which rule would let it."""
+async def test_server_votes_without_permission_to_read_the_registry(program: str) -> None:
+    """The error suggests the missing ACL rule."""
     rights = [rule for rule in ACL.split() if rule != "+hgetall"]
     with servers(program) as quorum:
         admin(quorum, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *rights)
-        async with lease_client(quorum.urls[0], credentials=AGENT) as hand:
+        async with lease_client(quorum.urls[0], credentials=AGENT) as client:
             with pytest.raises(RedisRefusalError, match="does not let user agent run HGETALL") as refused:
-                await hand.registry()
-            await hand.send(registration="me")
-            assert hand.instance.problem is None
+                await client.registry()
+            await client.send(registration="me")
+            assert client.instance.problem is None
             admin(quorum, *str(refused.value).partition("there: ")[2].split())
-            assert [entry.node for entry in await hand.registry()] == ["n1"]
+            assert [entry.node for entry in await client.registry()] == ["n1"]
 
 
-async def test_a_missing_right_to_the_keys_is_named(program: str) -> None:
-    """The pattern of all of them."""
+async def test_missing_key_permission_is_reported(program: str) -> None:
+    """The suggested pattern covers all of the cluster's keys."""
     with servers(program) as quorum:
         admin(quorum, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *ACL.split(), "resetkeys")
-        async with lease_client(quorum.urls[0], credentials=AGENT) as hand:
-            assert (await refusal(hand)).message.endswith("ACL SETUSER agent ~leader:test:*")
+        async with lease_client(quorum.urls[0], credentials=AGENT) as client:
+            assert (await refusal_problem(client)).message.endswith("ACL SETUSER agent ~leader:test:*")
 
 
 @pytest.mark.parametrize(("without", "rule"), [("resetchannels", "&leader:test:*"), ("-publish", "+publish")])
-async def test_whoever_may_not_publish_votes_all_the_same(program: str, without: str, rule: str) -> None:
-    """A lost notice only costs time: the problem is told, and says that the instance votes."""
+async def test_server_votes_without_permission_to_publish(program: str, without: str, rule: str) -> None:
+    """A lost notification only causes a delay, so the reported problem says that the server votes."""
     with servers(program) as quorum:
         admin(quorum, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *ACL.split(), without)
-        async with lease_client(quorum.urls[0], credentials=AGENT) as hand:
-            seen = await hand.ask(ObserveLease())
-            answer = await hand.ask(TakeLease(seen.record.version, holder(5), CONFIGURATION.lease_ms))
+        async with lease_client(quorum.urls[0], credentials=AGENT) as client:
+            seen = await client.ask(ObserveLease())
+            answer = await client.ask(TakeLease(seen.record.version, holder(5), CONFIGURATION.lease_ms))
             assert answer.verdict is LeaseVerdict.GRANTED
-            problem = hand.instance.problem
+            problem = client.instance.problem
             assert problem is not None
             assert problem.votes
             assert problem.message.endswith(f"ACL SETUSER agent {rule}")
@@ -257,45 +260,45 @@ async def test_whoever_may_not_publish_votes_all_the_same(program: str, without:
 @pytest.mark.parametrize(
     ("without", "rule"), [("resetchannels", "&leader:test:*"), ("-subscribe", "+subscribe")]
 )
-async def test_whoever_may_not_listen_votes_all_the_same(program: str, without: str, rule: str) -> None:
-    """And listening goes on trying, until the right is there."""
+async def test_server_votes_without_permission_to_subscribe(program: str, without: str, rule: str) -> None:
+    """The subscription is retried until the permission is granted."""
     with servers(program) as quorum:
         admin(quorum, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *ACL.split(), without)
-        async with lease_client(quorum.urls[0], credentials=AGENT) as hand:
-            listening = asyncio.create_task(subscribe_to_cluster(hand.instance, lambda _notice: None))
-            await eventually(lambda: hand.instance.problem is not None)
-            problem = hand.instance.problem
+        async with lease_client(quorum.urls[0], credentials=AGENT) as client:
+            listening = asyncio.create_task(subscribe_to_cluster(client.instance, lambda _notice: None))
+            await eventually(lambda: client.instance.problem is not None)
+            problem = client.instance.problem
             assert problem is not None
             assert problem.votes
             assert problem.message.endswith(f"ACL SETUSER agent {rule}")
-            assert (await hand.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
+            assert (await client.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
             admin(quorum, "ACL", "SETUSER", "agent", rule)
-            await eventually(lambda: hand.instance.problem is None)
+            await eventually(lambda: client.instance.problem is None)
             await end(listening)
 
 
-async def test_a_server_that_starts_is_no_stranger_afterwards(program: str) -> None:
-    """A killed server is a lost connection or a refused one; started again, it votes."""
+async def test_killed_server_votes_again_after_restart(program: str) -> None:
+    """While it is down, the connection is first lost and then refused."""
     with servers(program) as quorum:
-        async with lease_client(quorum.urls[0]) as hand:
-            await hand.send()
+        async with lease_client(quorum.urls[0]) as client:
+            await client.send()
             quorum.kill(0)
             with pytest.raises(RedisNoReplyError):
-                await hand.send()
+                await client.send()
             with pytest.raises(RedisNoReplyError, match="nothing is listening on the socket"):
-                await hand.send()
+                await client.send()
             quorum.restart(0, keep_data=False)
-            assert (await hand.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
+            assert (await client.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
 
 
 def run_endless_script(url: str) -> None:
-    """Returns when somebody kills it."""
+    """Run a Lua loop until SCRIPT KILL ends it."""
     with contextlib.suppress(redis.ResponseError), redis.Redis.from_url(url, socket_timeout=30) as client:
         client.eval("while true do end", 0)
 
 
 def free_port_below(limit: int) -> int:
-    """A cluster's bus takes the port 10,000 above, so it cannot be any."""
+    """Return a free port whose cluster bus port, 10,000 higher, is free too."""
     for port in Random().sample(range(20_000, limit), 200):
         with contextlib.suppress(OSError):
             free_port(port=port + 10_000)
@@ -304,7 +307,7 @@ def free_port_below(limit: int) -> int:
 
 
 async def end(task: "asyncio.Task[None]") -> None:
-    """Cancel it and wait."""
+    """Cancel the task and wait for it."""
     task.cancel()
     with contextlib.suppress(asyncio.CancelledError):
         await task

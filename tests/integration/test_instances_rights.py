@@ -1,4 +1,4 @@
-"""What a real server does not let an agent do, told without changing anything there."""
+"""Read-only detection of missing permissions on real servers."""
 
 import pytest
 
@@ -20,46 +20,46 @@ from tests.integration.instances_on_servers import (
 )
 
 PASSWORD = "pw"
-TAKEN = ("-hset", "-time", "-publish", "resetkeys", "resetchannels")
+REVOKED = ("-hset", "-time", "-publish", "resetkeys", "resetchannels")
 
 
-async def missing(url: str) -> MissingAclPermissions:
-    """What the user `agent` lacks at that instance."""
-    link = RedisConnection(
+async def missing_permissions(url: str) -> MissingAclPermissions:
+    """Return the permissions that the user `agent` lacks on the server."""
+    connection = RedisConnection(
         RedisEndpoint.from_url(url, RedisCredentials("agent", PASSWORD)), CachingDnsResolver("", 0), 1.0
     )
-    await link.open()
+    await connection.open()
     try:
-        return await find_missing_permissions(link, ClusterRedisKeyspace("prod", "a", 0), ["default"])
+        return await find_missing_permissions(connection, ClusterRedisKeyspace("prod", "a", 0), ["default"])
     finally:
-        link.abort()
+        connection.abort()
 
 
 @pytest.mark.parametrize("program", PROGRAMS)
-async def test_the_rules_that_are_told_are_just_what_is_missing(program: str) -> None:
-    """Given to the user, nothing is missing any more; and no key was written by asking."""
+async def test_suggested_acl_rules_are_exactly_the_missing_ones(program: str) -> None:
+    """Granting them fixes the ACL, and the check writes no key."""
     with servers(program) as quorum:
         quorum.execute(
             0, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *MINIMAL_ACL.format(cluster="prod").split()
         )
-        assert not await missing(quorum.urls[0])
-        quorum.execute(0, "ACL", "SETUSER", "agent", *TAKEN)
-        found = await missing(quorum.urls[0])
+        assert not await missing_permissions(quorum.urls[0])
+        quorum.execute(0, "ACL", "SETUSER", "agent", *REVOKED)
+        found = await missing_permissions(quorum.urls[0])
         assert found.rules == "~leader:prod:* &leader:prod:* +time +hset +publish"
         quorum.execute(0, "ACL", "SETUSER", "agent", *found.rules.split())
-        assert not await missing(quorum.urls[0])
+        assert not await missing_permissions(quorum.urls[0])
         assert quorum.execute(0, "DBSIZE") == b":0\r\n"
 
 
 @pytest.mark.parametrize("program", [one for one in PROGRAMS if one.values == ("redis-6.2",)])
-async def test_scripts_that_may_not_write_after_the_clock_are_told(program: str) -> None:
-    """A setting that only Redis up to 6.2 has; by the agent's first beat that writes, and by the doctor."""
+async def test_disabled_lua_replicate_commands_is_reported(program: str) -> None:
+    """The setting exists up to Redis 6.2. The first writing heartbeat and the doctor both report it."""
     with servers(program, options=("--lua-replicate-commands", "no")) as quorum:
-        async with lease_client(quorum.urls[0]) as hand:
+        async with lease_client(quorum.urls[0]) as client:
             with pytest.raises(RedisRefusalError) as refused:
-                await hand.send(hand.call(ObserveLease()), registration="me")
+                await client.send(client.call(ObserveLease()), registration="me")
             assert refused.value.problem.kind is RedisProblemKind.SCRIPT_WRITES
-            examiner = RedisProbe(
+            probe = RedisProbe(
                 "a",
                 quorum.urls[0],
                 keyspace=ClusterRedisKeyspace("test", "me", 0),
@@ -67,16 +67,16 @@ async def test_scripts_that_may_not_write_after_the_clock_are_told(program: str)
                 credentials=RedisCredentials(),
                 elections=["default"],
             )
-            assert (await examiner.examine(TIMEOUT_NS)).problem == refused.value.problem
+            assert (await probe.examine(TIMEOUT_NS)).problem == refused.value.problem
             admin(quorum, "CONFIG", "SET", "lua-replicate-commands", "yes")
-            assert (await hand.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
+            assert (await client.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
 
 
 @pytest.mark.parametrize("program", PROGRAMS[:1])
 @pytest.mark.parametrize("allowed", ["[^r]*", "[^i]*"])
-async def test_an_acl_without_the_keys_of_histories_or_inventories_is_reported(program, allowed):
+async def test_acl_without_history_or_inventory_keys_is_reported(program, allowed):
     """Elections work with such an ACL, so nothing else would point to it."""
     with servers(program) as quorum:
         rules = *MINIMAL_ACL.format(cluster="prod").split(), "resetkeys", f"~leader:prod:{allowed}"
         quorum.execute(0, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *rules)
-        assert (await missing(quorum.urls[0])).rules == "~leader:prod:*"
+        assert (await missing_permissions(quorum.urls[0])).rules == "~leader:prod:*"

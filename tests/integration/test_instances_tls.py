@@ -1,4 +1,4 @@
-"""TLS with an authority of one's own: who is trusted, and the sentence for each way to get it wrong."""
+"""TLS with a private CA: which certificates are trusted, and the message for each misconfiguration."""
 
 import contextlib
 import subprocess
@@ -26,7 +26,7 @@ def authority() -> Iterator[Authority]:
 
 
 @contextlib.contextmanager
-def server_of(
+def tls_server_signed_by(
     authority: Authority, names: str = VALID_NAMES, days: int = 2, clients: str = "no"
 ) -> Iterator[int]:
     """The TLS port of a server whose certificate is for these names."""
@@ -34,29 +34,29 @@ def server_of(
         yield port
 
 
-async def votes(url: str, credentials: RedisCredentials) -> bool:
-    """Whether a call there is answered."""
-    async with lease_client(url, credentials=credentials) as hand:
-        return (await hand.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
+async def can_vote(url: str, credentials: RedisCredentials) -> bool:
+    """Return whether a request to the URL succeeds."""
+    async with lease_client(url, credentials=credentials) as client:
+        return (await client.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
 
 
-async def problem_of(url: str, credentials: RedisCredentials) -> RedisProblem:
-    """Why a call there is not."""
-    async with lease_client(url, credentials=credentials) as hand:
+async def connection_problem(url: str, credentials: RedisCredentials) -> RedisProblem:
+    """Send a request that must fail, and return the problem."""
+    async with lease_client(url, credentials=credentials) as client:
         with pytest.raises(RedisNoReplyError) as unanswered:
-            await hand.send(timeout_ns=2_000 * NS_PER_MS)
+            await client.send(timeout_ns=2_000 * NS_PER_MS)
         return unanswered.value.problem
 
 
 @pytest.mark.parametrize("host", ["localhost", "127.0.0.1"])
-async def test_a_server_of_ones_own_authority_is_trusted(authority: Authority, host: str) -> None:
-    """By name and by address, as its certificate says."""
-    with server_of(authority) as port:
-        assert await votes(f"rediss://{host}:{port}", RedisCredentials(ca_file=authority.ca_file))
+async def test_server_signed_by_configured_ca_is_trusted(authority: Authority, host: str) -> None:
+    """The certificate is valid for both the host name and the address."""
+    with tls_server_signed_by(authority) as port:
+        assert await can_vote(f"rediss://{host}:{port}", RedisCredentials(ca_file=authority.ca_file))
 
 
-async def test_a_certificate_is_renewed_without_a_restart(authority: Authority, tmp_path: Path) -> None:
-    """The files are read for each new connection: whose server this is, and who we are."""
+async def test_renewed_certificates_are_used_without_restart(authority: Authority, tmp_path: Path) -> None:
+    """The CA file and the client certificate are reread for each new connection."""
     other = Authority(authority.directory, "other")
     files = [tmp_path / name for name in ("ca", "cert", "key")]
 
@@ -65,140 +65,146 @@ async def test_a_certificate_is_renewed_without_a_restart(authority: Authority, 
             file.write_bytes(source.read_bytes())
 
     write(other)
-    with server_of(authority, clients="yes") as port:
+    with tls_server_signed_by(authority, clients="yes") as port:
         async with lease_client(
             f"rediss://localhost:{port}", credentials=RedisCredentials("", "", "", *files)
-        ) as hand:
+        ) as client:
             with pytest.raises(RedisNoReplyError):
-                await hand.send(timeout_ns=2_000 * NS_PER_MS)
+                await client.send(timeout_ns=2_000 * NS_PER_MS)
             write(authority)
-            assert (await hand.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
+            assert (await client.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
 
 
-async def test_a_server_of_an_unknown_authority_is_not_trusted(authority: Authority) -> None:
-    """The sentence says which setting names an authority."""
-    with server_of(authority) as port:
-        problem = await problem_of(f"rediss://localhost:{port}", RedisCredentials())
+async def test_server_signed_by_unknown_ca_is_rejected(authority: Authority) -> None:
+    """The message names the `ca_file` setting."""
+    with tls_server_signed_by(authority) as port:
+        problem = await connection_problem(f"rediss://localhost:{port}", RedisCredentials())
         assert problem.kind is RedisProblemKind.CERTIFICATE
         assert "ca_file" in problem.message
 
 
-async def test_a_certificate_for_another_name_is_not_trusted(authority: Authority) -> None:
-    """Although the address that was resolved is what the connection goes to."""
-    with server_of(authority, names="DNS:elsewhere.example") as port:
-        problem = await problem_of(f"rediss://localhost:{port}", RedisCredentials(ca_file=authority.ca_file))
+async def test_certificate_for_another_host_name_is_rejected(authority: Authority) -> None:
+    """The host name is verified although the connection uses the resolved address."""
+    with tls_server_signed_by(authority, names="DNS:elsewhere.example") as port:
+        problem = await connection_problem(
+            f"rediss://localhost:{port}", RedisCredentials(ca_file=authority.ca_file)
+        )
         assert problem.kind is RedisProblemKind.CERTIFICATE
         assert "localhost" in problem.message
 
 
-async def test_a_certificate_that_was_made_for_something_else_is_told(authority: Authority) -> None:
-    """With the extensions that one for a server has."""
-    with server_of(authority, names=f"{VALID_NAMES}\nextendedKeyUsage=clientAuth") as port:
-        problem = await problem_of(f"rediss://localhost:{port}", RedisCredentials(ca_file=authority.ca_file))
+async def test_certificate_with_wrong_key_usage_is_rejected(authority: Authority) -> None:
+    """The message mentions the extensions that a server certificate needs."""
+    with tls_server_signed_by(authority, names=f"{VALID_NAMES}\nextendedKeyUsage=clientAuth") as port:
+        problem = await connection_problem(
+            f"rediss://localhost:{port}", RedisCredentials(ca_file=authority.ca_file)
+        )
         assert problem.kind is RedisProblemKind.CERTIFICATE
         assert "with the required extensions" in problem.message
 
 
-async def test_an_expired_certificate_is_not_trusted(authority: Authority) -> None:
-    """The sentence says so, and who has to renew it."""
-    with server_of(authority, days=-1) as port:
-        problem = await problem_of(f"rediss://localhost:{port}", RedisCredentials(ca_file=authority.ca_file))
+async def test_expired_server_certificate_is_rejected(authority: Authority) -> None:
+    """The message says where to renew it."""
+    with tls_server_signed_by(authority, days=-1) as port:
+        problem = await connection_problem(
+            f"rediss://localhost:{port}", RedisCredentials(ca_file=authority.ca_file)
+        )
         assert problem.kind is RedisProblemKind.CERTIFICATE
         assert "has expired; renew it there" in problem.message
 
 
-async def test_beside_ones_own_authority_no_other_is_trusted(
+async def test_ca_file_replaces_the_system_trust_store(
     authority: Authority, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Whatever the system trusts: who sets ca_file means that one."""
+    """A CA that only the system trusts is rejected."""
     monkeypatch.setenv("SSL_CERT_FILE", str(authority.ca_file))
     other = Authority(authority.directory, "other")
-    with server_of(authority) as port:
-        assert await votes(f"rediss://localhost:{port}", RedisCredentials())
-        problem = await problem_of(f"rediss://localhost:{port}", RedisCredentials(ca_file=other.ca_file))
+    with tls_server_signed_by(authority) as port:
+        assert await can_vote(f"rediss://localhost:{port}", RedisCredentials())
+        problem = await connection_problem(
+            f"rediss://localhost:{port}", RedisCredentials(ca_file=other.ca_file)
+        )
         assert "from an authority that this node does not trust" in problem.message
 
 
 @pytest.mark.parametrize("days", [2, -1])
-async def test_a_pinned_certificate_is_trusted_alone_whatever_its_name_and_date(
-    tmp_path: Path, days: int
-) -> None:
-    """As of a server on a machine whose clock is wrong; one of the same name that is another is not."""
+async def test_pinned_certificate_is_trusted_regardless_of_name_and_expiry(tmp_path: Path, days: int) -> None:
+    """The server's clock may be wrong. Any other certificate is rejected."""
     pinned, other = (
         self_signed_certificate(tmp_path, "pinned", days),
         self_signed_certificate(tmp_path, "pinned-too", days),
     )
     with tls_server((pinned, pinned), pinned) as port:
-        assert await votes(f"rediss://localhost:{port}", RedisCredentials(pinned_file=pinned))
-        problem = await problem_of(f"rediss://localhost:{port}", RedisCredentials(pinned_file=other))
+        assert await can_vote(f"rediss://localhost:{port}", RedisCredentials(pinned_file=pinned))
+        problem = await connection_problem(f"rediss://localhost:{port}", RedisCredentials(pinned_file=other))
         assert problem.kind is RedisProblemKind.CERTIFICATE
         assert "or pinned_file to the server's own" in problem.message
 
 
-async def test_a_client_certificate_that_is_refused_is_told(authority: Authority) -> None:
-    """One of another authority, and one that has expired; the reset may overtake the server's reason."""
+async def test_rejected_client_certificate_is_reported(authority: Authority) -> None:
+    """It is from another CA, or expired. The connection reset may arrive before the TLS alert."""
     other = Authority(authority.directory, "other")
-    with server_of(authority, clients="yes") as port:
+    with tls_server_signed_by(authority, clients="yes") as port:
         for cert, key in (other.issue("stranger"), authority.issue("late", days=-1)):
             credentials = RedisCredentials(ca_file=authority.ca_file, cert_file=cert, key_file=key)
-            problem = await problem_of(f"rediss://localhost:{port}", credentials)
+            problem = await connection_problem(f"rediss://localhost:{port}", credentials)
             assert problem.kind in {RedisProblemKind.CERTIFICATE, RedisProblemKind.CONNECTION_LOST}
             assert "set cert_file and key_file under [quorum] tls to one that" in problem.message
 
 
-async def test_a_key_with_a_passphrase_is_told_and_nobody_is_asked_for_it(authority: Authority) -> None:
-    """OpenSSL would wait for somebody to type it."""
+async def test_encrypted_key_is_reported_without_a_passphrase_prompt(authority: Authority) -> None:
+    """By default, OpenSSL would block on a prompt."""
     cert, key = authority.issue("client")
     credentials = RedisCredentials(ca_file=authority.ca_file, cert_file=cert, key_file=encrypted(key))
-    with server_of(authority) as port:
-        problem = await problem_of(f"rediss://localhost:{port}", credentials)
+    with tls_server_signed_by(authority) as port:
+        problem = await connection_problem(f"rediss://localhost:{port}", credentials)
         assert problem.kind is RedisProblemKind.UNUSABLE_FILE
         assert "has a passphrase, which an agent cannot enter" in problem.message
 
 
-async def test_a_server_may_ask_for_a_client_certificate(authority: Authority) -> None:
-    """Without one the sentence says so; with one it votes."""
+async def test_required_client_certificate_is_reported_until_configured(authority: Authority) -> None:
+    """With the certificate, the server votes."""
     cert, key = authority.issue("client")
-    with server_of(authority, clients="yes") as port:
+    with tls_server_signed_by(authority, clients="yes") as port:
         url = f"rediss://localhost:{port}"
-        problem = await problem_of(url, RedisCredentials(ca_file=authority.ca_file))
+        problem = await connection_problem(url, RedisCredentials(ca_file=authority.ca_file))
         assert problem.kind in {
             RedisProblemKind.CERTIFICATE,
             RedisProblemKind.CONNECTION_LOST,
         }  # a reset may overtake the reason
         assert "cert_file" in problem.message
-        assert await votes(url, RedisCredentials(ca_file=authority.ca_file, cert_file=cert, key_file=key))
+        assert await can_vote(url, RedisCredentials(ca_file=authority.ca_file, cert_file=cert, key_file=key))
 
 
-async def test_a_plain_port_spoken_to_with_tls_is_told(authority: Authority) -> None:
-    """The scheme is what is wrong."""
+async def test_tls_connection_to_plaintext_port_is_reported(authority: Authority) -> None:
+    """The message suggests the correct URL scheme."""
     with servers("redis", transport="tcp") as quorum:
         url = quorum.urls[0].replace("redis://", "rediss://")
-        problem = await problem_of(url, RedisCredentials(ca_file=authority.ca_file))
+        problem = await connection_problem(url, RedisCredentials(ca_file=authority.ca_file))
         assert problem.kind is RedisProblemKind.PLAIN_PORT  # it waits for the end of a line, and says nothing
         assert "redis:// instead of rediss://" in problem.message
 
 
-async def test_a_tls_port_spoken_to_in_plain_is_told(authority: Authority) -> None:
-    """It hangs up, or answers what is no Redis; both sentences say what may be wrong."""
-    with server_of(authority) as port:
-        problem = await problem_of(f"redis://localhost:{port}", RedisCredentials())
+async def test_plaintext_connection_to_tls_port_is_reported(authority: Authority) -> None:
+    """The server disconnects or sends a TLS alert. Both messages suggest the cause."""
+    with tls_server_signed_by(authority) as port:
+        problem = await connection_problem(f"redis://localhost:{port}", RedisCredentials())
         assert problem.kind in {RedisProblemKind.PROTOCOL, RedisProblemKind.CONNECTION_LOST}
         assert "if that is a TLS port" in problem.message
 
 
-async def test_an_unusable_certificate_file_is_told_at_the_first_call(tmp_path: Path) -> None:
-    """It may be put right, or rotated, while the agent runs."""
+async def test_missing_ca_file_is_reported_at_the_first_call(tmp_path: Path) -> None:
+    """The file may be fixed or rotated while the agent runs."""
     with servers("redis", transport="tcp") as quorum:
         url = quorum.urls[0].replace("redis://", "rediss://")
-        problem = await problem_of(url, RedisCredentials(ca_file=tmp_path / "missing.pem"))
+        problem = await connection_problem(url, RedisCredentials(ca_file=tmp_path / "missing.pem"))
         assert problem.kind is RedisProblemKind.UNUSABLE_FILE
         assert "missing.pem" in problem.message
 
 
-def test_the_server_under_test_is_a_real_one(authority: Authority) -> None:
-    """It speaks TLS by another client's judgement too."""
-    with server_of(authority) as port:
+def test_tls_fixture_is_verified_by_openssl_client(authority: Authority) -> None:
+    """An independent client confirms that the test server speaks TLS."""
+    with tls_server_signed_by(authority) as port:
         shown = subprocess.run(
             ["openssl", "s_client", "-connect", f"127.0.0.1:{port}", "-CAfile", str(authority.ca_file)],
             input=b"PING\r\nQUIT\r\n", capture_output=True, check=False,

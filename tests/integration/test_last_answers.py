@@ -1,4 +1,4 @@
-"""What an agent still does before it goes, or hands over, at a signal; it runs in this process."""
+"""Shutdown and reload of an in-process agent: the work that it finishes before it exits."""
 
 import asyncio
 from pathlib import Path
@@ -19,78 +19,78 @@ from tests.support.polling import eventually
 
 pytestmark = pytest.mark.xdist_group("last-answers")
 
-KEEPS = ShutdownPlan("it takes its own place", frozenset({"default"}), is_reload=True)
+RELOAD_PLAN = ShutdownPlan("it takes its own place", frozenset({"default"}), is_reload=True)
 
 
-def made(quorum: LocalRedisServers, directory: Path, lease: str) -> Agent:
-    """An agent that does not run yet; in its cluster nobody leads before the lease is over."""
+def make_agent(quorum: LocalRedisServers, directory: Path, lease: str) -> Agent:
+    """Build an agent without starting it. Its new cluster has no leader for the first lease."""
     document = {"cluster": directory.name, "quorum": {"instances": list(quorum.urls), "lease": lease}}
     config = from_document(document, "leader.toml", node="a")
     return Agent(config, AgentDirectories(directory, directory), directory / "socket", make_instances(config))
 
 
-async def test_a_hand_over_that_begins_while_clients_are_seen_off_is_brought_to_its_end(
+async def test_handover_started_while_draining_clients_completes(
     quorum: LocalRedisServers, tmp_path: Path
 ) -> None:
-    """One of them may ask for it last: every instance has answered to the release when the agent goes."""
-    agent = made(quorum, tmp_path, "2s")
+    """A client's last request may be a step-down. All servers confirm the release before the exit."""
+    agent = make_agent(quorum, tmp_path, "2s")
     elector = agent.driver.electors["default"]
 
-    async def see_off() -> None:
+    async def drain_clients() -> None:
         agent.driver.feed("default", StepDownRequested("somebody asked for it"))
 
-    running = asyncio.create_task(agent.run(see_off))
+    running = asyncio.create_task(agent.run(drain_clients))
     await eventually(lambda: elector.leads(clock.now_ns()))
-    agent.shutdown_signal.trigger(KEEPS)
+    agent.shutdown_signal.trigger(RELOAD_PLAN)
     await running
-    assert not any(witness.awaits_release() for witness in elector.election_state.trackers.values())
+    assert not any(tracker.awaits_release() for tracker in elector.election_state.trackers.values())
 
 
-async def test_while_clients_are_seen_off_the_agent_goes_on_and_claims_nothing(
+async def test_agent_sends_heartbeats_but_no_claims_while_draining_clients(
     quorum: LocalRedisServers, tmp_path: Path
 ) -> None:
-    """They may take longer than a lease; and the next process would know nothing of a claim."""
-    agent, allowed = made(quorum, tmp_path, "5s"), []
+    """Draining may outlast a lease, and the next process would not know of a new claim."""
+    agent, allowed = make_agent(quorum, tmp_path, "5s"), []
 
-    async def see_off() -> None:
-        answered = {lane: lane.replied_at or 0 for lane in agent.workers.values()}
-        await eventually(lambda: all((lane.replied_at or 0) > at for lane, at in answered.items()))
+    async def drain_clients() -> None:
+        answered = {worker: worker.replied_at or 0 for worker in agent.workers.values()}
+        await eventually(lambda: all((worker.replied_at or 0) > at for worker, at in answered.items()))
         allowed.append(agent.driver.electors["default"].allowed)
 
-    asyncio.get_running_loop().call_soon(agent.shutdown_signal.trigger, KEEPS)
-    await agent.run(see_off)
+    asyncio.get_running_loop().call_soon(agent.shutdown_signal.trigger, RELOAD_PLAN)
+    await agent.run(drain_clients)
     assert allowed == [False]
 
 
-async def led_before(quorum: LocalRedisServers, directory: Path) -> Agent:
-    """An agent that has not begun yet to resume what the process before it held."""
-    before = made(quorum, directory, "3s")
+async def make_reloaded_leader(quorum: LocalRedisServers, directory: Path) -> Agent:
+    """Build an agent that has not yet resumed the lease of its previous process."""
+    before = make_agent(quorum, directory, "3s")
     running = asyncio.create_task(before.run())
     await eventually(lambda: before.driver.electors["default"].leads(clock.now_ns()))
-    before.shutdown_signal.trigger(KEEPS)
+    before.shutdown_signal.trigger(RELOAD_PLAN)
     await running
-    return made(quorum, directory, "3s")
+    return make_agent(quorum, directory, "3s")
 
 
-async def test_an_agent_that_is_stopped_before_it_has_resumed_hands_over(
+async def test_agent_stopped_before_resuming_releases_the_lease(
     quorum: LocalRedisServers, tmp_path: Path
 ) -> None:
-    """As by a stop right after a reload: what the process before held is released, and does not run out."""
-    agent, told = await led_before(quorum, tmp_path), []
-    agent.event_bus.subscribe(lambda change: told.append(change["event"]))
+    """After a stop right after a reload, the previous process's lease must not be left to expire."""
+    agent, events = await make_reloaded_leader(quorum, tmp_path), []
+    agent.event_bus.subscribe(lambda change: events.append(change["event"]))
     asyncio.get_running_loop().call_soon(agent.shutdown_signal.trigger, ShutdownPlan("it is stopped"))
     await agent.run(is_reloaded=True)
-    assert "lost" in told
+    assert "lost" in events
 
 
-async def test_a_step_down_that_is_asked_for_before_the_agent_has_resumed_is_carried_out(
+async def test_step_down_requested_before_resuming_is_executed(
     quorum: LocalRedisServers, tmp_path: Path
 ) -> None:
-    """Who asks during a reload is the first that the next process hears; it knows no other node yet."""
-    agent = await led_before(quorum, tmp_path)
+    """A request made during a reload reaches the new process first, before it knows any other node."""
+    agent = await make_reloaded_leader(quorum, tmp_path)
     running = asyncio.create_task(agent.run(is_reloaded=True))
-    order = StepDownRequest("default", to=None, drains=False, is_forced=True, timeout_ms=0)
-    done = await agent.controller.step_down(order, PeerCredentials(pid=1, uid=0, gid=0, groups=frozenset()))
+    request = StepDownRequest("default", to=None, drains=False, is_forced=True, timeout_ms=0)
+    done = await agent.controller.step_down(request, PeerCredentials(pid=1, uid=0, gid=0, groups=frozenset()))
     assert done.node == "a"
     assert agent.registry.nodes().keys() == {"a"}
     agent.shutdown_signal.trigger(ShutdownPlan("the test is over"))

@@ -1,4 +1,4 @@
-"""Names with every odd character, wherever somebody may say one: they steer no terminal, header or label."""
+"""Invalid names in any input cannot inject terminal escapes, HTTP headers or metric labels."""
 
 import json
 import re
@@ -21,7 +21,7 @@ from tests.support.lone import standalone_node
 from tests.unit.api.fakes import FakeSource, respond, serving
 from tests.unit.api.talking import get
 
-ODD = [
+INVALID_NAMES = [
     "\x1b[2J\x1b]0;owned\x07",
     "a\r\nLeader-Term: 9",
     "../../etc/passwd",
@@ -38,40 +38,40 @@ ODD = [
     "{0}",
     "%s%n",
 ]
-CODES = {1, 2, 3, 75}
+EXIT_CODES = {1, 2, 3, 75}
 ROOT = PeerCredentials(1, 0, 0, frozenset({0}))
 
 pytestmark = pytest.mark.xdist_group("odd-names")
 
 
-@pytest.mark.parametrize("odd", [*ODD, "", "a\x00"])
-def test_none_of_these_can_be_a_name(odd: str) -> None:
-    """So none becomes a key, a channel, a label or a file."""
-    assert not is_valid_name(odd)
+@pytest.mark.parametrize("invalid", [*INVALID_NAMES, "", "a\x00"])
+def test_invalid_name_is_rejected(invalid: str) -> None:
+    """It therefore never becomes a key, a channel, a label or a file name."""
+    assert not is_valid_name(invalid)
 
 
-@pytest.mark.parametrize("odd", ODD)
+@pytest.mark.parametrize("invalid", INVALID_NAMES)
 @pytest.mark.parametrize(
     "place",
     [
-        lambda odd: {"cluster": odd},
-        lambda odd: {"node": {"name": odd}},
-        lambda odd: {"elections": {odd: {}}},
-        lambda odd: {"quorum": {"instances": {odd: "redis://h"}}},
+        lambda invalid: {"cluster": invalid},
+        lambda invalid: {"node": {"name": invalid}},
+        lambda invalid: {"elections": {invalid: {}}},
+        lambda invalid: {"quorum": {"instances": {invalid: "redis://h"}}},
     ],
     ids=["cluster", "node", "election", "instance"],
 )
-def test_a_configuration_that_says_one_is_refused(
-    place: Callable[[str], dict[str, object]], odd: str
+def test_invalid_name_in_configuration_is_rejected(
+    place: Callable[[str], dict[str, object]], invalid: str
 ) -> None:
-    """With a sentence for each, which quotes it so that it can be shown."""
+    """Each message escapes the name, so that it is printable."""
     good = {"cluster": "c", "node": {"name": "n"}, "quorum": {"instances": ["redis://h"]}}
     with pytest.raises(ConfigurationError) as caught:
-        from_document(good | place(odd), "f.toml")
+        from_document(good | place(invalid), "f.toml")
     assert all(problem.isprintable() for problem in caught.value.problems)
 
 
-@pytest.mark.parametrize("odd", ODD)
+@pytest.mark.parametrize("invalid", INVALID_NAMES)
 @pytest.mark.parametrize(
     ("method", "path", "body"),
     [
@@ -89,14 +89,14 @@ def test_a_configuration_that_says_one_is_refused(
         ("POST", "/v1/pause", {"reason": "ODD", "for_ms": 0}),
     ],
 )
-async def test_a_path_or_a_body_that_says_one_is_refused(
-    method: str, path: str, body: dict[str, object], odd: str
+async def test_invalid_name_in_request_path_or_body_is_rejected(
+    method: str, path: str, body: dict[str, object], invalid: str
 ) -> None:
-    """The answer is JSON, its headers are lines, and nobody was asked for anything."""
+    """The response is a JSON error with printable headers, and the request has no effect."""
     source = FakeSource()
-    said = {key: odd if value == "ODD" else value for key, value in body.items()}
+    payload = {key: invalid if value == "ODD" else value for key, value in body.items()}
     response = respond(
-        source, HttpRequest(method, path.format(quote(odd, safe="")), json.dumps(said).encode(), ROOT)
+        source, HttpRequest(method, path.format(quote(invalid, safe="")), json.dumps(payload).encode(), ROOT)
     )
     if response.produce is not None:
         response = await response.produce()
@@ -108,35 +108,35 @@ async def test_a_path_or_a_body_that_says_one_is_refused(
     assert not source.operator.orders
 
 
-@pytest.mark.parametrize("odd", ODD)
-async def test_no_header_is_added_by_what_another_node_is_called(tmp_path: Path, odd: str) -> None:
-    """Should one ever come so far."""
+@pytest.mark.parametrize("invalid", INVALID_NAMES)
+async def test_invalid_node_name_cannot_inject_a_header(tmp_path: Path, invalid: str) -> None:
+    """This is a second defence, in case such a name passes validation."""
 
-    class Odd(FakeSource):
+    class InvalidNameSource(FakeSource):
         def leadership(self, election: str) -> LeadershipStatus:
-            return LeadershipStatus(election, odd, leader=False, term=4, holder=odd, remaining_ms=0)
+            return LeadershipStatus(election, invalid, leader=False, term=4, holder=invalid, remaining_ms=0)
 
-    async with serving(tmp_path / "s", Odd()):
+    async with serving(tmp_path / "s", InvalidNameSource()):
         answer = await get(tmp_path / "s", "/leader")
     head, _, body = answer.partition(b"\r\n\r\n")
     assert len(re.findall(rb"\r\nLeader-Term: ", head)) == 1
     assert head.isascii()
-    assert json.loads(body)["holder"] == odd
+    assert json.loads(body)["holder"] == invalid
 
 
-@pytest.mark.parametrize("odd", ODD)
-def test_no_label_is_added_by_what_a_job_is_called(odd: str) -> None:
-    """Prometheus reads the name as it is, and no sample beside it."""
-    source = FakeSource(counted=AgentMetricCounters(runs={(odd, "done"): 3}))
+@pytest.mark.parametrize("invalid", INVALID_NAMES)
+def test_invalid_job_name_cannot_inject_a_metric_label(invalid: str) -> None:
+    """Prometheus parses the name unchanged, and finds no extra sample."""
+    source = FakeSource(counted=AgentMetricCounters(runs={(invalid, "done"): 3}))
     response = respond(source, HttpRequest("GET", "/metrics"))
     families = text_string_to_metric_families(response.body.decode())
     (runs,) = [family for family in families if family.name == "leader_job_runs"]
-    assert [sample.labels["leader_job"] for sample in runs.samples] == [odd]
+    assert [sample.labels["leader_job"] for sample in runs.samples] == [invalid]
 
 
 @pytest.fixture(scope="module")
 def node() -> Iterator[Node]:
-    """A node whose quorum is away, but whose agent answers."""
+    """A node whose agent responds but whose quorum is unreachable."""
     with standalone_node(Settings(["redis://127.0.0.1:1"])) as one:
         one.start()
         yield one
@@ -160,14 +160,12 @@ def node() -> Iterator[Node]:
     ],
     ids=" ".join,
 )
-def test_a_command_that_is_told_one_says_so_on_lines_that_can_be_shown(
-    node: Node, command: tuple[str, ...]
-) -> None:
-    """And ends with one of its codes; nothing is started, and no file is made."""
+def test_command_rejects_invalid_name_with_printable_output(node: Node, command: tuple[str, ...]) -> None:
+    """It exits with a documented code, starts nothing and creates no file."""
     before = {path for path in node.directory.rglob("*") if path.name != "log"}
-    for odd in ODD[:1] + ODD[2:3]:
-        ended = node.run(*(odd if word == "ODD" else word for word in command))
-        assert ended.code in CODES | {ConfigurationError.exit_code}, ended
+    for invalid in INVALID_NAMES[:1] + INVALID_NAMES[2:3]:
+        ended = node.run(*(invalid if word == "ODD" else word for word in command))
+        assert ended.code in EXIT_CODES | {ConfigurationError.exit_code}, ended
         for line in (ended.output + ended.complaint).splitlines():
             assert line.isprintable(), ended
             assert "Traceback" not in line

@@ -1,4 +1,4 @@
-"""The servers that the tests run on are those that the table of them says."""
+"""The test servers match the table in `tests.support.servers`."""
 
 from collections.abc import Callable
 
@@ -10,20 +10,18 @@ from tests.support import servers as table
 
 
 @pytest.mark.parametrize("program", PROGRAMS)
-async def test_each_server_is_of_the_version_that_its_name_says(
-    program: str, figures: Callable[[str], None]
-) -> None:
-    """So no version is left out because another one was found in its place."""
+async def test_each_server_has_the_expected_version(program: str, figures: Callable[[str], None]) -> None:
+    """Otherwise a version could go untested because another one was found in its place."""
     with servers(program) as quorum:
-        async with lease_client(quorum.urls[0]) as hand:
-            assert (await hand.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
-            figures(f"{program}: {hand.instance.server}")
+        async with lease_client(quorum.urls[0]) as client:
+            assert (await client.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
+            figures(f"{program}: {client.instance.server}")
             if program in table.TABLE:
-                assert hand.instance.server.startswith(table.TABLE[program].version_prefix)
+                assert client.instance.server.startswith(table.TABLE[program].version_prefix)
 
 
-def test_servers_of_ones_own_are_added_by_name_and_path(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Separated by blanks; a name of the table can be given another program."""
+def test_environment_variable_adds_and_overrides_server_programs(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Its value is a space-separated list of name=path pairs."""
     monkeypatch.setenv(table.VARIABLE, "redis-7.4=/opt/redis/redis-server redis=/opt/redis-8")
     assert str(table.server_program("redis-7.4")) == "/opt/redis/redis-server"
     assert str(table.server_program("redis")) == "/opt/redis-8"

@@ -63,7 +63,7 @@ async def open_store(quorum: LocalRedisServers, tmp_path: Path) -> AsyncIterator
 
 
 @pytest.mark.parametrize("value", ["grün\n", "x" * 90_000], ids=["small", "too-large-to-publish"])
-async def test_a_write_reaches_other_agents(open_store: OpenStore, value: str) -> None:
+async def test_write_reaches_other_agents(open_store: OpenStore, value: str) -> None:
     """No sync is needed for that."""
     (_, writer), (store, reader) = open_store("a"), open_store("b")
     assert await store.wait_replicated(WAIT_TIMEOUT_S)
@@ -71,7 +71,7 @@ async def test_a_write_reaches_other_agents(open_store: OpenStore, value: str) -
     await eventually(lambda: reader.get("key") == value.strip())
 
 
-async def test_a_stale_file_loses_even_on_empty_servers(
+async def test_stale_file_does_not_override_a_newer_record_on_empty_servers(
     open_store: OpenStore, quorum: LocalRedisServers, tmp_path: Path
 ) -> None:
     """A torn last line is not reported as damage."""
@@ -91,7 +91,7 @@ async def test_a_stale_file_loses_even_on_empty_servers(
     await eventually(lambda: stale["key"] == table["key"] == "new")
 
 
-async def test_the_oldest_unpinned_record_is_evicted_everywhere(
+async def test_oldest_unpinned_record_is_evicted_everywhere(
     open_store: OpenStore, quorum: LocalRedisServers
 ) -> None:
     """A sync deletes it from the servers."""
@@ -106,7 +106,7 @@ async def test_the_oldest_unpinned_record_is_evicted_everywhere(
 
 
 @pytest.mark.parametrize("stamp", ["9" * 27, "nonsense"])
-async def test_an_invalid_record_is_replaced_and_an_unknown_table_stays(
+async def test_invalid_record_is_replaced_and_unknown_table_is_kept(
     open_store: OpenStore, quorum: LocalRedisServers, stamp: str
 ) -> None:
     """The unknown table may belong to a newer release."""
@@ -117,7 +117,7 @@ async def test_an_invalid_record_is_replaced_and_an_unknown_table_stays(
     assert quorum.execute(0, "HLEN", STAMPS) == b":2\r\n"
 
 
-async def test_a_corrupt_file_is_reported_and_replaced(open_store: OpenStore, tmp_path: Path) -> None:
+async def test_corrupt_file_is_reported_and_replaced(open_store: OpenStore, tmp_path: Path) -> None:
     """The records come back from the servers."""
     open_store("a")[1].put("key", "value")
     (tmp_path / "b").write_bytes(bytes(range(256)))
@@ -126,7 +126,7 @@ async def test_a_corrupt_file_is_reported_and_replaced(open_store: OpenStore, tm
     await eventually(lambda: (tmp_path / "b").read_bytes().startswith(b"notes/key"))
 
 
-async def test_a_write_without_a_majority_is_delivered_later(
+async def test_write_without_a_majority_is_delivered_later(
     open_store: OpenStore, quorum: LocalRedisServers
 ) -> None:
     """The writer learns that it is not yet replicated."""

@@ -53,7 +53,7 @@ class Worker(ABC):
 
     def lost_in_time(self) -> bool:
         """Wait for the loss notification, and return whether it arrived before the lease deadline."""
-        until(self.told.is_set, "it is told to end")
+        until(self.told.is_set, "the worker is notified of the loss")
         return self.told_s < self.deadline_s
 
     def _run(self) -> None:

@@ -56,7 +56,7 @@ def repository(tmp_path: Path) -> Path:
     return root
 
 
-def test_shallow_clone_of_a_later_commit(repository: Path, tmp_path: Path) -> None:
+def test_shallow_clone_of_a_later_commit_has_a_higher_version(repository: Path, tmp_path: Path) -> None:
     """The version increases, regardless of the committer's time zone."""
     commit(repository, "2030-01-31T19:00:00-05:00")
     run(["git", "clone", "--depth=1", repository.as_uri(), "clone"], tmp_path)

@@ -1,6 +1,6 @@
-"""Scripted scenarios: each story in `stories` goes as it was recorded, and breaks no promise.
+"""Each scenario in `stories` matches its recorded transcript and violates no invariant.
 
-`LEADER_TEST_REWRITE=1` records them anew; read the difference before you keep it.
+`LEADER_TEST_REWRITE=1` records the transcripts again. Review the diff before you commit it.
 """
 
 import os
@@ -15,19 +15,19 @@ CLAIM_STORIES = [path for path in STORIES if path.stem.startswith("tick")]
 
 
 @pytest.mark.parametrize("path", STORIES, ids=lambda path: path.stem)
-def test_a_story_goes_as_it_was_recorded(path: Path) -> None:
-    """Its commands lead to what stands under them."""
+def test_scenario_matches_its_recorded_transcript(path: Path) -> None:
+    """Each command produces the output that is recorded below it."""
     text = path.read_text()
-    ending = play(text)
-    assert (ending.broken, ending.diverged) == ("", ""), ending.text
+    outcome = play(text)
+    assert (outcome.broken, outcome.diverged) == ("", ""), outcome.text
     if os.environ.get("LEADER_TEST_REWRITE"):
-        path.write_text(ending.text)
+        path.write_text(outcome.text)
     else:
-        assert ending.text == text
+        assert outcome.text == text
 
 
 @pytest.mark.parametrize("path", CLAIM_STORIES, ids=lambda path: path.stem)
-def test_claim_story_breaks_no_promise_with_job_history(path: Path) -> None:
+def test_claim_scenario_violates_no_invariant_with_job_history(path: Path) -> None:
     """These stories are recorded without a history, whose vetoes would mask mutants of the claim rules."""
-    ending = play(f"keep history\n{path.read_text()}")
-    assert (ending.broken, ending.diverged) == ("", ""), ending.text
+    outcome = play(f"keep history\n{path.read_text()}")
+    assert (outcome.broken, outcome.diverged) == ("", ""), outcome.text

@@ -125,7 +125,7 @@ class AlertMonth:
 @pytest.mark.parametrize(
     ("seed", "days"), [(1, 0.3), *(pytest.param(seed, 30, marks=SLOW) for seed in (1, 2, 3))]
 )
-def test_the_promises_hold(seed: int, days: float, *, faults: bool) -> None:
+def test_alerting_invariants_hold(seed: int, days: float, *, faults: bool) -> None:
     """Maintenance alone sends nothing; with faults, every surely due run starts once or is reported."""
     AlertMonth(seed, days).simulate(faults=faults)
 
@@ -143,7 +143,7 @@ def test_the_promises_hold(seed: int, days: float, *, faults: bool) -> None:
         (notification_policy.Alert, "reopened", lambda alert, *_: alert, True),
     ],
 )
-def test_the_checker_catches_mutants(
+def test_checker_detects_each_mutant(
     monkeypatch: pytest.MonkeyPatch, target: object, name: str, mutant: object, *, faults: bool
 ) -> None:
     """Each rule is needed for a promise."""

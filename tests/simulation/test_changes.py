@@ -1,4 +1,4 @@
-"""A world in which the quorum is changed all the time, step by step and node by node: every promise holds."""
+"""All invariants hold while the quorum is continually reconfigured, one step and one node at a time."""
 
 from collections.abc import Callable
 
@@ -7,14 +7,14 @@ import pytest
 from tests.simulation.soak import CHANGES
 from tests.simulation.trials import ENOUGH_SEEDS, assert_invariants_hold
 
-SHARE = 5
-"""Of so many seeds of the leases, one of these is run."""
+SEED_DIVISOR = 5
+"""This test runs the configured number of seeds divided by this."""
 MUST_HAPPEN = ("change: begins", "change: ends", "change: a node goes on", "change: a node goes back")
 
 
 @pytest.mark.timeout(600)
-def test_every_promise_holds_while_the_quorum_changes(seeds: int, figures: Callable[[str], None]) -> None:
-    """Amid all other faults, with nodes a step behind and instances that forget or lag behind."""
-    account = assert_invariants_hold(CHANGES, max(1, seeds // SHARE), figures)
-    never = [what for what in MUST_HAPPEN if not account.counts[what]]
-    assert seeds < ENOUGH_SEEDS or never == []
+def test_invariants_hold_during_quorum_changes(seeds: int, figures: Callable[[str], None]) -> None:
+    """All other faults occur too, including nodes one step behind and servers that lose data or lag."""
+    summary = assert_invariants_hold(CHANGES, max(1, seeds // SEED_DIVISOR), figures)
+    not_reached = [what for what in MUST_HAPPEN if not summary.counts[what]]
+    assert seeds < ENOUGH_SEEDS or not_reached == []

@@ -9,7 +9,7 @@ from tests.simulation.mutants import Mutant
 
 
 @pytest.mark.parametrize("name", SCENARIOS)
-def test_scenario_keeps_every_promise(name: str) -> None:
+def test_scenario_violates_no_invariant(name: str) -> None:
     """The real code passes each scenario that kills a mutant."""
     assert not run_scenario(SCENARIOS[name]).what
 
@@ -27,14 +27,14 @@ def test_scenario_kills_its_mutant(mutant: Mutant) -> None:
 
 
 @pytest.mark.parametrize("seed", range(2))
-def test_random_cron_faults_keep_every_promise(seed: int) -> None:
+def test_random_cron_faults_violate_no_invariant(seed: int) -> None:
     """Priorities, preemption and versions are random too."""
     assert not run_seed(seed).what
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-def test_many_seeds_keep_every_promise_and_reach_every_case() -> None:
+def test_many_seeds_violate_no_invariant_and_reach_every_case() -> None:
     """Every fault and every blocker occurs."""
     outcomes = [run_seed(seed) for seed in range(25)] + [*map(run_scenario, SCENARIOS.values())]
     assert not {outcome.seed: outcome.what for outcome in outcomes if outcome.broken}

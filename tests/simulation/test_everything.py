@@ -1,4 +1,4 @@
-"""A world with everything on: faults, operators, ticks, a quorum that changes; every promise holds."""
+"""All invariants hold with faults, operator commands, jobs and quorum changes combined."""
 
 from collections.abc import Callable
 
@@ -8,8 +8,8 @@ from tests.simulation.parameters import DRAIN, RELOAD
 from tests.simulation.soak import EVERYTHING
 from tests.simulation.trials import ENOUGH_SEEDS, assert_deterministic, assert_invariants_hold
 
-SHARE = 15
-"""Of so many seeds of the leases, one of these is run."""
+SEED_DIVISOR = 15
+"""This test runs the configured number of seeds divided by this."""
 MUST_HAPPEN = (
     *("crontab: the quorum changes", "change: begins", "change: ends", "change: a node goes back"),
     *(f"fault: {RELOAD}", f"fault: {DRAIN}"),
@@ -18,14 +18,14 @@ MUST_HAPPEN = (
 
 
 @pytest.mark.timeout(600)
-def test_every_promise_holds_with_everything_on(seeds: int, figures: Callable[[str], None]) -> None:
-    """Ticks are claimed over joint quorums, by agents of neighbouring steps: each starts once at most."""
-    account = assert_invariants_hold(EVERYTHING, max(1, seeds // SHARE), figures)
-    never = [what for what in MUST_HAPPEN if not account.counts[what]]
-    assert seeds < ENOUGH_SEEDS or never == []
+def test_invariants_hold_with_all_features_combined(seeds: int, figures: Callable[[str], None]) -> None:
+    """Each tick starts at most once, even on joint quorums with agents at adjacent steps of a change."""
+    summary = assert_invariants_hold(EVERYTHING, max(1, seeds // SEED_DIVISOR), figures)
+    not_reached = [what for what in MUST_HAPPEN if not summary.counts[what]]
+    assert seeds < ENOUGH_SEEDS or not_reached == []
 
 
 @pytest.mark.timeout(600)
-def test_a_seed_of_everything_says_the_same_each_time() -> None:
-    """One seed decides all: a second run of it has the same transcript."""
+def test_combined_simulation_is_deterministic() -> None:
+    """Two runs of one seed have the same transcript."""
     assert_deterministic(EVERYTHING)

@@ -1,4 +1,4 @@
-"""The exhaustive search finds no broken promise in the protocol, and finds one in each bent one."""
+"""The exhaustive search finds no invariant violation in the protocol, and finds one in each mutant."""
 
 from collections.abc import Callable
 
@@ -12,7 +12,7 @@ from tests.simulation.exhaustive import Search
 from tests.simulation.small_state import Budget
 from tests.simulation.small_world import begin_led
 
-MOST_STATES = 1500
+MAX_STATES = 1500
 
 
 @pytest.mark.parametrize(
@@ -23,15 +23,15 @@ MOST_STATES = 1500
     ],
     ids=["a late or lost message, or a pause", "a restart of an instance"],
 )
-def test_no_order_of_events_with_one_trouble_breaks_a_promise(
+def test_full_search_with_one_fault_finds_no_violation(
     budget: Budget, figures: Callable[[str], None]
 ) -> None:
-    """Every state that can be reached is visited, until nothing new comes."""
-    found = Search(begin_led(budget)).run()
-    figures(str(found))
-    assert found.broken is None, found.broken
-    assert found.complete == 1, str(found)
-    assert found.states > 1000
+    """Every reachable state is visited."""
+    result = Search(begin_led(budget)).run()
+    figures(str(result))
+    assert result.broken is None, result.broken
+    assert result.complete == 1, str(result)
+    assert result.states > 1000
 
 
 @pytest.mark.parametrize(
@@ -43,31 +43,29 @@ def test_no_order_of_events_with_one_trouble_breaks_a_promise(
     ],
     ids=["a crash and its resume", "a hand-over", "everything"],
 )
-def test_no_order_of_events_near_the_beginning_breaks_a_promise(
-    budget: Budget, figures: Callable[[str], None]
-) -> None:
-    """The first states, the least trouble first; `make soak` goes on."""
-    found = Search(begin_led(budget)).run(states=MOST_STATES)
-    figures(str(found))
-    assert found.broken is None, found.broken
-    assert found.states >= MOST_STATES
+def test_bounded_search_finds_no_violation(budget: Budget, figures: Callable[[str], None]) -> None:
+    """States with the fewest faults are visited first. `make soak` searches further."""
+    result = Search(begin_led(budget)).run(states=MAX_STATES)
+    figures(str(result))
+    assert result.broken is None, result.broken
+    assert result.states >= MAX_STATES
 
 
-def watch_too_short(witness: ServerLeaseTracker, lease_ms: int) -> Instant | None:
-    """Rule R1 bent: two thirds of a lease are enough."""
-    return None if witness.record is None else witness.unchanged_since + lease_ms * NS_PER_MS * 2 // 3
+def watch_too_short(tracker: ServerLeaseTracker, lease_ms: int) -> Instant | None:
+    """Mutant of rule R1: two thirds of a lease are enough."""
+    return None if tracker.record is None else tracker.unchanged_since + lease_ms * NS_PER_MS * 2 // 3
 
 
-def fresh_as_released(witness: ServerLeaseTracker, lease_ms: int) -> Instant | None:
-    """Rule R1 bent: a record that its instance wrote anew is taken without a watch."""
-    if witness.record is None:
+def fresh_as_released(tracker: ServerLeaseTracker, lease_ms: int) -> Instant | None:
+    """Mutant of rule R1: a fresh record is taken without waiting for a lease."""
+    if tracker.record is None:
         return None
-    watch_ns = 0 if witness.record.state is not LeaseState.HELD else lease_ms * NS_PER_MS
-    return witness.unchanged_since + watch_ns
+    watch_ns = 0 if tracker.record.state is not LeaseState.HELD else lease_ms * NS_PER_MS
+    return tracker.unchanged_since + watch_ns
 
 
 def half_as_majority(instances: int) -> int:
-    """Rule R2 bent: half of the instances are enough."""
+    """Mutant of rule R2: half of the instances are enough."""
     return instances // 2
 
 
@@ -79,10 +77,10 @@ MUTANTS: dict[str, tuple[object, str, object, Budget]] = {
 
 
 @pytest.mark.parametrize("name", MUTANTS)
-def test_a_bent_rule_is_found(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The check can fail: with the rule bent, some order of events has two leaders."""
-    place, attribute, bent, budget = MUTANTS[name]
-    monkeypatch.setattr(place, attribute, bent)
-    found = Search(begin_led(budget)).run()
-    assert found.broken is not None, str(found)
-    assert found.broken[0] == "two leaders"
+def test_search_finds_two_leaders_in_each_mutant(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """This shows that the search can fail."""
+    place, attribute, mutant, budget = MUTANTS[name]
+    monkeypatch.setattr(place, attribute, mutant)
+    result = Search(begin_led(budget)).run()
+    assert result.broken is not None, str(result)
+    assert result.broken[0] == "two leaders"

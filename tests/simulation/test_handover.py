@@ -46,13 +46,13 @@ MUTANTS = (
 
 
 @pytest.mark.parametrize("check", [name for name in vars(handover_checks) if name.startswith("check_")])
-def test_the_core_passes(check: str) -> None:
+def test_handover_check_passes_on_the_real_code(check: str) -> None:
     """Each check's docstring states its promise."""
     getattr(handover_checks, check)()
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.old.strip())
-def test_a_mutant_fails(mutant: HandoverMutant) -> None:
+def test_handover_check_fails_on_its_mutant(mutant: HandoverMutant) -> None:
     """A crash does not count."""
     check = getattr(load(mutant, handover_checks.__name__), f"check_{mutant.check}")
     with pytest.raises(AssertionError):

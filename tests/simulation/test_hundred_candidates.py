@@ -32,8 +32,8 @@ def round_trips_to_a_leader(world: World, limit_ns: int) -> float:
     return (world.time.now - began) / ROUND_TRIP_NS
 
 
-def test_a_planned_hand_over_among_a_hundred_takes_three_round_trips() -> None:
-    """The successor that the release names claims at once, and all others hold back."""
+def test_planned_handover_takes_at_most_three_round_trips() -> None:
+    """The named successor claims immediately, and all other nodes wait."""
     world = world_of_hundred(seed=1)
     world.run_leases(2)
     leader = world.leader()
@@ -44,8 +44,8 @@ def test_a_planned_hand_over_among_a_hundred_takes_three_round_trips() -> None:
     assert world.time.counts["take: granted"] - claims <= 5, "others claimed, too"
 
 
-def test_a_hand_over_to_a_dead_successor_takes_a_tenth_of_a_lease_more() -> None:
-    """All hold back for a tenth of a lease; then the ranks go one by one, a few round trips apart."""
+def test_handover_to_dead_successor_adds_a_tenth_of_a_lease() -> None:
+    """All nodes wait a tenth of a lease, then claim in rank order, a few round trips apart."""
     world = world_of_hundred(seed=2)
     world.run_leases(2)
     leader = world.leader()
@@ -56,8 +56,8 @@ def test_a_hand_over_to_a_dead_successor_takes_a_tenth_of_a_lease_more() -> None
     assert round_trips_to_a_leader(world, LEASE_NS) <= LEASE_NS / 10 / ROUND_TRIP_NS + 8
 
 
-def test_after_a_crash_one_of_ninety_nine_leads_within_a_lease_and_three_round_trips() -> None:
-    """The records stand for a lease since the last renewal; then the ranks go one after the other."""
+def test_failover_takes_at_most_a_lease_and_three_round_trips() -> None:
+    """Candidates wait one lease from the last renewal, then claim in rank order."""
     world = world_of_hundred(seed=3)
     world.run_leases(2)
     leader = world.leader()
@@ -66,7 +66,7 @@ def test_after_a_crash_one_of_ninety_nine_leads_within_a_lease_and_three_round_t
     assert round_trips_to_a_leader(world, 2 * LEASE_NS) <= LEASE_NS / ROUND_TRIP_NS + 3
 
 
-def test_a_hundred_that_start_at_once_elect_one_within_a_lease_and_a_tenth() -> None:
-    """Nothing was ever held, so the first watch is the wait; the ranks avoid a stampede after it."""
+def test_simultaneous_start_elects_a_leader_within_a_lease_and_a_tenth() -> None:
+    """Fresh records are watched for one lease. Rank order then prevents simultaneous claims."""
     world = world_of_hundred(seed=4, within_ns=NS_PER_MS)
     assert round_trips_to_a_leader(world, 2 * LEASE_NS) <= 1.1 * LEASE_NS / ROUND_TRIP_NS

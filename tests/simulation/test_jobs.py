@@ -1,4 +1,4 @@
-"""A crontab on every node, seed by seed: each tick starts once at most, and else somebody says why."""
+"""With a crontab on every node, each tick starts at most once, and a tick that does not is reported."""
 
 from collections.abc import Callable
 
@@ -9,8 +9,8 @@ from tests.simulation.jobs_summary import VETOES_MUST_HAPPEN
 from tests.simulation.soak import TICKS
 from tests.simulation.trials import ENOUGH_SEEDS, assert_deterministic, assert_invariants_hold
 
-SHARE = 2
-"""Of so many seeds of the leases, one of the ticks is run."""
+SEED_DIVISOR = 2
+"""This test runs the configured number of seeds divided by this."""
 MUST_HAPPEN = (
     *(f"strike: {fault} before a claim" for fault in MID_CLAIM_FAULTS),
     *(f"claim: {verdict}" for verdict in ("granted", "yours", "not-holder")),
@@ -22,13 +22,13 @@ MUST_HAPPEN = (
 
 
 @pytest.mark.timeout(600)
-def test_every_tick_starts_once_or_is_told(seeds: int, figures: Callable[[str], None]) -> None:
-    """Whatever happens around a tick; and no fault, verdict or decision that never came up."""
-    account = assert_invariants_hold(TICKS, max(1, seeds // SHARE), figures)
-    never = [what for what in MUST_HAPPEN if not account.counts[what]]
-    assert seeds < ENOUGH_SEEDS or never == []
+def test_every_tick_starts_once_or_is_reported(seeds: int, figures: Callable[[str], None]) -> None:
+    """Every fault, verdict and decision must also occur at least once."""
+    summary = assert_invariants_hold(TICKS, max(1, seeds // SEED_DIVISOR), figures)
+    not_reached = [what for what in MUST_HAPPEN if not summary.counts[what]]
+    assert seeds < ENOUGH_SEEDS or not_reached == []
 
 
-def test_a_seed_of_ticks_says_the_same_each_time() -> None:
-    """One seed decides all: a second run of it has the same transcript."""
+def test_job_simulation_is_deterministic() -> None:
+    """Two runs of one seed have the same transcript."""
     assert_deterministic(TICKS)

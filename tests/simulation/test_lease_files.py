@@ -1,4 +1,4 @@
-"""Whatever befalls agents and quorum, what the shell says by a lease file is true (rules R3, R4, R6)."""
+"""Under any fault, the shell script's answer from a lease file is correct (rules R3, R4, R6)."""
 
 import os
 import tempfile
@@ -19,19 +19,19 @@ from tests.simulation.trials import ENOUGH_SEEDS
 
 pytestmark = pytest.mark.needs("dash")
 
-SHARE = 20
-"""Of so many seeds that other tests of the simulation try, one is tried here, since it asks a real shell."""
+SEED_DIVISOR = 20
+"""Divides the configured number of seeds, because this test runs a real shell."""
 STORMS, STORM_LEASES = 2, 13.0
-MEMORY = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None  # noqa: S108 - a new directory in it
+TMPFS = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None  # noqa: S108 - a new directory in it
 """Where files are written as fast as in a runtime directory."""
 
 
 def run(
     seed: int, agent: type[LeaseFileAgent] = LeaseFileAgent, script: str = "", *, calms: bool = True
 ) -> Counter[str]:
-    """The storms and calms of one seed; return what the shell said."""
+    """Simulate the fault and recovery phases of one seed, and return the counts of the shell's answers."""
     with (
-        tempfile.TemporaryDirectory(dir=MEMORY) as directory,
+        tempfile.TemporaryDirectory(dir=TMPFS) as directory,
         lease_file_simulation(Path(directory), seed, agent=agent, script=script, operators=seed % 2 == 1) as (
             storm,
             watch,
@@ -45,10 +45,10 @@ def run(
 
 
 @pytest.mark.timeout(600)
-def test_a_yes_of_the_shell_is_always_true(seeds: int, figures: Callable[[str], None]) -> None:
-    """The agent that wrote the file lives and leads; or it cannot remove it, and nobody else leads yet."""
+def test_shell_never_reports_leadership_falsely(seeds: int, figures: Callable[[str], None]) -> None:
+    """The file's agent is alive and leads, or it cannot remove the file and no other node leads yet."""
     counts: Counter[str] = Counter()
-    for seed in range(max(2, seeds // SHARE)):
+    for seed in range(max(2, seeds // SEED_DIVISOR)):
         counts += run(seed)
     figures(", ".join(f"{what}: {number}" for what, number in sorted(counts.items())))
     assert counts["yes"]
@@ -57,8 +57,8 @@ def test_a_yes_of_the_shell_is_always_true(seeds: int, figures: Callable[[str], 
     )
 
 
-class Late(LeaseFileAgent):
-    """Withdraws its file when the release has been sent."""
+class LateRemovalAgent(LeaseFileAgent):
+    """Removes its lease file only after the release has been sent."""
 
     def _stops_showing(self, election: str) -> None:
         self._time.after(LEASE_NS // 50, super()._stops_showing, election)
@@ -70,7 +70,7 @@ class Late(LeaseFileAgent):
         return {name: news for name, news in super()._news().items() if news}
 
 
-class Stuck(LeaseFileAgent):
+class UnremovableFileAgent(LeaseFileAgent):
     """Can never remove a file, and does not release then."""
 
     def _do(self, election: str, effect: ElectorEffect) -> None:
@@ -78,7 +78,7 @@ class Stuck(LeaseFileAgent):
         super()._do(election, effect)
 
 
-class Careless(Stuck):
+class UnsafeReleaseAgent(UnremovableFileAgent):
     """Can never remove a file, and releases all the same."""
 
     def _save_holder(self, election: str, holders: tuple[LeaseHolder, ...]) -> ElectorEvent:
@@ -86,20 +86,21 @@ class Careless(Stuck):
         return LeaseHolderSaved(holders)
 
 
-class Generous(LeaseFileAgent):
-    """Tells a deadline that is later than the elector's."""
+class LateDeadlineAgent(LeaseFileAgent):
+    """Writes a deadline that is later than the elector's."""
 
     def _news(self) -> dict[str, LeaseDeadline | None]:
-        told = super()._news()
+        deadlines = super()._news()
         return {
-            name: news and LeaseDeadline(news.term, news.until + LEASE_NS // 5) for name, news in told.items()
+            name: news and LeaseDeadline(news.term, news.until + LEASE_NS // 5)
+            for name, news in deadlines.items()
         }
 
 
-SIGNED = 'read -r name <"/proc/$thread/comm" && [ "$name" = "$sign" ] || return'
+PROCESS_CHECK = 'read -r name <"/proc/$thread/comm" && [ "$name" = "$sign" ] || return'
 
 
-def bent(*changes: tuple[str, str]) -> str:
+def mutated_script(*changes: tuple[str, str]) -> str:
     """The script with each of these texts replaced."""
     text = SCRIPT.read_text()
     for old, new in changes:
@@ -109,27 +110,31 @@ def bent(*changes: tuple[str, str]) -> str:
 
 
 MUTANTS: dict[str, Callable[[int], object]] = {
-    "withdrawn after the release": lambda seed: run(seed, Late),
-    "released although it is still there": lambda seed: run(seed, Careless, calms=False),
-    "a later deadline": lambda seed: run(seed, Generous),
-    "the deadline is not looked at": lambda seed: run(seed, script=bent((' && [ "$now" -lt "$until" ]', ""))),
-    "the process is not looked at": lambda seed: run(seed, script=bent((SIGNED, ': "/proc/$thread/comm"'))),
+    "withdrawn after the release": lambda seed: run(seed, LateRemovalAgent),
+    "released although it is still there": lambda seed: run(seed, UnsafeReleaseAgent, calms=False),
+    "a later deadline": lambda seed: run(seed, LateDeadlineAgent),
+    "the deadline is not looked at": lambda seed: run(
+        seed, script=mutated_script((' && [ "$now" -lt "$until" ]', ""))
+    ),
+    "the process is not looked at": lambda seed: run(
+        seed, script=mutated_script((PROCESS_CHECK, ': "/proc/$thread/comm"'))
+    ),
 }
-"""What is wrong with agent or script, and how a seed is run with it."""
+"""Each bug in the agent or the script, and a function that runs a seed with it."""
 
 
 @pytest.mark.parametrize("mutant", MUTANTS)
-def test_what_is_wrong_with_agent_or_script_is_caught(mutant: str) -> None:
-    """Within some seeds, by a yes that is not true: so the test above can fail."""
+def test_checker_detects_each_agent_and_script_mutant(mutant: str) -> None:
+    """Each mutant gives a false "yes" within a few seeds, which shows that the test above can fail."""
     with pytest.raises(InvariantViolation, match="lease file"):
         for seed in range(30):
             MUTANTS[mutant](seed)
 
 
-def test_an_agent_that_can_never_remove_its_file_is_never_a_second_leader() -> None:
-    """It waits its deadline out, as one does that cannot write the file of rule R5."""
+def test_unremovable_lease_file_never_causes_two_leaders() -> None:
+    """The agent waits until its deadline, as it does when it cannot write the file of rule R5."""
     counts: Counter[str] = Counter()
     for seed in range(3):
-        counts += run(seed, Stuck, calms=False)
+        counts += run(seed, UnremovableFileAgent, calms=False)
     assert counts["yes, cannot be removed"]
     assert counts["not released"]

@@ -1,4 +1,4 @@
-"""A green simulation says nothing until its mutants die: each by its story, which the true code survives."""
+"""Each mutant fails a scenario that the real code passes, which shows that the checkers work."""
 
 from pathlib import Path
 
@@ -13,22 +13,22 @@ STORIES = ROOT / "tests" / "scenarios" / "stories"
 
 
 @pytest.mark.parametrize("mutant", [*MUTANTS, *JOB_MUTANTS, *VETO_MUTANTS], ids=lambda mutant: mutant.name)
-def test_a_bent_line_breaks_a_promise_in_its_story(mutant: Mutant) -> None:
-    """A checker says which; a crash would be no kill. The true code keeps all: see `test_stories.py`."""
+def test_mutant_violates_an_invariant_in_its_scenario(mutant: Mutant) -> None:
+    """A crash does not count. `test_stories.py` runs the same scenarios on the real code."""
     text = (STORIES / f"{mutant.story}.txt").read_text()
-    bent = load(mutant, "tests.scenarios.story").play(text, checks_deadline=False)
-    assert bent.broken, bent.text
+    outcome = load(mutant, "tests.scenarios.story").play(text, checks_deadline=False)
+    assert outcome.broken, outcome.text
 
 
-def test_a_mutation_that_no_longer_fits_the_source_is_an_error() -> None:
-    """So that no mutant turns into the true code when that changes."""
+def test_stale_mutant_raises_an_error() -> None:
+    """Otherwise a source change could silently turn a mutant into the real code."""
     stale = Mutant("stale", "R1", "watch", "leader/election/rules/quorum.py", "no such text", "")
     with pytest.raises(LookupError, match="0 times"):
         load(stale, "tests.scenarios.story")
 
 
-def test_a_mutation_leaves_the_true_modules_alone() -> None:
-    """The mutated copies are others than those that every other test runs on."""
+def test_loading_a_mutant_leaves_the_real_modules_unchanged() -> None:
+    """The mutated modules are copies, so other tests are not affected."""
     from leader.election.rules import quorum  # noqa: PLC0415  # after whatever the loader did
 
     mutant = next(mutant for mutant in MUTANTS if mutant.name == "half is a majority")

@@ -1,4 +1,4 @@
-"""A world in which operators hand over, pause and restart nodes all the time: every promise holds."""
+"""All invariants hold while operators continually hand over, pause and restart nodes."""
 
 from collections.abc import Callable
 
@@ -9,8 +9,8 @@ from tests.simulation.parameters import DRAIN, JOB, OPERATORS, RELOAD
 from tests.simulation.soak import OPERATORS as PROGRAM
 from tests.simulation.trials import ENOUGH_SEEDS, assert_invariants_hold
 
-SHARE = 5
-"""Of so many seeds of the leases, one of these is run."""
+SEED_DIVISOR = 5
+"""This test runs the configured number of seeds divided by this."""
 MUST_HAPPEN = (
     *(f"fault: {act}" for act in OPERATORS),
     *(f"planned hand-over {way}" for way in HANDOVER_KINDS),
@@ -22,10 +22,8 @@ MUST_HAPPEN = (
 
 
 @pytest.mark.timeout(600)
-def test_every_promise_holds_while_operators_hand_over_all_the_time(
-    seeds: int, figures: Callable[[str], None]
-) -> None:
-    """Nobody is leaderless for long, two never lead, and each preemption had its reason and its pause."""
-    account = assert_invariants_hold(PROGRAM, max(1, seeds // SHARE), figures)
-    never = [what for what in MUST_HAPPEN if not account.counts[what]]
-    assert seeds < ENOUGH_SEEDS or never == []
+def test_invariants_hold_during_operator_commands(seeds: int, figures: Callable[[str], None]) -> None:
+    """Leaderless periods are short, two nodes never lead, and each preemption is justified and delayed."""
+    summary = assert_invariants_hold(PROGRAM, max(1, seeds // SEED_DIVISOR), figures)
+    not_reached = [what for what in MUST_HAPPEN if not summary.counts[what]]
+    assert seeds < ENOUGH_SEEDS or not_reached == []

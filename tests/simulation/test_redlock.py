@@ -1,4 +1,4 @@
-"""Redlock in the simulated world: right where its description says so, two leaders where a key is lost."""
+"""Simulated Redlock is safe where its specification says so, and has two leaders if a key is lost."""
 
 import pytest
 
@@ -54,38 +54,38 @@ def row(name: str) -> Row:
 
 
 def ask(instance: LockInstance, asked: LockOperation, value: str, wall_ms: int) -> bool:
-    """What an instance answers at this moment of its wall clock."""
-    told = instance.execute(Command(NO_CONFIGURATION, "A", (), asked=asked, value=value), wall_ms)
-    assert isinstance(told, CommandResult)
-    return told.done
+    """Execute an operation at the given wall-clock time, and return whether it succeeded."""
+    result = instance.execute(Command(NO_CONFIGURATION, "A", (), asked=asked, value=value), wall_ms)
+    assert isinstance(result, CommandResult)
+    return result.done
 
 
-def clients(contest: RedlockSimulation) -> list[RedlockClient]:
-    """Those that live."""
-    agents = [contest.machines[name].agent for name in NODES]
+def clients(simulation: RedlockSimulation) -> list[RedlockClient]:
+    """Return the running Redlock clients."""
+    agents = [simulation.machines[name].agent for name in NODES]
     return [agent for agent in agents if isinstance(agent, RedlockClient)]
 
 
-def led_redlock() -> tuple[RedlockSimulation, RedlockClient]:
-    """A contest without faults, and the client that has just come to lead it."""
-    contest = RedlockSimulation(draw(NO_FAULTS, 1))
-    begin(contest, draw(NO_FAULTS, 1))
-    contest.time.run_until(LEASE_NS, lambda: any(client.leads for client in clients(contest)))
-    return contest, next(client for client in clients(contest) if client.leads)
+def redlock_with_leader() -> tuple[RedlockSimulation, RedlockClient]:
+    """Return a simulation without faults, and the client that has just become its leader."""
+    simulation = RedlockSimulation(draw(NO_FAULTS, 1))
+    begin(simulation, draw(NO_FAULTS, 1))
+    simulation.time.run_until(LEASE_NS, lambda: any(client.leads for client in clients(simulation)))
+    return simulation, next(client for client in clients(simulation) if client.leads)
 
 
 # The model of an instance.
 
 
-def test_a_key_is_set_only_where_there_is_none() -> None:
-    """`NX`: a second value waits until the first is gone, and that is when its time is over."""
+def test_lock_is_set_only_if_absent_or_expired() -> None:
+    """As with `NX`, a second value is refused until the first has expired."""
     instance = LockInstance("1")
     assert ask(instance, LockOperation.LOCK, "a", 1000)
     assert not ask(instance, LockOperation.LOCK, "b", 1000 + LEASE_MS)
     assert ask(instance, LockOperation.LOCK, "b", 1001 + LEASE_MS)
 
 
-def test_a_key_is_extended_and_deleted_only_by_its_value() -> None:
+def test_lock_is_extended_and_deleted_only_with_its_value() -> None:
     """Both scripts compare first."""
     instance = LockInstance("1")
     assert not ask(instance, LockOperation.EXTEND, "a", 1000)
@@ -98,8 +98,8 @@ def test_a_key_is_extended_and_deleted_only_by_its_value() -> None:
     assert ask(instance, LockOperation.LOCK, "b", 5000)
 
 
-def test_a_key_outlives_a_restart_that_keeps_the_data_and_no_other() -> None:
-    """It keeps the moment at which it expires, too."""
+def test_lock_survives_only_a_restart_that_keeps_data() -> None:
+    """Its expiry time is kept too."""
     instance = LockInstance("1")
     ask(instance, LockOperation.LOCK, "a", 1000)
     instance.restart(instance.snapshot())
@@ -108,8 +108,8 @@ def test_a_key_outlives_a_restart_that_keeps_the_data_and_no_other() -> None:
     assert ask(instance, LockOperation.LOCK, "b", 1000 + LEASE_MS)
 
 
-def test_the_wall_clock_of_the_server_decides_when_a_key_expires() -> None:
-    """Set forward by an hour, it forgets a key that has just been set."""
+def test_lock_expires_by_the_servers_wall_clock() -> None:
+    """A step forward by an hour expires a key that has just been set."""
     instance = LockInstance("1")
     ask(instance, LockOperation.LOCK, "a", 1000)
     assert ask(instance, LockOperation.LOCK, "b", 3_601_000)
@@ -118,39 +118,39 @@ def test_the_wall_clock_of_the_server_decides_when_a_key_expires() -> None:
 # A client.
 
 
-def test_a_client_is_sure_of_the_ttl_less_the_time_since_it_began_and_the_drift() -> None:
-    """Cut off right after it won, it answers no before the key can be gone."""
-    contest, client = led_redlock()
-    began_before = contest.time.now
-    for name in contest.servers:
-        contest.network.cut(client.place, name)
-    contest.time.run_until(began_before + TTL_NS, lambda: not client.leads)
-    lasted = contest.time.now - began_before
+def test_client_validity_is_ttl_minus_elapsed_time_and_drift() -> None:
+    """A client that is cut off right after winning stops leading before the key can expire."""
+    simulation, client = redlock_with_leader()
+    began_before = simulation.time.now
+    for name in simulation.servers:
+        simulation.network.cut(client.place, name)
+    simulation.time.run_until(began_before + TTL_NS, lambda: not client.leads)
+    lasted = simulation.time.now - began_before
     assert TTL_NS - DRIFT_NS - TTL_NS // 100 < lasted <= TTL_NS - DRIFT_NS
 
 
-def test_a_client_that_slept_longer_than_its_validity_answers_no_when_it_wakes() -> None:
-    """Whether it leads is computed at each answer."""
-    contest, client = led_redlock()
+def test_client_frozen_beyond_its_validity_stops_leading() -> None:
+    """Leadership is computed at each query."""
+    simulation, client = redlock_with_leader()
     client.freeze()
-    contest.time.run_until(contest.time.now + 2 * LEASE_NS)
+    simulation.time.run_until(simulation.time.now + 2 * LEASE_NS)
     client.thaw()
     assert not client.leads
-    assert contest.account.twice_led_ns == 0
+    assert simulation.account.twice_led_ns == 0
 
 
-def test_a_lock_is_extended_for_as_long_as_nothing_happens() -> None:
+def test_client_keeps_the_lock_without_faults() -> None:
     """The same client leads ten leases later."""
-    contest, client = led_redlock()
-    contest.time.run_until(10 * LEASE_NS)
-    assert [each for each in clients(contest) if each.leads] == [client]
+    simulation, client = redlock_with_leader()
+    simulation.time.run_until(10 * LEASE_NS)
+    assert [each for each in clients(simulation) if each.leads] == [client]
 
 
 # The comparison.
 
 
-def test_the_account_knows_how_long_one_led_and_how_long_two_did() -> None:
-    """Overlap is summed at true time, whoever tells first."""
+def test_totals_measure_time_with_a_leader_and_with_two() -> None:
+    """Overlap is measured in true time, regardless of the order of reports."""
     time = Timeline(1)
     account = LeadershipTotals(time, begins_at=10)
     account.note("A", 100)
@@ -162,10 +162,10 @@ def test_the_account_knows_how_long_one_led_and_how_long_two_did() -> None:
 
 
 @pytest.mark.parametrize("system", SYSTEMS)
-def test_without_faults_either_system_elects_one_leader_and_keeps_it(
+def test_both_systems_keep_one_leader_without_faults(
     system: type[RedlockSimulation | LeaderSimulation],
 ) -> None:
-    """Nothing is found in Redlock that its own description does not have."""
+    """The Redlock model adds no failure of its own."""
     for seed in range(2):
         result = run(system, NO_FAULTS, seed)
         assert result.twice_led == 0
@@ -173,24 +173,24 @@ def test_without_faults_either_system_elects_one_leader_and_keeps_it(
 
 
 @pytest.mark.parametrize(("system", "twice"), [(RedlockSimulation, True), (LeaderSimulation, False)])
-def test_one_instance_that_loses_its_data_is_enough_for_two_redlock_leaders(
+def test_data_loss_on_one_server_gives_only_redlock_two_leaders(
     system: type[RedlockSimulation | LeaderSimulation], *, twice: bool
 ) -> None:
     """A leader is elected by 1, 2, 3; 4 and 5 come back; 3 restarts empty: 3, 4, 5 are a majority."""
     plan = draw(NO_FAULTS, 1)
-    contest = system(plan)
+    simulation = system(plan)
     for name in "45":
-        contest.servers[name].go_down()
-        contest.time.at(2 * LEASE_NS, contest.servers[name].restart)
-    contest.time.at(2 * LEASE_NS + LEASE_NS // 2, contest.servers["3"].restart, EMPTY_SNAPSHOT)
-    begin(contest, plan)
-    contest.time.run_until(5 * LEASE_NS)
-    contest.account.count()
-    assert contest.account.led_ns > 2 * LEASE_NS
-    assert (contest.account.twice_led_ns > 0) is twice
+        simulation.servers[name].go_down()
+        simulation.time.at(2 * LEASE_NS, simulation.servers[name].restart)
+    simulation.time.at(2 * LEASE_NS + LEASE_NS // 2, simulation.servers["3"].restart, EMPTY_SNAPSHOT)
+    begin(simulation, plan)
+    simulation.time.run_until(5 * LEASE_NS)
+    simulation.account.count()
+    assert simulation.account.led_ns > 2 * LEASE_NS
+    assert (simulation.account.twice_led_ns > 0) is twice
 
 
-def test_restarts_that_lose_data_give_redlock_two_leaders_and_never_this_project() -> None:
+def test_random_restarts_with_data_loss_give_only_redlock_two_leaders() -> None:
     """The same restarts, at the same moments."""
     line = measure(row("restart, data lost"), 3)
     redlock, leader = line.twice
@@ -198,15 +198,15 @@ def test_restarts_that_lose_data_give_redlock_two_leaders_and_never_this_project
     assert leader == 0
 
 
-def test_the_faults_of_a_seed_are_the_same_whenever_they_are_drawn() -> None:
-    """Both systems suffer exactly the same ones; another seed has others."""
+def test_fault_plan_is_determined_by_its_seed() -> None:
+    """Both systems get exactly the same faults, and another seed gives different ones."""
     for each in ROWS[1:]:
         assert draw(each, 1) == draw(each, 1)
         assert draw(each, 1) != draw(each, 2)
 
 
-def test_each_kind_of_fault_strikes() -> None:
-    """No row is the first one under another name."""
+def test_each_row_injects_all_its_fault_kinds() -> None:
+    """Otherwise a row could silently equal the one without faults."""
     for each in ROWS:
         if each.kinds:
             plans = [draw(each, seed) for seed in range(5)]
@@ -215,14 +215,14 @@ def test_each_kind_of_fault_strikes() -> None:
 
 
 @pytest.mark.parametrize("row", ROWS, ids=lambda row: row.name)
-def test_the_rows_say_which_faults_either_system_withstands(row: Row) -> None:
-    """This project has one leader in each row; Redlock in those where no key goes before its time."""
+def test_each_system_withstands_its_expected_faults(row: Row) -> None:
+    """`leader` is safe in every row. Redlock is safe in the rows where no key is lost before it expires."""
     redlock, leader = measure(row, 2, leases=3).twice
     assert leader == 0
     assert redlock == 0 or row.name not in SAFE_FOR_REDLOCK
 
 
-def test_the_table_has_a_line_per_row() -> None:
+def test_table_has_one_line_per_row() -> None:
     """Two seeds per row are enough to see it."""
     lines = list(table(2, leases=1))
     assert [cells(line)[0] for line in lines[2:]] == [row.name for row in ROWS]
@@ -242,12 +242,12 @@ def table_of_guide() -> list[str]:
     return lines[start : start + 2 + len(ROWS)]
 
 
-def test_the_guide_has_the_same_rows() -> None:
-    """None is left out, those where Redlock does well least of all."""
+def test_guide_lists_every_row() -> None:
+    """In particular, the rows in which Redlock does well must not be omitted."""
     assert [cells(line)[0] for line in table_of_guide()[2:]] == [row.name for row in ROWS]
 
 
 @pytest.mark.slow
-def test_the_guide_has_the_same_figures() -> None:
-    """What `make compare` prints."""
+def test_guide_figures_match_the_simulation() -> None:
+    """They are the output of `make compare`."""
     assert list(table(SEEDS)) == table_of_guide()

@@ -1,4 +1,4 @@
-"""The whole system under faults, seed by seed: every promise holds, and every fault did happen."""
+"""The whole system under random faults: all invariants hold, and every kind of fault occurs."""
 
 from collections.abc import Callable
 
@@ -9,12 +9,12 @@ from tests.simulation.trials import ENOUGH_SEEDS, assert_deterministic, assert_i
 
 
 @pytest.mark.timeout(600)
-def test_every_promise_holds_for_every_seed(seeds: int, figures: Callable[[str], None]) -> None:
-    """At most one leader, terms that grow, a leader soon after the faults; and no fault that never struck."""
-    account = assert_invariants_hold(LEASES, seeds, figures)
-    assert seeds < ENOUGH_SEEDS or not account.never()
+def test_invariants_hold_for_every_seed(seeds: int, figures: Callable[[str], None]) -> None:
+    """There is at most one leader, terms increase, and a leader is elected soon after the faults."""
+    summary = assert_invariants_hold(LEASES, seeds, figures)
+    assert seeds < ENOUGH_SEEDS or not summary.never()
 
 
-def test_a_seed_is_sixty_leases_and_says_the_same_each_time() -> None:
-    """One seed decides all: a second run of it has the same transcript."""
+def test_lease_simulation_is_deterministic_and_lasts_sixty_leases() -> None:
+    """Two runs of one seed have the same transcript."""
     assert assert_deterministic(LEASES).leases >= 60

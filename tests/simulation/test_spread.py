@@ -33,8 +33,8 @@ def leaderships(world: World) -> Counter[str]:
 
 
 @pytest.mark.parametrize("last", [0.0, 0.02, 0.1, 0.3])
-def test_a_cold_start_spreads_the_elections_over_nodes_that_start_within_a_beat(last: float) -> None:
-    """Whoever came first waits for those that rank before it; no claim fails meanwhile."""
+def test_cold_start_spreads_elections_over_nodes_started_within_a_heartbeat(last: float) -> None:
+    """The first node waits for higher-ranked ones, and no claim fails meanwhile."""
     starts = dict(zip("ABCDE", (0.0, last / 4, last / 2, last * 3 / 4, last), strict=True))
     world = cold_start(1, starts)
     assert world.time.run_until(2 * LEASE_NS, world.is_led)
@@ -45,7 +45,7 @@ def test_a_cold_start_spreads_the_elections_over_nodes_that_start_within_a_beat(
     assert max(spread.values()) <= 12, spread
 
 
-def test_a_late_node_is_waited_for_a_beat_at_most() -> None:
+def test_cold_start_waits_at_most_one_heartbeat_for_a_late_node() -> None:
     """The others lead what would have been its elections."""
     world = cold_start(2, {"A": 0.0, "B": 0.01, "C": 0.6})
     assert world.time.run_until(2 * LEASE_NS, world.is_led)
@@ -53,8 +53,8 @@ def test_a_late_node_is_waited_for_a_beat_at_most() -> None:
     assert set(leaderships(world)) == {"A", "B"}
 
 
-def test_after_a_crash_nobody_waits_for_a_node_that_restarted_meanwhile() -> None:
-    """That head start is for a cold start alone: a fail-over takes a lease, as ever."""
+def test_failover_does_not_wait_for_a_restarted_node() -> None:
+    """The extra wait applies only to a cold start, so a failover still takes one lease."""
     world = cold_start(3, {"A": 0.0, "B": 0.01, "C": 0.02})
     world.run_leases(3)
     crashed = world.leader()
