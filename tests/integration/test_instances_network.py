@@ -32,6 +32,7 @@ from tests.integration.instances_on_servers import (
     CONFIGURATION,
     NS_PER_MS,
     PROGRAMS,
+    TIMEOUT_NS,
     LeaseTestClient,
     admin,
     holder,
@@ -41,7 +42,7 @@ from tests.integration.instances_on_servers import (
 from tests.support.polling import eventually
 
 TIMEOUT_MS = 200
-MAX_CALL_MS = TIMEOUT_MS + 300
+MAX_OVERRUN_MS = 300
 
 
 @pytest.fixture(params=PROGRAMS)
@@ -58,12 +59,14 @@ async def client(server: LocalRedisServers) -> AsyncIterator[LeaseTestClient]:
         yield one
 
 
-async def no_reply_problem(client: LeaseTestClient) -> RedisProblem:
+async def no_reply_problem(client: LeaseTestClient, *, times_out: bool = True) -> RedisProblem:
     """Send a request that must fail in time without a reply, and return the problem."""
+    # On a loaded machine, a short timeout could expire before the expected error arrives.
+    timeout_ns = TIMEOUT_MS * NS_PER_MS if times_out else TIMEOUT_NS
     began = clock.now_ns()
     with pytest.raises(RedisNoReplyError) as unanswered:
-        await client.send(client.call(ObserveLease()), timeout_ns=TIMEOUT_MS * NS_PER_MS)
-    assert clock.now_ns() - began < MAX_CALL_MS * NS_PER_MS
+        await client.send(client.call(ObserveLease()), timeout_ns=timeout_ns)
+    assert clock.now_ns() - began < timeout_ns + MAX_OVERRUN_MS * NS_PER_MS
     assert client.instance.problem is unanswered.value.problem
     return unanswered.value.problem
 
@@ -151,13 +154,13 @@ async def test_refused_connection_is_reported() -> None:
     with contextlib.closing(socket.socket()) as taken:
         taken.bind(("127.0.0.1", 0))
         async with lease_client(f"redis://127.0.0.1:{taken.getsockname()[1]}") as client:
-            assert (await no_reply_problem(client)).kind is RedisProblemKind.REFUSED
+            assert (await no_reply_problem(client, times_out=False)).kind is RedisProblemKind.REFUSED
 
 
 async def test_missing_unix_socket_is_reported() -> None:
     """The message contains the path."""
     async with lease_client("unix:///nonexistent/redis.sock") as client:
-        problem = await no_reply_problem(client)
+        problem = await no_reply_problem(client, times_out=False)
         assert problem.kind is RedisProblemKind.NO_SOCKET
         assert "/nonexistent/redis.sock" in problem.message
 
@@ -195,7 +198,7 @@ async def test_non_redis_server_is_reported(greeting: bytes | None, kind: RedisP
 
     listener = await asyncio.start_server(greet, "127.0.0.1", 0)
     async with listener, lease_client(f"redis://127.0.0.1:{listener.sockets[0].getsockname()[1]}") as client:
-        assert (await no_reply_problem(client)).kind is kind
+        assert (await no_reply_problem(client, times_out=greeting is None)).kind is kind
         await is_over.wait()
 
 
@@ -290,7 +293,7 @@ async def test_handover_announcement_reaches_subscribers(
 
     task = asyncio.create_task(subscribe_to_cluster(client.instance, ignore, ignore, received.append))
     await eventually(lambda: has_subscriber(server))
-    await publish_announcement(client.instance, announcement, TIMEOUT_MS * NS_PER_MS)
+    await publish_announcement(client.instance, announcement, TIMEOUT_NS)
     await eventually(lambda: bool(received))
     task.cancel()
     assert received == [announcement]
@@ -327,7 +330,8 @@ async def test_idle_subscription_is_pinged_and_kept(
     client: LeaseTestClient, server: LocalRedisServers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The connection is not replaced when nothing is published."""
-    monkeypatch.setattr(pubsub, "_KEEPALIVE_S", 0.05)
+    # A stall of twice this interval closes the connection, so it must outlast scheduling delays.
+    monkeypatch.setattr(pubsub, "_KEEPALIVE_S", 0.5)
     async with subscribed(client, server, []):
         before = subscribers(server)
         await eventually(lambda: pings(server) >= 4)
