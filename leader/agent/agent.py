@@ -1,7 +1,7 @@
 """The agent runs one node's elections, from startup to the final handover.
 
-It wires together the election driver, one worker per Redis server, the node registry and the API backend.
-All tasks share one task group, so the agent exits if any of them fails.
+This file has the core, which decides who leads and whether a job starts. Its tasks share one task group, so
+the agent exits if any of them fails. The core reaches everything else through `features.py`.
 """
 
 import asyncio
@@ -14,20 +14,17 @@ from pathlib import Path
 from typing import Any
 
 from leader.agent.cluster_callbacks import make_cluster_callbacks
+from leader.agent.feature_wiring import FeatureWiring
+from leader.agent.features import AgentFeatures, SupervisedCronPolicy
 from leader.agent.job_wiring import make_job_components
 from leader.agent.runtime_files import AgentDirectories
 from leader.agent.status import AgentStatus
 from leader.agent.subscription import subscribe_to_cluster
-from leader.alerts.service import AlertService, AlertServiceContext
 from leader.base import clock
 from leader.base.event_bus import AgentEventBus
 from leader.base.scheduling import RedisHeartbeatSchedule
 from leader.config.model import Config
-from leader.cron_failover.blackout_monitor import HandoverBlackoutMonitor
-from leader.cron_failover.policy import CronHandoverPolicy
-from leader.cron_failover.readiness_monitor import CronReadinessDependencies, CronReadinessMonitor
-from leader.cron_failover.state_file import CronFailoverStateFile
-from leader.cron_failover.uncertain_run_recorder import PossiblyMissedRunRecorder
+from leader.cron_failover.blackout_monitor import wait_for_blackouts
 from leader.election.driver import ElectionDriver
 from leader.election.elector_factory import make_electors, resume_scope
 from leader.election.eligibility import EligibilityTracker
@@ -44,26 +41,20 @@ from leader.election.rules.events import (
     StepDownRequested,
 )
 from leader.election.shutdown import HandoverBlockingJobs, ShutdownPlan, ShutdownSignal, shut_down
-from leader.election.store import ResumableLeaseStore, TermStore, boot_id
+from leader.election.store import ResumableLeaseStore, TermStore
 from leader.election.worker import NodeRegistryReadRotation, RedisElectionWorker, RedisElectionWorkerContext
 from leader.election.worker_group import RedisWorkerGroup
-from leader.inventory.cluster_inventory import ClusterCrontabInventory
-from leader.inventory.local_inventory import LocalCrontabInventory
 from leader.node.health_checker import HealthChecker
-from leader.node.history import LeadershipHistory
-from leader.node.history_file import LeadershipHistoryFile
-from leader.node.history_recorder import LeadershipHistoryRecorder
 from leader.node.hooks import LeadershipHookRunner
 from leader.node.membership import (
-    ClusterNameTypoDetector,
     NodeRegistry,
     NodeRegistryEntryBuilder,
     SuccessorWaiter,
 )
-from leader.node.operator_commands import OperatorCommandContext, OperatorCommandHandler
+from leader.node.operator_commands import OperatorCommandHandler
 from leader.node.pause import PauseStore
 from leader.node.registry_client import NodeRegistryClient, forget_on_all_servers
-from leader.node.watchdog import WatchdogContext, WatchdogController, configured_device
+from leader.node.watchdog import WatchdogController, configured_device
 from leader.records.store import SharedRecordStore
 from leader.redis_client.client import RedisServerClient
 
@@ -88,10 +79,12 @@ class Agent:
         self._incarnation = secrets.token_hex(16)
         addresses = {instance.name: instance.canonical_name for instance in config.quorum.all_instances}
         self.registry = NodeRegistry({address: name for name, address in addresses.items()})
-        self._lease_ns = config.quorum.held_lease_ms * NS_PER_MS
+        self.lease_ns = config.quorum.held_lease_ms * NS_PER_MS
+        self.is_reloaded = False
+        self.features = AgentFeatures(config, self.registry)
         self.shutdown_signal = ShutdownSignal()
         self._started_at = clock.now_ns()
-        self.heartbeats = RedisHeartbeatSchedule(self._started_at, self._lease_ns // 3)
+        self.heartbeats = RedisHeartbeatSchedule(self._started_at, self.lease_ns // 3)
         self._servers = RedisWorkerGroup(config)
         self.workers = self._servers.workers
         environment = {
@@ -103,22 +96,12 @@ class Agent:
             directories.state / f"records-{config.cluster}.log",
             instances,
             config.quorum.voters(),
-            self._lease_ns,
+            self.lease_ns,
             self._servers.responding,
         )
-        self.inventory = LocalCrontabInventory(config, socket, self.heartbeats)
         self.hooks = LeadershipHookRunner(config.elections, environment)
-        self._cron_policies = {
-            election: CronHandoverPolicy(election, config.node.name, self._lease_ns)
-            for election in config.elections
-        }
         self.driver = self._make_driver(directories, socket)
-        self._cluster = make_cluster_callbacks(config, self.driver.electors, self._servers, self.registry)
-        self._history_file = LeadershipHistoryFile(directories.state)
-        self.history = LeadershipHistory(self._history_file, config.node.name, config.cluster)
-        self._history_recorder = LeadershipHistoryRecorder(
-            self.history, self.driver.electors, self.registry, self.event_bus
-        )
+        self.cluster = make_cluster_callbacks(config, self.driver.electors, self._servers, self.registry)
         self._record_batcher = LeaseNotificationBatcher(
             config.node.name,
             self.driver.electors,
@@ -126,7 +109,7 @@ class Agent:
             self._servers.pause_subscriptions,
         )
         self._stall_detector = FreezeAndClockJumpDetector(
-            self.heartbeats, self._lease_ns, self._history_recorder.update, self._on_stall
+            self.heartbeats, self.lease_ns, self.features.on_heartbeat, self._on_stall
         )
         self.eligibility = EligibilityTracker(self.driver.feed_all)
         resumes = any(elector.tenure is not None for elector in self.driver.electors.values())
@@ -134,54 +117,43 @@ class Agent:
             config.fitness, environment, self.eligibility, self.event_bus, resumes=resumes
         )
         self.successor_waiter = SuccessorWaiter(
-            config.node.name, self.driver.electors, self.registry, self._lease_ns
+            config.node.name, self.driver.electors, self.registry, self.lease_ns
         )
         self._handovers = HandoverAnnouncer(
             config.node.name,
             self.workers,
             self.driver.feed_each,
             self._servers.pause_subscriptions,
-            self._lease_ns // 10,
+            self.lease_ns // 10,
         )
         context = self._make_worker_context(addresses)
         for instance in instances:
             sender = HeartbeatSender(instance, config.configuration())
             self.workers[instance.name] = RedisElectionWorker(sender, context)
-        self.inventories = ClusterCrontabInventory(config, self.inventory, self.registry, self.workers)
-        self.jobs, self.job_service, self.job_upkeep = make_job_components(
+        self.jobs, self.job_service, self._job_upkeep = make_job_components(
             config,
             instances,
             timeout_ns=context.timeout_ns,
             records=self.records,
-            cluster=self._cluster,
+            cluster=self.cluster,
             driver=self.driver,
             event_bus=self.event_bus,
             heartbeats=self.heartbeats,
             registry=self.registry,
-            inventories=self.inventories,
+            inventories=self.features.inventories,
         )
-        self.cron_follower = self._make_cron_monitor(directories.runtime)
-        self._due_windows = HandoverBlackoutMonitor(self.driver, self.inventory)
-        self.uncertain_runs = PossiblyMissedRunRecorder(
-            config, directories.state, self.driver, self.inventory, self.event_bus, self.registry
-        )
-        self.alerts = self._make_alerts(environment)
         self.controller = self._make_controller(PauseStore(directories.state), instances)
         self._watchdog = self._make_watchdog()
-        self._other_clusters = ClusterNameTypoDetector(
-            config.cluster, instances, self._cluster.alive, self.heartbeats, self._lease_ns
-        )
         self.status: AgentStatus = AgentStatus(
             config,
             driver=self.driver,
             eligibility=self.eligibility,
             workers=self.workers,
             registry=self.registry,
-            job_upkeep=self.job_upkeep,
             controller=self.controller,
-            other_clusters=self._other_clusters,
-            alerts=self.alerts,
+            features=self.features,
         )
+        FeatureWiring(self, directories, socket, environment).start_all()
 
     def _make_worker_context(self, addresses: Mapping[str, str]) -> RedisElectionWorkerContext:
         own_entry = NodeRegistryEntryBuilder(
@@ -191,12 +163,10 @@ class Agent:
             self.driver.electors,
             self.eligibility,
             self.health_checker,
-            self.inventory,
-            self.history.own_ends,
             self.workers,
             self.registry,
             self.successor_waiter,
-            self._cron_policies,
+            self.features,
         )
         return RedisElectionWorkerContext(
             feed=self.driver.feed_each,
@@ -204,81 +174,57 @@ class Agent:
             on_reply=self._servers.check_distinct,
             on_registry=self._on_registry,
             registry=NodeRegistryClient(),
-            rotation=NodeRegistryReadRotation(self.workers, self._lease_ns // 3),
+            rotation=NodeRegistryReadRotation(self.workers, self.lease_ns // 3),
             event_bus=self.event_bus,
-            lease_ns=self._lease_ns,
+            lease_ns=self.lease_ns,
         )
-
-    def _make_cron_monitor(self, runtime: Path) -> CronReadinessMonitor:
-        return CronReadinessMonitor(
-            CronReadinessDependencies(
-                self.config,
-                self.driver,
-                self.inventory,
-                self.jobs,
-                self.registry,
-                self.event_bus,
-                self.heartbeats,
-                self._cron_policies,
-            ),
-            CronFailoverStateFile(runtime, boot_id()),
-        )
-
-    def _make_alerts(self, environment: Mapping[str, str]) -> AlertService:
-        context = AlertServiceContext(
-            self.config,
-            self.records,
-            self.job_service,
-            self.registry,
-            self.event_bus,
-            self._cluster.alive,
-            self.inventories.nodes,
-            self.cron_follower.faults,
-            lambda: self.status.view(with_jobs=False),
-            self.history,
-        )
-        alerts = AlertService(context, environment)
-        self.jobs.is_false_miss = alerts.is_false_miss
-        return alerts
 
     def _make_controller(
         self, pauses: PauseStore, instances: Sequence[RedisServerClient]
     ) -> OperatorCommandHandler:
-        components = OperatorCommandContext(
-            self.config.node.name,
-            self.driver,
-            self.eligibility,
-            self.jobs,
-            self.registry,
-            self.event_bus,
-            partial(forget_on_all_servers, instances, self._lease_ns // 10),
-            self._lease_ns,
-            self._handovers.announce,
-            self.cron_follower,
-            self.shutdown_signal,
-            self._due_windows,
-            self.config.quorum.voters(),
+        return OperatorCommandHandler(
+            pauses,
+            node=self.config.node.name,
+            driver=self.driver,
+            eligibility=self.eligibility,
+            jobs=self.jobs,
+            registry=self.registry,
+            event_bus=self.event_bus,
+            forget=partial(forget_on_all_servers, instances, self.lease_ns // 10),
+            lease_ns=self.lease_ns,
+            announce=self._handovers.announce,
+            cron_failover=self.features,
+            shutdown_signal=self.shutdown_signal,
+            voters=self.config.quorum.voters(),
         )
-        return OperatorCommandHandler(components, pauses)
 
     def _make_watchdog(self) -> WatchdogController | None:
         device = configured_device(self.config.watchdog)
-        context = WatchdogContext(self.driver, self.eligibility, self._lease_ns, self._started_at)
-        return WatchdogController(self.config.watchdog, device, context) if device else None
+        if device is None:
+            return None
+        return WatchdogController(
+            self.config.watchdog,
+            device,
+            driver=self.driver,
+            eligibility=self.eligibility,
+            lease_ns=self.lease_ns,
+            started_at=self._started_at,
+        )
 
     def _make_driver(self, directories: AgentDirectories, socket: Path) -> ElectionDriver:
         terms = TermStore(directories.state, self.config.cluster)
         scope = resume_scope(self.config, directories.runtime)
         holders = ResumableLeaseStore(directories.runtime, scope, self.hooks.elections)
         resumable = holders.load()
-        electors = make_electors(
-            self.config, self._incarnation, self.heartbeats, terms, resumable, self._cron_policies
-        )
+        policies = {
+            name: SupervisedCronPolicy(name, self.features.cron_failover) for name in self.config.elections
+        }
+        electors = make_electors(self.config, self._incarnation, self.heartbeats, terms, resumable, policies)
         guards = HandoverBlockingJobs(
-            reconnect_deadline=self._started_at + self._lease_ns // 10 if resumable else 0
+            reconnect_deadline=self._started_at + self.lease_ns // 10 if resumable else 0
         )
         open_to_all = self.config.api.socket_mode & stat.S_IWOTH != 0
-        leases = LeaseFileWriter(socket, self.config.node.name, self._lease_ns, open_to_all=open_to_all)
+        leases = LeaseFileWriter(socket, self.config.node.name, self.lease_ns, open_to_all=open_to_all)
         return ElectionDriver(electors, (terms, holders, leases), (guards, self.hooks), self.event_bus)
 
     # Lifecycle.
@@ -292,11 +238,11 @@ class Agent:
         `is_reloaded` is true if this process replaced a running agent.
 
         Raises:
-            ExceptionGroup: a component of the agent failed.
+            ExceptionGroup: a component of the core failed.
         """
-        self._servers.is_reloaded = is_reloaded
+        self.is_reloaded = self._servers.is_reloaded = is_reloaded
         async with asyncio.TaskGroup() as group:
-            work = self._background_work(is_reloaded=is_reloaded)
+            work = self._background_work()
             tasks = [group.create_task(coroutine, name=name) for name, coroutine in work]
             self.driver.start(self.workers)
             if self._watchdog is not None:
@@ -311,7 +257,7 @@ class Agent:
                 task.cancel()
         await self._close(plan)
 
-    def _background_work(self, *, is_reloaded: bool) -> Iterator[tuple[str, Coroutine[Any, Any, None]]]:
+    def _background_work(self) -> Iterator[tuple[str, Coroutine[Any, Any, None]]]:
         """Yield the name and coroutine of each task that runs for as long as the agent does."""
         for name, worker in self.workers.items():
             yield f"worker {name}", worker.run()
@@ -325,21 +271,15 @@ class Agent:
             )
             yield f"notices {name}", subscription
         yield "jobs", self.jobs.run()
-        yield "job history upkeep", self.job_upkeep.run()
+        yield "job history upkeep", self._job_upkeep.run()
         yield "records", self.records.run()
         yield "time", self.driver.run_timers()
         yield "hooks", self.hooks.run()
-        yield "inventory", self.inventory.run()
-        yield "cron follower", self.cron_follower.run()
-        yield "cluster inventory", self.inventories.run()
-        yield "alerts", self.alerts.run(self.heartbeats)
         yield "fitness", self.health_checker.run()
         yield "control", self.controller.run()
         yield "stalls", self._stall_detector.run()
-        yield "history", self._history_file.run()
-        yield "other clusters", self._other_clusters.run()
-        yield "due windows", self._due_windows.run(self.heartbeats)
-        yield "uncertain runs", self.uncertain_runs.run(self.heartbeats, is_reloaded=is_reloaded)
+        for feature in self.features.all:
+            yield f"supervisor of {feature.name}", feature.run()
 
     async def _shut_down(self, plan: ShutdownPlan, drain_clients: Callable[[], Awaitable[None]]) -> None:
         """Hand this node's leaderships over to other nodes, and finish the open API requests.
@@ -352,7 +292,7 @@ class Agent:
             self.jobs.stop()  # a reloading leader claims ticks up to here, since no other node would
             await drain_clients()
 
-        await self._due_windows.wait(self.driver.electors.keys() - plan.kept_elections)
+        await wait_for_blackouts(self.features.must_wait, self.driver.electors.keys() - plan.kept_elections)
         self.driver.flush_terms()
         electors = self.driver.electors
         was_leader = any(elector.tenure is not None for elector in electors.values())
@@ -372,13 +312,11 @@ class Agent:
         """Close all timers, files and connections."""
         if self._watchdog is not None:
             self._watchdog.close(keeps_leading=bool(plan.kept_elections), is_reload=plan.is_reload)
+        self.features.close()  # before the driver, to which a feature may still pass an event
         self.driver.close()
         if not plan.kept_elections:
             self.driver.remove_lease_files()
         self._record_batcher.close()
-        self._history_recorder.close()
-        self._history_file.close()
-        self.uncertain_runs.close()
         for worker in self.workers.values():
             await worker.instance.close()
 
@@ -388,16 +326,15 @@ class Agent:
             for name, notification in notifications
         )
         for _, notification in notifications:
-            self._history_recorder.on_record(notification.election, notification.record)
-            self.uncertain_runs.on_record(notification.election, notification.record)
+            self.features.on_lease_record(notification.election, notification.record)
 
     def _on_announcement(self, announcement: HandoverAnnouncement) -> None:
         self._handovers.on_announcement(self.driver.electors, announcement)
-        self.cron_follower.on_announcement(announcement)
+        self.features.on_announcement(announcement)
 
     def _on_registry(self, instance: str, registrations: Sequence[RawNodeRegistryEntry]) -> None:
         self.registry.update(instance, registrations, clock.now_ns())
-        self.inventories.on_registry_read()
+        self.features.on_registry_read()
         node = self.config.node.name
         candidates = {e: self.registry.candidates(e, node) for e in self.driver.electors}
         self.driver.feed_each((election, NodeRegistryRead(seen)) for election, seen in candidates.items())
@@ -407,7 +344,7 @@ class Agent:
         self.event_bus.publish(
             stall.kind, stall.message, level=logging.WARNING, duration_ms=stall.duration_ms
         )
-        self.history.record_incident(stall.kind, stall.duration_ms, stall.message)
+        self.features.on_stall(stall)
         if stall.forces_step_down:
             reason = f"{stall.message}, and its lease may have expired on the other nodes' clocks"
             self.driver.feed_all(StepDownRequested(reason, cause=stall.cause, cooldown=False))

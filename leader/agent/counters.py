@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Mapping
 from dataclasses import field
 
-from leader.base.event_bus import AgentEvent, AgentEventBus
+from leader.base.event_bus import AgentEvent
 from leader.base.immutable import immutable
 from leader.election.latency import LatencyHistogram
 
@@ -34,15 +34,15 @@ class AgentMetricCounters:
 class AgentEventCounters:
     """Counters of leadership changes, failed claims and incidents since the process started."""
 
-    def __init__(self, event_bus: AgentEventBus) -> None:
+    def __init__(self) -> None:
         self.gained: Counter[str] = Counter()
         self.resumed: Counter[str] = Counter()
         self.lost: Counter[tuple[str, str]] = Counter()
         self.failed_claims: Counter[str] = Counter()
         self.incidents: Counter[str] = Counter()
-        event_bus.subscribe(self._count)
 
-    def _count(self, change: AgentEvent) -> None:
+    def on_event(self, change: AgentEvent) -> None:
+        """Count one of the agent's events."""
         event, election = str(change["event"]), str(change.get("election", ""))
         match event:
             case "gained":

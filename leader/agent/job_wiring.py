@@ -1,6 +1,6 @@
 """Wiring of the claims and the job history."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from leader.base.event_bus import AgentEventBus
 from leader.base.scheduling import RedisHeartbeatSchedule
@@ -9,7 +9,7 @@ from leader.claims.coordinator import JobCoordinator
 from leader.claims.run_reports import RedisJobRequestWorker
 from leader.config.model import Config
 from leader.election.driver import ElectionDriver
-from leader.inventory.cluster_inventory import ClusterCrontabInventory
+from leader.inventory.model import NodeCronSnapshot
 from leader.job_history.service import JobManagementService
 from leader.job_history.store import JobHistoryStore
 from leader.job_history.upkeep import JobHistoryUpkeep
@@ -31,7 +31,7 @@ def make_job_components(  # noqa: PLR0913 - wiring
     event_bus: AgentEventBus,
     heartbeats: RedisHeartbeatSchedule,
     registry: NodeRegistry,
-    inventories: ClusterCrontabInventory,
+    inventories: Callable[[], Mapping[str, NodeCronSnapshot]],
 ) -> tuple[JobCoordinator, JobManagementService, JobHistoryUpkeep]:
     """Create the coordinator of claims, the service that operates jobs, and the upkeep of their histories."""
     history = JobHistoryStore(records)
@@ -54,11 +54,9 @@ def make_job_components(  # noqa: PLR0913 - wiring
         registry=registry,
         event_bus=event_bus,
         alive=cluster.alive,
-        inventories=inventories.nodes,
+        inventories=inventories,
     )
-    inventories.subscribe(service.on_inventory_change)
     upkeep = JobHistoryUpkeep(
         node=config.node.name, history=history, runs=jobs.runs, cluster=cluster, heartbeats=heartbeats
     )
-    jobs.runs.run_listeners.append(upkeep.on_runs)
     return jobs, service, upkeep

@@ -4,6 +4,7 @@ Names and units follow Prometheus conventions. There is no global registry.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import field
 
 from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
 from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4
@@ -36,8 +37,11 @@ class MetricsSnapshot:
     view: ClusterStatusView
     is_ready: bool
     counters: AgentMetricCounters
-    problems: Sequence[Problem]
+    problems: Sequence[Problem] | None
+    """None while the alerts are down."""
     jobs: Sequence[JobStatus]
+    features: Mapping[str, bool] = field(default_factory=dict)
+    """Whether each supervised feature is up, by name."""
 
 
 def register_metrics_route(routes: FeatureRoutes, take_snapshot: Callable[[], MetricsSnapshot]) -> None:
@@ -74,8 +78,12 @@ class AgentMetricsCollector(Collector):
         yield from _elections(view)
         yield from _transitions(view, counters)
         yield from _instances(view.instances, counters)
-        yield _problems(snapshot.problems)
-        yield from _jobs(view, counters, snapshot.problems)
+        yield _features(snapshot.features)
+        yield _job_runs(counters)
+        # Unknown problems are left out, because zeros would look like a recovery.
+        if snapshot.problems is not None:
+            yield _problems(snapshot.problems)
+            yield _jobs_in_trouble(view, snapshot.problems)
         yield from _job_status(snapshot.jobs)
         yield _counter(
             "leader_clock_incidents_total",
@@ -220,9 +228,7 @@ def _job_status(jobs: Sequence[JobStatus]) -> Iterator[Metric]:
     yield from (success, duration, next_run, disabled, skipped)
 
 
-def _jobs(
-    view: ClusterStatusView, counters: AgentMetricCounters, problems: Sequence[Problem]
-) -> Iterator[Metric]:
+def _job_runs(counters: AgentMetricCounters) -> Metric:
     runs = CounterMetricFamily(
         "leader_job_runs_total",
         "Runs of `leader once` on any node that were reported to this node, by result.",
@@ -230,6 +236,10 @@ def _jobs(
     )
     for (job, result), count in counters.runs.items():
         runs.add_metric([job, result], count)
+    return runs
+
+
+def _jobs_in_trouble(view: ClusterStatusView, problems: Sequence[Problem]) -> Metric:
     trouble = GaugeMetricFamily(
         "leader_job_in_trouble",
         "1 if the last run of a job under `leader once` went wrong.",
@@ -238,7 +248,16 @@ def _jobs(
     failing = {(problem.job, problem.election) for problem in problems if problem.kind in FAILURE_KINDS}
     for key in sorted(failing | {(known.job, known.election) for known in view.jobs}):
         trouble.add_metric(key, key in failing)
-    yield from (runs, trouble)
+    return trouble
+
+
+def _features(states: Mapping[str, bool]) -> Metric:
+    metric = GaugeMetricFamily(
+        "leader_feature_up", "0 if the feature has failed and has not recovered yet.", labels=["feature"]
+    )
+    for name, is_up in states.items():
+        metric.add_metric([name], is_up)
+    return metric
 
 
 def _counter(name: str, about: str, label: str, values: Mapping[str, int]) -> Metric:

@@ -1,21 +1,26 @@
 """Registration of each feature's routes with the agent's components.
 
-The routes of the core hold their components. All others look theirs up in the agent for each request, so
-that a component can be replaced while the agent runs.
+The routes of the core hold their components. Those of a supervised feature look theirs up for each request,
+because a restart replaces them.
 """
 
+from dataclasses import replace
 from functools import partial
+from typing import Any
 
 from leader.agent.agent import Agent
-from leader.agent.counters import AgentEventCounters, AgentMetricCounters
+from leader.agent.counters import AgentMetricCounters
 from leader.agent.election_routes import AgentIdentity, ElectionRoutes
 from leader.agent.metrics import MetricsSnapshot, register_metrics_route
 from leader.agent.page_route import register_page_route
-from leader.agent.status_routes import StatusRoutes
+from leader.agent.status_routes import StatusRoutes, register_feature_state_route
+from leader.agent.supervisor import SupervisedFeature
 from leader.agent.view import explain_not_leader
+from leader.alerts.problem_rules import report_from_status
+from leader.alerts.problems import failed_feature_problems
 from leader.alerts.routes import AlertRoutes
 from leader.base import clock
-from leader.base.snapshot import JobView, LeadershipStatus
+from leader.base.snapshot import JobView, LeadershipHistoryView, LeadershipStatus
 from leader.claims.routes import ClaimRouteCallbacks, ClaimRoutes
 from leader.claims.runs import RunRecord
 from leader.claims.tick_claim import JobClaimRequest
@@ -24,10 +29,11 @@ from leader.election.driver import ElectionDriver
 from leader.election.leadership_status import leadership
 from leader.inventory.routes import register_inventory_routes
 from leader.job_history.routes import JobControlRoutes, JobListRoutes
+from leader.job_history.status import JobStatusReport
 from leader.node.routes import OperatorRoutes, history_view, register_history_routes
 from leader.server.peers import PeerCredentials
 from leader.server.permissions import ApiPermissions
-from leader.server.router import Router
+from leader.server.router import FeatureRoutes, Router
 from leader.tui.page import write_page
 
 SUGGESTED_PATHS = (
@@ -44,7 +50,7 @@ SUGGESTED_PATHS = (
 
 
 def make_router(agent: Agent, permissions: ApiPermissions) -> Router:
-    """Return a router with all routes. Call this before the agent runs, so that all events are counted."""
+    """Return a router with all routes."""
     router = Router(SUGGESTED_PATHS)
     _register_core(router, agent, permissions)
     _register_features(router, agent, permissions)
@@ -58,28 +64,35 @@ def _register_core(router: Router, agent: Agent, permissions: ApiPermissions) ->
     election = ElectionRoutes(identity, driver, partial(_leadership, driver), agent.controller.is_draining)
     election.register(router.feature("election"))
     StatusRoutes(agent.status, agent.event_bus).register(router.feature("status"))
+    register_feature_state_route(router.feature("status"), agent.features.states)
     claims = ClaimRoutes(config, driver, agent.jobs, permissions, _claim_callbacks(agent))
     claims.register(router.feature("claims"))
     OperatorRoutes(agent.controller, driver.electors, permissions).register(router.feature("node"))
+    JobControlRoutes(lambda: agent.job_service, permissions).register(router.feature("job_control"))
 
 
 def _register_features(router: Router, agent: Agent, permissions: ApiPermissions) -> None:
     """Register the routes on which no election or claim depends."""
+    features = agent.features
+
+    def routes_of(feature: SupervisedFeature[Any]) -> FeatureRoutes:
+        routes = router.feature(feature.name, feature.route_context)
+        feature.probe = routes.probe
+        return routes
+
     job_list = JobListRoutes(lambda: agent.job_service, partial(_read_jobs, agent))
-    job_list.register(router.feature("job_history"))
-    JobControlRoutes(lambda: agent.job_service, permissions).register(router.feature("job_control"))
-    alerts = AlertRoutes(lambda: agent.alerts, partial(_refresh_runs, agent), permissions)
-    alerts.register(router.feature("alerts"))
-    register_inventory_routes(
-        router.feature("inventory"),
-        agent.config.node.name,
-        lambda: agent.inventories.nodes(),  # noqa: PLW0108 - looks the component up for each request
+    job_list.register(routes_of(features.job_history))
+    alerts = AlertRoutes(features.alerts.require, partial(_refresh_runs, agent), permissions)
+    alerts.register(routes_of(features.alerts))
+    register_inventory_routes(routes_of(features.inventory), agent.config.node.name, features.inventories)
+    register_uncertain_run_routes(
+        routes_of(features.cron_failover), lambda: features.cron_failover.require().uncertain_runs
     )
-    register_uncertain_run_routes(router.feature("cron_failover"), lambda: agent.uncertain_runs)
-    register_history_routes(router.feature("leadership_history"), lambda: agent.history)
-    events = AgentEventCounters(agent.event_bus)
-    register_metrics_route(router.feature("metrics"), partial(_metrics_snapshot, agent, events))
-    register_page_route(router.feature("page"), partial(_render_page, agent))
+    register_history_routes(
+        routes_of(features.leadership_history), lambda: features.leadership_history.require().history
+    )
+    register_metrics_route(routes_of(features.metrics), partial(_metrics_snapshot, agent))
+    register_page_route(routes_of(features.page), partial(_render_page, agent))
 
 
 def _leadership(driver: ElectionDriver, election: str) -> LeadershipStatus:
@@ -113,11 +126,19 @@ async def _refresh_runs(agent: Agent, job: str = "") -> None:
 
 async def _read_jobs(agent: Agent, job: str) -> tuple[JobView, ...]:
     await _refresh_runs(agent, job)
-    return agent.job_upkeep.views(job)
+    return agent.features.job_history.require().views(job)
 
 
-def _metrics_snapshot(agent: Agent, events: AgentEventCounters) -> MetricsSnapshot:
-    runs = agent.job_upkeep.counts
+def _job_report(agent: Agent) -> JobStatusReport:
+    """Return the status of all jobs; there are none while their display is down."""
+    empty = JobStatusReport(agent.config.node.name, clock.wall_ms(), ())
+    return agent.features.job_history.call(lambda _display: agent.job_service.report(), empty)
+
+
+def _metrics_snapshot(agent: Agent) -> MetricsSnapshot:
+    features = agent.features
+    events = features.metrics.require()
+    runs = features.job_history.call(lambda display: display.counts, None) or {}
     counters = AgentMetricCounters(
         gained=events.gained,
         resumed=events.resumed,
@@ -131,11 +152,20 @@ def _metrics_snapshot(agent: Agent, events: AgentEventCounters) -> MetricsSnapsh
         view=agent.status.view(),
         is_ready=not agent.status.unready_reasons(),
         counters=counters,
-        problems=agent.alerts.problems().problems,
-        jobs=agent.job_service.report().jobs,
+        problems=features.alerts.call(lambda alerts: alerts.problems().problems, None),
+        jobs=_job_report(agent).jobs,
+        features=features.states(),
     )
 
 
 def _render_page(agent: Agent) -> str:
-    history = history_view(agent.history)
-    return write_page(agent.status.view(), history, agent.job_service.report(), agent.alerts.problems())
+    features, view = agent.features, agent.status.view()
+    history = features.leadership_history.call(
+        lambda parts: history_view(parts.history), LeadershipHistoryView((), ())
+    )
+    jobs = _job_report(agent)
+    report = features.alerts.call(lambda alerts: alerts.problems(), None)
+    if report is None:
+        report = report_from_status(view, view.jobs, history.incidents, clock.wall_ms())
+    problems = (*report.problems, *failed_feature_problems(features.failed()))
+    return write_page(view, history, jobs, replace(report, problems=problems))

@@ -4,8 +4,8 @@ from collections.abc import Mapping
 
 from leader import __version__
 from leader.agent import view
+from leader.agent.features import AgentFeatures
 from leader.agent.reload_check import describe_running_quorum
-from leader.alerts.service import AlertService
 from leader.base import clock
 from leader.base.snapshot import ClusterStatusView
 from leader.config.model import Config
@@ -15,8 +15,7 @@ from leader.election.leadership_status import describe_conflict
 from leader.election.rules.events import NS_PER_MS, Instant
 from leader.election.rules.reload_policy import ActiveQuorumConfig
 from leader.election.worker import RedisElectionWorker, responding_workers
-from leader.job_history.upkeep import JobHistoryUpkeep
-from leader.node.membership import ClusterNameTypoDetector, NodeRegistry
+from leader.node.membership import NodeRegistry
 from leader.node.operator_commands import OperatorCommandHandler
 
 
@@ -31,10 +30,8 @@ class AgentStatus:
         eligibility: EligibilityTracker,
         workers: Mapping[str, RedisElectionWorker],
         registry: NodeRegistry,
-        job_upkeep: JobHistoryUpkeep,
         controller: OperatorCommandHandler,
-        other_clusters: ClusterNameTypoDetector,
-        alerts: AlertService,
+        features: AgentFeatures,
     ) -> None:
         self._config = config
         self._lease_ms = config.quorum.held_lease_ms
@@ -43,10 +40,8 @@ class AgentStatus:
         self._eligibility = eligibility
         self._workers = workers
         self._registry = registry
-        self._job_upkeep = job_upkeep
         self._controller = controller
-        self._other_clusters = other_clusters
-        self._alerts = alerts
+        self._features = features
 
     def running_quorum(self) -> ActiveQuorumConfig:
         """Return the Redis quorum configuration in use, for checking that a new one is safe to load."""
@@ -73,9 +68,9 @@ class AgentStatus:
             elections=elections,
             instances=tuple(view.instance_view(worker, now) for worker in self._workers.values()),
             nodes=view.with_current_roles(self._registry.views(now), elections),
-            jobs=self._job_upkeep.views(limit=1) if with_jobs else (),
-            other_clusters=self._other_clusters.names,
-            untold=self._alerts.delivery_problem,
+            jobs=self._features.job_views(limit=1) if with_jobs else (),
+            other_clusters=self._features.other_clusters(),
+            untold=self._features.delivery_problem(),
         )
 
     def unready_reasons(self) -> list[str]:

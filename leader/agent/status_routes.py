@@ -1,5 +1,7 @@
 """Routes for the agent's status, its event stream and its health probes."""
 
+from collections.abc import Callable, Mapping
+
 from leader.agent.status import AgentStatus
 from leader.base.event_bus import AgentEventBus
 from leader.server.http import HttpRequest, HttpResponse, json_line, json_response, no_such_election
@@ -40,3 +42,12 @@ class StatusRoutes:
         """Open a stream that starts with the agent's full state, and continues with each event."""
         snapshot = {"event": "snapshot", "status": self._status.view()}
         return HttpResponse(200, json_line(snapshot), subscribe=self._event_bus.subscribe)
+
+
+def register_feature_state_route(routes: FeatureRoutes, states: Callable[[], Mapping[str, bool]]) -> None:
+    """Register `/v1/features`. `states` returns whether each supervised feature is up, by name."""
+
+    def features(_request: HttpRequest) -> HttpResponse:
+        return json_response(200, {"features": [{"name": name, "up": up} for name, up in states().items()]})
+
+    routes.get("/v1/features", features, cost=RouteCost.CHEAP)

@@ -1,6 +1,7 @@
 """The cluster as one node sees it: the input of the problem rules. Times are Unix milliseconds."""
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import field
 from datetime import datetime
 from functools import cached_property
@@ -40,12 +41,34 @@ class ClusterState:
     """The nodes that have `on_trouble` commands."""
     is_synced: bool = True
     """Whether the shared records have been read from a majority since the agent started."""
+    nodes_unable_to_check: Collection[str] = ()
+    """The nodes that cannot look for missed runs, because their alerts or their inventory are down."""
+    is_cron_state_complete: bool = True
+    """False while the inventory or cron failover is down on a live node."""
+    contain_fault: Callable[[str], AbstractContextManager[object]] = nullcontext
+    """Creates a context that logs and suppresses an exception, given a job's name."""
+    faulty_jobs: set[JobKey] = field(default_factory=set)
+    """The jobs whose state is unknown, because a rule failed on their data. `isolate_job` adds them."""
+
+    @contextmanager
+    def isolate_job(self, key: JobKey) -> Iterator[None]:
+        """Keep an exception in a `with` block from affecting other jobs."""
+        with self.contain_fault(key[0]):
+            try:
+                yield
+            except Exception:
+                self.faulty_jobs.add(key)
+                raise
 
     @cached_property
     def active_jobs(self) -> list[JobHistory]:
         """The histories that have a running or failed run, sorted by job name."""
-        keys = sorted(key for key, history in self.jobs.items() if not history.is_idle)
-        return [self.jobs[key] for key in keys]
+        active = []
+        for key in sorted(self.jobs):
+            with self.isolate_job(key):
+                if not self.jobs[key].is_idle:
+                    active.append(self.jobs[key])
+        return active
 
     @cached_property
     def live_inventories(self) -> list[NodeCronSnapshot]:

@@ -6,6 +6,7 @@ a minute, stores the missed runs that it returns, sends `due` and reports each s
 
 import hashlib
 from collections.abc import Collection, Iterable, Iterator
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from typing import NamedTuple, Protocol
 
@@ -25,7 +26,7 @@ from leader.alerts.problems import EVENT_KINDS, FAILURE_KINDS, Problem, ProblemK
 from leader.base.immutable import immutable
 from leader.claims.runs import JobKey
 from leader.inventory.schedule import HOUR_MS, MINUTE_MS
-from leader.job_history.history import UNCALLED_NONCE_PREFIX
+from leader.job_history.history import UNCALLED_NONCE_PREFIX, JobHistory
 from leader.records.model import Value
 
 ALERT_DELAY_MINUTES: dict[str, int] = {
@@ -51,6 +52,8 @@ LISTED_AFTER_DELAY = (ProblemKind.LEADER_NOT_READY, ProblemKind.CRON_DOWN, Probl
 OUTAGE_KINDS = (ProblemKind.NO_MAJORITY, ProblemKind.NO_LEADER)
 LOCAL_KINDS = (ProblemKind.NO_MAJORITY, ProblemKind.STORAGE)
 """Only the affected node sees these, and it sends them without Redis."""
+CRON_KINDS = (ProblemKind.CRON_DOWN, ProblemKind.CRONTAB, ProblemKind.DRIFT, ProblemKind.LEADER_NOT_READY)
+"""These are detected from the nodes' inventories and cron reports."""
 BOOT_MINUTES = 5
 SETTLE_MINUTES = 1
 """After a start or an outage, the other nodes' runs and inventories take time to arrive."""
@@ -134,7 +137,8 @@ class AlertEngine:
         if self._receivers:
             for problem in problems.values():
                 if self._is_sender(state, problem) and self._is_raised(problem, uptime_ms):
-                    self.raise_alert(problem, state.now_ms, uptime_ms - self._first_seen[problem.key])
+                    with _isolate(state, problem):
+                        self.raise_alert(problem, state.now_ms, uptime_ms - self._first_seen[problem.key])
             self._update_baseline(state, uptime_ms)
             self._raise_overtaken_failures(state)
             self._resolve_alerts(state)
@@ -232,30 +236,38 @@ class AlertEngine:
         if baseline is None:
             return
         for job in state.active_jobs:
-            if not job.failures or job.failure is not None:
-                continue
-            name, election = job.key
-            run = max(job.failures, key=lambda run: run.ended_ms)
-            identity = Problem(run.state, "", election=election, job=name, run=run.nonce)
-            alert = self._tables.alerts.get(alert_key(identity))
-            known_ms = alert.problem.at_ms if alert else baseline.since_ms
-            is_new = run.ended_ms > known_ms and not (alert and alert.problem.run == run.nonce)
-            if is_new and self._is_sender(state, identity) and not state.is_removed(job):
-                self.raise_alert(failure_problem(state, job, run), state.now_ms)
+            with state.isolate_job(job.key):
+                self._raise_overtaken_failure(state, job, baseline)
+
+    def _raise_overtaken_failure(
+        self, state: ClusterState, job: JobHistory, baseline: SharedAlertEngineState
+    ) -> None:
+        if not job.failures or job.failure is not None:
+            return
+        name, election = job.key
+        run = max(job.failures, key=lambda run: run.ended_ms)
+        identity = Problem(run.state, "", election=election, job=name, run=run.nonce)
+        alert = self._tables.alerts.get(alert_key(identity))
+        known_ms = alert.problem.at_ms if alert else baseline.since_ms
+        is_new = run.ended_ms > known_ms and not (alert and alert.problem.run == run.nonce)
+        if is_new and self._is_sender(state, identity) and not state.is_removed(job):
+            self.raise_alert(failure_problem(state, job, run), state.now_ms)
 
     def _resolve_alerts(self, state: ClusterState) -> None:
         for alert in tuple(self._tables.alerts.values()):
             if alert.resolution or alert.problem.kind in EVENT_KINDS or alert.problem.key in self._first_seen:
                 continue
             may_resolve = self._is_settled and self._is_sender(state, alert.problem)
-            if may_resolve and (resolution := _find_resolution(state, alert.problem)):
-                self._put(replace(alert, resolution=resolution, resolved_ms=state.now_ms))
+            with _isolate(state, alert.problem):
+                if may_resolve and (resolution := _find_resolution(state, alert.problem)):
+                    self._put(replace(alert, resolution=resolution, resolved_ms=state.now_ms))
 
     def _find_missed_runs(self, state: ClusterState) -> Iterator[tuple[JobKey, int]]:
         if self._checked_minute == state.now_ms // MINUTE_MS or not _has_lines(state):
             return
         self._checked_minute = state.now_ms // MINUTE_MS
         nodes = [node for node in state.alive if node not in state.outdated_nodes]
+        nodes = [node for node in nodes if node not in state.nodes_unable_to_check] or nodes
         for election in (entry.election for entry in state.view.elections):
             if _choose_node(state, nodes, election) == state.view.node:
                 checkpoint = self._tables.checkpoints.get(election) or MissedRunCheckpoint(state.now_ms)
@@ -267,6 +279,11 @@ class AlertEngine:
 def alert_key(problem: Problem) -> str:
     """Return the hash under which a problem's alert is stored; it is the same if the problem recurs."""
     return hashlib.blake2b(ascii("\0".join(problem.key)).encode(), digest_size=12).hexdigest()
+
+
+def _isolate(state: ClusterState, problem: Problem) -> AbstractContextManager[None]:
+    """Return a context that confines an exception to the problem's job, if it has one."""
+    return state.isolate_job((problem.job, problem.election)) if problem.job else nullcontext()
 
 
 def _has_lasted(minutes: int, since_ms: int | None, uptime_ms: int) -> bool:
@@ -304,11 +321,16 @@ def _choose_outage_senders(nodes: Collection[str]) -> tuple[str, ...]:
     return tuple(sorted({names[0], names[len(names) // 2], names[-1]})) if names else ()
 
 
-def _find_resolution(state: ClusterState, problem: Problem) -> AlertResolution | None:
+def _find_resolution(state: ClusterState, problem: Problem) -> AlertResolution | None:  # noqa: PLR0911 - one for each case
     """Return how a problem that is no longer detected was resolved: recovered, cleared or removed.
 
     Return None if the problem may still exist, for example because the affected node is offline.
     """
+    # A problem that could not be evaluated is not detected either, but it has not gone away.
+    if (problem.job, problem.election) in state.faulty_jobs:
+        return None
+    if problem.kind in CRON_KINDS and not state.is_cron_state_complete:
+        return None
     if problem.job:
         job = state.jobs.get((problem.job, problem.election))
         if job is None or state.is_removed(job):

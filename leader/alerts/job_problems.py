@@ -17,14 +17,21 @@ STUCK_SKIPS = 3
 def job_problems(state: ClusterState) -> Iterator[Problem]:
     """Yield the problems of all jobs, sorted by job name. A run on a dead node counts as interrupted."""
     for stored in state.active_jobs:
-        if state.is_removed(stored):
-            continue
-        job = stored.with_lost_runs_interrupted(state.alive)
-        if job.failure is not None:
-            yield failure_problem(state, job, job.failure)
-        else:
-            yield from _lost_runs(state, job)
-        yield from _stuck_run(state, job)
+        problems = []
+        with state.isolate_job(stored.key):
+            problems = list(_problems_of_job(state, stored))
+        yield from problems
+
+
+def _problems_of_job(state: ClusterState, stored: JobHistory) -> Iterator[Problem]:
+    if state.is_removed(stored):
+        return
+    job = stored.with_lost_runs_interrupted(state.alive)
+    if job.failure is not None:
+        yield failure_problem(state, job, job.failure)
+    else:
+        yield from _lost_runs(state, job)
+    yield from _stuck_run(state, job)
 
 
 def failure_problem(state: ClusterState, job: JobHistory, run: JobHistoryEntry) -> Problem:

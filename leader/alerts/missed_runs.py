@@ -58,18 +58,23 @@ def check_schedule(
     due = _surely_due(nodes, election, checkpoint.checked_ms, until_ms)
     missed, deferred = [], list[DueRun]()
     for run in dict.fromkeys((*checkpoint.deferred, *due)):
-        sources = due.get(run) or _find_sources(nodes, election, run)
-        if (
-            not sources
-            or _is_accounted_for(state, run, sources)
-            or _has_other_version_run(state, run, sources)
-        ):
-            continue
-        is_rollout = run not in due or _leader_has_other_lines(state, run, sources)
-        if is_rollout and state.now_ms - run.due_ms < DRIFT_PERIOD_MS and len(deferred) < MAX_DEFERRED_RUNS:
-            deferred.append(run)
-        else:
-            missed.append(run)
+        with state.isolate_job((run.job, election)):
+            sources = due.get(run) or _find_sources(nodes, election, run)
+            if (
+                not sources
+                or _is_accounted_for(state, run, sources)
+                or _has_other_version_run(state, run, sources)
+            ):
+                continue
+            is_rollout = run not in due or _leader_has_other_lines(state, run, sources)
+            if (
+                is_rollout
+                and state.now_ms - run.due_ms < DRIFT_PERIOD_MS
+                and len(deferred) < MAX_DEFERRED_RUNS
+            ):
+                deferred.append(run)
+            else:
+                missed.append(run)
     is_idle = not due and abs(until_ms - checkpoint.checked_ms) < HOUR_MS
     return missed, MissedRunCheckpoint(checkpoint.checked_ms if is_idle else until_ms, tuple(deferred))
 

@@ -3,7 +3,7 @@
 These classes are the JSON of `/v1/problems`. `problem_rules.py` computes the list.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import fields, replace
 from enum import StrEnum
 from typing import Any
@@ -101,6 +101,15 @@ class ProblemReport:
     def from_json(cls, document: Mapping[str, Any]) -> "ProblemReport":
         """Decode a report; raise KeyError or TypeError if it is invalid."""
         return cls(document["node"], document["now_ms"], tuple(map(Problem.from_json, document["problems"])))
+
+
+def failed_feature_problems(names: Sequence[str]) -> tuple[Problem, ...]:
+    """Return one warning that names the supervised features which are down, or none if there are none.
+
+    It is only displayed. Its kind is no `ProblemKind`, because released formats do not allow a new one.
+    """
+    message = f"features are down on this node: {', '.join(names)} (see the agent's log)"
+    return (Problem("feature-down", message),) if names else ()
 
 
 def list_names(names: list[str]) -> str:

@@ -3,62 +3,81 @@
 import asyncio
 import logging
 from collections.abc import Callable, Collection, Mapping, Sequence
-from functools import cache, partial
+from functools import cache
 
 from leader.alerts import notification_policy
 from leader.alerts.cluster_state import ClusterState
-from leader.alerts.engine import AlertEngine
-from leader.alerts.missed_runs import is_false_miss
+from leader.alerts.engine import SETTLE_MINUTES, AlertEngine, AlertTables
 from leader.alerts.notification_policy import Notification
 from leader.alerts.notifications import AlertCommandRunner
 from leader.alerts.problems import Problem, ProblemKind, ProblemReport
-from leader.alerts.records import open_alert_tables
 from leader.base import clock
 from leader.base.event_bus import AgentEvent, AgentEventBus
-from leader.base.immutable import immutable
+from leader.base.fault_log import FaultLog
 from leader.base.scheduling import RedisHeartbeatSchedule
-from leader.base.snapshot import ClusterStatusView
+from leader.base.snapshot import ClusterStatusView, LeadershipPeriodView, StallOrClockJumpView
 from leader.claims.runs import JobKey
-from leader.claims.tick_claim import JobClaimRequest
 from leader.config.model import Config
 from leader.cron_failover.readiness import NodeCronReadinessFault
 from leader.errors import Refused
 from leader.inventory.model import NodeCronSnapshot
 from leader.job_history.service import JobManagementService
-from leader.node.history import LeadershipHistory
 from leader.node.membership import NodeRegistry
-from leader.node.registry_entry import JOB_CONTROL, NOTIFICATIONS
+from leader.node.registry_entry import (
+    ALERTS,
+    CRON_FAILOVER,
+    FAILED_PREFIX,
+    INVENTORY,
+    JOB_CONTROL,
+    NOTIFICATIONS,
+)
 from leader.records.store import SharedRecordStore
 
 CHECKS_PER_MINUTE = 4
 
 
-@immutable
-class AlertServiceContext:
-    """The agent components and queries that alerting uses."""
-
-    config: Config
-    records: SharedRecordStore
-    jobs: JobManagementService
-    registry: NodeRegistry
-    event_bus: AgentEventBus
-    alive: Callable[[], Collection[str]]
-    inventories: Callable[[], Mapping[str, NodeCronSnapshot]]
-    cron_faults: Callable[[], Sequence[NodeCronReadinessFault]]
-    view: Callable[[], ClusterStatusView]
-    history: LeadershipHistory
+def full_check_interval_s() -> float:
+    """Return the time within which a new service has run all checks. The one for missed runs comes last."""
+    return (SETTLE_MINUTES + 1) * notification_policy.MINUTE_MS / clock.SECOND_MS
 
 
 class AlertService:
     """List the cluster's problems, record missed runs and send notifications."""
 
-    def __init__(self, context: AlertServiceContext, environment: Mapping[str, str]) -> None:
-        self._context = context
-        self._node = context.config.node.name
-        self._receivers = [AlertCommandRunner(text, environment) for text in context.config.jobs.on_trouble]
-        names = [receiver.name for receiver in self._receivers]
-        self._engine = AlertEngine(open_alert_tables(context.records), names)
-        context.event_bus.subscribe(self._on_event)
+    def __init__(  # noqa: PLR0913 - keyword arguments
+        self,
+        config: Config,
+        environment: Mapping[str, str],
+        *,
+        tables: AlertTables,
+        records: SharedRecordStore,
+        jobs: JobManagementService,
+        registry: NodeRegistry,
+        event_bus: AgentEventBus,
+        alive: Callable[[], Collection[str]],
+        view: Callable[[], ClusterStatusView],
+        inventories: Callable[[], Mapping[str, NodeCronSnapshot]],
+        cron_faults: Callable[[], Sequence[NodeCronReadinessFault]],
+        incidents: Callable[[], Sequence[StallOrClockJumpView]],
+        leaderships: Callable[[], Sequence[LeadershipPeriodView]],
+        failed_features: Callable[[], Collection[str]],
+    ) -> None:
+        """`failed_features` returns the names of this node's supervised features that are down."""
+        self._node, self._cluster = config.node.name, config.cluster
+        self._records = records
+        self._jobs = jobs
+        self._registry = registry
+        self._event_bus = event_bus
+        self._alive = alive
+        self._view = view
+        self._inventories = inventories
+        self._cron_faults = cron_faults
+        self._incidents = incidents
+        self._leaderships = leaderships
+        self._failed_features = failed_features
+        self._receivers = [AlertCommandRunner(text, environment) for text in config.jobs.on_trouble]
+        self._engine = AlertEngine(tables, [receiver.name for receiver in self._receivers])
+        self._job_faults = FaultLog("the problems of job %s cannot be evaluated")
 
     @property
     def delivery_problem(self) -> str:
@@ -70,15 +89,6 @@ class AlertService:
         """Return the current problems. This uses no I/O."""
         return self._engine.report(self._state(), _uptime_ms())
 
-    def is_false_miss(self, request: JobClaimRequest) -> bool:
-        """Return whether reporting this job run as missed would be a false alarm.
-
-        That is the case if the crontabs show that the leader was not expected to run the job at that time.
-        """
-        nodes, elections = self._context.inventories(), self._context.view().elections
-        leader = next((entry.leader for entry in elections if entry.election == request.election), "")
-        return is_false_miss(request.job_key, request.tick_ms, nodes[self._node], nodes.get(leader))
-
     async def send_test(self) -> list[str]:
         """Send a test alert through each alert command; return their errors, with "" for a success.
 
@@ -87,7 +97,7 @@ class AlertService:
         """
         if not self._receivers:
             raise Refused("the agent has no [jobs] on_trouble command: add one and reload the agent")
-        text = f"test alert from {self._node} in cluster {self._context.config.cluster}: no action is needed"
+        text = f"test alert from {self._node} in cluster {self._cluster}: no action is needed"
         return await asyncio.gather(*(receiver.send(text, text) for receiver in self._receivers))
 
     async def run(self, heartbeats: RedisHeartbeatSchedule) -> None:
@@ -109,7 +119,8 @@ class AlertService:
                         receiver.is_busy = True
                         group.create_task(self._deliver(receiver, due), name="notification")
                 for key, due_ms in missed:
-                    self._record_missed(state, key, due_ms)
+                    with state.isolate_job(key):
+                        self._record_missed(state, key, due_ms)
                     await asyncio.sleep(0)  # there may be thousands after an outage
 
     async def _deliver(self, receiver: AlertCommandRunner, notifications: Sequence[Notification]) -> None:
@@ -119,8 +130,8 @@ class AlertService:
 
     def _record_missed(self, state: ClusterState, key: JobKey, due_ms: int) -> None:
         leadership = state.leadership_at(key[1], due_ms)
-        self._context.jobs.history.record_missed(key, due_ms, leadership.node if leadership else self._node)
-        self._context.event_bus.publish(
+        self._jobs.history.record_missed(key, due_ms, leadership.node if leadership else self._node)
+        self._event_bus.publish(
             "job-missed",
             "no node called a scheduled run",
             level=logging.WARNING,
@@ -129,7 +140,8 @@ class AlertService:
             due=clock.utc_iso(due_ms),
         )
 
-    def _on_event(self, event: AgentEvent) -> None:
+    def on_event(self, event: AgentEvent) -> None:
+        """Raise an alert for `is-leader` jobs that may not have run."""
         if event["event"] == "runs-uncertain" and self._notifiers():
             problem = Problem(
                 ProblemKind.UNCERTAIN_RUNS,
@@ -141,31 +153,44 @@ class AlertService:
             self._engine.raise_alert(problem, clock.wall_ms())
 
     def _nodes_with(self, feature: str) -> set[str]:
-        nodes = self._context.registry.nodes()
+        nodes = self._registry.nodes()
         return {node for node, (_, entry) in nodes.items() if feature in entry.features}
 
     def _notifiers(self) -> set[str]:
         others = self._nodes_with(NOTIFICATIONS) - {self._node}
-        return others | {self._node} if self._receivers else others
+        # After a failure, the other nodes have chosen another sender. This node sends only if there is none.
+        is_replaced = ALERTS in self._failed_features() and not others.isdisjoint(self._alive())
+        return others | {self._node} if self._receivers and not is_replaced else others
+
+    def _nodes_with_failed(self, *features: str) -> set[str]:
+        """Return the live nodes on which one of these supervised features is down."""
+        nodes = {node for feature in features for node in self._nodes_with(FAILED_PREFIX + feature)}
+        nodes.discard(self._node)  # its own entry may be out of date
+        if any(feature in self._failed_features() for feature in features):
+            nodes.add(self._node)
+        return nodes.intersection(self._alive())
 
     def _state(self) -> ClusterState:
-        context, history = self._context, self._context.jobs.history
+        history = self._jobs.history
         disables = ((name.partition(":"), disable) for name, disable in history.disables.items())
         return ClusterState(
-            view=context.view(),
+            view=self._view(),
             now_ms=clock.wall_ms(),
-            alive=context.alive(),
+            alive=self._alive(),
             jobs=history.histories(),
-            incidents=context.history.incidents(),
-            leaderships=cache(partial(context.history.leaderships, clock.now_ns())),
-            inventories=context.inventories(),
+            incidents=self._incidents(),
+            leaderships=cache(self._leaderships),
+            inventories=self._inventories(),
             disables={(job, election): disable for (job, _, election), disable in disables if disable},
-            cron_faults=context.cron_faults(),
-            storage_problem=context.records.problem,
-            limit_warning=context.jobs.limit_warning(),
-            outdated_nodes=context.registry.nodes().keys() - self._nodes_with(JOB_CONTROL) - {self._node},
+            cron_faults=self._cron_faults(),
+            storage_problem=self._records.problem,
+            limit_warning=self._jobs.limit_warning(),
+            outdated_nodes=self._registry.nodes().keys() - self._nodes_with(JOB_CONTROL) - {self._node},
             notifiers=self._notifiers(),
-            is_synced=context.records.has_synced,
+            is_synced=self._records.has_synced,
+            nodes_unable_to_check=self._nodes_with_failed(ALERTS, INVENTORY),
+            is_cron_state_complete=not self._nodes_with_failed(INVENTORY, CRON_FAILOVER),
+            contain_fault=self._job_faults.contain,
         )
 
 

@@ -2,7 +2,7 @@
 
 from contextlib import suppress
 
-from leader.alerts.problems import ProblemReport
+from leader.alerts.problems import Problem, ProblemReport, failed_feature_problems
 from leader.api.queries import ReadOnlyAgentClient, fetch_document
 from leader.api.transport import parse_json_object, send_request, unreachable_error
 from leader.base import clock
@@ -37,6 +37,17 @@ def fetch_problems(
     with suppress(AgentUnreachable, ValueError):
         incidents = read_history(agent.history()).incidents
     return report_from_status(view, jobs, incidents, clock.wall_ms())
+
+
+def fetch_failed_features(agent: ReadOnlyAgentClient) -> tuple[Problem, ...]:
+    """Fetch a warning about the agent's features that are down. An older agent reports none."""
+    try:
+        features = fetch_document(agent, "/v1/features")["features"]
+        return failed_feature_problems(
+            [printable(str(entry["name"])) for entry in features if not entry["up"]]
+        )
+    except (AgentUnreachable, KeyError, TypeError):
+        return ()
 
 
 def send_test_alert(socket: str) -> bool:

@@ -13,6 +13,7 @@ from leader.errors import AgentUnreachable, UnknownElection, UsageError
 from leader.jobs.options import parse_arguments
 from leader.tui.decode import read_agent, read_history
 from leader.tui.status import status_report
+from leader.tui.table import StyledText
 
 TIMEOUT = "1s"
 LONG_TIMEOUT = "5s"
@@ -70,8 +71,10 @@ def show_status(agent: ReadOnlyAgentClient, election: str, *, as_json: bool) -> 
         show(*election_report(view, find_election(view, election), fetch_history(agent).leaderships))
     else:
         from leader.cli.job_list import job_section  # noqa: PLC0415 - would slow down health
+        from leader.cli.problems import fetch_failed_features  # noqa: PLC0415 - only needed here
 
-        show(*status_report(view), *job_section(agent, view))
+        warnings = [StyledText(problem.message) for problem in fetch_failed_features(agent)]
+        show(*status_report(view), *warnings, *job_section(agent, view))
 
 
 def show_history(agent: ReadOnlyAgentClient, election: str, limit: str, *, as_json: bool) -> None:
@@ -102,13 +105,14 @@ def show_history(agent: ReadOnlyAgentClient, election: str, limit: str, *, as_js
 
 def show_health(agent: ReadOnlyAgentClient, election: str) -> int:
     """Print the health of one election, or of all, and return the exit code."""
-    from leader.cli.problems import fetch_problems  # noqa: PLC0415 - only needed here
+    from leader.cli.problems import fetch_failed_features, fetch_problems  # noqa: PLC0415 - only needed here
     from leader.tui.health import evaluate_health  # noqa: PLC0415 - only needed here
 
     view = wait_for_leaders(agent, fetch_status(agent), election)
     report = fetch_problems(agent, view, refresh=True).for_election(election)
     led = {entry.election for entry in view.elections if entry.leader}  # a hand-over may have begun since
     problems = tuple(p for p in report.problems if p.kind != "no-leader" or p.election not in led)
+    problems += fetch_failed_features(agent)
     selected = replace(view, elections=select_elections(view, election))
     severity, output = evaluate_health(selected, replace(report, problems=problems))
     print(output)

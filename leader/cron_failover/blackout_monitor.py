@@ -1,7 +1,7 @@
 """Delay planned hand-overs while an `is-leader` line is due. `handover.py` says when and why."""
 
 import asyncio
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 
 from leader.base import clock
 from leader.base.logs import log
@@ -35,7 +35,6 @@ class HandoverBlackoutMonitor:
         self._windows: dict[str, HandoverBlackoutWindow] = {}
         self._computed_for: tuple[NodeCronSnapshot, int] | None = None
         self._logged: HandoverBlackoutWindow | None = None
-        inventory.subscribe(self._update_electors)
 
     async def run(self, heartbeats: RedisHeartbeatSchedule) -> None:
         """Periodically pass the next cron job's start time to the election state machines, until cancelled.
@@ -45,9 +44,9 @@ class HandoverBlackoutMonitor:
         """
         while self._preempting:
             await heartbeats.sleep(UPDATE_INTERVAL_NS)
-            self._update_electors()
+            self.update_electors()
 
-    def _update_electors(self) -> None:
+    def update_electors(self) -> None:
         """Postpone handovers to a higher-priority node around the start of the next cron job."""
         now_ms = clock.wall_ms()
         offset_ns = clock.now_ns() - now_ms * NS_PER_MS
@@ -55,6 +54,12 @@ class HandoverBlackoutMonitor:
             window = self._windows_at(now_ms).get(election)
             bounds_ms = (window.start_ms, window.end_ms) if window else (now_ms, now_ms)
             self._driver.feed(election, PreemptionDeferred(*(ms * NS_PER_MS + offset_ns for ms in bounds_ms)))
+
+    def release_electors(self) -> None:
+        """Withdraw the last postponement, because nothing will update it."""
+        now = clock.now_ns()
+        for election in self._preempting:
+            self._driver.feed(election, PreemptionDeferred(now, now))
 
     def open_window(self, election: str) -> HandoverBlackoutWindow | None:
         """Return the blackout window in effect now, or None if a leadership handover need not wait.
@@ -82,15 +87,6 @@ class HandoverBlackoutMonitor:
             )
         return window is not None
 
-    async def wait(self, elections: Collection[str]) -> None:
-        """Delay a leadership handover while cron is about to start a job in one of these elections.
-
-        The wait lasts at most `BEFORE_DUE_MS + AFTER_DUE_MS`, even if the system clock changes.
-        """
-        deadline = clock.now_ns() + (BEFORE_DUE_MS + AFTER_DUE_MS) * NS_PER_MS
-        while any(map(self.must_wait, elections)) and clock.now_ns() < deadline:  # noqa: ASYNC110 - cron's exit raises no event
-            await asyncio.sleep(POLL_INTERVAL_S)
-
     def _windows_at(self, now_ms: int) -> dict[str, HandoverBlackoutWindow]:
         """Return, by election, the next period in which a due cron job delays leadership handovers.
 
@@ -101,3 +97,13 @@ class HandoverBlackoutMonitor:
         if key != self._computed_for:
             self._computed_for, self._windows = key, due_windows(inventory, now_ms)
         return self._windows
+
+
+async def wait_for_blackouts(must_wait: Callable[[str], bool], elections: Collection[str]) -> None:
+    """Delay a leadership handover while cron is about to start a job in one of these elections.
+
+    The wait lasts at most `BEFORE_DUE_MS + AFTER_DUE_MS`, even if the system clock changes.
+    """
+    deadline = clock.now_ns() + (BEFORE_DUE_MS + AFTER_DUE_MS) * NS_PER_MS
+    while any(map(must_wait, elections)) and clock.now_ns() < deadline:  # noqa: ASYNC110 - cron's exit raises no event
+        await asyncio.sleep(POLL_INTERVAL_S)

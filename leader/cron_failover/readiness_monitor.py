@@ -6,11 +6,10 @@ The decisions are in `leader/cron_failover/detector.py` and `policy.py`.
 import asyncio
 import contextlib
 import logging
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
 from leader.base import clock
 from leader.base.event_bus import AgentEventBus
-from leader.base.immutable import immutable
 from leader.base.scheduling import CoalescingTimer, RedisHeartbeatSchedule
 from leader.claims.coordinator import JobCoordinator
 from leader.claims.tick_claim import JobClaimRequest
@@ -39,38 +38,40 @@ IDLE_INTERVAL_NS = 7 * clock.SECOND_NS
 """Faults arrive as events, so until then polling only shows the detector that the agent has not stalled."""
 
 
-@immutable
-class CronReadinessDependencies:
-    """The agent components needed to monitor whether cron can start this node's jobs."""
-
-    config: Config
-    driver: ElectionDriver
-    inventory: LocalCrontabInventory
-    jobs: JobCoordinator
-    registry: NodeRegistry
-    event_bus: AgentEventBus
-    heartbeats: RedisHeartbeatSchedule
-    policies: Mapping[str, CronHandoverPolicy]
-    """The policy that each election's elector uses."""
-
-
 class CronReadinessMonitor:
     """Monitor whether cron can start this node's jobs, so that leadership moves away if it cannot.
 
     This covers the elections in which the node is a candidate and `follow_cron` is on.
     """
 
-    def __init__(self, context: CronReadinessDependencies, memory_file: CronFailoverStateFile) -> None:
-        self._context = context
-        self._node = context.config.node.name
-        self._lease_ns = context.config.quorum.held_lease_ms * NS_PER_MS
-        self._electors = context.driver.electors
-        self._policies = context.policies
-        self._memory_file = memory_file
-        saved = memory_file.load()
+    def __init__(  # noqa: PLR0913 - keyword arguments
+        self,
+        config: Config,
+        *,
+        driver: ElectionDriver,
+        inventory: LocalCrontabInventory,
+        jobs: JobCoordinator,
+        registry: NodeRegistry,
+        event_bus: AgentEventBus,
+        policies: Mapping[str, CronHandoverPolicy],
+        state_file: CronFailoverStateFile,
+        make_timer: Callable[[Callable[[], None]], CoalescingTimer],
+    ) -> None:
+        """Load the saved state into `policies`, which has the policy that each election's elector uses."""
+        self._driver = driver
+        self._inventory = inventory
+        self._jobs = jobs
+        self._registry = registry
+        self._event_bus = event_bus
+        self._node = config.node.name
+        self._lease_ns = config.quorum.held_lease_ms * NS_PER_MS
+        self._electors = driver.electors
+        self._policies = policies
+        self._state_file = state_file
+        saved = state_file.load()
         self._memories = {
             name: saved.get(name) or SavedCronFailoverState()
-            for name, election in context.config.elections.items()
+            for name, election in config.elections.items()
             if election.follow_cron and election.priority > 0
         }
         self._detectors: dict[str, CronReadinessDetector] = {}
@@ -80,20 +81,18 @@ class CronReadinessMonitor:
         self._observed = dict.fromkeys(self._detectors, CronReadinessObserved(CronReadiness.UNKNOWN))
         self._logged_faults: dict[str, NodeCronReadinessFault] = {}
         self._cron_pid: int | None = None
-        self._timer = CoalescingTimer(self._update)
-        context.jobs.call_listeners.append(self._on_call)
+        self._timer = make_timer(self._update)
 
-    async def run(self) -> None:
-        """Check whether cron can start jobs, periodically and after crontab changes, until cancelled."""
-        self._context.inventory.subscribe(self._timer.flush)
+    async def run(self, heartbeats: RedisHeartbeatSchedule) -> None:
+        """Check whether cron can start jobs, periodically, until cancelled."""
         try:
             self._timer.flush()
             while True:
-                await self._context.heartbeats.poll(IDLE_INTERVAL_NS, self._check_for_fault)
-                await self._context.heartbeats.poll(FAULT_INTERVAL_NS, lambda: not self._check_for_fault())
+                await heartbeats.poll(IDLE_INTERVAL_NS, self._check_for_fault)
+                await heartbeats.poll(FAULT_INTERVAL_NS, lambda: not self._check_for_fault())
         finally:
             self._timer.cancel()
-            self._memory_file.save(self._memories)
+            self._state_file.save(self._memories)
 
     def _check_for_fault(self) -> bool:
         self._timer.flush()
@@ -103,7 +102,7 @@ class CronReadinessMonitor:
         """Return the problems that keep cron from starting jobs on live nodes, this node's first."""
         now = clock.now_ns()
         faults = self._own_faults(now)
-        for node, (seen_at, entry) in sorted(self._context.registry.nodes().items()):
+        for node, (seen_at, entry) in sorted(self._registry.nodes().items()):
             if node != self._node and now - seen_at < self._lease_ns:
                 faults += cron_faults(node, entry.readiness or {})
         return faults
@@ -116,7 +115,12 @@ class CronReadinessMonitor:
 
     # Observations.
 
-    def _on_call(self, request: JobClaimRequest) -> None:
+    def on_inventory_change(self) -> None:
+        """Check again at once, because this node's crontab lines or cron status changed."""
+        self._timer.flush()
+
+    def on_call(self, request: JobClaimRequest) -> None:
+        """Record a call of `leader once`, which shows that cron works."""
         detector, now = self._detectors.get(request.election), clock.now_ns()
         if detector is not None and not request.by_hand:
             detector.on_call(request.job, now, leads=self._electors[request.election].leads(now))
@@ -127,7 +131,7 @@ class CronReadinessMonitor:
         Send the result to each election's state machine if it changed or a leadership handover is pending.
         """
         now, wall_ms = clock.now_ns(), clock.wall_ms()
-        daemon = self._context.inventory.cron_daemon
+        daemon = self._inventory.cron_daemon
         if daemon is not None and daemon.pid != self._cron_pid:
             self._cron_pid = daemon.pid
             for detector in self._detectors.values():
@@ -138,29 +142,29 @@ class CronReadinessMonitor:
             observed = self._observe(election, now, wall_ms)
             if observed != self._observed[election] or cron_handover_at(policy, elector, now) is not None:
                 self._observed[election] = observed
-                self._context.driver.feed(election, observed)
+                self._driver.feed(election, observed)
             deadlines.append(cron_handover_at(policy, elector, now) or now)
             if observed.state is CronReadiness.READY:
                 deadlines.append(next_call_timeout(now, wall_ms))
         if pending := [deadline for deadline in deadlines if deadline > now]:
             self._timer.schedule((min(pending) - now) / clock.SECOND_NS)
         self._log_changes(now)
-        self._memory_file.save(self._memories)
+        self._state_file.save(self._memories)
 
     def _observe(self, election: str, now: Instant, wall_ms: int) -> CronReadinessObserved:
-        context, detector = self._context, self._detectors[election]
-        node = context.inventory.current
-        if node.inventory and node.inventory.skips_running_lines and context.jobs.runs.running(election):
+        detector = self._detectors[election]
+        node = self._inventory.current
+        if node.inventory and node.inventory.skips_running_lines and self._jobs.runs.running(election):
             detector.on_job_running(now)
         return CronReadinessObserved(
             detector.observe(node, now, wall_ms),
-            has_hooks=election in context.driver.hooks.elections,
-            has_guard=not context.driver.guards.are_gone(election),
+            has_hooks=election in self._driver.hooks.elections,
+            has_guard=not self._driver.guards.are_gone(election),
             has_external_jobs=detector.has_external_jobs(now),
         )
 
     def _log_changes(self, now: Instant) -> None:
-        publish, logged = self._context.event_bus.publish, self._logged_faults
+        publish, logged = self._event_bus.publish, self._logged_faults
         for fault in self._own_faults(now):
             if logged.get(fault.election) != fault:
                 logged[fault.election] = fault
@@ -192,7 +196,7 @@ class CronReadinessMonitor:
         if not is_chosen:
             return f"{cause}: no cron job runs until a node that is ready takes over"
         announcement = HandoverAnnouncement(successor, {election: successor})
-        workers = responding_workers(self._context.driver.workers, clock.now_ns())
+        workers = responding_workers(self._driver.workers, clock.now_ns())
         await asyncio.gather(*(self._announce(worker, announcement) for worker in workers))
         return f"{cause}: no cron job runs until you fix that or run `leader step-down` there"
 
@@ -207,5 +211,5 @@ class CronReadinessMonitor:
         """
         for election, successor in announcement.successors.items():
             if announcement.node == successor == self._node and election in self._detectors:
-                self._context.driver.feed(election, OperatorChoseThisNode())
+                self._driver.feed(election, OperatorChoseThisNode())
                 self._timer.flush()

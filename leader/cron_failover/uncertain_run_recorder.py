@@ -52,15 +52,18 @@ class PossiblyMissedRunRecorder:
     It covers crontab lines of the form `leader is-leader && job`. A leader with a broken cron counts as none.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - keyword arguments
         self,
         config: Config,
         directory: Path,
+        *,
         driver: ElectionDriver,
         inventory: LocalCrontabInventory,
         event_bus: AgentEventBus,
         registry: NodeRegistry,
+        is_restart: bool,
     ) -> None:
+        """Load the saved reports. `is_restart` means that a recorder in this process has failed."""
         self._node, self._cluster = config.node.name, config.cluster
         self._path = directory / FILE
         self._driver = driver
@@ -68,6 +71,9 @@ class PossiblyMissedRunRecorder:
         self._event_bus = event_bus
         self._registry = registry
         leaders, reports = _load(self._path, self._cluster)
+        if is_restart:
+            # The agent kept running, so the time that was not observed is no sign of a missing leader.
+            leaders = {}
         self._reports = deque(reports, maxlen=MAX_REPORTS)
         self._trackers = {
             name: LeaderlessPeriodTracker(self._node, config.quorum.held_lease_ms, leaders.get(name))
@@ -83,7 +89,7 @@ class PossiblyMissedRunRecorder:
         self._checked_inventory: NodeCronSnapshot | None = None
         self._is_reloaded = False
         self._save_fails = False
-        event_bus.subscribe(self._on_event)
+        self._inventory_changed = asyncio.Event()
 
     def reports(self) -> tuple[PossiblyMissedRunsReport, ...]:
         """Return the reports of cron jobs that may have been skipped for lack of a leader, newest first."""
@@ -96,8 +102,7 @@ class PossiblyMissedRunRecorder:
         """
         self._is_reloaded = is_reloaded
         await self._observe_earlier_releases()
-        saving, is_dirty, inventory_changed = None, False, asyncio.Event()
-        self._inventory.subscribe(inventory_changed.set)
+        saving, is_dirty = None, False
         while True:
             node = self._inventory.current
             is_needed = node.inventory is None or node.inventory.uses_is_leader or not node.is_known
@@ -112,8 +117,8 @@ class PossiblyMissedRunRecorder:
             if is_needed or is_dirty:
                 await heartbeats.sleep(min(heartbeats.interval_ns, POLL_INTERVAL_NS))
             else:
-                inventory_changed.clear()
-                await inventory_changed.wait()
+                self._inventory_changed.clear()
+                await self._inventory_changed.wait()
 
     def close(self) -> None:
         """Save the reports and last known leaders to disk, if a local cron job uses `leader is-leader`."""
@@ -131,7 +136,12 @@ class PossiblyMissedRunRecorder:
         observe = tracker.on_end if record.state is LeaseState.RELEASED else tracker.on_renewal
         observe(record.holder.term, clock.wall_ms())
 
-    def _on_event(self, event: AgentEvent) -> None:
+    def on_inventory_change(self) -> None:
+        """Resume the observation, because a new crontab line may use `leader is-leader`."""
+        self._inventory_changed.set()
+
+    def on_event(self, event: AgentEvent) -> None:
+        """Note changes of leader, and stalls of this process."""
         match event:
             case {"event": "gained", "election": str(election), "term": int(term), "resumed": bool(resumed)}:
                 tracker, was_down = self._trackers[election], resumed and not self._is_reloaded
@@ -310,7 +320,8 @@ def _load(path: Path, cluster: str) -> tuple[dict[str, LastKnownLeader], list[Po
         saved = json.loads(read_limited(path, MAX_STATE_FILE_BYTES))
         if saved["cluster"] == cluster:
             leaders = {name: _decode_leader(values) for name, values in saved["leaders"].items()}
-            return leaders, [PossiblyMissedRunsReport.from_json(values) for values in saved["reports"]]
+            reports = saved["reports"][-MAX_REPORTS:]
+            return leaders, [PossiblyMissedRunsReport.from_json(values) for values in reports]
     except FileNotFoundError:
         pass
     except (OSError, ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError) as error:

@@ -92,6 +92,7 @@ class ElectionDriver:
         self._due = asyncio.Event()
         self._progress = asyncio.Event()
         self._processing = False
+        self._failure: Exception | None = None
         self._disk_fails = False
 
     def start(self, workers: Mapping[str, RedisElectionWorker]) -> None:
@@ -138,6 +139,12 @@ class ElectionDriver:
                 if effects := self.member.handle(election, event, clock.now_ns()):
                     self._execute(election, effects)
                 updated.add(election)
+        except Exception as error:
+            # The caller may be a supervised feature, whose exceptions are contained. The elector's effects
+            # may be half applied, so the agent must exit anyway: `run_timers` raises the error again.
+            self._failure = error
+            self._due.set()
+            raise
         finally:
             self._processing = False
         now = clock.now_ns()
@@ -174,6 +181,8 @@ class ElectionDriver:
         while True:
             await self._due.wait()
             self._due.clear()
+            if self._failure is not None:
+                raise self._failure
             self.feed_each((election, TimerFired()) for election in self.member.due(clock.now_ns()))
 
     async def wait_until(self, condition: Callable[[], bool]) -> None:

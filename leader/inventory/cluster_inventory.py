@@ -49,7 +49,7 @@ class ClusterCrontabInventory:
         self._sync_requested = asyncio.Event()
         self._sync_at = 0
         self._retry_ns = 0
-        local.subscribe(self._rebuild)
+        local.listeners.append(self._rebuild)
 
     def nodes(self) -> Mapping[str, NodeCronSnapshot]:
         """Return the cron jobs and cron status of this node and of every registered node, alive or not."""

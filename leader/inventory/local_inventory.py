@@ -57,14 +57,15 @@ class LocalCrontabInventory:
             config.node.name, NodeCronStatus(settings_digest=settings_digest(config.jobs))
         )
         self.text = ""
-        self._root = _configured_root()
+        self._root = configured_cron_root()
         self._request = CrontabScanSettings(
             str(socket.absolute()), tuple(config.elections), config.jobs.users, config.api.group, os.geteuid()
         )
         self._heartbeats = heartbeats
         self._interval_ns = min(POLL_INTERVAL_NS, max(SECOND_NS, heartbeats.interval_ns))
         self._cron = CronDaemonMonitor()
-        self._subscribers: list[Callable[[], None]] = []
+        self.listeners: list[Callable[[], None]] = []
+        """Callbacks for each change of this node's crontab lines or cron status."""
         self._snapshot: CrontabChangeDetector | None = None
         self._rescan_at = 0
         self._clock_offset_ns = clock.wall_ns() - clock.monotonic_ns()
@@ -73,10 +74,6 @@ class LocalCrontabInventory:
     def cron_daemon(self) -> CronDaemonObservation | None:
         """The cron daemon at the last check, or None. A new process ID means that cron restarted."""
         return self._cron.daemon
-
-    def subscribe(self, callback: Callable[[], None]) -> None:
-        """Call `callback` whenever this node's crontab lines or cron status change."""
-        self._subscribers.append(callback)
 
     def check_cron(self) -> bool | None:
         """Check whether the cron daemon is running, update this node's status, and return the result.
@@ -167,7 +164,7 @@ class LocalCrontabInventory:
 
     def _set(self, current: NodeCronSnapshot) -> None:
         self.current = current
-        for callback in self._subscribers:
+        for callback in self.listeners:
             callback()
 
 
@@ -182,7 +179,12 @@ def settings_digest(jobs: JobsConfig) -> str:
     return digest_of(json.dumps(changed, sort_keys=True))[:4]
 
 
-def _configured_root() -> Path | None:
+def configured_cron_root() -> Path | None:
+    """Return the directory below which crontabs are scanned, or None if scanning is off.
+
+    Raises:
+        ConfigurationError: `LEADER_CRON_ROOT` is not a directory.
+    """
     root = os.environ.get(CRON_ROOT_VARIABLE) or "/"
     if root == NO_CRON_ROOT:
         return None

@@ -19,6 +19,8 @@ from leader.base.scheduling import run_in_thread
 FILE = "history.jsonl"
 WRITE_DELAY_S = 0.5
 """Writes are delayed by this long, so that lines are batched."""
+MAX_PARSED_LINES = 5000
+"""Twice the length at which a full history is compacted. A longer file must not delay the agent's start."""
 
 HistoryLine = Mapping[str, object]
 
@@ -37,7 +39,7 @@ class LeadershipHistoryFile:
         self._failing = False
 
     def read(self) -> list[HistoryLine]:
-        """Return all valid lines in order."""
+        """Return the valid lines in order, without the oldest ones of an oversized file."""
         try:
             texts = read_limited(self._path, MAX_STATE_FILE_BYTES).decode(errors="replace").splitlines()
         except FileNotFoundError:
@@ -46,7 +48,7 @@ class LeadershipHistoryFile:
             self._log_failure(error)
             return []
         self.length = len(texts)
-        return [line for text in texts if (line := _parse_line(text)) is not None]
+        return [line for text in texts[-MAX_PARSED_LINES:] if (line := _parse_line(text)) is not None]
 
     def add(self, line: HistoryLine) -> None:
         """Queue a line for appending."""

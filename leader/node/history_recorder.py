@@ -1,6 +1,6 @@
 """The observer that turns election activity into history entries."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
 from leader.base import clock
 from leader.base.event_bus import AgentEvent, AgentEventBus
@@ -25,6 +25,7 @@ class LeadershipHistoryRecorder:
         electors: Mapping[str, Elector],
         registry: NodeRegistry,
         event_bus: AgentEventBus,
+        make_timer: Callable[[Callable[[], None]], CoalescingTimer],
     ) -> None:
         self._history = history
         self._electors = electors
@@ -34,8 +35,7 @@ class LeadershipHistoryRecorder:
         self._processed_entries: dict[str, NodeRegistryEntry] = {}
         self._majority_seen_at: dict[str, Instant] = {}
         """When a majority was last reachable, by election."""
-        self._update_timer = CoalescingTimer(self.update)
-        event_bus.subscribe(self._on_event)
+        self._update_timer = make_timer(self.update)
 
     def on_record(self, election: str, record: LeaseRecord) -> None:
         """Schedule a history update when Redis publishes a lease change other than a renewal."""
@@ -96,11 +96,7 @@ class LeadershipHistoryRecorder:
             self.update()
         self._history.record_release(election, term)
 
-    def close(self) -> None:
-        """Cancel the pending history update."""
-        self._update_timer.cancel()
-
-    def _on_event(self, change: AgentEvent) -> None:
+    def on_event(self, change: AgentEvent) -> None:
         """Record this node's own gains and losses of leadership."""
         match change:
             case {"event": "gained", "election": str(election), "term": int(term), "node": str(node)}:

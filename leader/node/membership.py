@@ -6,7 +6,7 @@ It serves status displays and the choice of successors. No safety decision depen
 import asyncio
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 from leader import __version__
 from leader.base import clock
@@ -15,24 +15,22 @@ from leader.base.logs import log
 from leader.base.scheduling import RedisHeartbeatSchedule
 from leader.base.snapshot import HostResourceUsage, NodeView
 from leader.config.model import Config
-from leader.cron_failover.policy import CronHandoverPolicy, cron_report
-from leader.cron_failover.readiness import describe_cron_faults
+from leader.cron_failover.readiness import CronReadinessReport, describe_cron_faults
 from leader.election.eligibility import EligibilityTracker
 from leader.election.rules.calls import RawNodeRegistryEntry
 from leader.election.rules.elector import Elector
 from leader.election.rules.events import NS_PER_MS, CandidateNode, Instant, LeadershipEndCause
 from leader.election.rules.quorum import lower_median
 from leader.election.worker import RedisElectionWorker, responding_workers
-from leader.inventory.local_inventory import LocalCrontabInventory
+from leader.inventory.model import NodeCronStatus
 from leader.node.health_checker import HealthChecker
 from leader.node.registry_client import list_other_clusters
 from leader.node.registry_entry import (
-    FEATURES,
-    NOTIFICATIONS,
     NodeRegistryEntry,
     PublishedLeadershipEndCause,
     decode,
     encode,
+    published_features,
 )
 from leader.node.registry_reader import DAY_MS
 from leader.redis_client.client import RedisServerClient
@@ -229,6 +227,22 @@ def vitals_interval_ns(nodes: int) -> int:
     return max(MIN_VITALS_INTERVAL_S, nodes) * SECOND_NS
 
 
+class PublishedFeatureState(Protocol):
+    """The parts of this node's registry entry that come from supervised features."""
+
+    def cron_report(self, elector: Elector, now: Instant) -> CronReadinessReport:
+        """Return whether this node's cron can start an election's jobs."""
+
+    def cron_status(self) -> NodeCronStatus:
+        """Return the status of this node's cron and crontabs."""
+
+    def own_ends(self) -> tuple[PublishedLeadershipEndCause, ...]:
+        """Return the reasons why this node recently stopped being leader."""
+
+    def failed(self) -> Collection[str]:
+        """Return the names of the features that are down."""
+
+
 @dataclass(slots=True)
 class NodeRegistryEntryBuilder:
     """Build this node's registry entry. `addresses` maps Redis server names to addresses."""
@@ -239,12 +253,10 @@ class NodeRegistryEntryBuilder:
     electors: Mapping[str, Elector]
     eligibility: EligibilityTracker
     health_checker: HealthChecker
-    inventory: LocalCrontabInventory
-    own_ends: Callable[[], tuple[PublishedLeadershipEndCause, ...]]
     workers: Mapping[str, RedisElectionWorker]
     registry: NodeRegistry
     successor_waiter: SuccessorWaiter
-    cron_policies: Mapping[str, CronHandoverPolicy]
+    features: PublishedFeatureState
     _started_ms: int = field(default_factory=clock.wall_ms)
     _last_entry: NodeRegistryEntry | None = None
     _text: str = ""
@@ -288,14 +300,15 @@ class NodeRegistryEntryBuilder:
             roles={name: str(elector.role(now)) for name, elector in self.electors.items()},
             processes={self.addresses[worker.name]: worker.process for worker in responding},
             readiness={
-                name: cron_report(self.cron_policies[name], elector, now)
-                for name, elector in self.electors.items()
+                name: self.features.cron_report(elector, now) for name, elector in self.electors.items()
             },
-            ended=self.own_ends(),
+            ended=self.features.own_ends(),
             ahead_s=self._ahead_s(),
             leaves=self.successor_waiter.is_waiting,
-            cron=self.inventory.current.status,
-            features=(*FEATURES, NOTIFICATIONS) if self.config.jobs.on_trouble else FEATURES,
+            cron=self.features.cron_status(),
+            features=published_features(
+                self.features.failed(), has_receivers=bool(self.config.jobs.on_trouble)
+            ),
         )
 
     def _ahead_s(self) -> int | None:

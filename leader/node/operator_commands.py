@@ -9,7 +9,7 @@ import contextlib
 import logging
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from leader.base import clock
 from leader.base.clock import SECOND_MS
@@ -20,8 +20,7 @@ from leader.base.logs import log
 from leader.base.scheduling import run_in_thread, wait_for_event
 from leader.base.snapshot import NodePauseView
 from leader.claims.coordinator import JobCoordinator
-from leader.cron_failover.blackout_monitor import HandoverBlackoutMonitor
-from leader.cron_failover.readiness_monitor import CronReadinessMonitor
+from leader.cron_failover.handover import HandoverBlackoutWindow
 from leader.election.driver import ElectionDriver
 from leader.election.eligibility import EligibilityTracker
 from leader.election.rules import successors
@@ -69,38 +68,56 @@ class NodePauseResult:
     warning: str
 
 
-@immutable
-class OperatorCommandContext:
-    """The agent components needed to execute operator commands such as step-down and pause.
+class CronHandoverChecks(Protocol):
+    """The checks of a hand-over against this node's due cron jobs and the successor's cron."""
 
-    A node counts as alive if it was seen within the last `lease_ns`.
-    """
+    def open_window(self, election: str) -> HandoverBlackoutWindow | None:
+        """Return the blackout window in effect now, if any."""
 
-    node: str
-    driver: ElectionDriver
-    eligibility: EligibilityTracker
-    jobs: JobCoordinator
-    registry: NodeRegistry
-    event_bus: AgentEventBus
-    forget: ForgetNode
-    lease_ns: int
-    announce: AnnounceHandover
-    cron_follower: CronReadinessMonitor
-    shutdown_signal: ShutdownSignal
-    due_windows: HandoverBlackoutMonitor
-    voters: JointQuorum
+    def must_wait(self, election: str) -> bool:
+        """Return whether a hand-over must wait because a cron job is due."""
+
+    async def confirm_successor(self, election: str, successor: str, *, is_chosen: bool) -> str:
+        """Return a warning if cron cannot start jobs on the new leader; otherwise ""."""
 
 
 class OperatorCommandHandler:
     """Execute step-down, pause, resume and forget commands on the agent."""
 
-    def __init__(self, components: OperatorCommandContext, store: PauseStore) -> None:
+    def __init__(  # noqa: PLR0913 - keyword arguments
+        self,
+        store: PauseStore,
+        *,
+        node: str,
+        driver: ElectionDriver,
+        eligibility: EligibilityTracker,
+        jobs: JobCoordinator,
+        registry: NodeRegistry,
+        event_bus: AgentEventBus,
+        forget: ForgetNode,
+        lease_ns: int,
+        announce: AnnounceHandover,
+        cron_failover: CronHandoverChecks,
+        shutdown_signal: ShutdownSignal,
+        voters: JointQuorum,
+    ) -> None:
         """Load the saved pause, if any.
 
         Raises:
             ConfigurationError: the pause file cannot be read.
         """
-        self._components = components
+        self._node = node
+        self._driver = driver
+        self._eligibility = eligibility
+        self._jobs = jobs
+        self._registry = registry
+        self._event_bus = event_bus
+        self._forget = forget
+        self._lease_ns = lease_ns
+        self._announce = announce
+        self._cron_failover = cron_failover
+        self._shutdown_signal = shutdown_signal
+        self._voters = voters
         self._store = store
         self._changed = asyncio.Event()
         self._pause_lock = asyncio.Lock()
@@ -113,7 +130,7 @@ class OperatorCommandHandler:
     def start(self) -> None:
         """Keep this node out of elections if an operator paused it before the agent started."""
         if self.current_pause is not None and not self.current_pause.is_expired:
-            self._components.eligibility.forbid(LeadershipEndCause.PAUSED, self.current_pause.description)
+            self._eligibility.forbid(LeadershipEndCause.PAUSED, self.current_pause.description)
 
     async def run(self) -> None:
         """Rejoin the elections whenever an operator's pause of this node expires, until cancelled."""
@@ -154,8 +171,9 @@ class OperatorCommandHandler:
         Raises:
             Refused: the step-down is not possible; nothing has changed.
         """
-        parts = self._components
-        pending = PendingStepDown(request, parts.driver, parts.jobs, parts.due_windows, parts.shutdown_signal)
+        pending = PendingStepDown(
+            request, self._driver, self._jobs, self._cron_failover.must_wait, self._shutdown_signal
+        )
         await self._wait_until_ready(request.election)
         try:
             chosen = self._choose_successor(request)
@@ -164,16 +182,16 @@ class OperatorCommandHandler:
             else:
                 await pending.wait_for_due_lines()
                 if chosen:
-                    await self._components.announce({request.election: chosen})
+                    await self._announce({request.election: chosen})
                 holder, successor = self._hand_over(request, peer)
         except Refused as error:
             log_denied(f"to step down from {request.election}", str(error), peer)
             raise
-        await self._components.driver.wait_ended(request.election, holder)
-        warning = await parts.cron_follower.confirm_successor(
+        await self._driver.wait_ended(request.election, holder)
+        warning = await self._cron_failover.confirm_successor(
             request.election, successor, is_chosen=request.to is not None
         )
-        return HandoverResult(request.election, parts.node, holder.term, successor, warning)
+        return HandoverResult(request.election, self._node, holder.term, successor, warning)
 
     def _hand_over(self, request: StepDownRequest, peer: PeerCredentials) -> tuple[LeaseHolder, str]:
         """Start the leadership handover; return the outgoing lease holder and the successor's name.
@@ -182,9 +200,9 @@ class OperatorCommandHandler:
             Refused: this node does not lead, or there is no successor.
         """
         successor = self._choose_successor(request)
-        tenure = self._components.driver.electors[request.election].tenure
+        tenure = self._driver.electors[request.election].tenure
         assert tenure is not None
-        self._components.event_bus.publish(
+        self._event_bus.publish(
             "step-down",
             "this node was asked to step down",
             election=request.election,
@@ -192,7 +210,7 @@ class OperatorCommandHandler:
             uid=peer.uid,
             pid=peer.pid,
         )
-        self._components.driver.feed(
+        self._driver.feed(
             request.election,
             StepDownRequested(f"{_describe_peer(peer)} asked this node to step down", successor or None),
         )
@@ -203,10 +221,10 @@ class OperatorCommandHandler:
 
         The wait for the list of nodes times out after one lease period.
         """
-        await self._components.driver.wait_resumed(election)
+        await self._driver.wait_resumed(election)
         with contextlib.suppress(TimeoutError):  # the registry may be unreadable everywhere
-            async with asyncio.timeout(self._components.lease_ns / 1e9):
-                await self._components.driver.wait_until(lambda: bool(self._components.registry.nodes()))
+            async with asyncio.timeout(self._lease_ns / 1e9):
+                await self._driver.wait_until(lambda: bool(self._registry.nodes()))
 
     def _choose_successor(self, request: StepDownRequest) -> str:
         """Return the successor's name, which may be empty for a forced step-down.
@@ -214,14 +232,14 @@ class OperatorCommandHandler:
         Raises:
             Refused: this node does not lead, or there is no successor.
         """
-        elector = self._components.driver.electors[request.election]
+        elector = self._driver.electors[request.election]
         now = clock.now_ns()
         choice = elector.choose_successor(request.to, now)
         if choice.node:
             return choice.node
         if not elector.leads(now):
             holder = elector.election_state.current_holder(now)
-            hint = f"; run this on {holder.node}" if holder and holder.node != self._components.node else ""
+            hint = f"; run this on {holder.node}" if holder and holder.node != self._node else ""
             raise Refused(f"{choice.refusal}{hint}")
         others = {candidate.node for candidate in elector.election_state.candidates}
         if request.to is not None and request.to not in others:
@@ -232,8 +250,8 @@ class OperatorCommandHandler:
 
     def work(self, election: str) -> RunningJobsSummary:
         """Return this node's running and imminent jobs in an election, which can delay a step-down."""
-        work = running_work(election, self._components.driver, self._components.jobs)
-        window = self._components.due_windows.open_window(election)
+        work = running_work(election, self._driver, self._jobs)
+        window = self._cron_failover.open_window(election)
         return replace(work, due_line=window.line.location) if window else work
 
     def is_draining(self, election: str) -> bool:
@@ -241,7 +259,7 @@ class OperatorCommandHandler:
 
         No new `leader run` job may start during that wait.
         """
-        return self._components.driver.member.is_draining(election)
+        return self._driver.member.is_draining(election)
 
     # Pausing.
 
@@ -263,7 +281,7 @@ class OperatorCommandHandler:
                 raise Refused(_pause_error_message("saved", error)) from error
             self.current_pause = pause
             self._changed.set()
-            self._components.event_bus.publish(
+            self._event_bus.publish(
                 "paused",
                 "this node is paused" + (f" for {format_duration(for_ms)}" if for_ms else ""),
                 level=logging.WARNING,
@@ -272,7 +290,7 @@ class OperatorCommandHandler:
                 pid=peer.pid,
             )
             warning = self._no_candidate_warning()
-            self._components.eligibility.forbid(LeadershipEndCause.PAUSED, pause.description)
+            self._eligibility.forbid(LeadershipEndCause.PAUSED, pause.description)
         return NodePauseResult(pause.view(), warning)
 
     async def resume(self, peer: PeerCredentials) -> bool:
@@ -305,23 +323,19 @@ class OperatorCommandHandler:
         """Clear the pause and rejoin the elections."""
         self.current_pause = None
         self._changed.set()
-        self._components.eligibility.allow(LeadershipEndCause.PAUSED)
-        self._components.event_bus.publish(
-            "resumed", "this node is no longer paused", reason=reason, **fields
-        )
+        self._eligibility.allow(LeadershipEndCause.PAUSED)
+        self._event_bus.publish("resumed", "this node is no longer paused", reason=reason, **fields)
 
     def _no_candidate_warning(self) -> str:
         """Return a warning if pausing this node leaves an election with no node that can lead, else ""."""
-        if not self._components.registry.nodes():
+        if not self._registry.nodes():
             return ""
         now = clock.now_ns()
         leaderless = [
             election
-            for election, elector in self._components.driver.electors.items()
+            for election, elector in self._driver.electors.items()
             if elector.settings.priority > 0
-            and not successors.live_candidates(
-                elector.election_state.candidates, now, self._components.lease_ns
-            )
+            and not successors.live_candidates(elector.election_state.candidates, now, self._lease_ns)
         ]
         return f"no other node is able to lead {', '.join(leaderless)}: nobody will" if leaderless else ""
 
@@ -333,17 +347,17 @@ class OperatorCommandHandler:
         Raises:
             Refused: the node is alive or unknown, or no majority of the Redis servers removed it.
         """
-        nodes = self._components.registry.nodes()
+        nodes = self._registry.nodes()
         try:
             self._check_gone(node, nodes, clock.now_ns())
             # Later than its last entry on any server, but not so recent that its jobs seem to be running.
-            age_ms = (clock.now_ns() - nodes[node][0] - self._components.lease_ns) // clock.MILLISECOND_NS
-            self._check_dropped(node, await self._components.forget(node, age_ms))
+            age_ms = (clock.now_ns() - nodes[node][0] - self._lease_ns) // clock.MILLISECOND_NS
+            self._check_dropped(node, await self._forget(node, age_ms))
         except Refused as error:
             log_denied(f"to forget {node}", str(error), peer)
             raise
-        self._components.registry.drop(node)
-        self._components.event_bus.publish(
+        self._registry.drop(node)
+        self._event_bus.publish(
             "forgotten", f"{node} was removed from the registry", dropped=node, uid=peer.uid, pid=peer.pid
         )
 
@@ -353,11 +367,11 @@ class OperatorCommandHandler:
                 f"no node is called {node}: the known nodes are {', '.join(sorted(nodes)) or 'none'}"
             )
         unseen_ns = now - nodes[node][0]
-        if unseen_ns < self._components.lease_ns or node == self._components.node:
+        if unseen_ns < self._lease_ns or node == self._node:
             raise Refused(f"{node} is alive, and would reappear at once: stop its agent first")
 
     def _check_dropped(self, node: str, failures: Mapping[str, str]) -> None:
-        voters = self._components.voters
+        voters = self._voters
         if voters.spare_votes(name for name in voters.instances if name not in failures) < 0:
             reason = "; ".join(failures.values())
             raise Refused(

@@ -2,7 +2,7 @@
 
 import json
 import math
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import field, fields
 from itertools import accumulate
 from typing import Any
@@ -69,6 +69,18 @@ NOTIFICATIONS = "notifications"
 JOB_CONTROL = "job-control"
 FEATURES = (JOB_CONTROL,)
 """The features of this version that other nodes must check for, because older agents lack them."""
+
+FAILED_PREFIX = "failed:"
+"""Marks the items of an entry's `features` that name a supervised feature which is down."""
+ALERTS, INVENTORY, CRON_FAILOVER = "alerts", "inventory", "cron_failover"
+"""The supervised features whose failure matters to other nodes."""
+
+
+def published_features(failed: Collection[str], *, has_receivers: bool) -> tuple[str, ...]:
+    """Return the `features` of a node's entry. `failed` names its supervised features that are down."""
+    # Without NOTIFICATIONS, older nodes also choose another sender.
+    notifies = (NOTIFICATIONS,) if has_receivers and ALERTS not in failed else ()
+    return *FEATURES, *notifies, *(FAILED_PREFIX + name for name in failed)
 
 
 @immutable

@@ -11,7 +11,7 @@ from leader.base.durations import format_duration
 from leader.base.immutable import immutable
 from leader.base.logs import log
 from leader.claims.coordinator import JobCoordinator
-from leader.cron_failover.blackout_monitor import POLL_INTERVAL_S, HandoverBlackoutMonitor
+from leader.cron_failover.blackout_monitor import POLL_INTERVAL_S
 from leader.cron_failover.handover import DrainingJobRuns
 from leader.election.driver import ElectionDriver
 from leader.election.rules.events import NS_PER_MS, Instant
@@ -93,7 +93,8 @@ class PendingStepDown:
     request: StepDownRequest
     driver: ElectionDriver
     jobs: JobCoordinator
-    due_windows: HandoverBlackoutMonitor
+    is_in_blackout: Callable[[str], bool]
+    """Returns whether a hand-over in an election must wait because a cron job is due."""
     shutdown_signal: ShutdownSignal
     requested_at: Instant = field(default_factory=clock.now_ns)
 
@@ -171,7 +172,7 @@ class PendingStepDown:
 
     def _is_line_due(self) -> bool:
         may_wait = not (self.request.is_forced or self._has_timed_out)
-        return may_wait and self.due_windows.must_wait(self.request.election)
+        return may_wait and self.is_in_blackout(self.request.election)
 
     async def _sleep(self) -> None:
         """Sleep for one polling interval while waiting for jobs.

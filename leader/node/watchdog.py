@@ -10,7 +10,6 @@ import os
 
 from leader.base import clock
 from leader.base.clock import SECOND_NS
-from leader.base.immutable import immutable
 from leader.base.logs import log
 from leader.config.model import WatchdogConfig, WatchdogMode
 from leader.election.driver import ElectionDriver
@@ -30,16 +29,6 @@ RETRY_S = 5.0
 """The retry interval for an unusable device."""
 
 TOO_LATE = "its renewals came too late to keep the watchdog alive"
-
-
-@immutable
-class WatchdogContext:
-    """The agent components and timing that the watchdog controller depends on."""
-
-    driver: ElectionDriver
-    eligibility: EligibilityTracker
-    lease_ns: int
-    started_at: Instant
 
 
 def configured_device(config: WatchdogConfig) -> WatchdogDevice | None:
@@ -62,15 +51,27 @@ class WatchdogController:
     The device is armed while this node is acquiring the lease, holds it, or still runs jobs under it.
     """
 
-    def __init__(self, config: WatchdogConfig, device: WatchdogDevice, context: WatchdogContext) -> None:
+    def __init__(
+        self,
+        config: WatchdogConfig,
+        device: WatchdogDevice,
+        *,
+        driver: ElectionDriver,
+        eligibility: EligibilityTracker,
+        lease_ns: int,
+        started_at: Instant,
+    ) -> None:
         self._device = device
         self._required = config.mode is WatchdogMode.REQUIRED
         self._timeout_s = config.timeout_s
         self._timeout_ns = config.timeout_s * SECOND_NS
         self._safe_ns = self._timeout_ns - config.margin_ms * NS_PER_MS
         """How long a leader may lead without a renewal: the timeout minus the margin."""
-        self._reserve_ns = config.reserve_ms(context.lease_ns // NS_PER_MS) * NS_PER_MS
-        self._context = context
+        self._reserve_ns = config.reserve_ms(lease_ns // NS_PER_MS) * NS_PER_MS
+        self._driver = driver
+        self._eligibility = eligibility
+        self._lease_ns = lease_ns
+        self._started_at = started_at
         self._problem = ""
         self._retry_at: Instant = 0
         self._fed_at: Instant = 0
@@ -87,7 +88,7 @@ class WatchdogController:
         self._check_device()
         if self._device.is_open and not self._is_busy():  # the lease may have changed
             self._arm(clock.now_ns())
-        self._context.driver.on_change = self.update
+        self._driver.on_change = self.update
         self.update()
 
     async def run(self) -> None:
@@ -105,7 +106,7 @@ class WatchdogController:
         - If jobs are still running, the device stays armed and reboots the machine.
         - If not, the device is disarmed. If that fails during a reload (`is_reload`), it is passed on.
         """
-        self._context.driver.on_change = None
+        self._driver.on_change = None
         self._set_timer(None)
         if not self._device.is_open:
             return
@@ -145,8 +146,8 @@ class WatchdogController:
     # Deadlines.
 
     def _is_busy(self) -> bool:
-        guards = self._context.driver.guards
-        electors = self._context.driver.electors
+        guards = self._driver.guards
+        electors = self._driver.electors
         return any(
             elector.tenure is not None or not guards.are_gone(name) for name, elector in electors.items()
         )
@@ -164,9 +165,9 @@ class WatchdogController:
         if tenure is None or tenure.stage in (TenureStage.SAVING_TERM, TenureStage.CLAIMING):
             claims = tenure is not None and tenure.stage is TenureStage.CLAIMING
             deadline = tenure.began + self._safe_ns + self._reserve_ns if tenure and claims else far_future
-            return deadline if self._context.driver.guards.are_gone(name) else None
+            return deadline if self._driver.guards.are_gone(name) else None
         if tenure.stage in (TenureStage.SAVING_RESUME, TenureStage.RESUMING):
-            is_over = now >= self._context.started_at + self._safe_ns
+            is_over = now >= self._started_at + self._safe_ns
             return far_future if is_over else None  # the previous process may have been leading
         return None
 
@@ -187,7 +188,7 @@ class WatchdogController:
         self._schedule_update(now)
 
     def _keep_alive(self, now: Instant) -> None:
-        electors = self._context.driver.electors
+        electors = self._driver.electors
         deadlines = [self._reset_deadline(name, elector, now) for name, elector in electors.items()]
         if None not in deadlines:
             reset_by = min(deadline for deadline in deadlines if deadline is not None)
@@ -209,21 +210,19 @@ class WatchdogController:
     def _schedule_update(self, now: Instant) -> None:
         """Schedule the next watchdog check; give up the leadership if a watchdog reboot is imminent."""
         if not self._leads(now):
-            self._set_timer(
-                now + (self._context.lease_ns // 30 if self._is_busy() else self._timeout_ns // 4)
-            )
+            self._set_timer(now + (self._lease_ns // 30 if self._is_busy() else self._timeout_ns // 4))
             return
         ends_at = self._fed_at + self._safe_ns
         if now < ends_at:
             self._set_timer(ends_at)
         else:
-            self._context.driver.feed_all(
+            self._driver.feed_all(
                 StepDownRequested(TOO_LATE, cause=LeadershipEndCause.QUORUM_LOST, cooldown=False)
             )
-            self._set_timer(now + self._context.lease_ns // 30)
+            self._set_timer(now + self._lease_ns // 30)
 
     def _leads(self, now: Instant) -> bool:
-        return any(elector.leads(now) for elector in self._context.driver.electors.values())
+        return any(elector.leads(now) for elector in self._driver.electors.values())
 
     def _set_timer(self, at: Instant | None) -> None:
         if self._timer is not None:
@@ -255,6 +254,6 @@ class WatchdogController:
             log.warning("%s%s", problem, "" if self._required else "; this node leads without a watchdog")
         self._problem = problem
         if problem and self._required:
-            self._context.eligibility.forbid(LeadershipEndCause.UNGUARDED, problem)
+            self._eligibility.forbid(LeadershipEndCause.UNGUARDED, problem)
         elif self._required:
-            self._context.eligibility.allow(LeadershipEndCause.UNGUARDED)
+            self._eligibility.allow(LeadershipEndCause.UNGUARDED)

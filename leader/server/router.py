@@ -27,6 +27,10 @@ HandlerContext = Callable[[], AbstractContextManager[object]]
 """Creates the context in which a feature's handlers run, and which therefore sees their exceptions."""
 
 
+class FeatureUnavailableError(Exception):
+    """A feature is down. Its routes respond with status 503 and this message."""
+
+
 class RouteCost(Enum):
     """The cost of a route's response, which decides whether TCP clients must queue for it."""
 
@@ -99,13 +103,19 @@ class FeatureRoutes:
 
     def call(self, handler: Handler, request: HttpRequest, parameters: dict[str, str]) -> HttpResponse:
         """Run a handler in the feature's context, including its deferred part or its subscription."""
-        with self._context():
-            response = handler(request, **parameters)
+        try:
+            with self._context():
+                response = handler(request, **parameters)
+        except FeatureUnavailableError as error:
+            return error_response(503, str(error))
         if (produce := response.produce) is not None:
 
             async def produce_in_context() -> HttpResponse:
-                with self._context():
-                    return await produce()
+                try:
+                    with self._context():
+                        return await produce()
+                except FeatureUnavailableError as error:
+                    return error_response(503, str(error))
 
             return replace(response, produce=produce_in_context)
         if (subscribe := response.subscribe) is not None:
@@ -116,6 +126,14 @@ class FeatureRoutes:
 
             return replace(response, subscribe=subscribe_in_context)
         return response
+
+    async def probe(self) -> None:
+        """Request each read-only route without parameters, so that the context sees a fault in it."""
+        for route in self._routes:
+            if route.feature is self and "GET" in route.methods and "{" not in route.pattern:
+                response = self.call(route.handler, HttpRequest("GET", route.pattern), {})
+                if response.produce is not None:
+                    await response.produce()
 
 
 class Router:
@@ -128,7 +146,8 @@ class Router:
     def feature(self, name: str, context: HandlerContext = nullcontext) -> FeatureRoutes:
         """Return the object with which a feature registers its routes.
 
-        `context` must not suppress an exception, because the request would then have no response.
+        `context` must not suppress an exception, because the request would then have no response. It may
+        raise `FeatureUnavailableError` instead.
         """
         return FeatureRoutes(name, self.routes, context)
 

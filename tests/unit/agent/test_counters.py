@@ -7,7 +7,8 @@ from leader.base.event_bus import AgentEventBus
 def test_transitions_are_counted_by_election_and_cause() -> None:
     """The counters cover gains, resumptions, losses with their cause, failed claims and incidents."""
     changes = AgentEventBus("a")
-    counts = AgentEventCounters(changes)
+    counts = AgentEventCounters()
+    changes.subscribe(counts.on_event)
     changes.publish("gained", "", election="x", term=1, resumed=False)
     changes.publish("gained", "", election="x", term=1, resumed=True)
     changes.publish("lost", "", election="x", term=1, reason="", cause="paused")

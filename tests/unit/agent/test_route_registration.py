@@ -63,7 +63,8 @@ async def test_route_uses_component_that_was_replaced_after_registration(
     agent: Agent, router: Router
 ) -> None:
     """A feature's component is looked up for each request."""
-    agent.uncertain_runs = SimpleNamespace(reports=lambda: ["new"])
+    recorder = SimpleNamespace(reports=lambda: ["new"])
+    agent.features.cron_failover.start(lambda _scope: SimpleNamespace(uncertain_runs=recorder))
     assert json.loads(router.respond(HttpRequest("GET", "/v1/uncertain-runs")).body) == {"reports": ["new"]}
 
 

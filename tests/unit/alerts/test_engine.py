@@ -1,16 +1,21 @@
 """The alert rules, one scenario each, on a simulated cluster that node a leads."""
 
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
+from leader.alerts import job_problems
+from leader.alerts.cluster_state import ClusterState
 from leader.alerts.missed_runs import DueRun, MissedRunCheckpoint, check_schedule, is_false_miss
 from leader.alerts.notification_policy import may_retry
 from leader.alerts.problem_rules import find_problems
+from leader.base.fault_log import FaultLog
 from leader.cron_failover.readiness import CronHandoverBlockReason, CronReadiness, NodeCronReadinessFault
 from leader.inventory.model import CrontabIssue
 from leader.inventory.schedule import DAY_MS, HOUR_MS, MINUTE_MS, TimeZone
 from leader.job_history.status import JobDisableRecord
+from tests.simulation import alert_cluster
 from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry
 
 SYNC, NIGHT = CronEntry("sync", 1), CronEntry("night", daily_at=8)
@@ -243,3 +248,25 @@ def test_deferred_run_is_checked_again_before_it_is_reported(cluster: AlertClust
     checkpoint = MissedRunCheckpoint(state.now_ms, (DueRun("night", START_MS + 8 * MINUTE_MS),))
     assert check_schedule(state, "default", checkpoint)[0] == []
     assert check_schedule(replace(state, jobs={}), "default", checkpoint)[0] == list(checkpoint.deferred)
+
+
+def test_faulty_job_keeps_its_alert_open_and_other_jobs_are_notified(
+    cluster: AlertCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A job whose rule raises is not detected as failing, which must not count as a recovery."""
+    cluster.results["sync"] = "failed"
+    assert sent(cluster, 3) == ["failed"]
+    real_rule = job_problems.failure_problem
+
+    def faulty_rule(state, job, run):
+        if job.key[0] == "sync":
+            raise RuntimeError("planted fault")
+        return real_rule(state, job, run)
+
+    monkeypatch.setattr(job_problems, "failure_problem", faulty_rule)
+    monkeypatch.setattr(
+        alert_cluster, "ClusterState", partial(ClusterState, contain_fault=FaultLog("%s").contain)
+    )
+    cluster.results["night"] = "failed"
+    assert sent(cluster, 8) == ["failed"]
+    assert [entry.alert.problem.job for _, entry in cluster.messages] == ["night"]

@@ -13,7 +13,7 @@ from leader.agent.election_routes import AgentIdentity, ElectionRoutes
 from leader.agent.metrics import MetricsSnapshot, register_metrics_route
 from leader.agent.page_route import register_page_route
 from leader.agent.routes import SUGGESTED_PATHS
-from leader.agent.status_routes import StatusRoutes
+from leader.agent.status_routes import StatusRoutes, register_feature_state_route
 from leader.alerts.problem_rules import report_from_status
 from leader.alerts.problems import ProblemReport
 from leader.alerts.routes import AlertRoutes
@@ -215,6 +215,7 @@ def fake_router(source: "FakeSource") -> Router:
     election = ElectionRoutes(identity, driver, source.leadership, source.operator.is_draining)
     election.register(router.feature("election"))
     StatusRoutes(status=source, event_bus=source).register(router.feature("status"))
+    register_feature_state_route(router.feature("status"), lambda: {"alerts": True})
     callbacks = ClaimRouteCallbacks("nobody leads {}".format, jobs.start_manual_run, jobs.store_output)
     claims = ClaimRoutes(config, driver, FakeCoordinator(source), permissions, callbacks)
     claims.register(router.feature("claims"))

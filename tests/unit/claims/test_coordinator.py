@@ -25,6 +25,7 @@ from leader.claims.tick_claim import JobClaimDecision, JobClaimRequest
 from leader.election.rules.calls import LeaseHolder
 from leader.election.rules.quorum import JointQuorum
 from leader.election.shutdown import HandoverBlockingJobs
+from leader.job_history.recent_runs import RecentRunDisplay
 from leader.job_history.store import JobHistoryStore
 from leader.job_history.upkeep import JobHistoryUpkeep
 from tests.support.polling import WAIT_TIMEOUT_S, eventually
@@ -184,14 +185,15 @@ async def test_failing_run_listener_does_not_affect_claim() -> None:
 
 
 async def test_upkeep_task_revives_connected_run_and_counts_its_result() -> None:
-    """The upkeep works through its own task and listener, without the coordinator's task."""
+    """Neither the upkeep nor the display needs the coordinator's task."""
     history = JobHistoryStore()
     jobs = make_coordinator({name: FakeJobWorker(name, answers=True) for name in NAMES}, history)
     heartbeats = RedisHeartbeatSchedule(0, HEARTBEAT_NS)
     upkeep = JobHistoryUpkeep(
         node="a", history=history, runs=jobs.runs, cluster=LEADING_CLUSTER, heartbeats=heartbeats
     )
-    jobs.runs.run_listeners.append(upkeep.on_runs)
+    display = RecentRunDisplay(jobs.runs.cache, history, LEADING_CLUSTER.alive)
+    jobs.runs.run_listeners.append(display.on_runs)
     run, key = claim_request("report").run(RunState.RUNNING), ("report", "default")
     jobs.runs.connect(run)
     history.interrupt(key, run.nonce, 1)
@@ -200,5 +202,5 @@ async def test_upkeep_task_revives_connected_run_and_counts_its_result() -> None
     await eventually(lambda: history.get(key).running)
     upkeep_task.cancel()
     jobs.runs.report_end(replace(run, state=RunState.DONE))
-    assert upkeep.counts["report"][RunState.DONE] == 1
-    assert [view.runs[0].state for view in upkeep.views()] == [RunState.DONE]
+    assert display.counts["report"][RunState.DONE] == 1
+    assert [view.runs[0].state for view in display.views()] == [RunState.DONE]

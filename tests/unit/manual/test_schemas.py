@@ -60,6 +60,7 @@ def test_schemas_match_commands_with_json_option() -> None:
     commands = read_tree().commands
     with_json = {one.name for one in commands for option in one.options if "--json" in option.names}
     assert with_json == SCHEMAS.keys() - {
+        "features",
         "quorum",
         "uncertain-runs",
         "problems",

@@ -7,15 +7,13 @@ from pathlib import Path
 
 import pytest
 
+from leader.agent.features import AgentFeatures
 from leader.base import clock
 from leader.base.event_bus import AgentEventBus
 from leader.base.scheduling import RedisHeartbeatSchedule
 from leader.claims.cluster_callbacks import ClusterStateCallbacks
 from leader.claims.coordinator import JobCoordinator
 from leader.config.load import load
-from leader.cron_failover.blackout_monitor import HandoverBlackoutMonitor
-from leader.cron_failover.readiness_monitor import CronReadinessDependencies, CronReadinessMonitor
-from leader.cron_failover.state_file import CronFailoverStateFile
 from leader.election.driver import ElectionDriver
 from leader.election.eligibility import EligibilityTracker
 from leader.election.lease_files import LeaseFileWriter
@@ -26,11 +24,10 @@ from leader.election.rules.resume import LeaseResumeScope
 from leader.election.shutdown import HandoverBlockingJobs, ShutdownSignal
 from leader.election.store import ResumableLeaseStore, TermStore, directory_id
 from leader.errors import Refused
-from leader.inventory.local_inventory import LocalCrontabInventory
 from leader.job_history.store import JobHistoryStore
 from leader.node.hooks import LeadershipHookRunner
 from leader.node.membership import NodeRegistry
-from leader.node.operator_commands import OperatorCommandContext, OperatorCommandHandler
+from leader.node.operator_commands import OperatorCommandHandler
 from leader.node.pause import NodePause, PauseStore
 from leader.server.peers import PeerCredentials
 from tests.support.node import Settings
@@ -81,28 +78,20 @@ class ControlHarness:
         )
         (directory / "leader.toml").write_text(Settings(["redis://127.0.0.1:1"]).text("a"))
         config = replace(load(str(directory / "leader.toml"), {}), elections={})
-        heartbeats = RedisHeartbeatSchedule(0, 1)
-        inventory = LocalCrontabInventory(config, directory / "s", heartbeats)
-        context = CronReadinessDependencies(
-            config, driver, inventory, jobs, NodeRegistry(), self.changes, heartbeats, {}
-        )
         self.handler = OperatorCommandHandler(
-            OperatorCommandContext(
-                "a",
-                driver,
-                self.eligibility,
-                jobs,
-                NodeRegistry(),
-                self.changes,
-                self.forget,
-                2_000_000_000,
-                self.announce,
-                CronReadinessMonitor(context, CronFailoverStateFile(directory, "boot")),
-                ShutdownSignal(),
-                HandoverBlackoutMonitor(driver, inventory),
-                JointQuorum(()),
-            ),
             store or PauseStore(directory),
+            node="a",
+            driver=driver,
+            eligibility=self.eligibility,
+            jobs=jobs,
+            registry=NodeRegistry(),
+            event_bus=self.changes,
+            forget=self.forget,
+            lease_ns=2_000_000_000,
+            announce=self.announce,
+            cron_failover=AgentFeatures(config, NodeRegistry()),
+            shutdown_signal=ShutdownSignal(),
+            voters=JointQuorum(()),
         )
 
     async def announce(self, _successors: Mapping[str, str]) -> None:

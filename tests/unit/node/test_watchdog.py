@@ -23,7 +23,7 @@ from leader.election.rules.events import (
 from leader.election.rules.quorum import JointQuorum
 from leader.election.rules.tenure import LeaseTenure, TenureStage
 from leader.election.shutdown import HandoverBlockingJobs
-from leader.node.watchdog import INHERITED, TOO_LATE, WatchdogContext, WatchdogController, configured_device
+from leader.node.watchdog import INHERITED, TOO_LATE, WatchdogController, configured_device
 from leader.node.watchdog_device import WatchdogDevice, WatchdogDeviceError
 
 LEASE_MS = 10_000
@@ -114,13 +114,14 @@ class WatchdogHarness:
 
     def __post_init__(self) -> None:
         self.electors = {"x": self.x, "y": self.y}
-        context = WatchdogContext(
-            cast(ElectionDriver, self),
-            EligibilityTracker(self.feed_all),
-            LEASE_MS * 1_000_000,
+        self.watchdog = WatchdogController(
+            CONFIG,
+            cast(WatchdogDevice, self.device),
+            driver=cast(ElectionDriver, self),
+            eligibility=EligibilityTracker(self.feed_all),
+            lease_ns=LEASE_MS * 1_000_000,
             started_at=self.now,
         )
-        self.watchdog = WatchdogController(CONFIG, cast(WatchdogDevice, self.device), context)
 
     def feed_all(self, event: ElectorEvent) -> None:
         """Record an event for the elections."""

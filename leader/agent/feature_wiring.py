@@ -1,0 +1,190 @@
+"""The start functions of the supervised features. The supervisor calls one again for each restart.
+
+A component does not register itself with the core. Its listeners, timers and tasks go through the scope
+here, so that their exceptions stop only this feature, and a restart leaves none behind.
+"""
+
+from collections.abc import Mapping
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from leader.agent.counters import AgentEventCounters
+from leader.agent.features import CronFailoverComponents, InventoryComponents, LeadershipHistoryComponents
+from leader.agent.runtime_files import AgentDirectories
+from leader.agent.supervisor import FeatureScope
+from leader.alerts.missed_runs import is_false_miss
+from leader.alerts.records import open_alert_tables
+from leader.alerts.service import AlertService
+from leader.base import clock
+from leader.claims.tick_claim import JobClaimRequest
+from leader.cron_failover.blackout_monitor import HandoverBlackoutMonitor
+from leader.cron_failover.policy import CronHandoverPolicy
+from leader.cron_failover.readiness_monitor import CronReadinessMonitor
+from leader.cron_failover.state_file import CronFailoverStateFile
+from leader.cron_failover.uncertain_run_recorder import PossiblyMissedRunRecorder
+from leader.election.leadership_status import leadership
+from leader.election.store import boot_id
+from leader.inventory.cluster_inventory import ClusterCrontabInventory
+from leader.inventory.local_inventory import LocalCrontabInventory, configured_cron_root
+from leader.job_history.recent_runs import RecentRunDisplay
+from leader.node.history import LeadershipHistory
+from leader.node.history_file import LeadershipHistoryFile
+from leader.node.history_recorder import LeadershipHistoryRecorder
+from leader.node.membership import ClusterNameTypoDetector
+
+if TYPE_CHECKING:
+    from leader.agent.agent import Agent
+
+
+class FeatureWiring:
+    """Builds each feature's components from the agent's core."""
+
+    def __init__(
+        self, agent: "Agent", directories: AgentDirectories, socket: Path, environment: Mapping[str, str]
+    ) -> None:
+        """`environment` has the variables for alert commands.
+
+        Raises:
+            ConfigurationError: `LEADER_CRON_ROOT` is not a directory.
+        """
+        configured_cron_root()  # no restart could repair this setting, so it keeps the agent from starting
+        self._agent = agent
+        self._config = agent.config
+        self._features = agent.features
+        self._directories = directories
+        self._socket = socket
+        self._environment = environment
+        # Tables belong to the shared records: they are loaded once, and replicate while alerts are down.
+        self._alert_tables = open_alert_tables(agent.records)
+
+    def start_all(self) -> None:
+        """Start all features. One that fails here is restarted once the agent runs."""
+        features = self._features
+        features.inventory.start(self._start_inventory)
+        features.leadership_history.start(self._start_leadership_history)
+        features.cron_failover.start(self._start_cron_failover)
+        features.job_history.start(self._start_job_history)
+        features.alerts.start(self._start_alerts)
+        features.metrics.start(self._start_metrics)
+        features.page.start(lambda _scope: None)  # it consists of a route
+        features.cluster_name_check.start(self._start_cluster_name_check)
+        self._agent.jobs.is_false_miss = self._is_false_miss
+
+    def _start_inventory(self, scope: FeatureScope) -> InventoryComponents:
+        agent = self._agent
+        local = LocalCrontabInventory(self._config, self._socket, agent.heartbeats)
+        cluster = ClusterCrontabInventory(self._config, local, agent.registry, agent.workers)
+        cluster.subscribe(agent.job_service.on_inventory_change)
+        scope.on_close(agent.job_service.on_inventory_change)  # its cached crontab lines would be stale
+        scope.add_task(local.run)
+        scope.add_task(cluster.run)
+        return InventoryComponents(local, cluster)
+
+    def _is_false_miss(self, request: JobClaimRequest) -> bool:
+        """Return whether the crontabs show that the leader was not expected to start this run."""
+
+        def check(inventory: InventoryComponents) -> bool:
+            nodes = inventory.cluster.nodes()
+            leader = leadership(self._agent.driver.electors[request.election], clock.now_ns()).holder
+            return is_false_miss(
+                request.job_key, request.tick_ms, nodes[self._config.node.name], nodes.get(leader)
+            )
+
+        return self._features.inventory.call(check, default=False)
+
+    def _start_leadership_history(self, scope: FeatureScope) -> LeadershipHistoryComponents:
+        agent = self._agent
+        file = LeadershipHistoryFile(self._directories.state)
+        history = LeadershipHistory(file, self._config.node.name, self._config.cluster)
+        scope.on_close(file.close)
+        recorder = LeadershipHistoryRecorder(
+            history, agent.driver.electors, agent.registry, agent.event_bus, scope.timer
+        )
+        scope.subscribe(agent.event_bus.subscribe, recorder.on_event)
+        scope.add_task(file.run)
+        return LeadershipHistoryComponents(history, recorder)
+
+    def _start_cron_failover(self, scope: FeatureScope) -> CronFailoverComponents:
+        agent, config = self._agent, self._config
+        inventory = scope.depend_on(self._features.inventory).local
+        policies = {
+            name: CronHandoverPolicy(name, config.node.name, agent.lease_ns) for name in config.elections
+        }
+
+        readiness = CronReadinessMonitor(
+            config,
+            driver=agent.driver,
+            inventory=inventory,
+            jobs=agent.jobs,
+            registry=agent.registry,
+            event_bus=agent.event_bus,
+            policies=policies,
+            state_file=CronFailoverStateFile(self._directories.runtime, boot_id()),
+            make_timer=scope.timer,
+        )
+        scope.listen(agent.jobs.call_listeners, readiness.on_call)
+        scope.listen(inventory.listeners, readiness.on_inventory_change)
+        scope.add_task(partial(readiness.run, agent.heartbeats))
+
+        blackouts = HandoverBlackoutMonitor(agent.driver, inventory)
+        scope.listen(inventory.listeners, blackouts.update_electors)
+        scope.add_task(partial(blackouts.run, agent.heartbeats))
+        scope.on_close(lambda: blackouts.release_electors() if scope.failed.is_set() else None)
+
+        uncertain_runs = PossiblyMissedRunRecorder(
+            config,
+            self._directories.state,
+            driver=agent.driver,
+            inventory=inventory,
+            event_bus=agent.event_bus,
+            registry=agent.registry,
+            is_restart=scope.is_restart,
+        )
+        scope.subscribe(agent.event_bus.subscribe, uncertain_runs.on_event)
+        scope.listen(inventory.listeners, uncertain_runs.on_inventory_change)
+        scope.add_task(lambda: uncertain_runs.run(agent.heartbeats, is_reloaded=agent.is_reloaded))
+        scope.on_close(uncertain_runs.close)
+        return CronFailoverComponents(policies, readiness, blackouts, uncertain_runs)
+
+    def _start_job_history(self, scope: FeatureScope) -> RecentRunDisplay:
+        agent = self._agent
+        display = RecentRunDisplay(agent.jobs.runs.cache, agent.job_service.history, agent.cluster.alive)
+        scope.listen(agent.jobs.runs.run_listeners, display.on_runs)
+        return display
+
+    def _start_alerts(self, scope: FeatureScope) -> AlertService:
+        agent, features, history = self._agent, self._features, self._features.leadership_history
+        alerts = AlertService(
+            self._config,
+            self._environment,
+            tables=self._alert_tables,
+            records=agent.records,
+            jobs=agent.job_service,
+            registry=agent.registry,
+            event_bus=agent.event_bus,
+            alive=agent.cluster.alive,
+            view=partial(agent.status.view, with_jobs=False),
+            inventories=features.inventories,
+            cron_faults=lambda: features.cron_failover.call(lambda cron: cron.readiness.faults(), []),
+            incidents=lambda: history.call(lambda parts: parts.history.incidents(), ()),
+            leaderships=lambda: history.call(lambda parts: parts.history.leaderships(clock.now_ns()), ()),
+            failed_features=features.failed,
+        )
+        scope.subscribe(agent.event_bus.subscribe, alerts.on_event)
+        scope.add_task(partial(alerts.run, agent.heartbeats))
+        return alerts
+
+    def _start_metrics(self, scope: FeatureScope) -> AgentEventCounters:
+        counters = AgentEventCounters()
+        scope.subscribe(self._agent.event_bus.subscribe, counters.on_event)
+        return counters
+
+    def _start_cluster_name_check(self, scope: FeatureScope) -> ClusterNameTypoDetector:
+        agent = self._agent
+        instances = [worker.instance for worker in agent.workers.values()]
+        detector = ClusterNameTypoDetector(
+            self._config.cluster, instances, agent.cluster.alive, agent.heartbeats, agent.lease_ns
+        )
+        scope.add_task(detector.run)
+        return detector

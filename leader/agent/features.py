@@ -1,0 +1,211 @@
+"""The supervised features, and the core's calls into them, each with its result while the feature is down.
+
+`feature_wiring.py` builds their components.
+"""
+
+from collections.abc import Mapping
+from typing import Any
+
+from leader.agent.counters import AgentEventCounters
+from leader.agent.supervisor import SupervisedFeature
+from leader.alerts.service import AlertService, full_check_interval_s
+from leader.base.clock import SECOND_MS
+from leader.base.immutable import immutable
+from leader.base.snapshot import JobView
+from leader.claims.runs import MAX_STORED_RUNS
+from leader.config.model import Config
+from leader.cron_failover.blackout_monitor import HandoverBlackoutMonitor
+from leader.cron_failover.handover import HandoverBlackoutWindow
+from leader.cron_failover.policy import CronHandoverPolicy, cron_report
+from leader.cron_failover.readiness import CronReadinessReport
+from leader.cron_failover.readiness_monitor import CronReadinessMonitor
+from leader.cron_failover.uncertain_run_recorder import PossiblyMissedRunRecorder
+from leader.election.freeze_detector import FreezeOrClockJump
+from leader.election.rules.calls import HandoverAnnouncement, LeaseHolder, LeaseRecord
+from leader.election.rules.elector import Elector
+from leader.election.rules.events import CandidateNode, HandoverPolicyEvent, Instant
+from leader.election.rules.handover_policy import HandoverProposal
+from leader.inventory.cluster_inventory import ClusterCrontabInventory
+from leader.inventory.local_inventory import LocalCrontabInventory
+from leader.inventory.model import NodeCronSnapshot, NodeCronStatus
+from leader.job_history.recent_runs import RecentRunDisplay
+from leader.node.history import LeadershipHistory
+from leader.node.history_recorder import LeadershipHistoryRecorder
+from leader.node.membership import ClusterNameTypoDetector, NodeRegistry
+from leader.node.registry_entry import ALERTS, CRON_FAILOVER, INVENTORY, PublishedLeadershipEndCause
+
+
+@immutable
+class InventoryComponents:
+    """The crontab lines of this node, and those of all nodes."""
+
+    local: LocalCrontabInventory
+    cluster: ClusterCrontabInventory
+
+
+@immutable
+class CronFailoverComponents:
+    """The components that make leadership follow cron. `policies` has one for each election."""
+
+    policies: Mapping[str, CronHandoverPolicy]
+    readiness: CronReadinessMonitor
+    blackouts: HandoverBlackoutMonitor
+    uncertain_runs: PossiblyMissedRunRecorder
+
+
+@immutable
+class LeadershipHistoryComponents:
+    """The leadership history, and the observer that writes it."""
+
+    history: LeadershipHistory
+    recorder: LeadershipHistoryRecorder
+
+
+class SupervisedCronPolicy:
+    """The `HandoverPolicy` of one election. While cron failover is down, it has no effect."""
+
+    def __init__(self, election: str, feature: SupervisedFeature[CronFailoverComponents]) -> None:
+        self._election = election
+        self._feature = feature
+
+    def ranks_last(self, now: Instant) -> bool:
+        """Return whether this node is the last choice for leader."""
+        return self._feature.call(lambda cron: cron.policies[self._election].ranks_last(now), default=False)
+
+    def on_registry(
+        self, candidates: tuple[CandidateNode, ...], holder: LeaseHolder | None, now: Instant
+    ) -> None:
+        """Pass the other nodes' cron reports to the policy."""
+        self._feature.call(
+            lambda cron: cron.policies[self._election].on_registry(candidates, holder, now), None
+        )
+
+    def on_event(
+        self, event: HandoverPolicyEvent, term: int, led_since: Instant, now: Instant
+    ) -> HandoverProposal | None:
+        """Pass an event to the policy, and return the hand-over that is due, if any."""
+        return self._feature.call(
+            lambda cron: cron.policies[self._election].on_event(event, term, led_since, now), None
+        )
+
+
+class AgentFeatures:
+    """All supervised features. No method raises an exception, whatever state a feature is in."""
+
+    def __init__(self, config: Config, registry: NodeRegistry) -> None:
+        self._node = config.node.name
+        self._registry = registry
+        lease_s = config.quorum.held_lease_ms / SECOND_MS
+        self.inventory = SupervisedFeature[InventoryComponents](INVENTORY, lease_s)
+        self.cron_failover = SupervisedFeature[CronFailoverComponents](CRON_FAILOVER, lease_s)
+        self.leadership_history = SupervisedFeature[LeadershipHistoryComponents]("leadership_history")
+        self.job_history = SupervisedFeature[RecentRunDisplay]("job_history")
+        self.alerts = SupervisedFeature[AlertService](ALERTS, full_check_interval_s())
+        self.metrics = SupervisedFeature[AgentEventCounters]("metrics")
+        self.page = SupervisedFeature[None]("page")
+        self.cluster_name_check = SupervisedFeature[ClusterNameTypoDetector](
+            "cluster_name_check", 2 * lease_s
+        )
+        self.all: tuple[SupervisedFeature[Any], ...] = (
+            self.inventory,
+            self.cron_failover,
+            self.leadership_history,
+            self.job_history,
+            self.alerts,
+            self.metrics,
+            self.page,
+            self.cluster_name_check,
+        )
+
+    def states(self) -> dict[str, bool]:
+        """Return whether each feature is up, by name."""
+        return {feature.name: feature.is_up for feature in self.all}
+
+    def failed(self) -> list[str]:
+        """Return the names of the features that are down."""
+        return [feature.name for feature in self.all if not feature.is_up]
+
+    def close(self) -> None:
+        """Save the features' state when the agent stops."""
+        for feature in reversed(self.all):
+            feature.close()
+
+    # Events of the core.
+
+    def on_heartbeat(self) -> None:
+        """Update the leadership history."""
+        self.leadership_history.call(lambda parts: parts.recorder.update(), None)
+
+    def on_lease_record(self, election: str, record: LeaseRecord) -> None:
+        """Pass on a lease record that a Redis server published."""
+        self.leadership_history.call(lambda parts: parts.recorder.on_record(election, record), None)
+        self.cron_failover.call(lambda cron: cron.uncertain_runs.on_record(election, record), None)
+
+    def on_announcement(self, announcement: HandoverAnnouncement) -> None:
+        """Pass on another node's announcement of a hand-over."""
+        self.cron_failover.call(lambda cron: cron.readiness.on_announcement(announcement), None)
+
+    def on_registry_read(self) -> None:
+        """Update the other nodes' inventories."""
+        self.inventory.call(lambda parts: parts.cluster.on_registry_read(), None)
+
+    def on_stall(self, stall: FreezeOrClockJump) -> None:
+        """Record a process freeze, suspend or clock jump."""
+        self.leadership_history.call(
+            lambda parts: parts.history.record_incident(stall.kind, stall.duration_ms, stall.message), None
+        )
+
+    # This node's registry entry.
+
+    def cron_report(self, elector: Elector, now: Instant) -> CronReadinessReport:
+        """Return whether this node's cron can start an election's jobs; "unknown" while that is down."""
+        return self.cron_failover.call(
+            lambda cron: cron_report(cron.policies[elector.settings.election], elector, now),
+            CronReadinessReport(),
+        )
+
+    def cron_status(self) -> NodeCronStatus:
+        """Return the status of this node's cron and crontabs; as before the first scan while that is down."""
+        return self.inventory.call(lambda parts: parts.local.current.status, NodeCronStatus())
+
+    def own_ends(self) -> tuple[PublishedLeadershipEndCause, ...]:
+        """Return the reasons why this node recently stopped being leader."""
+        return self.leadership_history.call(lambda parts: parts.history.own_ends(), ())
+
+    # Hand-overs.
+
+    def open_window(self, election: str) -> HandoverBlackoutWindow | None:
+        """Return the blackout window in effect now, if any."""
+        return self.cron_failover.call(lambda cron: cron.blackouts.open_window(election), None)
+
+    def must_wait(self, election: str) -> bool:
+        """Return whether a hand-over must wait because a cron job is due."""
+        return self.cron_failover.call(lambda cron: cron.blackouts.must_wait(election), default=False)
+
+    async def confirm_successor(self, election: str, successor: str, *, is_chosen: bool) -> str:
+        """Return a warning if cron is known to be unable to start jobs on the new leader; otherwise ""."""
+        return await self.cron_failover.call_async(
+            lambda cron: cron.readiness.confirm_successor(election, successor, is_chosen=is_chosen), ""
+        )
+
+    # Status.
+
+    def inventories(self) -> Mapping[str, NodeCronSnapshot]:
+        """Return each node's crontab lines and cron status."""
+        nodes = self.inventory.call(lambda parts: parts.cluster.nodes(), None)
+        if nodes is None:
+            # Each node is listed as unknown. An empty mapping would mean that all jobs were removed.
+            return {node: NodeCronSnapshot(node) for node in (self._node, *self._registry.nodes())}
+        return nodes
+
+    def job_views(self, only: str = "", limit: int = MAX_STORED_RUNS) -> tuple[JobView, ...]:
+        """Return all jobs, or those named `only`, each with up to `limit` recent runs."""
+        return self.job_history.call(lambda display: display.views(only, limit), ())
+
+    def other_clusters(self) -> tuple[str, ...]:
+        """Return the other clusters on the Redis servers, if this node is alone in its own."""
+        return self.cluster_name_check.call(lambda detector: detector.names, ())
+
+    def delivery_problem(self) -> str:
+        """Return a warning if notifications cannot be delivered, or an empty string."""
+        return self.alerts.call(lambda alerts: alerts.delivery_problem, "")
