@@ -14,7 +14,6 @@ from pathlib import Path
 from typing import Any
 
 from leader.agent.cluster_callbacks import make_cluster_callbacks
-from leader.agent.feature_wiring import FeatureWiring
 from leader.agent.features import AgentFeatures, SupervisedCronPolicy
 from leader.agent.job_wiring import make_job_components
 from leader.agent.runtime_files import AgentDirectories
@@ -73,7 +72,7 @@ class Agent:
         socket: Path,
         instances: Sequence[RedisServerClient],
     ) -> None:
-        """Build the components. `socket` is the API socket's path, which is passed on to hooks."""
+        """Build the core; `make_agent` adds the features. `socket` is passed on to hooks."""
         self.config = config
         self.event_bus = AgentEventBus(config.node.name)
         self._incarnation = secrets.token_hex(16)
@@ -87,7 +86,7 @@ class Agent:
         self.heartbeats = RedisHeartbeatSchedule(self._started_at, self.lease_ns // 3)
         self._servers = RedisWorkerGroup(config)
         self.workers = self._servers.workers
-        environment = {
+        self.environment = environment = {
             "LEADER_NODE": config.node.name,
             "LEADER_CLUSTER": config.cluster,
             "LEADER_SOCKET": str(socket),
@@ -153,7 +152,6 @@ class Agent:
             controller=self.controller,
             features=self.features,
         )
-        FeatureWiring(self, directories, socket, environment).start_all()
 
     def _make_worker_context(self, addresses: Mapping[str, str]) -> RedisElectionWorkerContext:
         own_entry = NodeRegistryEntryBuilder(

@@ -4,11 +4,11 @@ A component does not register itself with the core. Its listeners, timers and ta
 here, so that their exceptions stop only this feature, and a restart leaves none behind.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
+from leader.agent.agent import Agent
 from leader.agent.counters import AgentEventCounters
 from leader.agent.features import CronFailoverComponents, InventoryComponents, LeadershipHistoryComponents
 from leader.agent.runtime_files import AgentDirectories
@@ -18,6 +18,7 @@ from leader.alerts.records import open_alert_tables
 from leader.alerts.service import AlertService
 from leader.base import clock
 from leader.claims.tick_claim import JobClaimRequest
+from leader.config.model import Config
 from leader.cron_failover.blackout_monitor import HandoverBlackoutMonitor
 from leader.cron_failover.policy import CronHandoverPolicy
 from leader.cron_failover.readiness_monitor import CronReadinessMonitor
@@ -32,16 +33,23 @@ from leader.node.history import LeadershipHistory
 from leader.node.history_file import LeadershipHistoryFile
 from leader.node.history_recorder import LeadershipHistoryRecorder
 from leader.node.membership import ClusterNameTypoDetector
+from leader.redis_client.client import RedisServerClient
 
-if TYPE_CHECKING:
-    from leader.agent.agent import Agent
+
+def make_agent(
+    config: Config, directories: AgentDirectories, socket: Path, instances: Sequence[RedisServerClient]
+) -> Agent:
+    """Build an agent's core and start its features."""
+    agent = Agent(config, directories, socket, instances)
+    FeatureWiring(agent, directories, socket, agent.environment).start_all()
+    return agent
 
 
 class FeatureWiring:
     """Builds each feature's components from the agent's core."""
 
     def __init__(
-        self, agent: "Agent", directories: AgentDirectories, socket: Path, environment: Mapping[str, str]
+        self, agent: Agent, directories: AgentDirectories, socket: Path, environment: Mapping[str, str]
     ) -> None:
         """`environment` has the variables for alert commands.
 

@@ -19,6 +19,7 @@ from leader import __version__
 from leader.agent import runtime_files
 from leader.agent.agent import Agent
 from leader.agent.descriptors import connection_limits
+from leader.agent.feature_wiring import make_agent
 from leader.agent.interpreter import tune_interpreter
 from leader.agent.reload_check import check_reload
 from leader.agent.routes import make_router
@@ -147,7 +148,7 @@ class AgentProcessRunner:
         return min(self._config.quorum.held_lease_ms / 10_000, MAX_DNS_TIMEOUT_S)
 
     async def _serve(self, resources: SocketsAndLocks) -> None:
-        agent = Agent(
+        agent = make_agent(
             self._config, self._paths.directories, self._paths.socket, self._make_instances(self._config)
         )
         limits, remote_limits = connection_limits(open_file_limit(), len(agent.workers))

@@ -13,6 +13,7 @@ import logging
 import os
 import sys
 import threading
+import traceback
 from collections import deque
 from collections.abc import Callable
 from io import TextIOWrapper
@@ -186,9 +187,12 @@ class _TokenBucket:
 
 
 def fields_of(record: logging.LogRecord) -> dict[str, object]:
-    """Return the fields attached by `log.info(..., extra={"fields": {...}})`."""
+    """Return the fields attached by `log.info(..., extra={"fields": {...}})`, and any traceback."""
     fields: dict[str, object] = getattr(record, "fields", {})
-    return fields
+    if record.exc_info is None:
+        return fields
+    # As a field, the traceback is escaped: an exception's message may quote untrusted text.
+    return {**fields, "traceback": "".join(traceback.format_exception(record.exc_info[1]))}
 
 
 def _quote(value: object) -> str:

@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from leader.agent.agent import Agent
+from leader.agent.feature_wiring import make_agent
 from leader.agent.runtime_files import AgentDirectories
 from leader.base.clock import now_ns
 from leader.base.open_file_limit import raise_limit
@@ -77,7 +77,7 @@ class HostedAgent:
             place.mkdir(parents=True, exist_ok=True)
         instances = make_instances(config)
         os.environ["LEADER_CRON_ROOT"] = "none"
-        self._agent = Agent(config, directories, directory / "s", instances)
+        self._agent = make_agent(config, directories, directory / "s", instances)
         for worker in self._agent.workers.values():
             worker.sender = ClaimReportingSender(worker.instance, config.configuration())
         self._agent.event_bus.subscribe(self._happened)

@@ -100,9 +100,12 @@ def test_jobs_that_outlive_their_agent_are_recorded_correctly(cluster: Cluster, 
     """One ends during a long outage, and the other is still running after it."""
     node, other = cluster.nodes["a"], cluster.add("b")
     other.start()
-    ending = node.begin("once", "ends", "-c", f"until [ -e {tmp_path}/end ]; do sleep 0.1; done; exit 5")
-    node.begin("once", "continues", "--", "sleep", "170")
+    wait_for_end = f"until [ -e {tmp_path}/end ]; do sleep 0.1; done"
+    ending = node.begin("once", "ends", "-c", f"touch {tmp_path}/ends; {wait_for_end}; exit 5")
+    node.begin("once", "continues", "-c", f"touch {tmp_path}/continues; exec sleep 170")
     for job in ("ends", "continues"):
+        # Other nodes show a claimed run as running even before its agent has told the caller.
+        until((tmp_path / job).exists, f"{job} has started")
         wait_for_states(other, job, "running")
     node.kill()
     (tmp_path / "end").touch()

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from leader.agent.agent import Agent
+from leader.agent.feature_wiring import make_agent
 from leader.agent.runtime_files import AgentDirectories
 from leader.base import clock
 from leader.config.load import from_document
@@ -26,7 +27,9 @@ def make_agent(quorum: LocalRedisServers, directory: Path, lease: str) -> Agent:
     """Build an agent without starting it. Its new cluster has no leader for the first lease."""
     document = {"cluster": directory.name, "quorum": {"instances": list(quorum.urls), "lease": lease}}
     config = from_document(document, "leader.toml", node="a")
-    return Agent(config, AgentDirectories(directory, directory), directory / "socket", make_instances(config))
+    return make_agent(
+        config, AgentDirectories(directory, directory), directory / "socket", make_instances(config)
+    )
 
 
 async def test_handover_started_while_draining_clients_completes(

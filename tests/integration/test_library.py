@@ -16,6 +16,7 @@ import pytest
 from leader.api.client import Client
 from leader.base.clock import now_ns
 from leader.demo.local_servers import LocalRedisServers
+from leader.election.store import HOLDERS_FILE
 from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection
 from tests.integration.workers import KINDS, Worker, seconds, working
 from tests.support.agents import (
@@ -93,6 +94,9 @@ def test_work_is_cancelled_before_the_lease_deadline(
     if inject is kill:
         steady.wait_for_leader(other_than=leader)
         assert seconds() > worker.deadline_s
+        # A node that fails to resume does not claim for a lease, which would delay the next test's
+        # hand-over.
+        (leader.directory / HOLDERS_FILE).unlink()
 
 
 def test_planned_handover_waits_until_the_block_exits(steady: Cluster, kind: type[Worker]) -> None:

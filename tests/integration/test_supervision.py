@@ -17,7 +17,7 @@ from tests.support.job_api import operate, request, run_job
 from tests.support.polling import until
 from tests.support.schemas import check
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = [pytest.mark.xdist_group("supervision"), pytest.mark.timeout(300)]
 
 ROUTES = {
     "alerts": "/v1/problems",
@@ -104,7 +104,8 @@ def test_fault_on_all_nodes_stops_only_its_feature(cluster: Cluster, fault: str)
         else:
             wait_for_state(cluster, feature, is_down=True)
         assert call_on_all_nodes(cluster, f"due-{fault}").count("yours") == 1
-        assert set(call_on_all_nodes(cluster, DISABLED_JOB)) == {"disabled"}
+        # Without a gap, the job's earlier run cannot be the reason for the refusal.
+        assert run_job(leader, DISABLED_JOB, gap_ms=0) == "disabled"
         health = leader.run("health").output
         assert health.startswith("LEADER WARNING")
         assert feature in health.partition("features are down on this node: ")[2]

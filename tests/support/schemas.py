@@ -17,5 +17,6 @@ SCHEMAS: dict[str, dict[str, Any]] = {
 def check(document: object, command: str, part: str = "") -> None:
     """Validate a document against a command's schema, or against one of its definitions."""
     schema = SCHEMAS[command]
-    only = {"$ref": f"#/$defs/{part}", "$defs": schema["$defs"]}
-    jsonschema.validate(document, only if part else schema)
+    if part:
+        schema = {"$ref": f"#/$defs/{part}", "$defs": schema["$defs"]}
+    jsonschema.validate(document, schema)

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from leader.agent.agent import Agent
+from leader.agent.feature_wiring import make_agent
 from leader.agent.runtime_files import AgentDirectories
 from leader.config.load import from_document
 from leader.election.rules.coordinator import ElectionWithdrawn
@@ -18,7 +18,9 @@ async def test_node_that_becomes_fit_does_not_contend_in_election_removed_by_rel
         "elections": {"kept": {}, "dropped": {}},
     }
     config = from_document(document, "leader.toml", node="a")
-    agent = Agent(config, AgentDirectories(tmp_path, tmp_path), tmp_path / "socket", make_instances(config))
+    agent = make_agent(
+        config, AgentDirectories(tmp_path, tmp_path), tmp_path / "socket", make_instances(config)
+    )
     agent.driver.start(agent.workers)
     agent.eligibility.forbid(LeadershipEndCause.UNFIT, "no disk")
     agent.driver.feed("dropped", ElectionWithdrawn("it was removed from this node's configuration"))

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from leader.agent.agent import Agent
+from leader.agent.feature_wiring import make_agent
 from leader.agent.routes import make_router
 from leader.agent.runtime_files import AgentDirectories
 from leader.config.load import from_document
@@ -28,7 +29,9 @@ async def agent(tmp_path: Path) -> AsyncIterator[Agent]:
     """Return an agent with all its components."""
     document = {"cluster": "prod", "quorum": {"instances": [f"unix://{tmp_path}/redis.sock"]}}
     config = from_document(document, "leader.toml", node="a")
-    agent = Agent(config, AgentDirectories(tmp_path, tmp_path), tmp_path / "socket", make_instances(config))
+    agent = make_agent(
+        config, AgentDirectories(tmp_path, tmp_path), tmp_path / "socket", make_instances(config)
+    )
     yield agent
     agent.driver.close()
 

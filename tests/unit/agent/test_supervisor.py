@@ -8,6 +8,7 @@ import pytest
 
 from leader.agent import supervisor
 from leader.agent.agent import Agent
+from leader.agent.feature_wiring import make_agent
 from leader.agent.runtime_files import AgentDirectories
 from leader.agent.supervisor import FeatureScope, SupervisedFeature, restart_delay_s
 from leader.config.load import from_document
@@ -89,7 +90,9 @@ async def agent(tmp_path: Path) -> AsyncIterator[Agent]:
     """Return an agent that has not started, and so contacts no Redis server."""
     document = {"cluster": "prod", "quorum": {"instances": [f"unix://{tmp_path}/redis.sock"]}}
     config = from_document(document, "leader.toml", node="a")
-    agent = Agent(config, AgentDirectories(tmp_path, tmp_path), tmp_path / "socket", make_instances(config))
+    agent = make_agent(
+        config, AgentDirectories(tmp_path, tmp_path), tmp_path / "socket", make_instances(config)
+    )
     yield agent
     agent.driver.close()
 

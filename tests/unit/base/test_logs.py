@@ -90,3 +90,15 @@ def test_log_rate_limiter_memory_is_bounded(clock: FakeClock) -> None:
         clock.now += 1
         limiter.filter(record(uid=uid))
     assert len(limiter._buckets) == MAX_BUCKETS
+
+
+@pytest.mark.parametrize("formatter", FORMATTERS)
+def test_traceback_is_logged_on_the_same_line(formatter: logging.Formatter) -> None:
+    """It names the exception and the file that raised it."""
+    with pytest.raises(ValueError, match="not a number") as raised:
+        int("not a number")
+    log_record = record()
+    log_record.exc_info = raised.type, raised.value, raised.tb
+    (line,) = formatter.format(log_record).splitlines()
+    assert "ValueError: invalid literal" in line
+    assert "test_logs.py" in line
