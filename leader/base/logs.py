@@ -189,7 +189,7 @@ class _TokenBucket:
 def fields_of(record: logging.LogRecord) -> dict[str, object]:
     """Return the fields attached by `log.info(..., extra={"fields": {...}})`, and any traceback."""
     fields: dict[str, object] = getattr(record, "fields", {})
-    if record.exc_info is None:
+    if not record.exc_info:
         return fields
     # As a field, the traceback is escaped: an exception's message may quote untrusted text.
     return {**fields, "traceback": "".join(traceback.format_exception(record.exc_info[1]))}

@@ -14,6 +14,7 @@ import pytest
 from leader.base.clock import wall_ms
 from tests.e2e.crontabs import MINUTE_MS, STARTUP_MARGIN_MS, Machine, next_minute
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
+from tests.support.cron import BUSYBOX, BUSYBOX_CROND
 from tests.support.polling import until
 from tests.support.requirements import skip_for
 
@@ -22,8 +23,6 @@ pytestmark = [
     pytest.mark.needs("root", "cron", "unshare", "mount", "gcc", "bash", "setsid"),
 ]
 USER = "nobody"
-BUSYBOX = os.environ.get("LEADER_TEST_BUSYBOX", "busybox")
-"""A BusyBox that includes `crond`; on Debian, that of `busybox-static`."""
 MINUTES = 5
 KILLS_MS = (-1000, 10_000, -3000, -200, -1000)
 """When the leader's agent is killed, relative to the start of each minute."""
@@ -183,7 +182,7 @@ def busyboxs_cron(cluster: Cluster, site: Site, programs: Path) -> Iterator[int]
             spool = node.directory / "spool"
             spool.mkdir()
             (spool / "root").write_text(f"SHELL={programs}/leader-once\n{site.crontab([*LINES])}")
-            cron = subprocess.Popen([BUSYBOX, "crond", "-f", "-c", str(spool)], env=node.places())
+            cron = subprocess.Popen([*BUSYBOX_CROND, "-c", str(spool)], env=node.places())
             stack.callback(cron.wait)
             stack.callback(cron.kill)
         yield wall_ms() // MINUTE_MS * MINUTE_MS + MINUTE_MS

@@ -51,7 +51,7 @@ async def test_suggested_acl_rules_are_exactly_the_missing_ones(program: str) ->
         assert quorum.execute(0, "DBSIZE") == b":0\r\n"
 
 
-@pytest.mark.parametrize("program", [one for one in PROGRAMS if one.values == ("redis-6.2",)])
+@pytest.mark.parametrize("program", ["redis-6.2"])
 async def test_disabled_lua_replicate_commands_is_reported(program: str) -> None:
     """The setting exists up to Redis 6.2. The first writing heartbeat and the doctor both report it."""
     with servers(program, options=("--lua-replicate-commands", "no")) as quorum:

@@ -23,7 +23,7 @@ pytestmark = pytest.mark.xdist_group("last-answers")
 RELOAD_PLAN = ShutdownPlan("it takes its own place", frozenset({"default"}), is_reload=True)
 
 
-def make_agent(quorum: LocalRedisServers, directory: Path, lease: str) -> Agent:
+def build_agent(quorum: LocalRedisServers, directory: Path, lease: str) -> Agent:
     """Build an agent without starting it. Its new cluster has no leader for the first lease."""
     document = {"cluster": directory.name, "quorum": {"instances": list(quorum.urls), "lease": lease}}
     config = from_document(document, "leader.toml", node="a")
@@ -36,7 +36,7 @@ async def test_handover_started_while_draining_clients_completes(
     quorum: LocalRedisServers, tmp_path: Path
 ) -> None:
     """A client's last request may be a step-down. All servers confirm the release before the exit."""
-    agent = make_agent(quorum, tmp_path, "2s")
+    agent = build_agent(quorum, tmp_path, "2s")
     elector = agent.driver.electors["default"]
 
     async def drain_clients() -> None:
@@ -53,7 +53,7 @@ async def test_agent_sends_heartbeats_but_no_claims_while_draining_clients(
     quorum: LocalRedisServers, tmp_path: Path
 ) -> None:
     """Draining may outlast a lease, and the next process would not know of a new claim."""
-    agent, allowed = make_agent(quorum, tmp_path, "5s"), []
+    agent, allowed = build_agent(quorum, tmp_path, "5s"), []
 
     async def drain_clients() -> None:
         answered = {worker: worker.replied_at or 0 for worker in agent.workers.values()}
@@ -67,12 +67,12 @@ async def test_agent_sends_heartbeats_but_no_claims_while_draining_clients(
 
 async def make_reloaded_leader(quorum: LocalRedisServers, directory: Path) -> Agent:
     """Build an agent that has not yet resumed the lease of its previous process."""
-    before = make_agent(quorum, directory, "3s")
+    before = build_agent(quorum, directory, "3s")
     running = asyncio.create_task(before.run())
     await eventually(lambda: before.driver.electors["default"].leads(clock.now_ns()))
     before.shutdown_signal.trigger(RELOAD_PLAN)
     await running
-    return make_agent(quorum, directory, "3s")
+    return build_agent(quorum, directory, "3s")
 
 
 async def test_agent_stopped_before_resuming_releases_the_lease(

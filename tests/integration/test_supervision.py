@@ -13,7 +13,7 @@ from leader.base.clock import MINUTE_NS, now_ns
 from leader.demo.local_servers import LocalRedisServers
 from tests.support.agents import Cluster, Node, Settings, short_directory, term_of
 from tests.support.feature_faults import FAULTS, planted, start_with_faults
-from tests.support.job_api import operate, request, run_job
+from tests.support.job_api import operate, request, run_job, status_of
 from tests.support.polling import until
 from tests.support.schemas import check
 
@@ -105,7 +105,7 @@ def test_fault_on_all_nodes_stops_only_its_feature(cluster: Cluster, fault: str)
             wait_for_state(cluster, feature, is_down=True)
         assert call_on_all_nodes(cluster, f"due-{fault}").count("yours") == 1
         # Without a gap, the job's earlier run cannot be the reason for the refusal.
-        assert run_job(leader, DISABLED_JOB, gap_ms=0) == "disabled"
+        assert run_job(leader, DISABLED_JOB, gap_ms=0) != "yours"
         health = leader.run("health").output
         assert health.startswith("LEADER WARNING")
         assert feature in health.partition("features are down on this node: ")[2]
@@ -113,8 +113,9 @@ def test_fault_on_all_nodes_stops_only_its_feature(cluster: Cluster, fault: str)
         assert f"{feature} has recovered" not in leader.log()[log_start:]
     wait_for_state(cluster, feature, is_down=False)
     assert f'leader_feature_up{{feature="{feature}"}} 1' in scrape(leader)
+    assert status_of(leader, DISABLED_JOB)["runs"][0]["state"] == "disabled"
     assert (cluster.leader(), term_of(leader)) == (leader, term)
-    assert leader.log().count(f"RuntimeError: planted fault {fault}") == 1
+    assert leader.log().count(f"PlantedError: planted fault {fault}") == 1
 
 
 def test_other_node_sends_alert_while_alerts_are_down_on_leader(cluster: Cluster) -> None:

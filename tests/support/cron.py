@@ -34,6 +34,8 @@ exec cron -f $2
 
 BUSYBOX = os.environ.get("LEADER_TEST_BUSYBOX", "busybox")
 """A BusyBox build that includes `crond`. On Debian, that is `busybox-static`."""
+BUSYBOX_CROND = ("unshare", "--pid", "--fork", "--kill-child", BUSYBOX, "crond", "-f")
+"""Needs root. Outside its PID namespace, other tests' agents would see it as an unknown scheduler."""
 
 
 def refused_by_debian(files: Mapping[str, bytes], modes: Mapping[str, int], option: str = "") -> set[str]:
@@ -79,7 +81,7 @@ def minutes_of_busybox(lines: list[str]) -> list[list[set[int]] | None]:
         spool, log = Path(directory, "spool"), Path(directory, "log")
         spool.mkdir()
         (spool / "root").write_text("\n".join([*lines, "* * * * * last\n"]))
-        command = [BUSYBOX, "crond", "-f", "-l", "0", "-L", str(log), "-c", str(spool)]
+        command = [*BUSYBOX_CROND, "-l", "0", "-L", str(log), "-c", str(spool)]
         daemon = subprocess.Popen(command, stderr=subprocess.DEVNULL)
         try:
             until(lambda: log.exists() and len(_logged_entries(log)) > len(lines), "crond has read its file")

@@ -70,10 +70,12 @@ def planted(fault: str, *nodes: Any) -> Iterator[None]:
 
 def _wrap(fault: str, function: Callable[..., Any]) -> Callable[..., Any]:
     marker = Path(os.environ[MARKER_DIRECTORY], fault)
+    # The supervisor logs once per exception type and source line, and all planted faults share that line.
+    error_type = type("PlantedError", (RuntimeError,), {})
 
     def raise_if_planted() -> None:
         if marker.exists():
-            raise RuntimeError(f"planted fault {fault}")
+            raise error_type(f"planted fault {fault}")
 
     @functools.wraps(function)
     def call(*args: Any, **kwargs: Any) -> Any:
