@@ -17,7 +17,7 @@ from tests.support.job_api import operate, request, run_job, status_of
 from tests.support.polling import until
 from tests.support.schemas import check
 
-pytestmark = [pytest.mark.xdist_group("supervision"), pytest.mark.timeout(300)]
+pytestmark = pytest.mark.timeout(300)
 
 ROUTES = {
     "alerts": "/v1/problems",
@@ -163,3 +163,4 @@ def test_fault_in_core_task_exits_agent(cluster: Cluster) -> None:
     with planted("core.task", node):
         assert node.wait() != 0
     assert "planted fault core.task" in node.log()
+    start_with_faults(node)  # the next test's fixture would start an ordinary agent
