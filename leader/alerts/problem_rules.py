@@ -1,6 +1,6 @@
 """The rules that turn the cluster's state into its list of problems.
 
-They are stateless: `alert_engine.py` measures how long a problem has lasted.
+They are stateless: `engine.py` measures how long a problem has lasted.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
