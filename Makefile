@@ -10,8 +10,7 @@ FAST_TESTS := $(wildcard tests/unit tests/rules tests/scenarios tests/fuzz tests
 # have the same xdist_group. The collection order is kept, so the longest tests start first.
 PYTEST := $(BIN)/python -m pytest -n 7 --dist loadgroup --no-loadscope-reorder \
   $(if $(SHUFFLE),--random-order-seed $(SHUFFLE) --random-order-bucket module) $(if $(FIGURES),--figures)
-# Saturates the machine on purpose, so it runs alone.
-BURST_TEST := tests/packaging/test_job_burst.py
+SLOW := -m "slow and not saturating"
 # These need the root directories that .ci/debian13 and .ci/podman create.
 DEBIAN13_TESTS := tests/packaging/test_debian13.py tests/packaging/test_container_cluster.py
 PACKAGE_OPTIONS = $(if $(ARCH),--arch $(ARCH)) $(if $(PYTHON),--python $(PYTHON))
@@ -22,7 +21,7 @@ LOCK = uv pip compile --quiet --generate-hashes --no-header --no-annotate --pyth
 # Tests start thousands of processes; cached bytecode saves each from compiling the modules.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help venv demo test cron-test simulation-test check lint format soak chaos peers fuzz compare bench man reference completions pictures deb rpm lock packages-test debian13-test clean
+.PHONY: help venv demo test cron-test simulation-test check lint format soak chaos peers fuzz compare bench man reference completions pictures deb rpm lock packages-test load-test debian13-test clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' Makefile
@@ -38,7 +37,7 @@ test: $(STAMP) ## all tests except the slow ones (SEEDS=n for each simulation; S
 	@$(PYTEST) $(if $(SEEDS),--seeds $(SEEDS))
 
 cron-test: $(STAMP) ## the slow tests of failover, hand-overs and alerts under real cron; as root
-	@$(PYTEST) -n 8 -m slow tests/e2e tests/integration --ignore tests/e2e/test_browser.py
+	@$(PYTEST) -n 8 $(SLOW) tests/e2e tests/integration --ignore tests/e2e/test_browser.py
 
 simulation-test: $(STAMP) ## the slow simulations: months of alerts, cron mutants and the Redlock comparison
 	@$(PYTEST) -n 2 -m slow tests/simulation
@@ -61,7 +60,7 @@ soak: $(STAMP) ## the long tests: as many seeds as two cores do in an hour (MINU
 	@$(BIN)/python -m tests.simulation.soak ticks --minutes 20 --jobs 2
 	@$(BIN)/python -m tests.simulation.soak --mutants --jobs 2
 	@$(BIN)/python -m tests.simulation.exhaustive --minutes 2
-	@$(PYTEST) -m slow --timeout 0
+	@$(PYTEST) $(SLOW) --timeout 0
 
 chaos: $(STAMP) ## real agents and servers under faults (MINUTES=n, SEED=s; CHANGES=1 changes the quorum, too); as root
 	@$(BIN)/python -m tests.chaos --minutes $(or $(MINUTES),10) --seed $(or $(SEED),1) $(if $(CHANGES),--changes)
@@ -103,8 +102,10 @@ lock: ## update packaging/lock from pyproject.toml (UPGRADE=1 takes the newest v
 	@echo hatchling | $(LOCK) - --constraint packaging/lock/runtime.txt --output-file packaging/lock/build.txt
 
 packages-test: $(STAMP) ## the slow package and browser tests; as root
-	@$(PYTEST) -n 6 -m slow tests/packaging tests/e2e/test_browser.py $(addprefix --ignore ,$(BURST_TEST) $(DEBIAN13_TESTS))
-	@$(PYTEST) -n 0 -m slow $(BURST_TEST)
+	@$(PYTEST) -n 6 $(SLOW) tests/packaging tests/e2e/test_browser.py $(addprefix --ignore ,$(DEBIAN13_TESTS))
+
+load-test: $(STAMP) ## the tests that overload the machine, one at a time; as root
+	@$(PYTEST) -n 0 -m saturating
 
 debian13-test: $(STAMP) ## the package and the container image on Debian 13; as root, after .ci/debian13 and .ci/podman
 	@$(PYTEST) -n 3 -m slow $(DEBIAN13_TESTS)

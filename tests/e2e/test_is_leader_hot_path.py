@@ -83,6 +83,8 @@ def test_duration_option_imports_only_the_duration_parser(
     assert "re" not in done.stderr.splitlines()
 
 
+@pytest.mark.slow
+@pytest.mark.saturating
 @pytest.mark.timeout(240)
 def test_thousand_concurrent_calls_all_get_correct_exit_code(ask: IsLeaderRunner) -> None:
     """Cron starts many jobs in one second. The agent is real, and some calls name an unknown election.
@@ -111,6 +113,8 @@ def test_thousand_concurrent_calls_all_get_correct_exit_code(ask: IsLeaderRunner
     assert done.stderr == ""
 
 
+@pytest.mark.slow
+@pytest.mark.saturating
 def test_thousand_requests_queued_at_stopped_agent_succeed_after_resume(path: Path) -> None:
     """A full listen backlog rejects none of them."""
     answers: list[bool] = []

@@ -138,6 +138,8 @@ def assert_responsive(node: Node, term: int, for_s: float) -> None:
     assert "Traceback" not in node.log()
 
 
+@pytest.mark.slow
+@pytest.mark.saturating
 def test_is_leader_works_with_ten_thousand_idle_socket_connections(
     leader: Node, figures: Callable[[str], None]
 ) -> None:
@@ -149,6 +151,8 @@ def test_is_leader_works_with_ten_thousand_idle_socket_connections(
     assert_responsive(leader, term, 0.1)
 
 
+@pytest.mark.slow
+@pytest.mark.saturating
 def test_probes_and_is_leader_work_with_ten_thousand_idle_tcp_connections(
     leader: Node,
 ) -> None:
@@ -160,6 +164,8 @@ def test_probes_and_is_leader_work_with_ten_thousand_idle_tcp_connections(
 
 
 @pytest.mark.parametrize("how", ["GET /v1/status", "GET /leader", "GET /v1/jobs", "POST /v1/pause", "FOO"])
+@pytest.mark.slow
+@pytest.mark.saturating
 def test_request_flood_by_unprivileged_user_does_not_delay_others(leader: Node, how: str) -> None:
     """Hundreds of connections pipeline requests, and read the responses at their own pace."""
     term, before = term_of(leader), len(leader.log().splitlines())

@@ -215,6 +215,8 @@ def votes_for(leader: Node) -> int:
     return sum(vote["holder"] == leader.name for vote in leader.votes())
 
 
+@pytest.mark.slow
+@pytest.mark.saturating
 async def test_tcp_flood_does_not_end_the_leadership(probed: Cluster, ports: dict[str, int]) -> None:
     """Among many slow and expensive clients, the leader renews its lease and responds on its socket."""
     leader = await asyncio.to_thread(probed.settle)

@@ -10,6 +10,7 @@ from tests.support.polling import until
 
 pytestmark = [
     pytest.mark.slow,
+    pytest.mark.saturating,
     pytest.mark.xdist_group("packages-burst"),
     pytest.mark.needs("root", "systemctl", "unshare", "nsenter", "dpkg", "redis-server", "cron"),
     pytest.mark.timeout(400),
