@@ -68,7 +68,9 @@ def wait_for_state(cluster: Cluster, feature: str, *, is_down: bool) -> None:
         call_on_all_nodes(cluster, f"trigger-{secrets.token_hex(4)}")
         for node in cluster.nodes.values():
             request(node, f"/v1/jobs/{DISABLED_JOB}/clear", {})  # publishes an event
-            node.get(ROUTES.get(feature, "/livez"))
+            # A feature counts as down until its failed call succeeds, so repeat all the test's requests.
+            for path in (ROUTES.get(feature, "/livez"), "/v1/status", "/v1/problems", "/metrics"):
+                node.get(path)
         failed = [failed_features(node) for node in cluster.nodes.values()]
         return all(feature in names for names in failed) if is_down else not any(failed)
 
