@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from tests.benchmarks.published import COMPARISONS, OTHERS, PublishedRow
 from tests.benchmarks.rows import OWN, Figure, Row, number
 from tests.benchmarks.runs import Run
+from tests.benchmarks.surroundings import NO_ETCD
 
 TEMPLATE = """\
 # Benchmarks
@@ -115,7 +116,7 @@ def _notes(runs: Sequence[Run], rows: Sequence[Row]) -> Iterator[str]:
             if figure.reached is False and (row.case, figure.name) not in published
         ],
         **{f"Machine {index}": [machine] for machine, index in _machine_numbers(runs).items()},
-        "Software": sorted(version for run in runs for version in _versions(run)[1:]),
+        "Software": sorted(version for run in runs for version in _versions(run)[1:] if version != NO_ETCD),
         "Measured with few repetitions (`QUICK=1`)": [run.step for run in runs if run.quick],
         "Failed, so figures are missing": [run.step for run in runs if not run.is_complete],
     }

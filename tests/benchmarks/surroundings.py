@@ -18,6 +18,8 @@ DEPENDENCIES = ("redis", "hiredis", "rich", "typer")
 PROGRAM = ("leader", "packaging", "pyproject.toml", ":!*.md")
 """Git pathspecs of the measured code; other changes in the repository do not affect the results."""
 
+NO_ETCD = "no etcd"
+
 
 def machine() -> str:
     """Describe the machine, such as `AMD EPYC, 2 cores, 24 GB, Linux 6.18.44, Debian GNU/Linux 12`."""
@@ -46,7 +48,7 @@ def versions() -> str:
             f"{platform.python_implementation()} {platform.python_version()}",
             f"{found[1]} {found[2]}" if found else server,
             *(f"{name} {version(name)}" for name in DEPENDENCIES),
-            etcd.version() if etcd.is_installed() else "no etcd",
+            etcd.version() if etcd.is_installed() else NO_ETCD,
         ]
     )
 
