@@ -104,8 +104,6 @@ def last_logged_at(node: Node, words: str) -> datetime:
     return max(datetime.fromisoformat(line.split()[0]) for line in node.log().splitlines() if words in line)
 
 
-# The leader waits only a few leases for a successor. A reload can take longer during `make test`.
-@pytest.mark.slow
 @pytest.mark.parametrize("apart_leases", [0, 1.3])
 def test_leader_delays_its_quorum_reload_until_a_successor_is_ready(
     cluster: Cluster,

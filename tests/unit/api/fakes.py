@@ -200,12 +200,11 @@ class ServerThread:
 def process(path: Path, **settings: object) -> "Iterator[subprocess.Popen[str]]":
     """Run a server process during the block, with these settings for its data source.
 
-    Like a daemon, it has its own session, because the scheduler divides CPU time between sessions.
+    It stays in this session. The scheduler divides CPU time between sessions, so in a new one its startup
+    would get as much as all other tests together.
     """
     command = [sys.executable, "-m", "tests.unit.api.fakes", str(path), json.dumps(settings)]
-    with subprocess.Popen(
-        command, stdout=subprocess.PIPE, text=True, cwd=PROJECT, start_new_session=True
-    ) as server:
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, cwd=PROJECT) as server:
         try:
             assert server.stdout is not None
             assert server.stdout.readline() == "serving\n"
