@@ -10,7 +10,7 @@ from functools import partial
 import pytest
 from hypothesis import HealthCheck, settings
 
-from tests.support.agents import Cluster
+from tests.support.agents import Cluster, log_tails
 from tests.support.reporting import FIGURES_PROPERTY, FiguresReport, ProgressReport, SkipReport
 from tests.support.requirements import IN_CI, is_available, skip_for
 
@@ -88,7 +88,7 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
     if report.failed:
         fixtures = getattr(item, "funcargs", {}).values()
         for cluster in {fixture for fixture in fixtures if isinstance(fixture, Cluster)}:
-            report.sections.append(("agent logs", cluster.log_tails()))
+            report.sections.append(("agent logs", log_tails(cluster.directory)))
     return report
 
 

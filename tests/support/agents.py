@@ -41,6 +41,7 @@ __all__ = [
     "Node",
     "ProcessResult",
     "Settings",
+    "log_tails",
     "quorum_of",
     "record_of",
     "short_directory",
@@ -58,8 +59,22 @@ def short_directory() -> Iterator[Path]:
     directory = Path(tempfile.mkdtemp(prefix="ldr-"))
     try:
         yield directory
+    except Exception as error:
+        # The files are deleted before the failure is reported, and a race may not recur.
+        if logs := log_tails(directory):
+            error.add_note(logs)
+        raise
     finally:
         shutil.rmtree(directory, ignore_errors=True)
+
+
+def log_tails(directory: Path) -> str:
+    """Return the end of the log of each node in this directory, for a failure report."""
+    return "\n".join(
+        f"{log.parent.name}:\n{log.read_text(errors='replace')[-MAX_REPORTED_LOG_CHARS:]}"
+        for log in sorted(directory.glob("*/log"))
+        if log.is_file()
+    )
 
 
 class Cluster:
@@ -82,7 +97,7 @@ class Cluster:
             until(self._nodes_see_each_other, "all nodes see each other", poll_s=SETTLE_POLL_S)
         except BaseException as error:
             # A failed __enter__ gets no __exit__, and leaked agents would slow down other tests.
-            self.__exit__(type(error), error)
+            self.__exit__(type(error))
             raise
         return self
 
@@ -101,11 +116,9 @@ class Cluster:
                 return False
         return True
 
-    def __exit__(self, kind: object = None, error: BaseException | None = None, *_: object) -> None:
+    def __exit__(self, kind: object = None, *_: object) -> None:
         if kind is None:
             self._hand_over()
-        elif error is not None:
-            error.add_note(self.log_tails())  # the files are deleted before the failure is reported
         self.group.close()
         for node in self.nodes.values():
             node.kill()
@@ -210,10 +223,6 @@ class Cluster:
     def logs(self) -> str:
         """Return all agents' logs."""
         return "\n".join(f"{node}:\n{node.log()}" for node in self.nodes.values())
-
-    def log_tails(self) -> str:
-        """Return the end of each agent's log, for a failure report."""
-        return "\n".join(f"{node}:\n{node.log()[-MAX_REPORTED_LOG_CHARS:]}" for node in self.nodes.values())
 
     def _all_listen(self) -> bool:
         """Return whether every node is subscribed to every instance's notifications."""

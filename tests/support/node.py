@@ -20,7 +20,7 @@ from leader.base.process_group import KillOnExitProcessGroup
 from leader.base.snapshot import LeadershipStatus
 from leader.errors import AgentUnreachable, UnknownElection
 from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, until
-from tests.support.processes import PROJECT, Process, ProcessResult, run, spawn
+from tests.support.processes import PROJECT, Process, ProcessResult, give_service_priority, run, spawn
 
 __all__ = [
     "CLUSTER",
@@ -108,8 +108,9 @@ class Node:
         assert not self.runs, f"{self} runs already"
         command = self.command("agent", "--config", str(self.config), *options)
         self.process = spawn(command, self._surroundings(), self.log_file, group=self._group.id)
+        give_service_priority(self.process.pid)
         if wait:
-            until(self.answers, f"the agent of {self} answers; its log says:\n{self.log()}")
+            until(self.answers, f"the agent of {self} answers")
 
     def command(self, *arguments: str) -> list[str]:
         """Return the node's command line for `leader` with these arguments."""

@@ -12,7 +12,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from multiprocessing import get_context
 from multiprocessing.context import ForkServerProcess
@@ -26,6 +26,7 @@ from tests.support.polling import WAIT_TIMEOUT_S
 PROJECT = Path(__file__).resolve().parents[2]
 STARTUP_VARIABLES = re.compile("PYTHON|LC_|LANG|LD_")
 """Prefixes of variables that are read at startup, too early for a forked process to apply them."""
+SERVICE_NICE = -5
 
 get_context("forkserver").set_forkserver_preload(
     [
@@ -117,6 +118,15 @@ class Forked(ForkServerProcess):
 
 
 Process = subprocess.Popen[bytes] | Forked
+
+
+def give_service_priority(pid: int) -> None:
+    """Give an agent more CPU than the tests around it, as `CPUWeight` does in the packaged service.
+
+    Otherwise a reload competes with up to twenty busy processes, and can outlast several short leases.
+    """
+    with suppress(PermissionError, ProcessLookupError):  # only root may; the agent may have exited
+        os.setpriority(os.PRIO_PROCESS, pid, SERVICE_NICE)
 
 
 @contextmanager
