@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Any
 
 from tests.packaging.machine import SHARED, Machine, machine
-from tests.support.polling import until
 
 PORTS = (7001, 7002, 7003)
 """Always free, because the machine has its own network namespace."""
@@ -24,7 +23,7 @@ CONFIGURATION = """\
 cluster = "test"
 [quorum]
 instances = {instances}
-lease = "6s"
+lease = "10s"
 """
 """The lease is long enough for an agent to crash and restart, even under load."""
 
@@ -52,7 +51,12 @@ def lead(booted: Machine, more: str = "") -> None:
     """Start the service with this configuration, and wait until the machine leads."""
     configure(booted, more)
     booted.do("systemctl daemon-reload; systemctl restart leader")
-    until(lambda: booted.says("leader is-leader"), f"it leads; its log says:\n{booted.log('leader')}")
+    wait_until_leader(booted)
+
+
+def wait_until_leader(booted: Machine) -> None:
+    """Wait until the machine leads."""
+    booted.wait_for("leader", lambda: booted.says("leader is-leader"), "the node leads")
 
 
 def election_status(booted: Machine) -> dict[str, Any]:

@@ -7,14 +7,14 @@ The container has no kernel, devices or hardware clocks of its own, and no udev,
 
 import shlex
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Self
 
 from tests.support.agents import short_directory
 from tests.support.node import ProcessResult
-from tests.support.polling import until
+from tests.support.polling import WAIT_TIMEOUT_S, until
 
 SHARED = "/srv/shared"
 """The mount point of the directory shared with the test."""
@@ -182,8 +182,27 @@ class Machine:
         return self.do(f"systemctl show --value --property {name} {unit}")
 
     def log(self, unit: str) -> str:
-        """Return a service's output."""
+        """Return a service's output so far. A running agent writes it late: see `wait_for_log`."""
         return self.run(f"cat /var/log/{unit}.log").output
+
+    def wait_for(
+        self, unit: str, condition: Callable[[], bool], description: str, within_s: float = WAIT_TIMEOUT_S
+    ) -> None:
+        """Poll the condition. A failure includes the service's output at the end of the wait."""
+        try:
+            until(condition, description, within_s)
+        except AssertionError as error:
+            error.add_note(f"log of {unit}:\n{self.log(unit)}")
+            raise
+
+    def wait_for_log(self, unit: str, text: str, count: int = 1) -> None:
+        """Wait until a service's output contains the text at least `count` times."""
+        self.wait_for(unit, lambda: self.log(unit).count(text) >= count, f"{unit} logs {count} x {text!r}")
+
+    def stop_and_clear_log(self, unit: str) -> None:
+        """Stop a service and empty its log."""
+        # Stop first, or the service's last lines could arrive after the truncation.
+        self.do(f"systemctl stop {unit} && : > /var/log/{unit}.log")
 
 
 @contextmanager

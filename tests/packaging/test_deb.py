@@ -9,7 +9,7 @@ import pytest
 
 from leader.cli.main import COMMANDS
 from tests.packaging.built import build
-from tests.packaging.installed import FILE, installed, lead, term
+from tests.packaging.installed import FILE, installed, lead, term, wait_until_leader
 from tests.packaging.machine import SHARED, Machine
 from tests.support.polling import until
 
@@ -71,16 +71,16 @@ def test_deb_installs_upgrades_while_leading_and_purges_cleanly(fresh: Machine) 
     before = term(fresh)
 
     fresh.do(f"dpkg --install {SHARED}/next.deb")
-    until(lambda: fresh.log("leader").count(f"version={NEXT}") == 1, "the new version runs")
-    until(lambda: fresh.says("leader is-leader"), "the reloaded agent leads")
+    fresh.wait_for_log("leader", f"version={NEXT}")
+    wait_until_leader(fresh)
     assert term(fresh) == before
-    assert "no longer leads" not in fresh.log("leader")
+    assert "no longer leads" not in fresh.log("leader")  # the old version's lines precede the new one's
     assert fresh.shown("leader", "NRestarts") == "0"
     assert fresh.do(f"tail -1 {FILE}") == "# mine"
     until(lambda: fresh.says("test -s /tmp/ran"), "cron has run the job", TWO_MINUTES_S)
 
     fresh.do("dpkg --remove leader")
-    assert "cause=released" in fresh.log("leader"), "the agent was stopped, and handed over"
+    fresh.wait_for_log("leader", "cause=released")
     assert {FILE.rpartition("/")[0], "/var/lib/leader"} <= set(files_of(fresh))
     assert not fresh.says("command -v leader")
     fresh.do("dpkg --purge leader")
@@ -100,7 +100,8 @@ def test_upgrade_with_a_broken_configuration_leaves_the_old_agent_leading(fresh:
     assert "then: systemctl reload leader" in result.complaint
     assert term(fresh) == before
     fresh.do(f"sed -i '/nonsense/d' {FILE}; systemctl reload leader")
-    until(lambda: f"version={NEXT}" in fresh.log("leader"), "the new version runs")
+    fresh.wait_for_log("leader", f"version={NEXT}")
+    wait_until_leader(fresh)
     assert term(fresh) == before
 
 

@@ -181,9 +181,9 @@ def assert_quick_start_check_passes(node: Machine) -> None:
     *_, check = blocks("sh", SECTION)
     node.write("/run/receiver.py", RECEIVER)
     node.do("systemd-run --unit=receiver python3 -u /run/receiver.py")
-    until(lambda: "listening" in node.log("receiver"), "the receiver listens", poll_s=POLL_S)
+    node.wait_for_log("receiver", "listening")
     assert "report" in node.do(readme_script(check))
-    assert "test" in node.log("receiver").lower()
+    node.wait_for("receiver", lambda: "test" in node.log("receiver").lower(), "the alert arrives")
 
 
 def assert_failover_saves_next_run(nodes: list[Machine], variant: Variant) -> None:

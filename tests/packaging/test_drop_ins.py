@@ -5,7 +5,6 @@ import pytest
 from tests.packaging.installed import lead
 from tests.packaging.machine import Machine
 from tests.support.node import PROJECT
-from tests.support.polling import until
 
 pytestmark = [
     pytest.mark.slow,
@@ -31,11 +30,11 @@ def test_watchdog_drop_in_lets_agent_open_device(node: Machine) -> None:
     node.do("mknod --mode=600 /dev/watchdog c 1 3")
     guarded = '[watchdog]\nmode = "automatic"\n'
     lead(node, guarded)
-    assert "/dev/watchdog cannot be opened" in node.log("leader")
-    node.do("systemctl stop leader; : > /var/log/leader.log")
+    node.wait_for_log("leader", "/dev/watchdog cannot be opened")
+    node.stop_and_clear_log("leader")
     install_drop_in(node, "watchdog.conf")
     lead(node, guarded)
-    assert "/dev/watchdog is not a watchdog device" in node.log("leader")
+    node.wait_for_log("leader", "/dev/watchdog is not a watchdog device")
 
 
 def test_address_drop_in_lets_hook_add_and_remove_virtual_ip(node: Machine) -> None:
@@ -44,6 +43,6 @@ def test_address_drop_in_lets_hook_add_and_remove_virtual_ip(node: Machine) -> N
     node.write("/usr/local/lib/leader/address.sh", HOOK.read_text(), 0o755)
     hook = f'["/usr/local/lib/leader/address.sh {ADDRESS}/32 lo"]'
     lead(node, f"[elections.default]\non_gained = {hook}\non_lost = {hook}\n")
-    until(lambda: ADDRESS in node.do("ip address"), f"the address is added:\n{node.log('leader')}")
+    node.wait_for("leader", lambda: ADDRESS in node.do("ip address"), "the address is added")
     node.do("leader pause")
-    until(lambda: ADDRESS not in node.do("ip address"), f"the address is removed:\n{node.log('leader')}")
+    node.wait_for("leader", lambda: ADDRESS not in node.do("ip address"), "the address is removed")

@@ -91,11 +91,11 @@ def test_quick_start_ends_with_a_recorded_run_and_a_test_alert(deb: Path) -> Non
 
         observer.write("/run/receiver.py", RECEIVER)
         observer.do("systemd-run --unit=receiver python3 -u /run/receiver.py")
-        until(lambda: "listening" in observer.log("receiver"), "the receiver listens")
+        observer.wait_for_log("receiver", "listening")
         until(lambda: run_minutes(nodes), "cron starts the job", RUN_TIMEOUT_S)
         until(lambda: re.search(r"report .*done", observer.run("leader jobs").output), "the run is recorded")
         assert "report" in observer.do(readme_script(check))
-        assert "test" in observer.log("receiver").lower()
+        observer.wait_for("receiver", lambda: "test" in observer.log("receiver").lower(), "the alert arrives")
         assert not run_minutes([observer])
         minutes = run_minutes(nodes)
         assert len(minutes) == len(set(minutes))

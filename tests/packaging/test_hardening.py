@@ -10,7 +10,6 @@ import pytest
 
 from tests.packaging.installed import configure
 from tests.packaging.machine import Machine
-from tests.support.polling import until
 
 pytestmark = [
     pytest.mark.xdist_group("packages-hardening"),
@@ -71,9 +70,10 @@ def succeeded(node: Machine) -> set[str]:
     """The attempts that succeed for a hook."""
     node.do("mkdir -p /usr/lib/modules/1; touch /tmp/of-the-machine /dev/of-the-machine /home/of-the-machine")
     node.write(SCRIPT, script())
-    configure(node, f'[elections.default]\non_gained = ["sh {SCRIPT} > {RESULTS}"]\n')
+    # The hook starts several interpreters, which can exceed the default timeout under load.
+    configure(node, f'[elections.default]\nhook_timeout = "60s"\non_gained = ["sh {SCRIPT} > {RESULTS}"]\n')
     node.do("systemctl start leader")
-    until(lambda: node.says(f"grep -q ^end {RESULTS}"), f"the hook has run:\n{node.log('leader')}")
+    node.wait_for("leader", lambda: node.says(f"grep -q ^end {RESULTS}"), "the hook has run", within_s=90)
     return set(node.do(f"cat {RESULTS}").splitlines())
 
 

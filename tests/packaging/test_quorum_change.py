@@ -104,7 +104,7 @@ def test_refused_and_killed_quorum_changes_leave_cluster_working(deb: Path) -> N
         with single_leader(nodes), minutely_job(nodes[:2]):
             first.do(f"sed -i.saved s/5s/15s/ {FILE}")
             assert not first.says("systemctl reload leader")
-            assert "leader quorum --lease" in first.log("leader")
+            first.wait_for_log("leader", "leader quorum --lease")
             first.do(f"mv {FILE}.saved {FILE}")
 
             assert_refused(nodes, f"{move} --ssh {UNUSED_ADDRESS}", f"ssh to {UNUSED_ADDRESS} failed")

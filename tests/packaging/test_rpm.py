@@ -5,9 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.packaging.installed import installed, lead, term
+from tests.packaging.installed import installed, lead, term, wait_until_leader
 from tests.packaging.machine import SHARED
-from tests.support.polling import until
 
 pytestmark = [
     pytest.mark.slow,
@@ -49,10 +48,10 @@ def test_rpm_is_installed_upgraded_while_leading_and_erased(rpm: Path) -> None:
         lead(booted)
         before = term(booted)
         booted.do(f"rpm --upgrade --force --nodeps {SHARED}/leader.rpm")
-        until(lambda: booted.log("leader").count("agent starts") == 2, "the agent reloads")
-        until(lambda: booted.says("leader is-leader"), "the reloaded agent leads")
+        booted.wait_for_log("leader", "agent starts", count=2)
+        wait_until_leader(booted)
         assert term(booted) == before
         booted.do("rpm --erase leader")
-        assert "cause=released" in booted.log("leader")
+        booted.wait_for_log("leader", "cause=released")
         assert booted.do("ls /etc/leader") == "leader.toml"
         assert not booted.says("test -e /usr/lib/leader -o -L /usr/bin/leader")

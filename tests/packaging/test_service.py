@@ -1,11 +1,10 @@
 """The agent as a systemd service, with real systemd as PID 1 of an isolated machine."""
 
 import re
-import signal
 
 import pytest
 
-from tests.packaging.installed import FILE, PORTS, configure, election_status, lead, term
+from tests.packaging.installed import FILE, PORTS, configure, election_status, lead, term, wait_until_leader
 from tests.packaging.machine import Machine
 from tests.support.pages import all_pages_text
 from tests.support.polling import until
@@ -50,7 +49,7 @@ def test_service_exposure_score_matches_guide(node: Machine) -> None:
 
 def test_service_without_config_is_enabled_but_does_not_start(node: Machine) -> None:
     """An unmet start condition leaves the unit inactive, not failed."""
-    node.do(f"rm -f {FILE}; systemctl start leader")
+    node.do(f"systemctl stop leader; rm -f {FILE}; systemctl start leader")
     assert node.do("systemctl is-enabled leader") == "enabled"
     assert (node.shown("leader", "ActiveState"), node.shown("leader", "ConditionResult")) == (
         "inactive",
@@ -60,11 +59,12 @@ def test_service_without_config_is_enabled_but_does_not_start(node: Machine) -> 
 
 def test_service_with_invalid_config_fails_without_restart(node: Machine) -> None:
     """The agent logs the error and exits with status 78, which systemd does not retry."""
+    node.stop_and_clear_log("leader")
     configure(node, "nonsense = 1\n")
     assert node.run("systemctl start leader").code != 0
     until(lambda: node.shown("leader", "ActiveState") == "failed", "the service has failed")
     assert (node.shown("leader", "ExecMainStatus"), node.shown("leader", "NRestarts")) == ("78", "0")
-    assert "quorum.nonsense" in node.log("leader")
+    node.wait_for_log("leader", "quorum.nonsense")
     node.do("systemctl reset-failed leader")
 
 
@@ -88,9 +88,9 @@ def test_failing_agent_does_not_block_cron(node: Machine) -> None:
 def test_started_service_is_ready_when_its_socket_answers(node: Machine) -> None:
     """With Type=notify, `systemctl start` waits for the socket. The status text names node and cluster."""
     configure(node)
-    node.do("systemctl start leader; leader status --json")
+    node.do("systemctl stop leader; systemctl start leader; leader status --json")
     assert node.shown("leader", "StatusText") == "node machine of cluster test"
-    until(lambda: node.says("leader is-leader"), "the node leads")
+    wait_until_leader(node)
 
 
 def test_killed_agent_restarts_and_keeps_its_term(node: Machine) -> None:
@@ -99,32 +99,33 @@ def test_killed_agent_restarts_and_keeps_its_term(node: Machine) -> None:
     before, process = term(node), main_pid(node)
     node.do("systemctl kill --kill-whom=main --signal=KILL leader")
     until(lambda: main_pid(node) not in {0, process}, "the agent has a new PID")
-    until(lambda: node.says("leader is-leader"), "the node leads again")
+    wait_until_leader(node)
     assert term(node) == before
 
 
 def test_hung_agent_is_restarted_by_systemd_watchdog(node: Machine) -> None:
     """SIGSTOP stops the agent's watchdog notifications."""
-    drop_in(node, "WatchdogSec=1s")
+    drop_in(node, "WatchdogSec=3s")
     lead(node)
     process = main_pid(node)
-    node.do(f"kill -{signal.SIGSTOP} {process}")
+    # Not `kill PID`: between restarts the PID is 0, which would stop the test's own process group.
+    node.do("systemctl kill --kill-whom=main --signal=STOP leader")
     until(lambda: main_pid(node) not in {0, process}, "the agent has a new PID")
-    until(lambda: node.says("leader is-leader"), "the node leads again")
+    wait_until_leader(node)
     assert node.shown("leader", "NRestarts") != "0"
     drop_in(node, "")
 
 
 def test_reload_keeps_process_and_leadership(node: Machine) -> None:
     """The agent re-executes itself and keeps its lease."""
+    node.stop_and_clear_log("leader")
     lead(node)
     before, process = term(node), main_pid(node)
-    starts = node.log("leader").count("agent starts")
     configure(node, "[fitness]\nmax_load_per_cpu = 1000.0\n")
     node.do("systemctl reload leader")
-    until(lambda: node.log("leader").count("agent starts") == starts + 1, "the agent has re-executed itself")
+    node.wait_for_log("leader", "agent starts", count=2)
     until(lambda: node.shown("leader", "ActiveState") == "active", "the reload has finished")
-    assert node.says("leader is-leader")
+    wait_until_leader(node)
     assert (term(node), main_pid(node)) == (before, process)
 
 
@@ -161,11 +162,14 @@ def test_only_root_and_group_members_can_pause_node(node: Machine) -> None:
 def test_socket_group_requires_agent_membership(node: Machine) -> None:
     """The group gets access only if the agent's user is a member. Otherwise the agent logs the cause."""
     configure(node, '[api]\ngroup = "news"\nsocket_mode = "0660"\n')
-    node.do(": > /var/log/leader.log; systemctl restart leader")
-    assert "stays closed to the group news, which" in node.log("leader")
+    node.stop_and_clear_log("leader")
+    node.do("systemctl start leader")
+    node.wait_for_log("leader", "stays closed to the group news")
     assert not node.says("leader status", user="news")
     drop_in(node, "SupplementaryGroups=news")
-    node.do(": > /var/log/leader.log; systemctl restart leader")
+    node.stop_and_clear_log("leader")
+    node.do("systemctl start leader")
+    node.wait_for_log("leader", "agent starts")  # the warning would precede this line
     assert "stays closed" not in node.log("leader")
     node.do("leader status", user="news")
     drop_in(node, "")
@@ -208,6 +212,7 @@ def test_password_comes_from_a_file_that_only_root_can_read(node: Machine) -> No
     try:
         lead(node)
         assert not node.says(f"cat {PASSWORD}", user="leader")
+        node.do("systemctl stop leader")  # the log is complete only after the exit
         assert "open-sesame" not in node.log("leader")
     finally:
         node.do(

@@ -139,9 +139,10 @@ def test_leader_hands_over_on_spot_notice_and_on_shutdown(nodes: list[Node]) -> 
     until(first.client.work, "the job runs")
     first.send_spot_notice()
     until(other.leads, "the other node leads")
-    until(lambda: "this node is paused" in first.machine.log("leader-spot"), "the interrupted node is paused")
-    assert f"hands over: {NOTICE}" in first.machine.log("leader-spot")
-    assert first.machine.shown("job", "ExecMainStatus") == str(STOPPED)
+    first.machine.wait_for_log("leader-spot", "this node is paused")
+    first.machine.wait_for_log("leader-spot", f"hands over: {NOTICE}")
+    # The handover waits for the command, and `leader run` exits after that.
+    until(lambda: first.machine.shown("job", "ExecMainStatus") == str(STOPPED), "the job exits as stopped")
 
     first.machine.do("leader resume")
     other.machine.run("systemctl poweroff")
