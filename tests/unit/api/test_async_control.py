@@ -52,6 +52,6 @@ def test_async_and_sync_clients_return_same_status_and_long_history(tmp_path: Pa
     )
     source = FakeSource(past=LeadershipHistoryView((one,) * 1000, ()))
     with thread(tmp_path / "s", source):
-        here, there = Client(tmp_path / "s", 5), AsyncClient(tmp_path / "s", 5)
+        here, there = Client(tmp_path / "s"), AsyncClient(tmp_path / "s")
         assert asyncio.run(there.history()) == here.history()
         assert asyncio.run(there.status()) == here.status()

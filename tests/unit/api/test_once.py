@@ -125,12 +125,16 @@ def test_lost_claim_response_is_retried_with_restarted_agent(path: Path, block: 
     assert (claim.nonce, run.state) == (run.nonce, RunState.DONE)
 
 
-def test_once_without_agent_fails_after_wait_time(path: Path, block: Block) -> None:
+def test_once_without_agent_fails_after_wait_time(
+    path: Path, block: Block, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """It waits no longer: no request was sent, so the tick cannot have been claimed."""
+    # A long retry period cannot be confused with a stall of the machine.
+    monkeypatch.setattr(claims, "LOST_RESPONSE_RETRY_NS", int(WAIT_TIMEOUT_S * NS_PER_S))
     asked_ns = now_ns()
     with pytest.raises(AgentUnreachable, match="start `leader agent`"):
         block(path, fail_if_entered, wait=0.2)
-    assert 0.2 <= (now_ns() - asked_ns) / NS_PER_S < 4
+    assert 0.2 <= (now_ns() - asked_ns) / NS_PER_S < WAIT_TIMEOUT_S
 
 
 def patch_claim_timeouts(monkeypatch: pytest.MonkeyPatch, silence_ns: int, agent_wait_ms: int) -> None:

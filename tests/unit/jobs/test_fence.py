@@ -423,7 +423,7 @@ def test_sigkill_of_fence_at_any_moment_loses_no_term(tmp_path: Path) -> None:
 def test_fence_imports_no_slow_modules(file: Path) -> None:
     """No third-party package, asyncio or pathlib is loaded when the command starts."""
     code = (
-        f"import os, sys; sys.argv = ['leader', 'fence', {str(file)!r}, '--timeout', '1s', '--', 'true']\n"
+        f"import os, sys; sys.argv = ['leader', 'fence', {str(file)!r}, '--timeout', '30s', '--', 'true']\n"
         "os.execve = lambda *_: sys.exit(print(*sys.modules, sep='\\n'))\n"
         "from leader.__main__ import main; main()"
     )

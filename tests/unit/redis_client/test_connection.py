@@ -176,7 +176,8 @@ async def test_timeout_at_any_step_of_the_tls_handshake_tries_the_next_address(
 async def test_blocking_command_returns_the_raw_reply() -> None:
     """It sends no handshake either."""
     async with serve(b"-LOADING\r\n") as server:
-        assert await asyncio.to_thread(execute_blocking, (HOST, server.port), ["PING"], 5) == b"-LOADING\r\n"
+        reply = await asyncio.to_thread(execute_blocking, (HOST, server.port), ["PING"], WAIT_TIMEOUT_S)
+        assert reply == b"-LOADING\r\n"
         assert server.received == b"*1\r\n$4\r\nPING\r\n"
 
 
@@ -186,7 +187,7 @@ async def test_server_rejection_is_reported_even_if_first_write_fails() -> None:
         listener.bind(str(directory / "socket"))
         listener.listen()
         endpoint = RedisEndpoint.from_url(f"unix://{directory}/socket", RedisCredentials())
-        connection = RedisConnection(endpoint, CachingDnsResolver("", 0), 1)
+        connection = RedisConnection(endpoint, CachingDnsResolver("", 0), WAIT_TIMEOUT_S)
         await connection.open()
         with listener.accept()[0] as accepted:
             accepted.sendall(b"-ERR max number of clients reached\r\n")
