@@ -15,8 +15,8 @@ from tests.chaos.history import CHANGED
 from tests.chaos.kinds import KINDS
 from tests.chaos.nemesis import possible_kinds
 from tests.chaos.proof import LONG_MINUTES, coverage_gaps
-from tests.chaos.run import Plan, for_minutes, report, run
-from tests.chaos.trial import LEADER, Trial
+from tests.chaos.run import RunPlan, for_minutes, report, run
+from tests.chaos.systems import LEADER, SystemUnderTest
 
 EXIT_LOW_COVERAGE = 3
 VERDICTS = {
@@ -33,7 +33,7 @@ def main() -> int:
     parser.add_argument("--minutes", type=float, default=10.0)
     parser.add_argument("--seed", default="1")
     parser.add_argument(
-        "--bent", metavar="MUTANT", help="bend that line of the protocol, and end once that is found"
+        "--mutant", metavar="MUTANT", help="run this protocol mutant, and stop at the first violation"
     )
     parser.add_argument("--only", metavar="KIND", action="append", choices=sorted(KINDS), default=[])
     parser.add_argument("--changes", action="store_true", help="change the quorum meanwhile, again and again")
@@ -41,9 +41,9 @@ def main() -> int:
     options = parser.parse_args()
     enter_mount_namespace()
     directory = Path(tempfile.mkdtemp(prefix="chaos-"))
-    trial = Trial.bent(options.bent) if options.bent else LEADER
-    plan = Plan(options.seed, for_minutes(options.minutes), options.only, options.changes)
-    outcome = run(plan, directory, trial)
+    system = SystemUnderTest.with_mutant(options.mutant) if options.mutant else LEADER
+    plan = RunPlan(options.seed, for_minutes(options.minutes), options.only, options.changes)
+    outcome = run(plan, directory, system)
     print(f"seed {options.seed}, {options.minutes:g} minutes")  # noqa: T201 - report output
     print(report(outcome))  # noqa: T201 - likewise
     wanted = possible_kinds().intersection(options.only or KINDS) | ({CHANGED} if options.changes else set())

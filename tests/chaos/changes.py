@@ -36,7 +36,7 @@ def steps(first: Settings, spare: str, longer: str) -> Iterator[Settings]:
         yield step
 
 
-class Operator:
+class QuorumChanger:
     """Change the quorum one action at a time."""
 
     def __init__(self, lab: Lab) -> None:
@@ -71,7 +71,7 @@ class Operator:
     def ask(self, node: LabNode) -> bool:
         """Run `leader quorum` on the node; advance to the next step and return True if it succeeds."""
         ended = node.run("quorum", "--config", str(node.config), within_s=STEP_TIMEOUT_S)
-        self._lab.timeline.tell(
+        self._lab.timeline.log(
             f"leader quorum on {node}: {(ended.output or ended.complaint).splitlines()[-1]}"
         )
         if ended.code == 0:

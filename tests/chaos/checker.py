@@ -147,13 +147,13 @@ def answers_make_sense(history: History) -> Iterator[Violation]:
 
 def clock_steps_end_leadership(history: History) -> Iterator[Violation]:
     """Check that a leader whose wall clock was stepped has given up its term when the fault ends."""
-    for spell in history.spells:
-        if spell.kind != SET_CLOCK:
+    for fault in history.faults:
+        if fault.kind != SET_CLOCK:
             continue
-        (node,) = (name.removeprefix("agent:") for name in spell.touches)
+        (node,) = (name.removeprefix("agent:") for name in fault.touches)
         own = [answer for answer in leader_responses(history) if answer.asked == node]
-        before = {answer.term for answer in own if answer.received < spell.begin}
-        after = next((answer for answer in own if answer.sent > spell.end and answer.term in before), None)
+        before = {answer.term for answer in own if answer.received < fault.begin}
+        after = next((answer for answer in own if answer.sent > fault.end and answer.term in before), None)
         if after is not None:
             what = f"{node} led on with {after.term} after its wall clock had been set"
             yield Violation(after.received, "clock", what)
@@ -161,7 +161,7 @@ def clock_steps_end_leadership(history: History) -> Iterator[Violation]:
 
 def small_clock_steps_are_ignored(history: History) -> Iterator[Violation]:
     """Check that no agent reports a wall clock change below a tenth of the lease as a jump."""
-    sets = Counter(name for spell in history.spells if spell.kind == SET_CLOCK for name in spell.touches)
+    sets = Counter(name for fault in history.faults if fault.kind == SET_CLOCK for name in fault.touches)
     for node, told in history.jumps.items():
         if told > sets[f"agent:{node}"]:
             what = (
@@ -189,18 +189,18 @@ def ticks_start_where_promised(history: History) -> Iterator[Violation]:
 
 def a_leader_is_found(history: History) -> Iterator[Violation]:
     """Check that all agents respond and then agree on a leader soon after the faults end."""
-    for calm in history.calms:
-        silent_ns = quiet_ns(history, calm.begin, calm.answered or calm.end)
+    for period in history.recoveries:
+        silent_ns = quiet_ns(history, period.begin, period.answered or period.end)
         if silent_ns > ANSWER_WITHIN_S * NS_PER_S:
             what = f"an agent did not answer for {silent_ns / NS_PER_S:.1f} s"
-            yield Violation(calm.begin, "recovery", what)
-        leaderless_ns = recovery_ns(history, calm)
+            yield Violation(period.begin, "recovery", what)
+        leaderless_ns = recovery_ns(history, period)
         if leaderless_ns > AGREE_WITHIN_LEASES * history.lease_ms * NS_PER_MS:
             what = f"the nodes did not agree on a leader for {leaderless_ns / NS_PER_S:.1f} s"
-            yield Violation(calm.begin, "recovery", what)
-        elif calm.agreed is None:
+            yield Violation(period.begin, "recovery", what)
+        elif period.agreed is None:
             what = "the nodes did not agree on a leader at all, on a machine that is overloaded"
-            yield Violation(calm.begin, "recovery", what)
+            yield Violation(period.begin, "recovery", what)
 
 
 def all_nodes_are_probed(history: History) -> Iterator[Violation]:
@@ -210,20 +210,20 @@ def all_nodes_are_probed(history: History) -> Iterator[Violation]:
     rules would pass for lack of data.
     """
     nodes = {answer.asked for answer in history.answers}
-    for calm in history.calms:
-        if calm.agreed is None:
+    for period in history.recoveries:
+        if period.agreed is None:
             continue
-        until = calm.end + PROBE_GRACE_NS
-        heard = [answer for answer in history.answers if calm.begin <= answer.received <= until]
+        until = period.end + PROBE_GRACE_NS
+        heard = [answer for answer in history.answers if period.begin <= answer.received <= until]
         for node in sorted(nodes - {answer.asked for answer in heard}):
-            yield Violation(calm.begin, "evidence", f"{node} answered, but was not heard")
+            yield Violation(period.begin, "evidence", f"{node} answered, but was not heard")
         if not any(answer.is_yes and answer.end > answer.received for answer in heard):
-            yield Violation(calm.begin, "evidence", "all agreed on a leader, but none was heard to lead")
+            yield Violation(period.begin, "evidence", "all agreed on a leader, but none was heard to lead")
 
 
-def recovery_ns(history: History, calm: RecoveryPeriod) -> int:
+def recovery_ns(history: History, period: RecoveryPeriod) -> int:
     """Return the longest time without overload in which all agents responded but did not agree."""
-    return 0 if calm.answered is None else quiet_ns(history, calm.answered, calm.agreed or calm.end)
+    return 0 if period.answered is None else quiet_ns(history, period.answered, period.agreed or period.end)
 
 
 def quiet_ns(history: History, begin: int, end: int) -> int:
@@ -282,12 +282,12 @@ def starts_of(history: History) -> dict[int, list[str]]:
 def during(history: History, tick: Tick, long_ns: int) -> list[FaultInterval]:
     """Return the faults active shortly before the tick or within `long_ns` after it."""
     begin, end = tick.at - BEFORE_NS, tick.at + long_ns
-    return [spell for spell in history.spells if spell.begin < end and begin < spell.end]
+    return [fault for fault in history.faults if fault.begin < end and begin < fault.end]
 
 
 def is_forgotten(history: History, tick: Tick) -> bool:
     """Return whether enough servers lost the tick for a second start to be allowed."""
-    servers = {server for spell in during(history, tick, tick.wait + BEFORE_NS) for server in spell.forgets}
+    servers = {server for fault in during(history, tick, tick.wait + BEFORE_NS) for server in fault.forgets}
     return len(servers) >= history.majority
 
 
@@ -317,12 +317,12 @@ def has_leader(asked: Sequence[int], begin: int, long_ns: int) -> bool:
 
 def faults_are_tolerable(history: History, tick: Tick) -> bool:
     """Return whether all faults during the tick's wait are mild or affect only a minority of servers."""
-    spells = [spell for spell in during(history, tick, tick.wait) if spell.kind not in MILD]
-    wounds = {name for spell in spells for name in spell.touches}
+    faults = [fault for fault in during(history, tick, tick.wait) if fault.kind not in MILD]
+    wounds = {name for fault in faults for name in fault.touches}
     is_at_servers = all(name.startswith("server:") for name in wounds)
     return is_at_servers and len(wounds) <= history.servers - history.majority
 
 
 def counts(history: History) -> Counter[str]:
     """Count the faults of each kind."""
-    return Counter(spell.kind for spell in history.spells)
+    return Counter(fault.kind for fault in history.faults)

@@ -27,71 +27,71 @@ CLOCK_NUDGES_LEASES = (0.01, 0.04)
 
 
 @kind("agent killed", TargetType.AGENT, spares_one=True)
-def killed(aim: FaultTarget) -> Iterator[None]:
+def killed(target: FaultTarget) -> Iterator[None]:
     """Send SIGKILL and restart the agent later, as a service manager does."""
-    aim.node.kill()
+    target.node.kill()
     yield
-    aim.node.start(wait=False)
+    target.node.start(wait=False)
 
 
 @kind("agent ended", TargetType.AGENT, spares_one=True)
-def ended(aim: FaultTarget) -> Iterator[None]:
+def ended(target: FaultTarget) -> Iterator[None]:
     """Send SIGTERM, which causes a handover, and restart the agent later."""
-    aim.node.signal(signal.SIGTERM)
+    target.node.signal(signal.SIGTERM)
     yield
-    aim.node.wait()
-    aim.node.start(wait=False)
+    target.node.wait()
+    target.node.start(wait=False)
 
 
 @kind("agent reloaded", TargetType.AGENT, longest_leases=0.5, spares_one=True)
-def reloaded(aim: FaultTarget) -> Iterator[None]:
+def reloaded(target: FaultTarget) -> Iterator[None]:
     """Send SIGHUP if the agent has started, so that it re-executes and resumes its leases."""
-    if aim.node.answers():
-        aim.node.signal(signal.SIGHUP)
+    if target.node.answers():
+        target.node.signal(signal.SIGHUP)
     yield
 
 
 @kind("agent stopped", TargetType.AGENT)
-def stopped(aim: FaultTarget) -> Iterator[None]:
+def stopped(target: FaultTarget) -> Iterator[None]:
     """Suspend the agent with SIGSTOP, for less or more than a lease."""
-    aim.node.signal(signal.SIGSTOP)
+    target.node.signal(signal.SIGSTOP)
     yield
-    aim.node.signal(signal.SIGCONT)
+    target.node.signal(signal.SIGCONT)
 
 
 @kind("stepped down", TargetType.AGENT, longest_leases=0.5)
-def stepped_down(aim: FaultTarget) -> Iterator[None]:
+def stepped_down(target: FaultTarget) -> Iterator[None]:
     """Request a step-down, which takes effect if the agent is the leader."""
     deadline_ns = now_ns() + int(STEP_DOWN_WITHIN_S * NS_PER_S)
     try:
-        send_request(str(aim.node.socket), "/v1/elections/default/step-down", deadline_ns, b"{}")
+        send_request(str(target.node.socket), "/v1/elections/default/step-down", deadline_ns, b"{}")
     except OSError:
-        aim.lab.timeline.tell(f"stepped down: {aim.node} does not answer")
+        target.lab.timeline.log(f"stepped down: {target.node} does not answer")
     yield
 
 
 @kind("agent out of descriptors", TargetType.AGENT)
-def out_of_descriptors(aim: FaultTarget) -> Iterator[None]:
+def out_of_descriptors(target: FaultTarget) -> Iterator[None]:
     """Limit the agent's file descriptors to the number already open."""
-    pid = aim.node.pid
+    pid = target.node.pid
     soft, hard = resource.prlimit(pid, resource.RLIMIT_NOFILE)
-    resource.prlimit(pid, resource.RLIMIT_NOFILE, (aim.node.descriptors, hard))
+    resource.prlimit(pid, resource.RLIMIT_NOFILE, (target.node.descriptors, hard))
     yield
     resource.prlimit(pid, resource.RLIMIT_NOFILE, (soft, hard))
 
 
 @kind("agent's disk full", TargetType.AGENT)
-def disk_full(aim: FaultTarget) -> Iterator[None]:
+def disk_full(target: FaultTarget) -> Iterator[None]:
     """Fill the agent's state disk."""
-    aim.node.fill_disk()
+    target.node.fill_disk()
     yield
-    aim.node.free_disk()
+    target.node.free_disk()
 
 
 @kind("agent starved", TargetType.AGENT, longest_leases=2.0)
-def starved(aim: FaultTarget) -> Iterator[None]:
+def starved(target: FaultTarget) -> Iterator[None]:
     """Give the agent the lowest CPU priority and start competing busy loops."""
-    pid, nice = aim.node.pid, os.getpriority(os.PRIO_PROCESS, aim.node.pid)
+    pid, nice = target.node.pid, os.getpriority(os.PRIO_PROCESS, target.node.pid)
     os.setpriority(os.PRIO_PROCESS, pid, IDLE_NICE)
     loops = [subprocess.Popen([sys.executable, "-c", BUSY, str(MAX_LOOP_S)]) for _ in range(LOOPS)]
     yield
@@ -102,32 +102,32 @@ def starved(aim: FaultTarget) -> Iterator[None]:
 
 
 @kind("names hang", TargetType.AGENT)
-def names_hang(aim: FaultTarget) -> Iterator[None]:
+def names_hang(target: FaultTarget) -> Iterator[None]:
     """Drop the agent's DNS queries and close its connections to force new lookups."""
-    aim.node.order(names_hang=True, cut=True, at=[server.number for server in aim.lab.servers])
+    target.node.order(names_hang=True, cut=True, at=[server.number for server in target.lab.servers])
     yield
-    aim.node.order(names_hang=False)
+    target.node.order(names_hang=False)
 
 
 @kind(SET_CLOCK, TargetType.AGENT, least_leases=1.0, needs_clock=True)
-def clock_set(aim: FaultTarget) -> Iterator[None]:
+def clock_set(target: FaultTarget) -> Iterator[None]:
     """Step a running agent's wall clock by more than a tenth of the lease."""
-    step_clock(aim, CLOCK_STEPS_LEASES)
+    step_clock(target, CLOCK_STEPS_LEASES)
     yield
 
 
 @kind("agent's clock nudged", TargetType.AGENT, least_leases=1.0, needs_clock=True)
-def clock_nudged(aim: FaultTarget) -> Iterator[None]:
+def clock_nudged(target: FaultTarget) -> Iterator[None]:
     """Step the agent's wall clock by less than a tenth of the lease, which it must tolerate."""
-    step_clock(aim, CLOCK_NUDGES_LEASES)
+    step_clock(target, CLOCK_NUDGES_LEASES)
     yield
 
 
-def step_clock(aim: FaultTarget, leases: Sequence[float]) -> None:
+def step_clock(target: FaultTarget, leases: Sequence[float]) -> None:
     """Step the clock toward true time by one of `leases`, once the agent has started and can notice."""
-    until(aim.node.is_settled, "the agent has started")
-    ahead_s = aim.node.clock.ahead_s
-    sign = -math.copysign(1, ahead_s) if ahead_s else aim.random.choice((-1, 1))
-    step_s = aim.random.choice(leases) * sign * aim.lab.shape.lease_ms / 1000
-    aim.lab.timeline.tell(f"the wall clock of {aim.node} moves by {step_s:g} s")
-    aim.node.clock.step(step_s)
+    until(target.node.is_settled, "the agent has started")
+    ahead_s = target.node.clock.ahead_s
+    sign = -math.copysign(1, ahead_s) if ahead_s else target.random.choice((-1, 1))
+    step_s = target.random.choice(leases) * sign * target.lab.shape.lease_ms / 1000
+    target.lab.timeline.log(f"the wall clock of {target.node} moves by {step_s:g} s")
+    target.node.clock.step(step_s)

@@ -23,12 +23,12 @@ LASTING = {
 def misbehaving(fault: Fault) -> FaultInjector:
     """Return an injector for a proxy fault; held data is delivered when it ends, however late."""
 
-    def play(aim: FaultTarget) -> Iterator[None]:
-        for node in aim.nodes:
-            node.misbehave(fault, aim.numbers)
+    def play(target: FaultTarget) -> Iterator[None]:
+        for node in target.nodes:
+            node.misbehave(fault, target.numbers)
         yield
-        for node in aim.nodes:
-            node.misbehave(Fault.NONE, aim.numbers)
+        for node in target.nodes:
+            node.misbehave(Fault.NONE, target.numbers)
 
     return play
 
@@ -43,38 +43,38 @@ kind("cut off from a majority", TargetType.LINK, least_leases=1.5, share=ServerS
 
 
 @kind("delayed", TargetType.LINK)
-def delayed(aim: FaultTarget) -> Iterator[None]:
+def delayed(target: FaultTarget) -> Iterator[None]:
     """Delay each chunk by a constant time."""
-    delay_s = aim.random.choice(DELAYS_S)
-    for node in aim.nodes:
-        node.order(at=aim.numbers, delay_s=delay_s)
+    delay_s = target.random.choice(DELAYS_S)
+    for node in target.nodes:
+        node.order(at=target.numbers, delay_s=delay_s)
     yield
-    for node in aim.nodes:
-        node.order(at=aim.numbers, delay_s=0.0)
+    for node in target.nodes:
+        node.order(at=target.numbers, delay_s=0.0)
 
 
 @kind("jitter", TargetType.LINK)
-def jitter(aim: FaultTarget) -> Iterator[None]:
+def jitter(target: FaultTarget) -> Iterator[None]:
     """Delay each chunk by a random time."""
-    most_s = aim.random.choice(DELAYS_S)
-    for node in aim.nodes:
-        node.order(at=aim.numbers, jitter_s=most_s)
+    most_s = target.random.choice(DELAYS_S)
+    for node in target.nodes:
+        node.order(at=target.numbers, jitter_s=most_s)
     yield
-    for node in aim.nodes:
-        node.order(at=aim.numbers, jitter_s=0.0)
+    for node in target.nodes:
+        node.order(at=target.numbers, jitter_s=0.0)
 
 
 @kind("connections cut", TargetType.LINK, longest_leases=0.3)
-def connections_cut(aim: FaultTarget) -> Iterator[None]:
+def connections_cut(target: FaultTarget) -> Iterator[None]:
     """Close all open connections; new ones work."""
-    for node in aim.nodes:
-        node.order(at=aim.numbers, cut=True)
+    for node in target.nodes:
+        node.order(at=target.numbers, cut=True)
     yield
 
 
 @kind("half open", TargetType.LINK, longest_leases=0.3)
-def half_open(aim: FaultTarget) -> Iterator[None]:
+def half_open(target: FaultTarget) -> Iterator[None]:
     """Silently drop all traffic on open connections; new ones work."""
-    for node in aim.nodes:
-        node.order(at=aim.numbers, lose=True)
+    for node in target.nodes:
+        node.order(at=target.numbers, lose=True)
     yield

@@ -13,66 +13,66 @@ ROOM_BYTES = 1_000_000
 
 
 @kind("server restarted with nothing", TargetType.SERVER, ServerEffect.FORGETS)
-def restarted_with_nothing(aim: FaultTarget) -> Iterator[None]:
+def restarted_with_nothing(target: FaultTarget) -> Iterator[None]:
     """Kill the servers and restart them later without data."""
-    for server in aim.servers:
+    for server in target.servers:
         server.kill()
     yield
-    for server in aim.servers:
+    for server in target.servers:
         server.restart(keep_data=False)
 
 
 @kind("server rolled back", TargetType.SERVER, ServerEffect.FORGETS)
-def rolled_back(aim: FaultTarget) -> Iterator[None]:
+def rolled_back(target: FaultTarget) -> Iterator[None]:
     """Restart the servers from an earlier snapshot."""
-    for server in aim.servers:
+    for server in target.servers:
         server.save()
     yield
-    for server in aim.servers:
+    for server in target.servers:
         server.restart(keep_data=True)
 
 
 @kind("server restarted in order", TargetType.SERVER)
-def restarted_in_order(aim: FaultTarget) -> Iterator[None]:
+def restarted_in_order(target: FaultTarget) -> Iterator[None]:
     """Shut the servers down cleanly and restart them with all their data."""
-    for server in aim.servers:
+    for server in target.servers:
         server.ask("SHUTDOWN", "SAVE")
     yield
-    for server in aim.servers:
+    for server in target.servers:
         server.restart(keep_data=True)
 
 
 @kind("server flushed", TargetType.SERVER, ServerEffect.FORGETS, longest_leases=0.5)
-def flushed(aim: FaultTarget) -> Iterator[None]:
+def flushed(target: FaultTarget) -> Iterator[None]:
     """Run FLUSHALL."""
-    for server in aim.servers:
+    for server in target.servers:
         server.ask("FLUSHALL")
     yield
 
 
 @kind("server followed a lagging replica", TargetType.SERVER, ServerEffect.FORGETS, share=ServerScope.ONE)
-def followed(aim: FaultTarget) -> Iterator[None]:
+def followed(target: FaultTarget) -> Iterator[None]:
     """Sync the server from a lagging replica, then make it a master again with the stale data."""
-    (server,) = aim.servers
-    with server.copied() as copy:
+    (server,) = target.servers
+    with server.lagging_replica() as replica:
         yield
-        server.follow(copy)
+        server.follow(replica)
 
 
 @kind("lagging replica promoted", TargetType.SERVER, ServerEffect.FORGETS, share=ServerScope.ONE)
-def promoted(aim: FaultTarget) -> Iterator[None]:
+def promoted(target: FaultTarget) -> Iterator[None]:
     """Stop the server and promote a lagging replica in its place."""
-    (server,) = aim.servers
-    with server.copied() as copy:
+    (server,) = target.servers
+    with server.lagging_replica() as replica:
         yield
-        server.give_way(copy)
+        server.fail_over_to(replica)
 
 
 @kind("server evicting", TargetType.SERVER, ServerEffect.FORGETS)
-def evicting(aim: FaultTarget) -> Iterator[None]:
+def evicting(target: FaultTarget) -> Iterator[None]:
     """Fill the servers' memory under `allkeys-lru`, so that they evict keys."""
     with ExitStack() as stack:
-        connections = [stack.enter_context(server.connect()) for server in aim.servers]
+        connections = [stack.enter_context(server.connect()) for server in target.servers]
         for connection in connections:
             evict(connection)
         yield

@@ -22,44 +22,44 @@ SKEW_STEP_S = 0.02
 
 
 @kind("server stopped", TargetType.SERVER)
-def stopped(aim: FaultTarget) -> Iterator[None]:
+def stopped(target: FaultTarget) -> Iterator[None]:
     """Suspend the servers for less or more than a lease; queued commands run after SIGCONT."""
-    for server in aim.servers:
+    for server in target.servers:
         os.kill(server.pid, signal.SIGSTOP)
     yield
-    for server in aim.servers:
+    for server in target.servers:
         os.kill(server.pid, signal.SIGCONT)
 
 
 @kind("server paused", TargetType.SERVER)
-def paused(aim: FaultTarget) -> Iterator[None]:
+def paused(target: FaultTarget) -> Iterator[None]:
     """Defer all commands with CLIENT PAUSE and wait for it to expire, since no command can end it."""
-    for server in aim.servers:
-        server.ask("CLIENT", "PAUSE", aim.random.choice(PAUSES_MS))
+    for server in target.servers:
+        server.ask("CLIENT", "PAUSE", target.random.choice(PAUSES_MS))
     yield
-    for server in aim.servers:
+    for server in target.servers:
         until(partial(server.ask, "PING"), f"{server} goes on")
 
 
 @kind("server's writes paused", TargetType.SERVER)
-def writes_paused(aim: FaultTarget) -> Iterator[None]:
+def writes_paused(target: FaultTarget) -> Iterator[None]:
     """Pause writes with CLIENT PAUSE, which blocks scripts but not reads."""
-    for server in aim.servers:
+    for server in target.servers:
         server.ask("CLIENT", "PAUSE", MINUTE_MS, "WRITE")
     yield
-    for server in aim.servers:
+    for server in target.servers:
         server.ask("CLIENT", "UNPAUSE")
 
 
 @kind("server busy", TargetType.SERVER)
-def busy(aim: FaultTarget) -> Iterator[None]:
+def busy(target: FaultTarget) -> Iterator[None]:
     """Run an endless script from another client, then kill it."""
     with ExitStack() as stack:
-        for server in aim.servers:
+        for server in target.servers:
             server.ask("CONFIG", "SET", "lua-time-limit", BUSY_AFTER_MS)
             stack.enter_context(server.connect()).send("EVAL", SPIN, "0")
         yield
-        for server in aim.servers:
+        for server in target.servers:
             until(partial(has_killed, server), "the script is killed")
 
 
@@ -69,29 +69,29 @@ def has_killed(server: Server) -> bool:
 
 
 @kind("server out of connections", TargetType.SERVER)
-def out_of_connections(aim: FaultTarget) -> Iterator[None]:
+def out_of_connections(target: FaultTarget) -> Iterator[None]:
     """Refuse new connections and force all agents to reconnect."""
     with ExitStack() as stack:
-        connections = [stack.enter_context(server.connect()) for server in aim.servers]
+        connections = [stack.enter_context(server.connect()) for server in target.servers]
         for connection in connections:
             connection.ask("CONFIG", "SET", "maxclients", "1")
-        for node in aim.lab.nodes.values():
-            node.order(at=aim.numbers, cut=True)
+        for node in target.lab.nodes.values():
+            node.order(at=target.numbers, cut=True)
         yield
         for connection in connections:
             connection.ask("CONFIG", "SET", "maxclients", "10000")
 
 
 @kind("server's disk full", TargetType.SERVER)
-def disk_full(aim: FaultTarget) -> Iterator[None]:
+def disk_full(target: FaultTarget) -> Iterator[None]:
     """Fill the servers' disks, so that saving fails and they reject writes."""
-    for server in aim.servers:
+    for server in target.servers:
         server.fill_disk()
         server.ask("CONFIG", "SET", "save", "3600 1")
         server.ask("BGSAVE")
         until(partial(cannot_save, server), "it cannot save")
     yield
-    for server in aim.servers:
+    for server in target.servers:
         server.free_disk()
         server.ask("CONFIG", "SET", "save", "")
 
@@ -102,35 +102,35 @@ def cannot_save(server: Server) -> bool:
 
 
 @kind("clock ahead", TargetType.SERVER, ServerEffect.AHEAD, share=ServerScope.ONE, needs_clock=True)
-def ahead(aim: FaultTarget) -> Iterator[None]:
+def ahead(target: FaultTarget) -> Iterator[None]:
     """Set one server's wall clock ahead by a random amount."""
-    (server,) = aim.servers
-    server.program.clock.set_ahead(aim.random.choice(CLOCK_STEPS_S))
+    (server,) = target.servers
+    server.program.clock.set_ahead(target.random.choice(CLOCK_STEPS_S))
     yield
     server.program.clock.set_ahead(0)
 
 
 @kind("clocks stepped", TargetType.SERVER, ServerEffect.LIES, needs_clock=True)
-def clocks_stepped(aim: FaultTarget) -> Iterator[None]:
+def clocks_stepped(target: FaultTarget) -> Iterator[None]:
     """Step each server's wall clock by a different random amount, then restore it."""
-    for server in aim.servers:
-        server.program.clock.set_ahead(aim.random.choice(CLOCK_STEPS_S) * aim.random.choice((-1, 1)))
+    for server in target.servers:
+        server.program.clock.set_ahead(target.random.choice(CLOCK_STEPS_S) * target.random.choice((-1, 1)))
     yield
-    for server in aim.servers:
+    for server in target.servers:
         server.program.clock.set_ahead(0)
 
 
 @kind("clocks skewed", TargetType.SERVER, ServerEffect.LIES, needs_clock=True)
-def clocks_skewed(aim: FaultTarget) -> Iterator[None]:
+def clocks_skewed(target: FaultTarget) -> Iterator[None]:
     """Make each server's wall clock drift at a random rate, then restore it."""
     over = threading.Event()
-    rates = [aim.random.choice(SKEWS) for _ in aim.servers]
+    rates = [target.random.choice(SKEWS) for _ in target.servers]
 
     def turn() -> None:
         steps = 0
         while not over.wait(SKEW_STEP_S):
             steps += 1
-            for server, rate in zip(aim.servers, rates, strict=True):
+            for server, rate in zip(target.servers, rates, strict=True):
                 server.program.clock.set_ahead(steps * SKEW_STEP_S * rate)
 
     turning = threading.Thread(target=turn)
@@ -138,5 +138,5 @@ def clocks_skewed(aim: FaultTarget) -> Iterator[None]:
     yield
     over.set()
     turning.join()
-    for server in aim.servers:
+    for server in target.servers:
         server.program.clock.set_ahead(0)

@@ -64,7 +64,7 @@ class Tick:
 
 
 @dataclass(frozen=True, slots=True)
-class Start:
+class JobStart:
     """The start of a tick's job on a node."""
 
     number: int
@@ -122,9 +122,9 @@ class History:
     answers: list[ProbeResponse] = field(default_factory=list)
     releases: list[Release] = field(default_factory=list)
     ticks: list[Tick] = field(default_factory=list)
-    starts: list[Start] = field(default_factory=list)
-    spells: list[FaultInterval] = field(default_factory=list)
-    calms: list[RecoveryPeriod] = field(default_factory=list)
+    starts: list[JobStart] = field(default_factory=list)
+    faults: list[FaultInterval] = field(default_factory=list)
+    recoveries: list[RecoveryPeriod] = field(default_factory=list)
     overloads: list[Overload] = field(default_factory=list)
     """In chronological order."""
     sizes: list[ResourceUsage] = field(default_factory=list)

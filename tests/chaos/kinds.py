@@ -71,13 +71,13 @@ FaultInjector = Callable[[FaultTarget], Iterator[None]]
 
 
 @dataclass(frozen=True, slots=True)
-class Kind:
+class FaultKind:
     """One kind of fault."""
 
     name: str
     on: TargetType
     play: Callable[[FaultTarget], AbstractContextManager[None]]
-    harm: ServerEffect = ServerEffect.NONE
+    effect: ServerEffect = ServerEffect.NONE
     least_leases: float = 0.0
     longest_leases: float = 3.0
     share: ServerScope = ServerScope.SOME
@@ -97,20 +97,20 @@ class FaultOptions(TypedDict, total=False):
     needs_clock: bool
 
 
-KINDS: dict[str, Kind] = {}
+KINDS: dict[str, FaultKind] = {}
 
 
 def kind(
     name: str,
     on: TargetType,
-    harm: ServerEffect = ServerEffect.NONE,
+    effect: ServerEffect = ServerEffect.NONE,
     **more: Unpack[FaultOptions],
 ) -> Callable[[FaultInjector], FaultInjector]:
     """Register a fault under this name."""
 
     def register(play: FaultInjector) -> FaultInjector:
         assert name not in KINDS, name
-        KINDS[name] = Kind(name, on, contextmanager(play), harm, **more)
+        KINDS[name] = FaultKind(name, on, contextmanager(play), effect, **more)
         return play
 
     return register

@@ -21,8 +21,8 @@ from tests.chaos.history import NS_PER_MS, NS_PER_S, RecoveryPeriod
 from tests.chaos.load import OverloadMonitor
 from tests.chaos.node import LabNode
 from tests.chaos.servers import Server
+from tests.chaos.systems import LEADER, SystemUnderTest
 from tests.chaos.timeline import Timeline
-from tests.chaos.trial import LEADER, Trial
 from tests.chaos.wire import urls
 from tests.support.polling import until
 from tests.support.servers import installed_servers
@@ -60,7 +60,7 @@ def programs() -> list[Path]:
     return list(installed_servers().values())
 
 
-class Agreement:
+class LeaderAgreementTracker:
     """Track how long all nodes have agreed on the leader."""
 
     def __init__(self, agreed: Callable[[], tuple[str, int] | None], long_ns: int) -> None:
@@ -81,13 +81,13 @@ class Lab:
     """A context manager that runs the agents, servers and proxies."""
 
     def __init__(
-        self, directory: Path, shape: LabParameters, timeline: Timeline, trial: Trial = LEADER
+        self, directory: Path, shape: LabParameters, timeline: Timeline, system: SystemUnderTest = LEADER
     ) -> None:
         self.shape = shape
         self.timeline = timeline
         self.directory = directory
         self.group = KillOnExitProcessGroup()
-        self._trial = trial
+        self._system = system
         self.servers: list[Server] = []
         self.nodes: dict[str, LabNode] = {}
         self.crashes: list[str] = []
@@ -108,7 +108,7 @@ class Lab:
             for name, boot_s in zip(NODES, self.shape.boots_s, strict=True):
                 node = LabNode(name, self.directory, places, self.shape.lease_ms, boot_s, self.group)
                 stack.callback(node.close)
-                node.on_trial = self._trial.program
+                node.agent_module = self._system.program
                 self.nodes[name] = node
             for node in self.nodes.values():
                 node.give_clock(self.shim)
@@ -140,36 +140,38 @@ class Lab:
     def agreed(self) -> tuple[str, int] | None:
         """Return the leader and term if the leader itself and all nodes that track it agree."""
         answers = [node.leadership(timeout_s=REQUEST_TIMEOUT_S) for node in self.nodes.values() if node.runs]
-        knowing = [answer for answer in answers if answer and (answer.leader or self._trial.knows_others)]
+        knowing = [
+            answer for answer in answers if answer and (answer.leader or self._system.followers_report_leader)
+        ]
         named = {(answer.holder, answer.term) for answer in knowing}
         is_led = any(answer and answer.leader for answer in answers)
         alike = len(answers) == len(self.nodes) and None not in answers and len(named) == 1
         return named.pop() if alike and is_led else None
 
-    def calm_down(self) -> bool:
+    def wait_for_recovery(self) -> bool:
         """Wait until all agents run and agree on a leader for a lease; return False on timeout."""
         self.look_for_crashes()
         begin, answered = now_ns(), None
-        agreement = Agreement(self.agreed, self.shape.lease_ms * NS_PER_MS)
+        agreement = LeaderAgreementTracker(self.agreed, self.shape.lease_ms * NS_PER_MS)
         try:
             self._wait_for(self._all_answer, "all agents answer")
             answered = now_ns()
             self._wait_for(agreement.lasts, "all nodes agree on a leader")
         except AssertionError:
-            self.timeline.calms.append(RecoveryPeriod(begin, answered, None, now_ns()))
-            self.timeline.tell("calm, but the nodes do not agree on a leader")
+            self.timeline.recoveries.append(RecoveryPeriod(begin, answered, None, now_ns()))
+            self.timeline.log("no faults, but the nodes do not agree on a leader")
             return False
-        self.timeline.calms.append(RecoveryPeriod(begin, answered, agreement.since, now_ns()))
+        self.timeline.recoveries.append(RecoveryPeriod(begin, answered, agreement.since, now_ns()))
         took_s = (agreement.since - begin) / NS_PER_S
-        self.timeline.tell(f"calm; {agreement.on} leads, {took_s:.2f} s after the last fault")
+        self.timeline.log(f"recovered; {agreement.on} leads, {took_s:.2f} s after the last fault")
         return True
 
-    def mend(self) -> bool:
+    def flush_and_recover(self) -> bool:
         """Flush the servers, as an operator without a leader would; return whether the nodes recover."""
-        self.timeline.tell("the servers are emptied by hand")
+        self.timeline.log("the servers are emptied by hand")
         for server in self.servers:
             server.ask("FLUSHALL")
-        return self.calm_down()
+        return self.wait_for_recovery()
 
     def _wait_for(self, condition: Callable[[], bool], what: str) -> None:
         """Wait for `condition`, restarting the timeout after each overload.
@@ -202,7 +204,7 @@ class Lab:
             if not node.runs:
                 code = node.process.poll() if node.process else None
                 self.crashes.append(f"the agent of {node} ended by itself, with {code}")
-                self.timeline.tell(self.crashes[-1])
+                self.timeline.log(self.crashes[-1])
                 node.start(wait=False)
 
     def sizes(self) -> UsageByNode:

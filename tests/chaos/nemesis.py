@@ -15,10 +15,10 @@ from typing import TypeVar
 
 from leader.errors import RedisServerUnusableError
 from tests.chaos import faults_agents, faults_links, faults_memory, faults_servers
-from tests.chaos.changes import Operator
+from tests.chaos.changes import QuorumChanger
 from tests.chaos.clocks import COMPILER
 from tests.chaos.history import CHANGED
-from tests.chaos.kinds import KINDS, FaultTarget, Kind, ServerEffect, ServerScope, TargetType
+from tests.chaos.kinds import KINDS, FaultKind, FaultTarget, ServerEffect, ServerScope, TargetType
 from tests.chaos.lab import NODES, Lab
 from tests.chaos.redis import RedisErrorReply
 
@@ -42,7 +42,7 @@ class PlannedFault:
 
     at_s: float
     for_s: float
-    kind: Kind
+    kind: FaultKind
     nodes: tuple[str, ...]
     servers: tuple[int, ...]
     seed: str
@@ -53,10 +53,10 @@ class PlannedFault:
         return f"{self.at_s:.2f} s: {self.kind.name} for {self.for_s:.2f} s, {' '.join(whom)}"
 
 
-def kinds_for(harm: ServerEffect, *, clocks: bool) -> list[Kind]:
-    """Return the fault kinds compatible with `harm`, including clock faults only if `clocks` is set."""
-    wanted = {ServerEffect.NONE, ServerEffect.AHEAD, harm}
-    return [kind for kind in KINDS.values() if kind.harm in wanted and (clocks or not kind.needs_clock)]
+def kinds_for(effect: ServerEffect, *, clocks: bool) -> list[FaultKind]:
+    """Return the fault kinds compatible with `effect`, including clock faults only if `clocks` is set."""
+    wanted = {ServerEffect.NONE, ServerEffect.AHEAD, effect}
+    return [kind for kind in KINDS.values() if kind.effect in wanted and (clocks or not kind.needs_clock)]
 
 
 def possible_kinds() -> set[str]:
@@ -64,34 +64,34 @@ def possible_kinds() -> set[str]:
     clocks = which(COMPILER) is not None
     return {
         kind.name
-        for harm in (ServerEffect.FORGETS, ServerEffect.LIES)
-        for kind in kinds_for(harm, clocks=clocks)
+        for effect in (ServerEffect.FORGETS, ServerEffect.LIES)
+        for kind in kinds_for(effect, clocks=clocks)
     }
 
 
-class Deck:
+class FaultKindSampler:
     """Fault kinds in seeded random order; none repeats until all have been drawn."""
 
-    def __init__(self, kinds: Sequence[Kind], seed: str) -> None:
+    def __init__(self, kinds: Sequence[FaultKind], seed: str) -> None:
         self._kinds = kinds
         self._random = Random(seed)
-        self._left: list[Kind] = []
+        self._left: list[FaultKind] = []
 
-    def draw(self) -> Kind:
+    def draw(self) -> FaultKind:
         """Return the next fault kind."""
         if not self._left:
             self._left = self._random.sample(self._kinds, len(self._kinds))
         return self._left.pop()
 
 
-def plan_round(seed: str, deck: Deck, servers: int, lease_ms: int) -> list[PlannedFault]:
-    """Plan one round of faults from the deck, sorted by start time."""
+def plan_round(seed: str, sampler: FaultKindSampler, servers: int, lease_ms: int) -> list[PlannedFault]:
+    """Plan one round of faults, sorted by start time."""
     random = Random(seed)
-    chosen = [draw(random, deck.draw(), servers, lease_ms) for _ in range(random.randint(1, MAX_FAULTS))]
+    chosen = [draw(random, sampler.draw(), servers, lease_ms) for _ in range(random.randint(1, MAX_FAULTS))]
     return sorted(chosen, key=lambda fault: fault.at_s)
 
 
-def draw(random: Random, kind: Kind, servers: int, lease_ms: int) -> PlannedFault:
+def draw(random: Random, kind: FaultKind, servers: int, lease_ms: int) -> PlannedFault:
     """Plan one fault of the given kind."""
     nodes = drawn_nodes(random, kind)
     numbers = () if kind.on is TargetType.AGENT else drawn_servers(random, kind.share, servers)
@@ -102,7 +102,7 @@ def draw(random: Random, kind: Kind, servers: int, lease_ms: int) -> PlannedFaul
     return PlannedFault(at_s, leases * lease_ms / 1000, kind, nodes, numbers, own_seed)
 
 
-def drawn_nodes(random: Random, kind: Kind) -> tuple[str, ...]:
+def drawn_nodes(random: Random, kind: FaultKind) -> tuple[str, ...]:
     """Choose a fault's target nodes."""
     if kind.on is TargetType.SERVER:
         return ()
@@ -129,39 +129,39 @@ def random_subset(random: Random, of: Sequence[T], most: int) -> tuple[T, ...]:
     return tuple(random.sample(list(of), random.choice((1, random.randint(1, most), most))))
 
 
-def touches(kind: Kind, aim: FaultTarget) -> list[str]:
+def touches(kind: FaultKind, target: FaultTarget) -> list[str]:
     """Return the resources that the fault needs exclusively."""
     match kind.on:
         case TargetType.AGENT:
-            return [f"agent:{aim.node}"]
+            return [f"agent:{target.node}"]
         case TargetType.SERVER:
-            only_one = ["the one clock that is ahead"] if kind.harm is ServerEffect.AHEAD else []
-            return [f"server:{number}" for number in aim.numbers] + only_one
+            only_one = ["the one clock that is ahead"] if kind.effect is ServerEffect.AHEAD else []
+            return [f"server:{number}" for number in target.numbers] + only_one
         case TargetType.LINK:
-            return [f"link:{node}:{number}" for node in aim.nodes for number in aim.numbers]
+            return [f"link:{node}:{number}" for node in target.nodes for number in target.numbers]
 
 
 class Nemesis:
     """Run rounds of faults in a lab."""
 
     def __init__(
-        self, lab: Lab, seed: str, only: Sequence[str] = (), operator: Operator | None = None
+        self, lab: Lab, seed: str, only: Sequence[str] = (), operator: QuorumChanger | None = None
     ) -> None:
         """Use the fault kinds in `only`, or all if empty; `operator` acts once per round."""
         self.troubles: list[str] = []
         """Messages about faults that could not be injected or healed; these are errors of the lab."""
         self._lab = lab
         self._seed = seed
-        self._decks = {
-            harm: Deck(
+        self._samplers = {
+            effect: FaultKindSampler(
                 [
                     kind
-                    for kind in kinds_for(harm, clocks=lab.shim is not None)
+                    for kind in kinds_for(effect, clocks=lab.shim is not None)
                     if kind.name in (only or KINDS)
                 ],
-                f"{seed}:{harm.name}",
+                f"{seed}:{effect.name}",
             )
-            for harm in (ServerEffect.FORGETS, ServerEffect.LIES)
+            for effect in (ServerEffect.FORGETS, ServerEffect.LIES)
         }
         self._operator = operator
         self._asks = Random(seed)
@@ -169,12 +169,12 @@ class Nemesis:
         self._given_back = threading.Condition()
         self._never = threading.Event()
 
-    def play(self, number: int, harm: ServerEffect) -> None:
-        """Run one round of faults compatible with `harm`, and wait until all are healed."""
-        shape, deck = self._lab.shape, self._decks[harm]
-        act = plan_round(f"{self._seed}:{number}", deck, len(self._lab.servers), shape.lease_ms)
-        self._lab.timeline.tell(f"act {number}: {'; '.join(map(str, act))}")
-        threads = [threading.Thread(target=self._play, args=(fault,)) for fault in act]
+    def play(self, number: int, effect: ServerEffect) -> None:
+        """Run one round of faults compatible with `effect`, and wait until all are healed."""
+        shape, sampler = self._lab.shape, self._samplers[effect]
+        faults = plan_round(f"{self._seed}:{number}", sampler, len(self._lab.servers), shape.lease_ms)
+        self._lab.timeline.log(f"round {number}: {'; '.join(map(str, faults))}")
+        threads = [threading.Thread(target=self._play, args=(fault,)) for fault in faults]
         if self._operator is not None:
             threads.append(threading.Thread(target=self._operate, args=(self._operator,)))
         for thread in threads:
@@ -185,31 +185,34 @@ class Nemesis:
     def _play(self, fault: PlannedFault) -> None:
         """Inject one fault once its targets are free."""
         self._never.wait(fault.at_s)
-        aim = self._aim(fault)
-        wanted = touches(fault.kind, aim)
-        with self._holding(wanted), self._told(str(fault)):
-            self._befall(fault, aim, wanted)
+        target = self._resolve_target(fault)
+        wanted = touches(fault.kind, target)
+        with self._holding(wanted), self._recording_errors(str(fault)):
+            self._inject(fault, target, wanted)
 
-    def _operate(self, operator: Operator) -> None:
+    def _operate(self, operator: QuorumChanger) -> None:
         """Apply the current quorum step to one node, or check whether the next step may begin."""
         node = operator.next_node
         if node is None:
-            with self._told("leader quorum"):
+            with self._recording_errors("leader quorum"):
                 operator.ask(self._lab.nodes[self._asks.choice(NODES)])
             return
         wanted = [f"agent:{node}"]
-        with self._holding(wanted), self._told(f"{node} is brought to {operator.step.generation}"):
-            with self._lab.timeline.spell(CHANGED, wanted, ()):
+        with (
+            self._holding(wanted),
+            self._recording_errors(f"{node} is brought to {operator.step.generation}"),
+        ):
+            with self._lab.timeline.record_fault(CHANGED, wanted, ()):
                 operator.bring(node)
 
     def finish(self) -> None:
         """Complete any quorum change in progress."""
         if self._operator is not None:
-            with self._told("the change of the quorum"):
+            with self._recording_errors("the change of the quorum"):
                 self._operator.finish()
 
     @contextmanager
-    def _told(self, what: str) -> Iterator[None]:
+    def _recording_errors(self, what: str) -> Iterator[None]:
         """Record a failure in the block as a lab error."""
         try:
             yield
@@ -221,14 +224,14 @@ class Nemesis:
             subprocess.TimeoutExpired,
         ) as error:
             self.troubles.append(f"{what}: {type(error).__name__}: {error}")
-            self._lab.timeline.tell(f"trouble: {self.troubles[-1]}")
+            self._lab.timeline.log(f"trouble: {self.troubles[-1]}")
 
-    def _befall(self, fault: PlannedFault, aim: FaultTarget, wanted: Sequence[str]) -> None:
-        harmed = [] if fault.kind.harm is ServerEffect.NONE else aim.numbers
-        with self._lab.timeline.spell(fault.kind.name, wanted, harmed), fault.kind.play(aim):
+    def _inject(self, fault: PlannedFault, target: FaultTarget, wanted: Sequence[str]) -> None:
+        harmed = [] if fault.kind.effect is ServerEffect.NONE else target.numbers
+        with self._lab.timeline.record_fault(fault.kind.name, wanted, harmed), fault.kind.play(target):
             self._never.wait(fault.for_s)
 
-    def _aim(self, fault: PlannedFault) -> FaultTarget:
+    def _resolve_target(self, fault: PlannedFault) -> FaultTarget:
         """Resolve the fault's targets, using a random node if the leader is absent or exempt."""
         random = Random(fault.seed)
         names = list(fault.nodes)

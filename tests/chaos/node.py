@@ -18,7 +18,7 @@ from tests.chaos.clocks import WallClock
 from tests.chaos.descriptors import count_descriptors
 from tests.chaos.disk import fill
 from tests.chaos.history import NS_PER_S, Release, read_json_lines
-from tests.chaos.trial import LEADER
+from tests.chaos.systems import LEADER
 from tests.chaos.wire import urls
 from tests.faults.proxy import Fault
 from tests.support.node import PROJECT, Node, Settings
@@ -46,7 +46,7 @@ class LabNode(Node):
         super().__init__(name, directory, Settings(urls(len(servers)), f"{lease_ms}ms"), group)
         self._server_count = len(servers)
         self.boot_s = boot_s
-        self.on_trial = LEADER.program
+        self.agent_module = LEADER.program
         """The agent's module and extra arguments."""
         self.environment["PYTHONPATH"] = str(PROJECT)
         self.clock = WallClock(self.directory / "clock", None)
@@ -144,7 +144,7 @@ class LabNode(Node):
         """Build a `leader` command for the node's namespaces; `agent` runs the system under test."""
         if arguments[0] != "agent":
             return super().command(*arguments)
-        return [*self.entrance, sys.executable, "-m", *self.on_trial, *arguments]
+        return [*self.entrance, sys.executable, "-m", *self.agent_module, *arguments]
 
     @property
     def jumps_told(self) -> int:

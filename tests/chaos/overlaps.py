@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 
 from tests.chaos.checker import counts, unreleased_overlaps
 from tests.chaos.history import NS_PER_MS, History
-from tests.chaos.kinds import Kind, ServerEffect, TargetType
+from tests.chaos.kinds import FaultKind, ServerEffect, TargetType
 
 NONE = "none of these"
 GROUPS = {
@@ -24,13 +24,13 @@ FORGETS = "servers restarted with no or old data, flushed, evicting, replaced by
 LIES = "wall clocks of servers stepped and skewed"
 
 
-def group_of(kind: Kind) -> str:
+def group_of(kind: FaultKind) -> str:
     """Return the table group of a fault kind."""
     return (
         GROUPS[kind.on]
-        if kind.harm is ServerEffect.NONE
+        if kind.effect is ServerEffect.NONE
         else FORGETS
-        if kind.harm is ServerEffect.FORGETS
+        if kind.effect is ServerEffect.FORGETS
         else LIES
     )
 
@@ -59,11 +59,13 @@ def overlaps_in(history: History) -> Iterator[frozenset[str]]:
     lease_ns = history.lease_ms * NS_PER_MS
     for low, high, at in unreleased_overlaps(history):
         if low.asked != high.asked:
-            near = (spell.kind for spell in history.spells if spell.begin <= at <= spell.end + lease_ns)
+            near = (fault.kind for fault in history.faults if fault.begin <= at <= fault.end + lease_ns)
             yield frozenset(near) or frozenset({NONE})
 
 
-def table(accounts: Sequence[OverlapStats], kinds: Collection[Kind], *, each_kind: bool) -> Iterator[str]:
+def table(
+    accounts: Sequence[OverlapStats], kinds: Collection[FaultKind], *, each_kind: bool
+) -> Iterator[str]:
     """Yield a Markdown table with a row per group and, if `each_kind` is set, per fault kind."""
     heads = [f"{head}, {account.name}" for head in ("times", "overlaps", "alone") for account in accounts]
     yield f"| fault | {' | '.join(heads)} |"

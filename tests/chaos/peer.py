@@ -21,7 +21,7 @@ from pathlib import Path
 from socketserver import ThreadingUnixStreamServer
 
 from leader.base.durations import parse_duration_ms
-from tests.chaos.peer_lock import HeldLock
+from tests.chaos.peer_lock import RedlockContender
 
 
 class Server(ThreadingUnixStreamServer):
@@ -30,7 +30,7 @@ class Server(ThreadingUnixStreamServer):
     daemon_threads = True
     request_queue_size = 64
 
-    def __init__(self, path: Path, node: str, lock: HeldLock) -> None:
+    def __init__(self, path: Path, node: str, lock: RedlockContender) -> None:
         self.node = node
         self.lock = lock
         path.unlink(missing_ok=True)
@@ -95,7 +95,7 @@ def main() -> None:
     settings = tomllib.loads(Path(sys.argv[3]).read_text())
     directory = Path(os.environ["LEADER_RUNTIME_DIR"])
     quorum = settings["quorum"]
-    lock = HeldLock(quorum["instances"], parse_duration_ms(quorum["lease"]), directory / "releases")
+    lock = RedlockContender(quorum["instances"], parse_duration_ms(quorum["lease"]), directory / "releases")
     signal.signal(signal.SIGTERM, lambda *_: lock.end())
     signal.signal(signal.SIGHUP, lambda *_: log_start())
     server = Server(directory / "leader.sock", settings["node"]["name"], lock)

@@ -40,14 +40,14 @@ RETRY_S = 0.2
 
 
 @dataclass(frozen=True, slots=True)
-class Held:
+class LockLease:
     """One leadership: its start time, which also identifies it, and its expiry time."""
 
     since: int
     until: int
 
 
-class HeldLock:
+class RedlockContender:
     """Contend for the lock in one thread; other threads may query the lease or request a release."""
 
     def __init__(self, urls: Iterable[str], lease_ms: int, releases: Path) -> None:
@@ -55,7 +55,7 @@ class HeldLock:
         self._lease_ns = lease_ms * NS_PER_MS
         self._masters = {client(url, self._lease_s / TIMEOUTS_PER_LEASE) for url in urls}
         self._releases = releases
-        self._held: Held | None = None
+        self._held: LockLease | None = None
         self._lets_go = threading.Event()
         self._ends = threading.Event()
         self._random = Random()
@@ -100,7 +100,7 @@ class HeldLock:
 
     def _hold(self, lock: Redlock, asked: int) -> None:
         since = time.monotonic_ns()  # noqa: TID251 - the one clock that is the same on all nodes of the lab
-        self._held = Held(since, self._sure_from(asked))
+        self._held = LockLease(since, self._sure_from(asked))
         log(f"leads with {since}")
         try:
             why = self._keep(lock, since, asked)
@@ -131,7 +131,7 @@ class HeldLock:
             if not left_s:
                 return "it is not locked"
             until = min(sure, now_ns() + int(left_s * NS_PER_S))
-            self._held = Held(since, until)
+            self._held = LockLease(since, until)
         return "it is to let go"
 
     def _release(self, lock: Redlock, since: int) -> None:

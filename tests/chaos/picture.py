@@ -22,11 +22,11 @@ def draw(history: History, violations: Iterable[Violation], file: Path) -> None:
             if answer.asked == node:
                 colour = COLOURS[answer.term % len(COLOURS)]
                 canvas.bar(answer.received, answer.end, colour, f"term {answer.term}")
-    for kind in sorted({spell.kind for spell in history.spells}):
+    for kind in sorted({fault.kind for fault in history.faults}):
         canvas.row(kind)
-        for spell in history.spells:
-            if spell.kind == kind:
-                canvas.bar(spell.begin, spell.end, "#999999", " ".join(spell.touches))
+        for fault in history.faults:
+            if fault.kind == kind:
+                canvas.bar(fault.begin, fault.end, "#999999", " ".join(fault.touches))
     for violation in violations:
         canvas.mark(violation.at, str(violation))
     file.write_text(canvas.text())

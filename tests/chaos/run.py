@@ -13,7 +13,7 @@ from pathlib import Path
 from random import Random
 
 from leader.base.clock import now_ns
-from tests.chaos.changes import LONGER_LEASE_FACTOR, Operator
+from tests.chaos.changes import LONGER_LEASE_FACTOR, QuorumChanger
 from tests.chaos.checker import Violation, check, counts, promised, recovery_ns
 from tests.chaos.history import (
     NS_PER_S,
@@ -27,9 +27,9 @@ from tests.chaos.kinds import ServerEffect
 from tests.chaos.lab import Lab, LabParameters, UsageByNode
 from tests.chaos.nemesis import Nemesis
 from tests.chaos.picture import draw
-from tests.chaos.ticks import Ticks
+from tests.chaos.systems import LEADER, SystemUnderTest
+from tests.chaos.ticks import TickGenerator
 from tests.chaos.timeline import Timeline
-from tests.chaos.trial import LEADER, Trial
 
 LEASE_MS = 1000
 REST_S = 2.0
@@ -38,11 +38,11 @@ HERE = Path(__file__).parent
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class RunPlan:
     """The parameters of a run."""
 
     seed: str
-    acts: Iterable[ServerEffect]
+    rounds: Iterable[ServerEffect]
     """The effect on server state allowed in each round."""
     only: Sequence[str] = ()
     """The fault kinds to inject; empty means all."""
@@ -51,14 +51,14 @@ class Plan:
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class RunResult:
     """The result of a run."""
 
     shape: LabParameters
     history: History
     violations: Sequence[Violation]
     troubles: Sequence[str]
-    acts: Sequence[ServerEffect]
+    rounds: Sequence[ServerEffect]
     """The effect allowed in each completed round, for replay against another system."""
 
 
@@ -73,7 +73,9 @@ def program(directory: Path, name: str, *words: str) -> Iterator[None]:
         looking.communicate()
 
 
-def run(plan: Plan, directory: Path, trial: Trial = LEADER, *, compares: bool = False) -> Outcome:
+def run(
+    plan: RunPlan, directory: Path, system: SystemUnderTest = LEADER, *, compares: bool = False
+) -> RunResult:
     """Run the plan and check its history, writing all files to `directory`.
 
     `compares` disables ticks, which not every system supports, and resource measurements. It also flushes the
@@ -81,18 +83,18 @@ def run(plan: Plan, directory: Path, trial: Trial = LEADER, *, compares: bool = 
     """
     shape = replace(LabParameters.drawn(Random(plan.seed), LEASE_MS), spares=int(plan.changes))
     timeline = Timeline(directory / "timeline")
-    timeline.tell(f"seed {plan.seed}: {shape}")
+    timeline.log(f"seed {plan.seed}: {shape}")
     played: list[ServerEffect] = []
-    with Lab(directory, shape, timeline, trial) as lab:
-        operator = Operator(lab) if plan.changes else None
+    with Lab(directory, shape, timeline, system) as lab:
+        operator = QuorumChanger(lab) if plan.changes else None
         nemesis = Nemesis(lab, plan.seed, plan.only, operator)
-        ticks = Ticks(lab, directory)
+        ticks = TickGenerator(lab, directory)
         sizes: Callable[[], UsageByNode] = dict if compares or plan.changes else lab.sizes
         before = sizes()
         with observed(lab, directory), nullcontext() if compares else ticks:
-            if lab.calm_down():
+            if lab.wait_for_recovery():
                 before = sizes()
-                played += play(nemesis, lab, plan, trial, mends=compares)
+                played += play(nemesis, lab, plan, system, may_flush=compares)
                 nemesis.finish()
         after = sizes()
         history = History(
@@ -105,8 +107,8 @@ def run(plan: Plan, directory: Path, trial: Trial = LEADER, *, compares: bool = 
             ],
             ticks.ticks,
             ticks.starts,
-            timeline.spells,
-            timeline.calms,
+            timeline.faults,
+            timeline.recoveries,
             lab.load.overloads,
             [
                 size_of(name, before[name], after[name])
@@ -119,9 +121,9 @@ def run(plan: Plan, directory: Path, trial: Trial = LEADER, *, compares: bool = 
         )
     violations = check(history)
     for violation in violations:
-        timeline.tell(f"broken at {(violation.at - timeline.begin) / NS_PER_S:.3f}: {violation}")
+        timeline.log(f"broken at {(violation.at - timeline.begin) / NS_PER_S:.3f}: {violation}")
     draw(history, violations, directory / "picture.svg")
-    return Outcome(shape, history, violations, nemesis.troubles, played)
+    return RunResult(shape, history, violations, nemesis.troubles, played)
 
 
 @contextmanager
@@ -151,21 +153,23 @@ def has_violation(directory: Path) -> bool:
     return bool(check(History(0, LEASE_MS, answers, parse_releases(read_json_lines(directory / "listener")))))
 
 
-def play(nemesis: Nemesis, lab: Lab, plan: Plan, trial: Trial, *, mends: bool) -> Iterator[ServerEffect]:
+def play(
+    nemesis: Nemesis, lab: Lab, plan: RunPlan, system: SystemUnderTest, *, may_flush: bool
+) -> Iterator[ServerEffect]:
     """Run and yield each round, waiting for recovery after it; stop if the nodes do not recover.
 
     A mutant's run stops as soon as a violation is detected.
     """
     resting = threading.Event()
-    for number, harm in enumerate(plan.acts):
-        nemesis.play(number, harm)
-        yield harm
-        if trial.is_bent and has_violation(lab.directory):
+    for number, effect in enumerate(plan.rounds):
+        nemesis.play(number, effect)
+        yield effect
+        if system.is_mutant and has_violation(lab.directory):
             return
-        if not lab.calm_down() and not (mends and lab.mend()):
+        if not lab.wait_for_recovery() and not (may_flush and lab.flush_and_recover()):
             return
         resting.wait(REST_S)
-        lab.timeline.tell(
+        lab.timeline.log(
             f"resident: {', '.join(f'{n} {n.resident / 2**20:.1f}' for n in lab.nodes.values())} MB"
         )
 
@@ -175,19 +179,21 @@ def size_of(node: str, before: tuple[int, int, int], after: tuple[int, int, int]
     return ResourceUsage(node, (before[1], after[1]), (before[2], after[2]))
 
 
-def report(outcome: Outcome) -> str:
+def report(outcome: RunResult) -> str:
     """Format the run's report."""
     history = outcome.history
     heard = [answer for answer in history.answers if answer.is_yes]
     terms = {answer.term for answer in heard}
-    took = sorted((calm.agreed - calm.begin) / NS_PER_S for calm in history.calms if calm.agreed) or [0.0]
-    longest_s = max((recovery_ns(history, calm) for calm in history.calms), default=0) / NS_PER_S
+    took = sorted(
+        (period.agreed - period.begin) / NS_PER_S for period in history.recoveries if period.agreed
+    ) or [0.0]
+    longest_s = max((recovery_ns(history, period) for period in history.recoveries), default=0) / NS_PER_S
     overloaded_s = sum(overload.end - overload.begin for overload in history.overloads) / NS_PER_S
     lines = [
         f"{history.servers} servers, a lease of {history.lease_ms} ms",
         f"{len(history.answers)} answers, {len(heard)} of them yes, with {len(terms)} terms",
         f"{len(history.ticks)} ticks, {len(promised(history))} promised, {len(history.starts)} starts",
-        f"{len(took)} calms, a leader after {took[len(took) // 2]:.2f} s (median), {took[-1]:.2f} s (most)",
+        f"{len(took)} recoveries, leader after {took[len(took) // 2]:.2f} s (median), {took[-1]:.2f} s (max)",
         f"at most {longest_s:.2f} s of that while all answer, on a machine that is not overloaded",
         f"(overloaded for {overloaded_s:.1f} s in all)",
         *map(format_usage, history.sizes),

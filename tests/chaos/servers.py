@@ -15,13 +15,13 @@ from tests.support.polling import until
 from tests.support.ports import free_port
 
 DISK_MEGABYTES = 48
-COPY_WITHIN_S = 10.0
+SYNC_TIMEOUT_S = 10.0
 WRAPPER = """#!/bin/sh
 exec env {environment} {program} "$@"
 """
 
 
-class Program:
+class ServerWrapperScript:
     """A wrapper script that starts a server with a private wall clock, if the shim is available."""
 
     def __init__(self, directory: Path, program: Path, shim: Path | None) -> None:
@@ -42,7 +42,7 @@ class Server:
         self._directory = directory / f"server{number}"
         self._directory.mkdir()
         mount("-t", "tmpfs", "-o", f"size={DISK_MEGABYTES}m", "chaos", str(self._directory))
-        self.program = Program(self._directory, program, shim)
+        self.program = ServerWrapperScript(self._directory, program, shim)
         self._started = 0
         self._process, self._port = self._make()
         self._process.start()
@@ -110,39 +110,39 @@ class Server:
         return Connection(self._process.urls[0].removeprefix("unix://"))
 
     @contextlib.contextmanager
-    def copied(self) -> Iterator["Copy"]:
+    def lagging_replica(self) -> Iterator["LaggingReplica"]:
         """Yield a replica that is detached after its initial sync, so that it lags increasingly."""
         process, port = self._make()
-        copy = Copy(process, port)
+        replica = LaggingReplica(process, port)
         try:
             process.start()
             process.execute(0, "REPLICAOF", "127.0.0.1", str(self._port))
-            until(copy.is_in_step, "the replica has all data", COPY_WITHIN_S)
+            until(replica.is_synced, "the replica has all data", SYNC_TIMEOUT_S)
             process.execute(0, "REPLICAOF", "NO", "ONE")
-            yield copy
+            yield replica
         finally:
-            if not copy.is_promoted:
+            if not replica.is_promoted:
                 process.stop()
 
-    def follow(self, copy: "Copy") -> None:
-        """Replicate from `copy` until synced, then become a master again."""
-        self.ask("REPLICAOF", "127.0.0.1", str(copy.port))
+    def follow(self, replica: "LaggingReplica") -> None:
+        """Replicate from `replica` until synced, then become a master again."""
+        self.ask("REPLICAOF", "127.0.0.1", str(replica.port))
         try:
-            until(self._is_in_step, f"{self} has the data of its copy", COPY_WITHIN_S)
+            until(self._is_synced, f"{self} has the data of its replica", SYNC_TIMEOUT_S)
         finally:
             self.ask("REPLICAOF", "NO", "ONE")
 
-    def _is_in_step(self) -> bool:
+    def _is_synced(self) -> bool:
         return b"master_link_status:up" in self.ask("INFO", "replication")
 
-    def give_way(self, copy: "Copy") -> None:
-        """Stop the server and promote `copy` in its place, as in a failover."""
+    def fail_over_to(self, replica: "LaggingReplica") -> None:
+        """Stop the server and promote `replica` in its place, as in a failover."""
         self._process.stop()
-        self._process, self._port, copy.is_promoted = copy.process, copy.port, True
+        self._process, self._port, replica.is_promoted = replica.process, replica.port, True
         self._settle_in()
 
 
-class Copy:
+class LaggingReplica:
     """A replica that can be promoted to replace its master."""
 
     def __init__(self, process: LocalRedisServers, port: int) -> None:
@@ -150,6 +150,6 @@ class Copy:
         self.port = port
         self.is_promoted = False
 
-    def is_in_step(self) -> bool:
+    def is_synced(self) -> bool:
         """Return whether the initial sync has finished."""
         return b"master_link_status:up" in self.process.execute(0, "INFO", "replication")

@@ -11,7 +11,7 @@ import pytest
 from leader.demo.local_servers import LocalRedisServers
 from tests.chaos.faults_memory import evict
 from tests.chaos.kinds import KINDS, ServerEffect
-from tests.chaos.nemesis import Deck, kinds_for, plan_round
+from tests.chaos.nemesis import FaultKindSampler, kinds_for, plan_round
 from tests.chaos.redis import Connection
 from tests.support.agents import PROJECT, short_directory
 from tests.support.polling import until
@@ -51,8 +51,8 @@ def test_chaos_run_violates_no_guarantee(figures: Callable[[str], None]) -> None
 def test_chaos_run_detects_mutated_protocol() -> None:
     """The mutant keeps leading while only one server renews its lease, and so overlaps the next leader."""
     with short_directory() as directory:
-        bent = ("--bent", "the newest vote makes the deadline", "--only", "cut off from a majority")
-        done = run_chaos("--minutes", "2", "--seed", "133", *bent, keeps_in=str(directory))
+        mutant = ("--mutant", "the newest vote makes the deadline", "--only", "cut off from a majority")
+        done = run_chaos("--minutes", "2", "--seed", "133", *mutant, keeps_in=str(directory))
     assert done.returncode == 1, done.stdout + done.stderr
     assert "BROKEN expiry" in done.stdout
 
@@ -82,7 +82,9 @@ def replicas(server: Connection) -> int:
 def test_fault_plan_is_determined_by_seed() -> None:
     """The same seed gives the same faults, and another seed gives others."""
     kinds = kinds_for(ServerEffect.FORGETS, clocks=True)
-    first, again, other = (plan_round(seed, Deck(kinds, seed), 5, 1000) for seed in ("1", "1", "2"))
+    first, again, other = (
+        plan_round(seed, FaultKindSampler(kinds, seed), 5, 1000) for seed in ("1", "1", "2")
+    )
     assert first == again
     assert first != other
 
@@ -90,29 +92,32 @@ def test_fault_plan_is_determined_by_seed() -> None:
 def test_no_fault_kind_repeats_before_all_were_drawn() -> None:
     """A run of a few minutes therefore covers every kind."""
     kinds = kinds_for(ServerEffect.LIES, clocks=True)
-    deck = Deck(kinds, "1")
-    drawn = [deck.draw() for _ in kinds]
+    sampler = FaultKindSampler(kinds, "1")
+    drawn = [sampler.draw() for _ in kinds]
     assert {kind.name for kind in drawn} == {kind.name for kind in kinds}
-    assert {deck.draw().name for _ in kinds} == {kind.name for kind in kinds}
+    assert {sampler.draw().name for _ in kinds} == {kind.name for kind in kinds}
 
 
 def test_every_registered_fault_kind_is_used_in_some_phase() -> None:
     """Without a compiler, only the faults that need the clock shim are omitted."""
-    with_clocks, without = (names_played(clocks=clocks) for clocks in (True, False))
+    with_clocks, without = (fault_kind_names(clocks=clocks) for clocks in (True, False))
     assert with_clocks == set(KINDS)
     assert {name for name, kind in KINDS.items() if kind.needs_clock} == with_clocks - without
 
 
-def names_played(*, clocks: bool) -> set[str]:
+def fault_kind_names(*, clocks: bool) -> set[str]:
     """Return the names of the fault kinds in both phases of a run."""
     return {
         kind.name
-        for harm in (ServerEffect.FORGETS, ServerEffect.LIES)
-        for kind in kinds_for(harm, clocks=clocks)
+        for effect in (ServerEffect.FORGETS, ServerEffect.LIES)
+        for kind in kinds_for(effect, clocks=clocks)
     }
 
 
 def test_data_loss_and_clock_faults_are_never_combined() -> None:
     """Together they could repeat a term for an agent that never saw it, which no guarantee excludes."""
-    for harm, other in ((ServerEffect.FORGETS, ServerEffect.LIES), (ServerEffect.LIES, ServerEffect.FORGETS)):
-        assert other not in {kind.harm for kind in kinds_for(harm, clocks=True)}
+    for effect, other in (
+        (ServerEffect.FORGETS, ServerEffect.LIES),
+        (ServerEffect.LIES, ServerEffect.FORGETS),
+    ):
+        assert other not in {kind.effect for kind in kinds_for(effect, clocks=True)}

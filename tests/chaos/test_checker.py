@@ -14,12 +14,12 @@ from tests.chaos.history import (
     SET_CLOCK,
     FaultInterval,
     History,
+    JobStart,
     Overload,
     ProbeResponse,
     RecoveryPeriod,
     Release,
     ResourceUsage,
-    Start,
     Tick,
 )
 
@@ -65,7 +65,7 @@ def with_recovery(one: RecoveryPeriod, overload: Overload) -> Callable[[History]
     """Return a change that adds a recovery period and a period of overload."""
 
     def change(history: History) -> None:
-        history.calms.append(one)
+        history.recoveries.append(one)
         history.overloads.append(overload)
 
     return change
@@ -75,7 +75,7 @@ def with_recovery_responses(*answers: ProbeResponse) -> Callable[[History], None
     """Return a change that adds a successful recovery period with only these responses."""
 
     def change(history: History) -> None:
-        history.calms.append(recovery(70_000, 70_000, 70_500))
+        history.recoveries.append(recovery(70_000, 70_000, 70_500))
         history.answers.extend(answers)
 
     return change
@@ -99,9 +99,9 @@ def valid_history() -> History:
         ],
         releases=[released(2, 4050), released(2, 4051)],
         ticks=[A_TICK],
-        starts=[Start(0, "c")],
-        spells=[fault_interval("agent killed", 110, 900, "agent:a")],
-        calms=[recovery(900, 1000, 1200)],
+        starts=[JobStart(0, "c")],
+        faults=[fault_interval("agent killed", 110, 900, "agent:a")],
+        recoveries=[recovery(900, 1000, 1200)],
         sizes=[ResourceUsage("e", (20, 20), (40_000_000, 41_000_000))],
     )
 
@@ -123,13 +123,13 @@ def with_late_release(history: History) -> None:
 
 def with_second_start(history: History) -> None:
     """Start the tick on a second node."""
-    history.starts.append(Start(0, "d"))
+    history.starts.append(JobStart(0, "d"))
 
 
 def with_second_start_and_one_that_forgot(history: History) -> None:
     """Start the tick on a second node after a minority of the servers lost their data."""
     with_second_start(history)
-    history.spells.append(fault_interval("server flushed", 6000, 6001, "server:0", forgets=(0,)))
+    history.faults.append(fault_interval("server flushed", 6000, 6001, "server:0", forgets=(0,)))
 
 
 def without_start(history: History) -> None:
@@ -140,20 +140,20 @@ def without_start(history: History) -> None:
 def without_start_beside_a_kill(history: History) -> None:
     """Remove the tick's start and restart an agent, which does not excuse it."""
     history.starts.clear()
-    history.spells.append(fault_interval("agent killed", 5100, 6000, "agent:c"))
+    history.faults.append(fault_interval("agent killed", 5100, 6000, "agent:c"))
 
 
 def without_start_beside_a_server(history: History) -> None:
     """Remove the tick's start and stop one of three servers, which does not excuse it."""
     history.starts.clear()
-    history.spells.append(fault_interval("server stopped", 5100, 9000, "server:1"))
+    history.faults.append(fault_interval("server stopped", 5100, 9000, "server:1"))
 
 
 def with_clock_set(one: FaultInterval) -> Callable[[History], None]:
     """Return a change that sets a node's clock, and has the node report the jump."""
 
     def change(history: History) -> None:
-        history.spells.append(one)
+        history.faults.append(one)
         history.jumps["c"] = 1
 
     return change
@@ -183,8 +183,8 @@ VIOLATIONS: dict[str, tuple[str, Callable[[History], None]]] = {
     "no start": ("missed", without_start),
     "no start beside a kill": ("missed", without_start_beside_a_kill),
     "no start beside one server": ("missed", without_start_beside_a_server),
-    "no leader": ("recovery", lambda history: history.calms.append(recovery(0, 100, None))),
-    "a leader too late": ("recovery", lambda history: history.calms.append(recovery(0, 100, 3101))),
+    "no leader": ("recovery", lambda history: history.recoveries.append(recovery(0, 100, None))),
+    "a leader too late": ("recovery", lambda history: history.recoveries.append(recovery(0, 100, 3101))),
     "a leader too late after an overload": (
         "recovery",
         with_recovery(recovery(0, 100, 4000), Overload(0, 999_000_000)),
@@ -193,8 +193,11 @@ VIOLATIONS: dict[str, tuple[str, Callable[[History], None]]] = {
         "recovery",
         with_recovery(recovery(0, 100, None), Overload(0, 59 * NS_PER_S)),
     ),
-    "no answer": ("recovery", lambda history: history.calms.append(recovery(0, None, None))),
-    "an answer too late": ("recovery", lambda history: history.calms.append(recovery(0, 15_001, 15_002))),
+    "no answer": ("recovery", lambda history: history.recoveries.append(recovery(0, None, None))),
+    "an answer too late": (
+        "recovery",
+        lambda history: history.recoveries.append(recovery(0, 15_001, 15_002)),
+    ),
     "a node that was heard no more": (
         "evidence",
         with_recovery_responses(no("a", 70_000), yes("c", 3, 70_000)),
@@ -219,13 +222,13 @@ VIOLATIONS: dict[str, tuple[str, Callable[[History], None]]] = {
 def with_second_start_that_a_majority_forgot(history: History) -> None:
     """Start the tick on a second node after a majority of the servers lost their data."""
     with_second_start(history)
-    history.spells.append(fault_interval("server flushed", 6000, 6001, forgets=(0, 2)))
+    history.faults.append(fault_interval("server flushed", 6000, 6001, forgets=(0, 2)))
 
 
 def without_start_beside_a_majority(history: History) -> None:
     """Remove the tick's start and stop a majority of the servers."""
     history.starts.clear()
-    history.spells.append(fault_interval("server stopped", 5100, 9000, "server:0", "server:1"))
+    history.faults.append(fault_interval("server stopped", 5100, 9000, "server:0", "server:1"))
 
 
 def without_start_on_a_busy_machine(history: History) -> None:
@@ -296,7 +299,7 @@ def test_tick_is_not_guaranteed_during_network_fault() -> None:
     """The valid history guarantees its tick; a network fault in the tick's first seconds voids that."""
     assert promised(valid_history()) == [A_TICK]
     history = valid_history()
-    history.spells.append(fault_interval("cut off", 5500, 5600, "link:a:0"))
+    history.faults.append(fault_interval("cut off", 5500, 5600, "link:a:0"))
     assert promised(history) == []
 
 

@@ -13,7 +13,9 @@ from tests.chaos.overlaps import FORGETS, GROUPS, NONE, OverlapStats, group_of, 
 from tests.support.agents import PROJECT
 
 TIMEOUT_S = 120.0
-KINDS = {kind for harm in (ServerEffect.FORGETS, ServerEffect.LIES) for kind in kinds_for(harm, clocks=True)}
+KINDS = {
+    kind for effect in (ServerEffect.FORGETS, ServerEffect.LIES) for kind in kinds_for(effect, clocks=True)
+}
 
 
 def yes(node: str, number: int, sent_ms: int, remaining_ms: int = 900) -> ProbeResponse:
@@ -27,10 +29,10 @@ def fault_interval(kind: str, begin_ms: int, end_ms: int) -> FaultInterval:
     return FaultInterval(kind, begin_ms * NS_PER_MS, end_ms * NS_PER_MS)
 
 
-def history_with_overlap(*spells: FaultInterval) -> History:
+def history_with_overlap(*faults: FaultInterval) -> History:
     """Build a history in which a leads, and b also leads from 500 ms on."""
     answers = [yes("a", 1, 0), yes("b", 2, 500), yes("a", 1, 600), yes("b", 2, 700)]
-    return History(3, 1000, answers, spells=list(spells))
+    return History(3, 1000, answers, faults=list(faults))
 
 
 def test_long_overlap_is_counted_once() -> None:
@@ -87,7 +89,7 @@ def test_every_fault_kind_belongs_to_a_group() -> None:
     """Every group is used, and data loss is separate from other server faults."""
     groups = {group_of(kind) for kind in KINDS}
     assert groups > set(GROUPS.values())
-    assert {kind.harm for kind in KINDS if group_of(kind) == FORGETS} == {ServerEffect.FORGETS}
+    assert {kind.effect for kind in KINDS if group_of(kind) == FORGETS} == {ServerEffect.FORGETS}
 
 
 @pytest.mark.xdist_group("chaos")
@@ -107,4 +109,4 @@ def test_leader_and_redlock_both_elect_a_leader_without_faults() -> None:
     first, second = done.stdout.splitlines()[:2]
     assert first.startswith("seed 1, leader:")
     assert second.startswith("seed 1, Redlock:")
-    assert all("a leader in 1 of 1 calms" in line and " 0 overlaps" in line for line in (first, second))
+    assert all("a leader in 1 of 1 recoveries" in line and " 0 overlaps" in line for line in (first, second))

@@ -13,7 +13,7 @@ from leader.base.clock import now_ns
 from leader.demo.local_servers import LocalRedisServers
 from tests.chaos.history import read_json_lines
 from tests.chaos.peer_lock import KEY
-from tests.chaos.trial import REDLOCK
+from tests.chaos.systems import REDLOCK
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.polling import NS_PER_S, POLL_S, until
 

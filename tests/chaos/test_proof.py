@@ -20,7 +20,7 @@ def test_complete_run_has_no_coverage_gaps() -> None:
     [
         (valid_history(), {"agent killed", "jitter", "cut off"}, "never ran: cut off, jitter"),
         (
-            replace(valid_history(), spells=[fault_interval(CHANGED, 110, 900, "agent:a")]),
+            replace(valid_history(), faults=[fault_interval(CHANGED, 110, 900, "agent:a")]),
             {CHANGED},
             "no change of the quorum came to its end",
         ),

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Self
 
 from leader.base.clock import now_ns
-from tests.chaos.history import NS_PER_S, Start, Tick
+from tests.chaos.history import NS_PER_S, JobStart, Tick
 from tests.chaos.lab import Lab
 
 PERIOD_S = 4.0
@@ -26,7 +26,7 @@ echo "$1 $2" >> {starts}
 """The shell appends the line in one write, so no start is lost or partly written."""
 
 
-class Ticks:
+class TickGenerator:
     """A context manager that generates ticks in a thread."""
 
     def __init__(self, lab: Lab, directory: Path) -> None:
@@ -53,10 +53,10 @@ class Ticks:
             process.wait(END_WITHIN_S)
 
     @property
-    def starts(self) -> list[Start]:
+    def starts(self) -> list[JobStart]:
         """Return the starts that the jobs recorded."""
         words = (line.split() for line in self._file.read_text().splitlines())
-        return [Start(int(number), node) for number, node in words]
+        return [JobStart(int(number), node) for number, node in words]
 
     def _turn(self) -> None:
         for number in count():

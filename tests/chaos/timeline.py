@@ -14,24 +14,24 @@ class Timeline:
 
     def __init__(self, file: Path) -> None:
         self.begin = now_ns()
-        self.spells: list[FaultInterval] = []
-        self.calms: list[RecoveryPeriod] = []
+        self.faults: list[FaultInterval] = []
+        self.recoveries: list[RecoveryPeriod] = []
         self._file = file
         self._lock = threading.Lock()
 
-    def tell(self, line: str) -> None:
+    def log(self, line: str) -> None:
         """Append a timestamped line."""
         seconds = (now_ns() - self.begin) / NS_PER_S
         with self._lock, self._file.open("a") as file:
             file.write(f"{seconds:9.3f}  {line}\n")
 
     @contextmanager
-    def spell(self, kind: str, touches: Sequence[str], forgets: Sequence[int]) -> Iterator[None]:
+    def record_fault(self, kind: str, touches: Sequence[str], forgets: Sequence[int]) -> Iterator[None]:
         """Record the block as a fault interval."""
         begin, whom = now_ns(), " ".join(touches)
-        self.tell(f"{kind}: {whom}, begins")
+        self.log(f"{kind}: {whom}, begins")
         try:
             yield
         finally:
-            self.spells.append(FaultInterval(kind, begin, now_ns(), tuple(touches), tuple(forgets)))
-            self.tell(f"{kind}: {whom}, is over")
+            self.faults.append(FaultInterval(kind, begin, now_ns(), tuple(touches), tuple(forgets)))
+            self.log(f"{kind}: {whom}, is over")

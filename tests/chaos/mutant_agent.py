@@ -2,7 +2,7 @@
 
 The mutants are those of the simulation, applied only in this process's memory.
 
-    python -m tests.chaos.bent MUTANT agent …
+    python -m tests.chaos.mutant_agent MUTANT agent …
 """
 
 import sys

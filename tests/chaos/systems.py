@@ -7,22 +7,22 @@ from dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True)
-class Trial:
+class SystemUnderTest:
     """A program that `python -m` starts with the arguments `agent --config FILE`."""
 
     name: str
     program: tuple[str, ...]
     """The module and its extra arguments."""
-    knows_others: bool = True
+    followers_report_leader: bool = True
     """Whether followers also report which node is the leader."""
-    is_bent: bool = False
+    is_mutant: bool = False
     """Whether this is a mutant, whose violations the lab must detect."""
 
     @classmethod
-    def bent(cls, mutant: str) -> "Trial":
+    def with_mutant(cls, mutant: str) -> "SystemUnderTest":
         """Return a system whose agents run the given protocol mutant."""
-        return cls(f"leader, {mutant}", ("tests.chaos.bent", mutant), is_bent=True)
+        return cls(f"leader, {mutant}", ("tests.chaos.mutant_agent", mutant), is_mutant=True)
 
 
-LEADER = Trial("leader", ("leader",))
-REDLOCK = Trial("Redlock", ("tests.chaos.peer",), knows_others=False)
+LEADER = SystemUnderTest("leader", ("leader",))
+REDLOCK = SystemUnderTest("Redlock", ("tests.chaos.peer",), followers_report_leader=False)
