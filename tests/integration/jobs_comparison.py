@@ -32,7 +32,7 @@ from tests.integration.jobs_sequences import MAX_JOBS, JobsCall, JobsSequence, S
 from tests.integration.sequences import ServerFault
 from tests.integration.server_and_model import ServerAndModel
 from tests.simulation.instance import Request
-from tests.simulation.jobs_instance import Kept
+from tests.simulation.jobs_instance import StoredRun
 from tests.support.polling import WAIT_TIMEOUT_S
 
 JOBS_LUA = Path(redis_calls.__file__).with_name("jobs.lua").read_text(encoding="utf-8")
@@ -183,7 +183,7 @@ def _sorted_by_job(reply: JobsLuaScriptReply) -> list[RunOperationResult]:
     ]
 
 
-def _as_stored(runs: Iterable[Kept]) -> list[list[str]]:
+def _as_stored(runs: Iterable[StoredRun]) -> list[list[str]]:
     """Return the model's runs in the stored format, which released agents also read and write."""
     rows = []
     for kept in runs:

@@ -31,7 +31,7 @@ from leader.election.rules.calls import (
 )
 from tests.integration.sequences import ServerFault
 from tests.simulation.instance import ModelInstance
-from tests.simulation.jobs_instance import Kept
+from tests.simulation.jobs_instance import StoredRun
 
 T = TypeVar("T")
 
@@ -142,7 +142,7 @@ class JobsSequence:
         )
         return JobRunsRedisRequest(job, ReportRunOutcome(outcome, gap_ms))
 
-    def _run(self, job: str, stored: tuple[Kept, ...], sent_ms: int) -> RunRecord:
+    def _run(self, job: str, stored: tuple[StoredRun, ...], sent_ms: int) -> RunRecord:
         """Return a running run, which often repeats a stored nonce with different values in all else."""
         is_repeat = stored and self._chance(0.4)
         return RunRecord(
@@ -156,7 +156,7 @@ class JobsSequence:
             age_ms=sent_ms - self._timestamp_ms(stored),
         )
 
-    def _timestamp_ms(self, stored: tuple[Kept, ...]) -> int:
+    def _timestamp_ms(self, stored: tuple[StoredRun, ...]) -> int:
         """Return an unused timestamp: recent, old, or inside or at the edge of a stored run's gap."""
         if stored and self._chance(0.6):
             distance_ms = self._random.choice((0, 2_000, GAP_MS - GRID_MS, GAP_MS))
@@ -169,7 +169,7 @@ class JobsSequence:
         self._used_timestamps.add(at_ms)
         return at_ms
 
-    def _stored_run(self, stored: tuple[Kept, ...]) -> Kept:
+    def _stored_run(self, stored: tuple[StoredRun, ...]) -> StoredRun:
         """Pick a stored run, preferring the states that the script treats specially."""
         weights = [STATE_WEIGHTS[kept.run.state] for kept in stored]
         return self._random.choices(stored, weights)[0]
@@ -184,7 +184,7 @@ class JobsSequence:
             (replace(named, node="n9"), replace(named, incarnation="i9"), replace(named, term=named.term + 1))
         )
 
-    def _cleared(self, run: RunRecord, stored: tuple[Kept, ...]) -> tuple[str, ...]:
+    def _cleared(self, run: RunRecord, stored: tuple[StoredRun, ...]) -> tuple[str, ...]:
         """Return the nonces of the starts that a claim must list, sometimes with one missing or altered."""
         starts = (kept.run for kept in stored if kept.run.state.is_start)
         nonces = [start.nonce for start in starts if start.election == run.election]

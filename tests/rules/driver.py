@@ -55,7 +55,7 @@ OTHER = LeaseHolder("b", "b-1", 7)
 """The holder for records that belong to another node."""
 
 Op = TypeVar("Op", ObserveLease, TakeLease, RenewLease, ResumeLease, ReleaseLease)
-Kept = TypeVar("Kept", bound=ElectorEffect)
+EffectT = TypeVar("EffectT", bound=ElectorEffect)
 
 
 def fresh(sequence: int = 1, *, process: str = "", term: int = 0) -> LeaseRecord:
@@ -259,7 +259,7 @@ class Driver:
             if isinstance(asked.call.operation, kind)
         ]
 
-    def did(self, kind: type[Kept]) -> list[Kept]:
+    def did(self, kind: type[EffectT]) -> list[EffectT]:
         """Return the effects of one kind, oldest first."""
         return [effect for effect in self.effects if isinstance(effect, kind)]
 

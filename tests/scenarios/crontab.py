@@ -5,14 +5,14 @@ from dataclasses import dataclass, field
 from leader.claims.gap import MANUAL_NONCE_PREFIX
 from leader.election.rules.events import NS_PER_MS
 from tests.simulation.jobs_history_agent import JobHistoryAgent
-from tests.simulation.jobs_once import JOB, ManualRun, Once, Schedule
+from tests.simulation.jobs_once import JOB, ManualRun, OnceCall, Schedule
 from tests.simulation.jobs_operator import disable_job, enable_job
 from tests.simulation.jobs_promises import SAMPLE_NS, TickChecker
 from tests.simulation.promises import InvariantViolation
 from tests.simulation.world import World
 
 
-class Diverged(Exception):
+class ScenarioDivergedError(Exception):
     """The scenario deviated from its script, as it may with a mutated protocol."""
 
 
@@ -22,7 +22,7 @@ class Crontab:
 
     world: World
     schedule: Schedule = Schedule(60_000, 45_000, 20_000)  # noqa: RUF009  # it is frozen
-    onces: dict[str, Once] = field(default_factory=dict)
+    onces: dict[str, OnceCall] = field(default_factory=dict)
     traps: dict[tuple[str, str], str] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
@@ -51,7 +51,7 @@ class Crontab:
         nonce = f"{name}{separator}{tick}"
         if nonce in self.promises.calls:
             nonce += "-again"
-        once = Once(node, self.schedule, int(tick), self.promises, duration, nonce)
+        once = OnceCall(node, self.schedule, int(tick), self.promises, duration, nonce)
         once.lost_answers = 1.0
         if once.tick not in self.promises.ticks:  # a tick's first call defines the time that the clocks show
             for other in self.world.nodes.values():
@@ -102,7 +102,7 @@ class Crontab:
         told = str(once.said or ("undecided" if once.is_undecided else "nothing"))
         if told != words[0]:
             message = f"{name} is told {told} of {tick}, not {words[0]}"
-            raise Diverged(message)
+            raise ScenarioDivergedError(message)
 
     def do_judge(self, tick: str, how: str = "") -> None:
         """Check that a tick whose calls have all ended was started, or a reason was reported: `judge 1`.

@@ -9,14 +9,14 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from leader.election.rules.events import NS_PER_MS, ElectorEffect, PreemptionDeferred
-from tests.scenarios.crontab import Crontab, Diverged
+from tests.scenarios.crontab import Crontab, ScenarioDivergedError
 from tests.simulation import changes
 from tests.simulation.agent import Agent
 from tests.simulation.clock import BootClock
 from tests.simulation.instance import EMPTY_SNAPSHOT, InstanceSnapshot
 from tests.simulation.jobs_agent import JobAgent
 from tests.simulation.machine import HostBehavior
-from tests.simulation.network import Hold, NetworkConditions
+from tests.simulation.network import MessageHold, NetworkConditions
 from tests.simulation.promises import InvariantViolation
 from tests.simulation.timeline import LEASE_MS, LEASE_NS
 from tests.simulation.world import World, configuration
@@ -39,7 +39,7 @@ class ScenarioResult:
 class Story(Crontab):
     """A running scenario."""
 
-    _holds: dict[str, Hold] = field(default_factory=dict)
+    _holds: dict[str, MessageHold] = field(default_factory=dict)
     _saved: dict[str, InstanceSnapshot] = field(default_factory=dict)
     _steps: list[changes.QuorumStep] = field(default_factory=list)
 
@@ -156,7 +156,7 @@ class Story(Crontab):
 
         if not self.world.time.run_until(self.world.time.now + TIMEOUT_LEASES * LEASE_NS, leads):
             message = f"{name} never leads"
-            raise Diverged(message)
+            raise ScenarioDivergedError(message)
 
     def do_expect(self, name: str, *rest: str) -> None:
         """Check the leader: `expect A leads`, `expect nobody leads`, `expect somebody within 50 ms`."""
@@ -167,7 +167,7 @@ class Story(Crontab):
         leader = self.world.leader(rest[1] if len(rest) > 1 else None)
         if (leader.place if leader else "nobody") != name:
             message = f"{leader.place if leader else 'nobody'} leads, not {name}"
-            raise Diverged(message)
+            raise ScenarioDivergedError(message)
 
     def _expect_within(self, name: str, limit: int) -> None:
         def leads() -> bool:
@@ -184,7 +184,7 @@ class Story(Crontab):
         agent = self.world.nodes[name].agent
         if agent is None:
             message = f"{name} does not run"
-            raise Diverged(message)
+            raise ScenarioDivergedError(message)
         return agent
 
     def do_freeze(self, name: str) -> None:
@@ -344,7 +344,7 @@ class Story(Crontab):
             on_way = way == direction and place == name and instance in wanted
             return on_way and (not kind or kind in kinds)
 
-        hold = self._holds[f"{direction} {name} {instances} {kind}".strip()] = Hold(matches)
+        hold = self._holds[f"{direction} {name} {instances} {kind}".strip()] = MessageHold(matches)
         self.world.network.holds.append(hold)
 
     def do_let_go(self, *words: str) -> None:
@@ -388,7 +388,7 @@ def play(text: str, *, checks_deadline: bool = True) -> ScenarioResult:
             story.world.sample()
         except InvariantViolation as broken:
             ending.broken = str(broken)
-        except Diverged as diverged:
+        except ScenarioDivergedError as diverged:
             ending.diverged = str(diverged)
         told += [f"{INDENT}{entry}" for entry in log]
     ending.text = "\n".join(told) + "\n"

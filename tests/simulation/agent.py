@@ -55,7 +55,7 @@ from leader.election.rules.events import (
 from leader.election.shutdown import ShutdownPlan, shut_down
 from tests.simulation import registry
 from tests.simulation.instance import Request, ScriptResult
-from tests.simulation.machine import Disk, Setup, describe_effect, outcome
+from tests.simulation.machine import AgentSettings, Disk, describe_effect, outcome
 from tests.simulation.network import InFlightRequest, Network
 from tests.simulation.promises import InvariantChecker
 from tests.simulation.timeline import LEASE_NS
@@ -85,7 +85,7 @@ class Agent:
     """One incarnation of one node's agent."""
 
     def __init__(
-        self, setup: Setup, place: str, network: Network, promises: InvariantChecker, disk: Disk
+        self, setup: AgentSettings, place: str, network: Network, promises: InvariantChecker, disk: Disk
     ) -> None:
         self.setup = setup
         self.place = place
@@ -546,7 +546,7 @@ class Agent:
         if said != self._said:
             self._said = said
             self._entry = registry.write(
-                registry.Entry(
+                registry.RegistryEntry(
                     incarnation=self.setup.incarnation,
                     priority=self.setup.priority,
                     contends=allowed and self.fit,

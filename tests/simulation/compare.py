@@ -21,9 +21,9 @@ from tests.simulation.redlock_faults import (
     ROWS,
     WARM_UP_NS,
     ComparedSystem,
+    ComparisonRow,
+    FaultPlan,
     Node,
-    Plan,
-    Row,
     draw,
     schedule_faults,
 )
@@ -45,7 +45,7 @@ HEADER = (
 
 
 @dataclass(frozen=True, slots=True)
-class Result:
+class LeadershipFractions:
     """The fractions of one run's time with a leader and with two leaders."""
 
     led: float
@@ -79,7 +79,7 @@ class RedlockNode:
 class RedlockSimulation:
     """A simulated Redlock cluster."""
 
-    def __init__(self, plan: Plan) -> None:
+    def __init__(self, plan: FaultPlan) -> None:
         self.time = Timeline(plan.seed)
         self.network = Network(self.time)
         self.account = LeadershipTotals(self.time, WARM_UP_NS)
@@ -114,7 +114,7 @@ class RecordingChecker(InvariantChecker):
 class LeaderSimulation:
     """A simulated cluster of this project, with all its checkers."""
 
-    def __init__(self, plan: Plan) -> None:
+    def __init__(self, plan: FaultPlan) -> None:
         self.world = World(plan.seed, INSTANCES)
         self.time, self.network, self.servers = self.world.time, self.world.network, self.world.servers
         for name in INSTANCES:
@@ -129,15 +129,15 @@ class LeaderSimulation:
 SYSTEMS: tuple[type[RedlockSimulation | LeaderSimulation], ...] = (RedlockSimulation, LeaderSimulation)
 
 
-def begin(contest: ComparedSystem, plan: Plan) -> None:
+def begin(contest: ComparedSystem, plan: FaultPlan) -> None:
     """Schedule each candidate's start."""
     for name, moment in zip(NODES, plan.starts, strict=True):
         contest.time.at(moment, contest.machines[name].start)
 
 
 def run(
-    system: type[RedlockSimulation | LeaderSimulation], row: Row, seed: int, leases: int = LEASES
-) -> Result:
+    system: type[RedlockSimulation | LeaderSimulation], row: ComparisonRow, seed: int, leases: int = LEASES
+) -> LeadershipFractions:
     """Simulate one system with one seed. An invariant violation by this project raises an exception."""
     plan = draw(row, seed, leases)
     contest = system(plan)
@@ -146,11 +146,11 @@ def run(
     contest.time.run_until(plan.ends_at)
     contest.account.count()
     counted_ns = plan.ends_at - WARM_UP_NS
-    return Result(contest.account.led_ns / counted_ns, contest.account.twice_led_ns / counted_ns)
+    return LeadershipFractions(contest.account.led_ns / counted_ns, contest.account.twice_led_ns / counted_ns)
 
 
 @dataclass(frozen=True, slots=True)
-class Line:
+class ComparisonResult:
     """One table row. Per system: the runs with two leaders, and the fraction of time with a leader."""
 
     name: str
@@ -163,10 +163,10 @@ class Line:
         return f"| {' | '.join((self.name, str(self.runs), *map(str, self.twice), *shares))} |"
 
 
-def measure(row: Row, seeds: int, leases: int = LEASES) -> Line:
+def measure(row: ComparisonRow, seeds: int, leases: int = LEASES) -> ComparisonResult:
     """Compute one row from `seeds` runs of each system."""
     results = [[run(system, row, seed, leases) for seed in range(seeds)] for system in SYSTEMS]
-    return Line(
+    return ComparisonResult(
         row.name,
         seeds,
         tuple(sum(result.twice_led > 0 for result in of_one) for of_one in results),

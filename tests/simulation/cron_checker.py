@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from leader.base.clock import SECOND_NS
 from leader.cron_failover.policy import cron_report
 from tests.simulation.cron_agent import ELECTION, CronHost
-from tests.simulation.jobs_once import Once, Watch
+from tests.simulation.jobs_once import OnceCall, OnceCallObserver
 from tests.simulation.promises import Agent, InvariantViolation
 from tests.simulation.world import World
 
@@ -23,7 +23,7 @@ SILENCE_NS = 75 * SECOND_NS
 SILENT_INTERVAL_NS = 600 * SECOND_NS
 
 
-class CronChecker(Watch):
+class CronChecker(OnceCallObserver):
     """The checker of runs, hand-overs, rankings and alerts in one simulation."""
 
     def __init__(self, world: World, hosts: Mapping[str, CronHost]) -> None:
@@ -34,7 +34,7 @@ class CronChecker(Watch):
         self._silent_handover_at = -2 * SILENT_INTERVAL_NS
         world.promises.check_cron_handover = self._check_handover
 
-    def started(self, once: Once) -> None:
+    def started(self, once: OnceCall) -> None:
         """Count a job's start, which must be the first of its minute."""
         self._starts[once.tick] += 1
         if self._starts[once.tick] > 1:

@@ -11,9 +11,9 @@ from leader.election.rules.events import NS_PER_MS
 from tests.simulation.clock import BootClock
 from tests.simulation.cron_agent import ELECTION, CronAgent, CronHost, OlderAgent
 from tests.simulation.cron_checker import HARMLESS_OUTAGE_NS, CronChecker
-from tests.simulation.jobs_once import Once, Schedule
+from tests.simulation.jobs_once import OnceCall, Schedule
 from tests.simulation.promises import InvariantViolation
-from tests.simulation.seeds import Outcome
+from tests.simulation.seeds import SeedResult
 from tests.simulation.timeline import LEASE_NS, WALL_MS
 from tests.simulation.world import World
 
@@ -108,7 +108,7 @@ class CronWorld:
         self._time.after(MINUTE_NS, self._run_cron, minute + 1)
         for name, host in self._hosts.items():
             if host.starts_jobs:
-                Once(self._world.nodes[name], LEADER_ONCE, minute, self._checker, SECOND_NS).ask()
+                OnceCall(self._world.nodes[name], LEADER_ONCE, minute, self._checker, SECOND_NS).ask()
         self._checker.on_due(minute)
 
     def _check_priority(self) -> None:
@@ -182,9 +182,9 @@ class CronWorld:
             self._world.nodes[to].agent.tell(OperatorChoseThisNode())
 
 
-def run_scenario(scenario: CronScenario, seed: int = 0, **options: bool) -> Outcome:
+def run_scenario(scenario: CronScenario, seed: int = 0, **options: bool) -> SeedResult:
     """Run a scenario and return its outcome; `options` are those of `World`."""
-    world, outcome = World(seed, ("1", "2", "3"), **options), Outcome(seed)
+    world, outcome = World(seed, ("1", "2", "3"), **options), SeedResult(seed)
     try:
         CronWorld(scenario, world).run()
     except InvariantViolation as broken:
@@ -194,7 +194,7 @@ def run_scenario(scenario: CronScenario, seed: int = 0, **options: bool) -> Outc
     return outcome
 
 
-def run_seed(seed: int, **options: bool) -> Outcome:
+def run_seed(seed: int, **options: bool) -> SeedResult:
     """Run a random scenario."""
     random = Random(seed)
     names = "ABCD"[: random.choice((2, 3, 3, 4))]

@@ -13,7 +13,7 @@ from math import inf
 
 from leader.base.clock import now_ns
 from tests.simulation.small_key import key_of
-from tests.simulation.small_state import HEARTBEAT_NS, BrokenPromiseError, Budget, World
+from tests.simulation.small_state import HEARTBEAT_NS, FaultBudget, SearchInvariantError, World
 from tests.simulation.small_world import begin_led, check, steps
 
 NS_PER_S = 1_000_000_000
@@ -63,7 +63,7 @@ class SearchResult:
         return "not complete" if self.complete < 0 else f"complete up to {self.complete} of its troubles"
 
 
-class Search:
+class StateSearch:
     """A breadth-first search that explores the states with the fewest faults first."""
 
     def __init__(self, first: World) -> None:
@@ -103,19 +103,19 @@ class Search:
                     reached = Trace(name, trace, trace.length + 1)
                     self._queues[self._most - after.budget.left].append((after, reached))
                     check(after)
-        except BrokenPromiseError as error:
+        except SearchInvariantError as error:
             return str(error), [*trace.story(), name]
         return None
 
 
 FAULT_BUDGETS = (
-    Budget(faults=1, restarts=0, crashes=0, hand_overs=0),
-    Budget(faults=0, restarts=1, crashes=0, hand_overs=0),
-    Budget(faults=0, restarts=0, crashes=0, hand_overs=1),
-    Budget(faults=0, restarts=0, crashes=1, hand_overs=0),
-    Budget(faults=1, restarts=1, crashes=0, hand_overs=0),
-    Budget(faults=2, restarts=0, crashes=0, hand_overs=0),
-    Budget(faults=2, restarts=1, crashes=1, hand_overs=1),
+    FaultBudget(faults=1, restarts=0, crashes=0, hand_overs=0),
+    FaultBudget(faults=0, restarts=1, crashes=0, hand_overs=0),
+    FaultBudget(faults=0, restarts=0, crashes=0, hand_overs=1),
+    FaultBudget(faults=0, restarts=0, crashes=1, hand_overs=0),
+    FaultBudget(faults=1, restarts=1, crashes=0, hand_overs=0),
+    FaultBudget(faults=2, restarts=0, crashes=0, hand_overs=0),
+    FaultBudget(faults=2, restarts=1, crashes=1, hand_overs=1),
 )
 """The fault budgets to search, from the smallest state space to the largest."""
 
@@ -128,7 +128,7 @@ def main(arguments: list[str] | None = None) -> int:
     states = 0
     for index, budget in enumerate(FAULT_BUDGETS):
         share = (ends_at - now_ns()) / NS_PER_S / (len(FAULT_BUDGETS) - index)
-        found = Search(begin_led(budget)).run(seconds=share)
+        found = StateSearch(begin_led(budget)).run(seconds=share)
         states += found.states
         print_lines(f"{budget}: {found}")
         if found.broken is not None:

@@ -11,14 +11,14 @@ from typing import Protocol
 from leader.election.rules.coordinator import RunLeadershipHooks
 from leader.election.rules.elector import Elector
 from leader.election.rules.events import Instant
-from tests.simulation.machine import Disk, Setup
+from tests.simulation.machine import AgentSettings, Disk
 
 
 class Agent(Protocol):
     """The agent interface that the checker needs."""
 
     place: str
-    setup: Setup
+    setup: AgentSettings
     electors: dict[str, Elector]
 
     @property

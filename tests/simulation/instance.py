@@ -27,7 +27,7 @@ from leader.election.rules.calls import (
     TakeLease,
 )
 from leader.records.model import SharedRecord, SharedRecordRequest
-from tests.simulation.jobs_instance import Kept, ModelRunStore
+from tests.simulation.jobs_instance import ModelRunStore, StoredRun
 
 DAY_MS = 24 * 3600 * 1000
 LEAVE = "-"
@@ -76,7 +76,7 @@ class InstanceSnapshot:
     configuration: QuorumCompatibilityKey | None
     configured_by: str
     registry: dict[str, tuple[int, str]]
-    runs: dict[str, tuple[Kept, ...]] = field(default_factory=dict)
+    runs: dict[str, tuple[StoredRun, ...]] = field(default_factory=dict)
     shared: dict[str, SharedRecord] = field(default_factory=dict)
 
 

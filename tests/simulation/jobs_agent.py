@@ -29,8 +29,14 @@ from leader.election.rules.calls import LeaseHolder, LeaseRecordVersion, LeaseSt
 from leader.election.rules.events import NS_PER_MS
 from tests.simulation.agent import HEARTBEAT_NS, REQUEST_TIMEOUT_NS, Agent
 from tests.simulation.instance import Request, ScriptResult
-from tests.simulation.jobs_calls import WRITTEN_BEFORE, ClaimResponse, PendingClaim, PendingReport, TickSent
-from tests.simulation.machine import Setup
+from tests.simulation.jobs_calls import (
+    WRITTEN_BEFORE,
+    ClaimResponse,
+    InFlightJobsRequest,
+    PendingClaim,
+    PendingReport,
+)
+from tests.simulation.machine import AgentSettings
 from tests.simulation.network import InFlightRequest, Network, Notifications
 from tests.simulation.promises import Disk, InvariantChecker
 from tests.simulation.timeline import LEASE_NS
@@ -53,7 +59,7 @@ class JobAgent(Agent):
     """One incarnation of one node's agent, which serves jobs, too."""
 
     def __init__(
-        self, setup: Setup, place: str, network: Network, promises: InvariantChecker, disk: Disk
+        self, setup: AgentSettings, place: str, network: Network, promises: InvariantChecker, disk: Disk
     ) -> None:
         super().__init__(setup, place, network, promises, disk)
         self.opened: dict[str, PendingClaim] = {}
@@ -229,11 +235,11 @@ class JobAgent(Agent):
         if not self._lives("" if is_look else "a claim"):
             return
 
-        def hear(sent: TickSent, process: str, answer: RunOperationResult) -> None:
+        def hear(sent: InFlightJobsRequest, process: str, answer: RunOperationResult) -> None:
             self._time.count(f"{'look' if is_look else 'claim'}: {answer.verdict}")
             self._hear(nonce, sent, process, answer)
 
-        def miss(sent: TickSent) -> None:
+        def miss(sent: InFlightJobsRequest) -> None:
             if nonce in self.opened:
                 self.opened[nonce].tick.on_timeout(sent.name, self.now)
 
@@ -243,15 +249,15 @@ class JobAgent(Agent):
         self,
         name: str,
         call: JobRunsRedisRequest,
-        hear: Callable[[TickSent, str, RunOperationResult], None],
-        miss: Callable[[TickSent], None],
+        hear: Callable[[InFlightJobsRequest, str, RunOperationResult], None],
+        miss: Callable[[InFlightJobsRequest], None],
     ) -> None:
         setup = self.setup
         as_of_ms = self._as_of(name)
         request = Request(setup.configuration, setup.node, (), ticks=(call,), as_of_ms=as_of_ms)
         expires_at = self._time.now + REQUEST_TIMEOUT_NS * 1000 // self.clock.rate
         losses = self._promises.servers[name].runs_lost
-        sent = TickSent(self, name, request, (), expires_at, self._network.epoch)
+        sent = InFlightJobsRequest(self, name, request, (), expires_at, self._network.epoch)
         sent.hear, sent.miss, sent.losses = hear, miss, losses
         if isinstance(call.operation, ReadRuns) or as_of_ms:
             self._network.request(sent)
@@ -269,7 +275,7 @@ class JobAgent(Agent):
 
     def receive(self, sent: InFlightRequest, executed: ScriptResult) -> None:
         """Handle a reply, dropping late replies from the jobs script."""
-        if not isinstance(sent, TickSent):
+        if not isinstance(sent, InFlightJobsRequest):
             super().receive(sent, executed)
         elif not sent.answered:
             sent.answered = True
@@ -277,7 +283,7 @@ class JobAgent(Agent):
         else:
             self._time.count("answer about runs after patience ended")
 
-    def _take_ticks(self, sent: TickSent, executed: ScriptResult) -> None:
+    def _take_ticks(self, sent: InFlightJobsRequest, executed: ScriptResult) -> None:
         if executed.ticks is None:
             self._take_silence(sent)
             return
@@ -295,7 +301,7 @@ class JobAgent(Agent):
 
     def _take_silence(self, sent: InFlightRequest) -> None:
         self._silent.add(sent.name)
-        if isinstance(sent, TickSent):
+        if isinstance(sent, InFlightJobsRequest):
             self._time.count("call about runs unanswered")
             sent.miss(sent)
             self._serve()
@@ -312,7 +318,7 @@ class JobAgent(Agent):
             self._alive[entry.node] = self._time.now - entry.age_ms * NS_PER_MS
         super()._take_reply(sent, executed)
 
-    def _hear(self, nonce: str, sent: TickSent, process: str, answer: RunOperationResult) -> None:
+    def _hear(self, nonce: str, sent: InFlightJobsRequest, process: str, answer: RunOperationResult) -> None:
         opened = self.opened.get(nonce)
         if opened is None:
             self._hear_late(nonce, sent, process, answer)
@@ -326,7 +332,9 @@ class JobAgent(Agent):
             opened.voters[sent.name] = WRITTEN_BEFORE
         opened.tick.on_reply(sent.name, process, answer, self.now)
 
-    def _hear_late(self, nonce: str, sent: TickSent, process: str, answer: RunOperationResult) -> None:
+    def _hear_late(
+        self, nonce: str, sent: InFlightJobsRequest, process: str, answer: RunOperationResult
+    ) -> None:
         """Report a claim as interrupted if it was stored after its request was decided otherwise."""
         tick = self._given_up.get(nonce)
         if tick is not None:
@@ -390,7 +398,7 @@ class JobAgent(Agent):
     def _write_again(
         self,
         renewed: set[tuple[str, LeaseRecordVersion]],
-        sent: TickSent,
+        sent: InFlightJobsRequest,
         _process: str,
         answer: RunOperationResult,
     ) -> None:
@@ -422,7 +430,9 @@ class JobAgent(Agent):
                 call = JobRunsRedisRequest(run.job, report)
                 self._send_tick(name, call, partial(self._told, telling), partial(self._untold, telling))
 
-    def _told(self, telling: PendingReport, sent: TickSent, _: str, __: RunOperationResult) -> None:
+    def _told(
+        self, telling: PendingReport, sent: InFlightJobsRequest, _: str, __: RunOperationResult
+    ) -> None:
         telling.asked.discard(sent.name)
         telling.taken.add(sent.name)
         if self.voters.spare_votes(telling.taken) >= 0 and not telling.is_written:
@@ -432,7 +442,7 @@ class JobAgent(Agent):
         if telling.taken >= {*self.names}:
             self._drop(telling)
 
-    def _untold(self, telling: PendingReport, sent: TickSent) -> None:
+    def _untold(self, telling: PendingReport, sent: InFlightJobsRequest) -> None:
         if telling.is_written and self.now - telling.told_at > MAX_REPORT_RETRY_NS:
             self._drop(telling)
         else:

@@ -12,11 +12,11 @@ WRITTEN_BEFORE = -1
 
 
 @dataclass(slots=True)
-class TickSent(InFlightRequest):
+class InFlightJobsRequest(InFlightRequest):
     """A call of the jobs script; `hear` handles its reply and `miss` its timeout."""
 
-    hear: Callable[["TickSent", str, RunOperationResult], None] = lambda *_: None
-    miss: Callable[["TickSent"], None] = lambda *_: None
+    hear: Callable[["InFlightJobsRequest", str, RunOperationResult], None] = lambda *_: None
+    miss: Callable[["InFlightJobsRequest"], None] = lambda *_: None
     losses: int = 0
     """The instance's data loss count when the call was sent."""
 

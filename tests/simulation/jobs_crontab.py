@@ -6,7 +6,7 @@ This module covers the schedule and the callers. The fault schedules control eve
 from collections.abc import Callable, Mapping
 
 from leader.election.rules.events import NS_PER_MS
-from tests.simulation.jobs_once import RESPONSE_TIMEOUT_NS, Once, Schedule
+from tests.simulation.jobs_once import RESPONSE_TIMEOUT_NS, OnceCall, Schedule
 from tests.simulation.jobs_promises import SAMPLE_NS, TickChecker
 from tests.simulation.node import Node
 from tests.simulation.timeline import LEASE_MS, LEASE_NS
@@ -60,7 +60,7 @@ class Crontab:
 
     def _call(self, node: Node, tick: int) -> None:
         duration = int(self.world.random.random() * self._longest_job_ms * NS_PER_MS)
-        once = Once(node, self.schedule, tick, self.promises, duration)
+        once = OnceCall(node, self.schedule, tick, self.promises, duration)
         self.time.tell(f"{node.place} calls once: {once.nonce}")
         self.promises.called(once)
         self.promises.ticks[tick].leaders.add(self.world.leader())

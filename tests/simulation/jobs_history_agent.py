@@ -38,14 +38,14 @@ from leader.job_history.store import FIRST_SYNC_TIMEOUT_S
 from leader.records.model import SharedRecord
 from tests.simulation.instance import ScriptResult
 from tests.simulation.jobs_agent import FULL_READ_INTERVAL_NS, JobAgent
-from tests.simulation.jobs_calls import ClaimResponse, PendingClaim, TickSent
+from tests.simulation.jobs_calls import ClaimResponse, InFlightJobsRequest, PendingClaim
 from tests.simulation.jobs_shared_records import (
-    SharedRecordsSent,
+    InFlightRecordsRequest,
     SimulatedHistoryStore,
     SimulatedHost,
     SimulatedRecordStore,
 )
-from tests.simulation.machine import Disk, Setup
+from tests.simulation.machine import AgentSettings, Disk
 from tests.simulation.network import InFlightRequest, Network, Notifications
 from tests.simulation.promises import InvariantChecker
 
@@ -74,7 +74,7 @@ class JobHistoryAgent(JobAgent):
     """One incarnation of one node's agent, which serves jobs and keeps their history."""
 
     def __init__(
-        self, setup: Setup, place: str, network: Network, promises: InvariantChecker, disk: Disk
+        self, setup: AgentSettings, place: str, network: Network, promises: InvariantChecker, disk: Disk
     ) -> None:
         super().__init__(setup, place, network, promises, disk)
         self.first_claims: dict[str, AgentKnowledge] = {}
@@ -176,7 +176,7 @@ class JobHistoryAgent(JobAgent):
             if isinstance(call.operation, ClaimScheduledRun):
                 self._unanswered_claims.discard((call.operation.run.nonce, sent.name))
 
-    def _take_ticks(self, sent: TickSent, executed: ScriptResult) -> None:
+    def _take_ticks(self, sent: InFlightJobsRequest, executed: ScriptResult) -> None:
         self._forget_claim(sent)
         super()._take_ticks(sent, executed)
 
@@ -275,7 +275,7 @@ class JobHistoryAgent(JobAgent):
     def _write_again(
         self,
         renewed: set[tuple[str, LeaseRecordVersion]],
-        sent: TickSent,
+        sent: InFlightJobsRequest,
         process: str,
         answer: RunOperationResult,
     ) -> None:
@@ -287,14 +287,14 @@ class JobHistoryAgent(JobAgent):
 
     def receive(self, sent: InFlightRequest, executed: ScriptResult) -> None:
         """Handle a reply, dropping late replies about shared records."""
-        if not isinstance(sent, SharedRecordsSent):
+        if not isinstance(sent, InFlightRecordsRequest):
             super().receive(sent, executed)
         elif not sent.answered:
             sent.answered = True
             sent.resume(executed)
 
     def _take_silence(self, sent: InFlightRequest) -> None:
-        if isinstance(sent, SharedRecordsSent):
+        if isinstance(sent, InFlightRecordsRequest):
             sent.resume(None)
         else:
             self._forget_claim(sent)

@@ -26,13 +26,13 @@ from leader.election.rules.calls import LeaseRecord
 
 
 @dataclass(frozen=True, slots=True)
-class Kept:
+class StoredRun:
     """A stored run, with a timestamp on the instance's wall clock instead of an age."""
 
     run: RunRecord
     at_ms: int
 
-    def is_near(self, other: "Kept", gap_ms: int) -> bool:
+    def is_near(self, other: "StoredRun", gap_ms: int) -> bool:
         """Return whether both runs belong to one tick. Either may be earlier, since clocks can be stepped."""
         return self.run.election == other.run.election and abs(other.at_ms - self.at_ms) < gap_ms
 
@@ -45,7 +45,7 @@ class ModelRunStore:
     """The latest runs of each job on one instance, and the operations on them."""
 
     def __init__(self, most_jobs: int = MAX_JOBS) -> None:
-        self.jobs: dict[str, tuple[Kept, ...]] = {}
+        self.jobs: dict[str, tuple[StoredRun, ...]] = {}
         self.most_jobs = most_jobs
         self.written: set[str] = set()
         """The nonces of all claims ever granted here; for the checkers, not part of the stored data."""
@@ -89,7 +89,7 @@ class ModelRunStore:
         wall_ms: int,
         records: Mapping[str, LeaseRecord],
         as_of_ms: int,
-    ) -> tuple[RunOperationVerdict, Kept | None]:
+    ) -> tuple[RunOperationVerdict, StoredRun | None]:
         runs, new = self.jobs.get(claim.run.job, ()), _stored_run(claim.run, as_of_ms or wall_ms)
         if any(kept.run.nonce == new.run.nonce and kept.run.state.is_start for kept in runs):
             return RunOperationVerdict.YOURS, None
@@ -105,7 +105,7 @@ class ModelRunStore:
         self.written.add(new.run.nonce)
         return RunOperationVerdict.GRANTED, new
 
-    def _report(self, report: ReportRunOutcome, wall_ms: int, as_of_ms: int) -> Kept | None:
+    def _report(self, report: ReportRunOutcome, wall_ms: int, as_of_ms: int) -> StoredRun | None:
         job, new = report.run.job, _stored_run(report.run, as_of_ms or wall_ms)
         runs = self.jobs.get(job, ())
         old = next((kept for kept in runs if kept.run.nonce == new.run.nonce), None)
@@ -114,13 +114,13 @@ class ModelRunStore:
                 return None
             told = new.run
             run = replace(old.run, state=told.state, duration_ms=told.duration_ms, code=told.code)
-            new = Kept(run, old.at_ms)
+            new = StoredRun(run, old.at_ms)
         elif new.run.state is RunState.MISSED and any(kept.is_near(new, report.gap_ms) for kept in runs):
             return None
         self._store(job, (*(kept for kept in runs if kept is not old), new), wall_ms)
         return new
 
-    def _store(self, job: str, runs: tuple[Kept, ...], wall_ms: int) -> None:
+    def _store(self, job: str, runs: tuple[StoredRun, ...], wall_ms: int) -> None:
         """Store the runs nearest to now, so that runs left in the future by a clock step are evicted."""
         ordered = sorted(runs, key=lambda kept: abs(wall_ms - kept.at_ms))
         counts: Counter[str] = Counter()
@@ -148,11 +148,11 @@ def _effective_operation(call: JobRunsRedisRequest) -> TickOperation:
     return replace(operation, run=replace(operation.run, job=call.job))
 
 
-def _is_superseded(old: Kept, new: Kept, gap_ms: int) -> bool:
+def _is_superseded(old: StoredRun, new: StoredRun, gap_ms: int) -> bool:
     """Return whether a new claim replaces a record of the same tick as missed."""
     is_same = old.run.nonce == new.run.nonce or old.is_near(new, gap_ms)
     return not old.run.state.is_start and is_same
 
 
-def _stored_run(run: RunRecord, now_ms: int) -> Kept:
-    return Kept(replace(run, age_ms=0), now_ms - run.age_ms)
+def _stored_run(run: RunRecord, now_ms: int) -> StoredRun:
+    return StoredRun(replace(run, age_ms=0), now_ms - run.age_ms)

@@ -32,11 +32,17 @@ class Schedule:
     reruns_interrupted: bool = False
 
 
-class Once:
+class OnceCall:
     """One call of `once` for one tick."""
 
     def __init__(  # the arguments describe a crontab line and its tick
-        self, node: Node, schedule: Schedule, tick: int, watch: "Watch", duration_ns: int, nonce: str = ""
+        self,
+        node: Node,
+        schedule: Schedule,
+        tick: int,
+        observer: "OnceCallObserver",
+        duration_ns: int,
+        nonce: str = "",
     ) -> None:
         self.node = node
         self.time: Timeline = node.network.time
@@ -44,7 +50,7 @@ class Once:
         self.tick = tick
         self.tick_ms = tick * schedule.period_ms - node.cron_clock.set_back_ms
         self.nonce = nonce or self.time.unique(f"{node.place}-tick{tick}-")
-        self.watch = watch
+        self.observer = observer
         self.began = self.time.now
         self.is_dead = False
         self.is_running = False
@@ -104,7 +110,7 @@ class Once:
             self.is_undecided = True
             self.time.count("once: undecided")
             self.time.tell(f"{self.node.place} could not decide about {self.nonce}")
-            self.watch.ended(self)
+            self.observer.ended(self)
             return
         if agent is not None and agent not in self.asked:
             self.time.count("once: asks again" if self.asked else "once: asks")
@@ -154,13 +160,13 @@ class Once:
         if answered.decision is JobClaimDecision.YOURS:
             self._start()
         else:
-            self.watch.ended(self)
+            self.observer.ended(self)
 
     # The job.
 
     def _start(self) -> None:
         self.is_running = True
-        self.watch.started(self)
+        self.observer.started(self)
         self.time.after(self._duration_ns, self._end)
         self._stand_for_it()
 
@@ -198,7 +204,7 @@ class Once:
         return replace(run, duration_ms=duration_ms, code=int(state is RunState.FAILED))
 
 
-class ManualRun(Once):
+class ManualRun(OnceCall):
     """A run of `leader job run`, which starts without a claim and exists only in the history."""
 
     def ask(self) -> None:
@@ -209,11 +215,11 @@ class ManualRun(Once):
         self._stand_for_it()
 
 
-class Watch:
+class OnceCallObserver:
     """The callbacks through which a checker observes calls of `once`."""
 
-    def started(self, once: Once) -> None:
+    def started(self, once: OnceCall) -> None:
         """Handle the start of a job."""
 
-    def ended(self, once: Once) -> None:
+    def ended(self, once: OnceCall) -> None:
         """Handle a call that ends without starting its job."""

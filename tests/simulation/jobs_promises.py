@@ -14,7 +14,7 @@ from leader.election.rules.events import NS_PER_MS
 from tests.simulation.instance import ScriptResult
 from tests.simulation.jobs_agent import JobAgent
 from tests.simulation.jobs_calls import WRITTEN_BEFORE
-from tests.simulation.jobs_once import JOB, Once, Watch
+from tests.simulation.jobs_once import JOB, OnceCall, OnceCallObserver
 from tests.simulation.jobs_veto_promises import VetoChecker
 from tests.simulation.network import REPLIES, REQUESTS, InFlightRequest
 from tests.simulation.node import Node
@@ -39,11 +39,11 @@ MAX_REWRITE_NS = LEASE_NS * 4 // 5
 class TickObservations:
     """All calls of one tick, and those that started the job."""
 
-    calls: list[Once] = field(default_factory=list)
-    starts: list[Once] = field(default_factory=list)
-    able: Once | None = None
+    calls: list[OnceCall] = field(default_factory=list)
+    starts: list[OnceCall] = field(default_factory=list)
+    able: OnceCall | None = None
     """A call whose agent led long enough to claim the tick."""
-    copied: set[Once] = field(default_factory=set)
+    copied: set[OnceCall] = field(default_factory=set)
     """Calls that waited while an agent of the same name ran on a copy of their machine."""
     leaders: set[Agent | None] = field(default_factory=set)
     """The leaders at the times of the calls."""
@@ -53,7 +53,7 @@ class TickObservations:
     """Whether a majority ever stored the tick as interrupted or missed, visible to all readers."""
 
 
-class TickChecker(Watch):
+class TickChecker(OnceCallObserver):
     """All checkers of one schedule."""
 
     def __init__(self, time: Timeline, servers: Mapping[str, Server], machines: Mapping[str, Node]) -> None:
@@ -61,13 +61,13 @@ class TickChecker(Watch):
         self.servers = servers
         self.machines = machines
         self.ticks: dict[int, TickObservations] = {}
-        self.calls: dict[str, Once] = {}
+        self.calls: dict[str, OnceCall] = {}
         self.vetoes = VetoChecker(time, servers, self.calls)
         self.nodes: dict[str, Node] = {}
         self.silent_at: dict[str, int] = {}
         """When each node was last frozen, down or disconnected, and so unable to report."""
 
-    def called(self, once: Once) -> None:
+    def called(self, once: OnceCall) -> None:
         """Record a call."""
         once.losses = {name: server.runs_lost for name, server in self.servers.items()}
         self.ticks.setdefault(once.tick, TickObservations()).calls.append(once)
@@ -96,7 +96,7 @@ class TickChecker(Watch):
 
     # At most one start.
 
-    def started(self, once: Once) -> None:
+    def started(self, once: OnceCall) -> None:
         """Check that a majority granted a start, and that it is not an avoidable duplicate."""
         seen = self.ticks[once.tick]
         assert once.decided_by is not None
@@ -113,7 +113,7 @@ class TickChecker(Watch):
             self._judge_second(other, once)
         seen.starts.append(once)
 
-    def _judge_second(self, first: Once, second: Once) -> None:
+    def _judge_second(self, first: OnceCall, second: OnceCall) -> None:
         """Accept a second start only if the first was impossible to detect.
 
         That requires that the instances common to both claims lost the first, the second agent never received
@@ -130,12 +130,12 @@ class TickChecker(Watch):
             self._break("once", f"{second.nonce} started after {first.nonce}")
         self.time.count("a second start that cannot be prevented")
 
-    def _forgot(self, name: str, first: Once, losses: int) -> bool:
+    def _forgot(self, name: str, first: OnceCall, losses: int) -> bool:
         """Return whether an instance has lost data since it voted."""
         before = first.losses[name] if losses == WRITTEN_BEFORE else losses
         return self.servers[name].runs_lost > before
 
-    def _note_who_is_there(self, first: Once) -> None:
+    def _note_who_is_there(self, first: OnceCall) -> None:
         """Track how long the run's node could reach each instance since that instance last lost its data.
 
         An agent that had only just started then knows the run only if its `once` process still reports it.
@@ -151,7 +151,7 @@ class TickChecker(Watch):
 
     # At least one start, or a report of the loss.
 
-    def ended(self, once: Once) -> None:
+    def ended(self, once: OnceCall) -> None:
         """Check a call that ends without a start."""
         way = once.answered.in_the_way if once.answered else None
         self.vetoes.check_refusal(once)
@@ -168,7 +168,7 @@ class TickChecker(Watch):
             if not self._overlaps(self.calls[way.nonce], once):
                 self._break("every tick", f"{once.nonce} is held to overlap with {way.nonce}, long ended")
 
-    def _overlaps(self, first: Once, second: Once) -> bool:
+    def _overlaps(self, first: OnceCall, second: OnceCall) -> bool:
         """Return whether the first run may still be considered running.
 
         It may unless it ended long ago, and even then if data was just lost or its node is or just was away.
@@ -207,7 +207,7 @@ class TickChecker(Watch):
         others = (other for other in self.machines.values() if other is not node and other.name == node.name)
         return any(other.agent is not None for other in others)
 
-    def _leads(self, once: Once) -> bool:
+    def _leads(self, once: OnceCall) -> bool:
         node = once.node
         agent = node.agent
         if agent is None or agent.frozen or agent.setup.node != node.name:
@@ -282,7 +282,7 @@ class TickChecker(Watch):
         else:
             self._break("told", f"tick {tick} was not started, and nobody says so")
 
-    def _others_claimed(self, seen: TickObservations, able: Once | None) -> bool:
+    def _others_claimed(self, seen: TickObservations, able: OnceCall | None) -> bool:
         """Return whether another call's claim was ever stored, and so was aborted by a leader change."""
         written = set().union(*(server.model.ledger.written for server in self.servers.values()))
         return any(once.nonce in written for once in seen.calls if once is not able)
@@ -300,7 +300,7 @@ class TickChecker(Watch):
             for once, server in claims
         )
 
-    def _is_kept_as_lost(self, once: Once) -> bool:
+    def _is_kept_as_lost(self, once: OnceCall) -> bool:
         """Return whether a majority of instances stores this call as interrupted or missed."""
         kept = [
             name

@@ -2,16 +2,16 @@
 
 from tests.simulation.jobs_fault_schedule import JobSimulation
 from tests.simulation.promises import InvariantViolation
-from tests.simulation.seeds import Outcome
+from tests.simulation.seeds import SeedResult
 from tests.simulation.timeline import LEASE_NS
 
 SECONDS = 420
 
 
-def run_seed(seed: int, *, keeps_log: bool = False, checks_deadline: bool = True) -> Outcome:
+def run_seed(seed: int, *, keeps_log: bool = False, checks_deadline: bool = True) -> SeedResult:
     """Run one seed, which simulates a crontab for several minutes."""
     storm = JobSimulation(seed, keeps_log=keeps_log, checks_deadline=checks_deadline)
-    outcome = Outcome(seed)
+    outcome = SeedResult(seed)
     try:
         storm.run(SECONDS * 1000 // storm.climate.schedule.period_ms)
     except InvariantViolation as broken:

@@ -171,7 +171,7 @@ class SimulatedRecordFile:
 
 
 @dataclass(slots=True)
-class SharedRecordsSent(InFlightRequest):
+class InFlightRecordsRequest(InFlightRequest):
     """A request about shared records. `resume` gets the result, or None after a timeout."""
 
     resume: Resume = lambda _: None
@@ -211,7 +211,7 @@ class SimulatedRecordClient:
         request = Request(agent.setup.configuration, agent.setup.node, (), shared=requests)
         expires_at = network.time.now + REQUEST_TIMEOUT_NS * 1000 // agent.clock.rate
         network.request(
-            SharedRecordsSent(agent, self.name, request, (), expires_at, network.epoch, resume=resume)
+            InFlightRecordsRequest(agent, self.name, request, (), expires_at, network.epoch, resume=resume)
         )
 
 

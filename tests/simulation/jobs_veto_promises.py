@@ -14,7 +14,7 @@ from leader.election.rules.events import NS_PER_MS
 from leader.job_history.status import JobDisableRecord
 from leader.records.model import SharedRecord
 from tests.simulation.jobs_history_agent import AgentKnowledge, JobHistoryAgent
-from tests.simulation.jobs_once import Once
+from tests.simulation.jobs_once import OnceCall
 from tests.simulation.promises import InvariantViolation
 from tests.simulation.server import Server
 from tests.simulation.timeline import Timeline
@@ -49,7 +49,7 @@ def _knows_start(known: AgentKnowledge, nonce: str) -> bool:
 class VetoChecker:
     """Check the calls of `once` that were served by an agent with a history."""
 
-    def __init__(self, time: Timeline, servers: Mapping[str, Server], calls: Mapping[str, Once]) -> None:
+    def __init__(self, time: Timeline, servers: Mapping[str, Server], calls: Mapping[str, OnceCall]) -> None:
         self._time = time
         self._servers = servers
         self._calls = calls
@@ -87,7 +87,7 @@ class VetoChecker:
 
     # No required veto is missing.
 
-    def check_start(self, once: Once, earlier_starts: Collection[Once]) -> None:
+    def check_start(self, once: OnceCall, earlier_starts: Collection[OnceCall]) -> None:
         """Check that no agent claimed a started run against its knowledge.
 
         Each agent's first claim counts, because a claim that may have succeeded cannot be taken back.
@@ -99,7 +99,9 @@ class VetoChecker:
             if known is not None and (own is None or own.state == RunState.MISSED):
                 self._check_claim(once, known, earlier_starts)
 
-    def _check_claim(self, once: Once, known: AgentKnowledge, earlier_starts: Collection[Once]) -> None:
+    def _check_claim(
+        self, once: OnceCall, known: AgentKnowledge, earlier_starts: Collection[OnceCall]
+    ) -> None:
         requests = self._latest_requests(known)
         if requests and all(request.disables(once.tick_ms) for request in requests):
             self._break("disabled", f"{once.nonce} started although its node knew the job to be disabled")
@@ -119,7 +121,7 @@ class VetoChecker:
 
     # Each veto is justified.
 
-    def check_refusal(self, once: Once) -> None:
+    def check_refusal(self, once: OnceCall) -> None:
         """Check a call that ends without a start."""
         agent = once.decided_by
         if not isinstance(agent, JobHistoryAgent) or once.answered is None:
@@ -139,7 +141,7 @@ class VetoChecker:
             self._check_overlaps(once, agent, known, other)
 
     def _check_taken(
-        self, once: Once, agent: JobHistoryAgent, known: AgentKnowledge, other: RunRecord
+        self, once: OnceCall, agent: JobHistoryAgent, known: AgentKnowledge, other: RunRecord
     ) -> None:
         if not any(other.nonce in server.model.ledger.written for server in self._servers.values()):
             self._break("veto", f"{once.nonce} was vetoed for {other.nonce}, which was never claimed")
@@ -150,7 +152,7 @@ class VetoChecker:
                 self._break("veto", f"{once.nonce} was vetoed although it may rerun {other.nonce}")
 
     def _check_overlaps(
-        self, once: Once, agent: JobHistoryAgent, known: AgentKnowledge, other: RunRecord
+        self, once: OnceCall, agent: JobHistoryAgent, known: AgentKnowledge, other: RunRecord
     ) -> None:
         if once.schedule.overlaps:
             self._break("veto", f"{once.nonce} was vetoed although it may overlap")

@@ -151,22 +151,22 @@ class LeaseFileChecker:
 class LeaseFileAgent(Agent):
     """An agent that updates lease files in the same order as the real election driver."""
 
-    watch: LeaseFileChecker
+    checker: LeaseFileChecker
     leases: FaultyLeaseFileWriter
     process: str
 
     def start(self) -> None:
         self._at_its_clock()
-        self.leases = FaultyLeaseFileWriter(self.watch.place(self) / "s", self.place, self.lease_ns)
-        self.process = self.leases._marker = self.watch.began(self)
+        self.leases = FaultyLeaseFileWriter(self.checker.place(self) / "s", self.place, self.lease_ns)
+        self.process = self.leases._marker = self.checker.began(self)
         super().start()
 
     def die(self) -> None:
         super().die()
-        self.watch.ended(self.process)
+        self.checker.ended(self.process)
 
     def _at_its_clock(self) -> None:
-        self.watch.now = self.now
+        self.checker.now = self.now
 
     def _withdraws_in_time(self, election: str) -> None:
         self._at_its_clock()
@@ -178,7 +178,7 @@ class LeaseFileAgent(Agent):
             self._stops_showing(election)
         super()._do(election, effect)
         if isinstance(effect, LeadershipGained):
-            self.watch.look()
+            self.checker.look()
 
     def _stops_showing(self, election: str) -> None:
         self._at_its_clock()
@@ -188,7 +188,7 @@ class LeaseFileAgent(Agent):
         try:
             self._withdraws_in_time(election)
         except OSError:
-            self.watch.counts["not released"] += 1
+            self.checker.counts["not released"] += 1
             return LeaseHolderSaveFailed()
         return super()._save_holder(election, holders)
 
@@ -220,9 +220,9 @@ def lease_file_simulation(
 
     The files are also checked between events. Runtime directories are occasionally read-only.
     """
-    watch = LeaseFileChecker(directory, script or SCRIPT.read_text())
+    checker = LeaseFileChecker(directory, script or SCRIPT.read_text())
     storm = FaultSimulation(seed, operators=operators)
-    kind = type("Showing", (agent,), {"watch": watch})
+    kind = type("CheckedAgent", (agent,), {"checker": checker})
     storm.world.agent_type = kind
     for node in storm.world.nodes.values():
         node.agent_type = kind
@@ -230,7 +230,7 @@ def lease_file_simulation(
     random = Random(seed)
 
     def ask() -> None:
-        watch.look()
+        checker.look()
         if storm.faults.raging:
             for node in storm.world.nodes.values():
                 node.disk.runtime_writable = random.random() < WRITABLE
@@ -238,9 +238,9 @@ def lease_file_simulation(
 
     storm.time.after(0, ask)
     with pytest.MonkeyPatch.context() as clocks:
-        clocks.setattr(clock, "now_ns", lambda: watch.now)
-        clocks.setattr(clock, "uptime_ns", lambda: watch.now // UPTIME_RESOLUTION_NS * UPTIME_RESOLUTION_NS)
+        clocks.setattr(clock, "now_ns", lambda: checker.now)
+        clocks.setattr(clock, "uptime_ns", lambda: checker.now // UPTIME_RESOLUTION_NS * UPTIME_RESOLUTION_NS)
         try:
-            yield storm, watch
+            yield storm, checker
         finally:
-            watch.close()
+            checker.close()

@@ -25,7 +25,7 @@ COPIED = (
 """The name prefixes of the modules that the simulation runs and that a mutation can affect."""
 
 
-class Change(Protocol):
+class Mutation(Protocol):
     """A mutation: one text replacement in one file."""
 
     @property
@@ -41,10 +41,10 @@ class Change(Protocol):
         """Return the replacement text."""
 
 
-class _Mutated(SourceFileLoader):
+class _MutatedSourceLoader(SourceFileLoader):
     """Loader that compiles a mutated file without writing bytecode to disk."""
 
-    change: Change
+    change: Mutation
 
     def get_data(self, path: str) -> bytes:
         source = Path(path).read_text()
@@ -59,10 +59,10 @@ class _Mutated(SourceFileLoader):
         return SourceLoader.source_to_code(self, self.get_data(path), path)
 
 
-class Finder(MetaPathFinder):
+class MutantFinder(MetaPathFinder):
     """Import finder for the module to mutate."""
 
-    def __init__(self, change: Change) -> None:
+    def __init__(self, change: Mutation) -> None:
         self.name = change.file.removesuffix(".py").replace("/", ".")
         self.change = change
         self.used = False
@@ -75,7 +75,7 @@ class Finder(MetaPathFinder):
         if fullname != self.name:
             return None
         self.used = True
-        loader = _Mutated(fullname, str(ROOT / self.change.file))
+        loader = _MutatedSourceLoader(fullname, str(ROOT / self.change.file))
         loader.change = self.change
         return spec_from_loader(fullname, loader, origin=loader.path)
 
@@ -115,14 +115,14 @@ def _unloaded(names: set[str]) -> Iterator[None]:
             setattr(sys.modules[package], attribute, module)
 
 
-def load(change: Change, module: str) -> ModuleType:
+def load(change: Mutation, module: str) -> ModuleType:
     """Return a copy of the module that uses the mutated protocol and simulation.
 
     Raises:
         LookupError: the original text does not occur exactly once, or the file is never imported.
     """
     import_module(module)
-    finder = Finder(change)
+    finder = MutantFinder(change)
     with _unloaded(_affected_modules(finder.name)):
         sys.meta_path.insert(0, finder)
         try:

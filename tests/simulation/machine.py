@@ -52,7 +52,7 @@ class HostBehavior:
 
 
 @dataclass(frozen=True, slots=True)
-class Setup:
+class AgentSettings:
     """Startup settings of an agent."""
 
     node: str

@@ -74,7 +74,7 @@ class InFlightRequest:
 
 
 @dataclass(slots=True)
-class Hold:
+class MessageHold:
     """Messages that a scenario holds back, selected by `matches`."""
 
     matches: Callable[[str, str, str, frozenset[str]], bool]
@@ -102,7 +102,7 @@ class Network:
         """Running agents, by `place`."""
         self.cuts: set[tuple[str, str, str]] = set()
         """Blocked paths: (`place`, instance name, direction)."""
-        self.holds: list[Hold] = []
+        self.holds: list[MessageHold] = []
         self.epoch = 0
         self.ambush: Callable[[InFlightRequest, Destination], None] | None = None
         """Called before delivering a request that has already timed out."""

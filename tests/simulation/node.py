@@ -16,7 +16,7 @@ from leader.election.rules.resume import LeaseResumeScope
 from leader.election.shutdown import ShutdownPlan
 from tests.simulation.agent import Agent
 from tests.simulation.clock import BootClock, CronClock
-from tests.simulation.machine import Disk, HostBehavior, Setup
+from tests.simulation.machine import AgentSettings, Disk, HostBehavior
 from tests.simulation.network import Network
 from tests.simulation.promises import InvariantChecker
 from tests.simulation.timeline import LEASE_MS, WALL_MS
@@ -92,8 +92,8 @@ class Node:
         if not (self.allowed and self.fit):
             self._tell_contention()
 
-    def _setup(self) -> Setup:
-        return Setup(
+    def _setup(self) -> AgentSettings:
+        return AgentSettings(
             node=self.name,
             incarnation=self.network.time.unique(self.place),
             resume_place=self.resume_place,

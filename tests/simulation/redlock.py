@@ -34,7 +34,7 @@ EXTENSION_TRIES = 3
 
 
 @dataclass(slots=True)
-class Round:
+class LockAttempt:
     """One attempt to acquire or extend the lock on all instances."""
 
     asked: LockOperation
@@ -66,7 +66,7 @@ class RedlockClient:
         self._network = network
         self._time = network.time
         self._account = account
-        self._round: Round | None = None
+        self._round: LockAttempt | None = None
         self._rounds = 0
         self._value = ""
         self._valid_until: Instant = 0
@@ -126,10 +126,10 @@ class RedlockClient:
 
     def _begin(self, asked: LockOperation, value: str, tries_left: int = 0) -> None:
         self._rounds += 1
-        self._round = Round(asked, value, self.now, set(self.names), self._rounds, tries_left)
+        self._round = LockAttempt(asked, value, self.now, set(self.names), self._rounds, tries_left)
         self._send(asked, value)
 
-    def _locked(self, round_: Round) -> None:
+    def _locked(self, round_: LockAttempt) -> None:
         """Hold the lock that a majority granted for the rest of the TTL, if any is left."""
         valid_until = round_.began + TTL_NS - DRIFT_NS
         if self.now >= valid_until:
@@ -139,7 +139,7 @@ class RedlockClient:
         self._report()
         self._stay(round_)
 
-    def _fail_to_lock(self, round_: Round) -> None:
+    def _fail_to_lock(self, round_: LockAttempt) -> None:
         """Unlock all instances, even those that did not confirm the lock, and retry later."""
         self._send(LockOperation.UNLOCK, round_.value)
         self._retry(self._lock)
@@ -149,7 +149,7 @@ class RedlockClient:
 
     # Lock extension.
 
-    def _stay(self, round_: Round) -> None:
+    def _stay(self, round_: LockAttempt) -> None:
         """Schedule the lock's expiry, and its extension at the next heartbeat."""
         value, valid_until = self._value, self._valid_until
 
@@ -168,7 +168,7 @@ class RedlockClient:
             return
         self._begin(LockOperation.EXTEND, value, tries - 1)
 
-    def _extended(self, round_: Round) -> None:
+    def _extended(self, round_: LockAttempt) -> None:
         """Apply an extension that a majority granted, provided the lock is still valid."""
         if not self.leads:
             self._lose()
@@ -177,7 +177,7 @@ class RedlockClient:
         self._report()
         self._stay(round_)
 
-    def _fail_to_extend(self, round_: Round) -> None:
+    def _fail_to_extend(self, round_: LockAttempt) -> None:
         """Retry soon or at the next heartbeat; give up if the lock expired or a majority refused."""
         if not self.leads or 2 * round_.refused > len(self.names):
             self._lose()
@@ -229,7 +229,7 @@ class RedlockClient:
         round_.refused += refused
         self._decide(round_)
 
-    def _decide(self, round_: Round) -> None:
+    def _decide(self, round_: LockAttempt) -> None:
         """End the round once a majority has granted it or no request is pending."""
         won = 2 * round_.granted > len(self.names)
         if not won and round_.unheard:

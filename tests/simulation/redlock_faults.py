@@ -86,7 +86,7 @@ class Fault:
 
 
 @dataclass(frozen=True, slots=True)
-class Row:
+class ComparisonRow:
     """One row of the comparison."""
 
     name: str
@@ -99,7 +99,7 @@ class Row:
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class FaultPlan:
     """The precomputed parameters and faults of one run."""
 
     seed: int
@@ -111,32 +111,32 @@ class Plan:
 
 
 ROWS = (
-    Row("none"),
-    Row("message delay, up to 4 leases", late=(0.01, 0.05, 0.2)),
-    Row("message loss, 1 to 20 %", lost=(0.01, 0.1, 0.2)),
-    Row("message duplication, 1 to 20 %", doubled=(0.01, 0.1, 0.2)),
-    Row("pause of an agent", ("pause",)),
-    Row("crash of an agent", ("crash",)),
-    Row("reboot of a node", ("reboot",)),
-    Row("restart of an instance, data kept", ("restart",)),
-    Row("restart, data lost", ("restart empty",)),
-    Row("restart, data lost, after more than a TTL", ("restart late",)),
-    Row("restart, older data", ("save", "restart older")),
-    Row("older data in a running server", ("save", "roll back")),
-    Row("`FLUSHALL`", ("flush",)),
-    Row("eviction of the key", ("evict",)),
-    Row("server clock set forward", ("clock forward",)),
-    Row("server clock set back", ("clock back",)),
-    Row("hung instance", ("hang",)),
-    Row("partition", ("cut",)),
-    Row("partition, one way", ("cut one way",)),
-    Row("hosts' clocks off by 4.7 %", rates=CLOCK_RATES),
-    Row("all server clocks set back, and crash of an agent", ("clocks back", "crash")),
-    Row("partition, and hosts' clocks off by 4.7 %", ("cut",), rates=CLOCK_RATES),
+    ComparisonRow("none"),
+    ComparisonRow("message delay, up to 4 leases", late=(0.01, 0.05, 0.2)),
+    ComparisonRow("message loss, 1 to 20 %", lost=(0.01, 0.1, 0.2)),
+    ComparisonRow("message duplication, 1 to 20 %", doubled=(0.01, 0.1, 0.2)),
+    ComparisonRow("pause of an agent", ("pause",)),
+    ComparisonRow("crash of an agent", ("crash",)),
+    ComparisonRow("reboot of a node", ("reboot",)),
+    ComparisonRow("restart of an instance, data kept", ("restart",)),
+    ComparisonRow("restart, data lost", ("restart empty",)),
+    ComparisonRow("restart, data lost, after more than a TTL", ("restart late",)),
+    ComparisonRow("restart, older data", ("save", "restart older")),
+    ComparisonRow("older data in a running server", ("save", "roll back")),
+    ComparisonRow("`FLUSHALL`", ("flush",)),
+    ComparisonRow("eviction of the key", ("evict",)),
+    ComparisonRow("server clock set forward", ("clock forward",)),
+    ComparisonRow("server clock set back", ("clock back",)),
+    ComparisonRow("hung instance", ("hang",)),
+    ComparisonRow("partition", ("cut",)),
+    ComparisonRow("partition, one way", ("cut one way",)),
+    ComparisonRow("hosts' clocks off by 4.7 %", rates=CLOCK_RATES),
+    ComparisonRow("all server clocks set back, and crash of an agent", ("clocks back", "crash")),
+    ComparisonRow("partition, and hosts' clocks off by 4.7 %", ("cut",), rates=CLOCK_RATES),
 )
 
 
-def draw(row: Row, seed: int, leases: int = LEASES) -> Plan:
+def draw(row: ComparisonRow, seed: int, leases: int = LEASES) -> FaultPlan:
     """Draw the plan of one run, which is the same for both systems."""
     random = Random(f"{row.name} {seed}")
     doubled = random.choice(row.doubled) if len(row.doubled) > 1 else row.doubled[0]
@@ -156,7 +156,7 @@ def draw(row: Row, seed: int, leases: int = LEASES) -> Plan:
         for fault in _faults(random, kind, SAVES if kind == "save" else rate)
         if fault.at < ends_at
     )
-    return Plan(seed, ends_at, clocks, starts, weather, faults)
+    return FaultPlan(seed, ends_at, clocks, starts, weather, faults)
 
 
 def _faults(random: Random, kind: str, rate: float) -> Iterator[Fault]:
@@ -185,7 +185,7 @@ def _directions(random: Random, kind: str) -> tuple[str, ...]:
     return (random.choice(DIRECTIONS[:2]),)
 
 
-def schedule_faults(contest: ComparedSystem, plan: Plan) -> None:
+def schedule_faults(contest: ComparedSystem, plan: FaultPlan) -> None:
     """Schedule the plan's network conditions and faults."""
 
     def worsen() -> None:

@@ -9,7 +9,7 @@ from leader.election.rules.calls import RawNodeRegistryEntry
 from leader.election.rules.events import NS_PER_MS, CandidateNode, Instant
 
 
-class Entry(NamedTuple):
+class RegistryEntry(NamedTuple):
     """A node's registry entry."""
 
     incarnation: str
@@ -22,7 +22,7 @@ class Entry(NamedTuple):
     cron: CronReadinessReport | None = None
 
 
-def write(entry: Entry) -> str:
+def write(entry: RegistryEntry) -> str:
     """Serialize a registry entry."""
     pairs = ",".join(f"{name}={process}" for name, process in entry.processes)
     flags = f"{entry.contends:d};{entry.fit:d};{entry.sees_majority:d};{entry.generation}"
@@ -31,14 +31,14 @@ def write(entry: Entry) -> str:
 
 
 @lru_cache(maxsize=512)
-def read(text: str) -> Entry:
+def read(text: str) -> RegistryEntry:
     """Parse a registry entry."""
     incarnation, priority, contends, fit, sees, generation, pairs, cron = text.split(";")
     processes = tuple(
         (name, process) for name, _, process in (pair.partition("=") for pair in pairs.split(","))
     )
     flags = contends == "1", fit == "1", sees == "1"
-    return Entry(incarnation, int(priority), *flags, int(generation), processes, _read_cron(cron))
+    return RegistryEntry(incarnation, int(priority), *flags, int(generation), processes, _read_cron(cron))
 
 
 def _read_cron(text: str) -> CronReadinessReport | None:

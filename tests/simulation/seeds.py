@@ -22,7 +22,7 @@ REACQUIRE_LEASES = 1.5
 
 
 @dataclass(slots=True)
-class Outcome:
+class SeedResult:
     """The result of one seed. `broken` is empty if every invariant held."""
 
     seed: int
@@ -43,7 +43,7 @@ def run_seed(
     checks_deadline: bool = True,
     operators: bool = False,
     changes: bool = False,
-) -> Outcome:
+) -> SeedResult:
     """Run the simulation for one seed: fault phases, each followed by a fault-free phase."""
     storm = FaultSimulation(
         seed,
@@ -56,9 +56,9 @@ def run_seed(
     return run_fault_schedule(seed, storm)
 
 
-def run_fault_schedule(seed: int, storm: FaultSimulation) -> Outcome:
+def run_fault_schedule(seed: int, storm: FaultSimulation) -> SeedResult:
     """Alternate the schedule's fault phases with fault-free phases, and return the result."""
-    outcome = Outcome(seed)
+    outcome = SeedResult(seed)
     try:
         for _ in range(FAULT_PHASES):
             storm.rage(FAULT_PHASE_LEASES)

@@ -28,7 +28,7 @@ MAX_MESSAGE_AGE_NS = 5 * HEARTBEAT_NS
 """A message in flight for longer than a lease and two heartbeats is dropped."""
 
 
-class BrokenPromiseError(Exception):
+class SearchInvariantError(Exception):
     """An invariant was violated: there are two leaders, or a term did not increase."""
 
 
@@ -75,7 +75,7 @@ class Message(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Budget:
+class FaultBudget:
     """Remaining fault budget: late or lost messages and pauses, restarts, crashes, and hand-overs."""
 
     faults: int = 2
@@ -96,7 +96,7 @@ class World(NamedTuple):
     agents: tuple[Agent, ...]
     instances: tuple[ModelInstance, ...]
     messages: tuple[Message, ...]
-    budget: Budget
+    budget: FaultBudget
     highest_led: int = 0
     """The highest term of any leadership so far."""
     snapshots: tuple[InstanceSnapshot, ...] = ()

@@ -37,9 +37,9 @@ from tests.simulation.small_state import (
     NUMBERS,
     WALL_MS,
     Agent,
-    BrokenPromiseError,
-    Budget,
+    FaultBudget,
     Message,
+    SearchInvariantError,
     World,
     copy_elector,
     copy_instance,
@@ -48,7 +48,7 @@ from tests.simulation.small_state import (
 )
 
 
-def begin(budget: Budget) -> World:
+def begin(budget: FaultBudget) -> World:
     """Return the initial state: empty instances and two newly started agents."""
     agents = tuple(Agent(node, 0, None) for node in NODES)
     world = World(0, agents, tuple(ModelInstance(name) for name in NAMES), (), budget)
@@ -57,7 +57,7 @@ def begin(budget: Budget) -> World:
     return world
 
 
-def begin_led(budget: Budget) -> World:
+def begin_led(budget: FaultBudget) -> World:
     """Return the state one lease after the start: a leads with all three instances, and b has seen it."""
     world = begin(replace(budget, hand_overs=0, crashes=0, faults=0, restarts=0))
     while not world.messages or not _leads(world, 0):
@@ -71,7 +71,7 @@ def steps(world: World) -> Iterator[tuple[str, World]]:
     """Yield the name and resulting state of every possible next step.
 
     Raises:
-        BrokenPromiseError: a step violates an invariant.
+        SearchInvariantError: a step violates an invariant.
     """
     for message in world.messages:
         yield from _message_steps(world, message)
@@ -235,7 +235,7 @@ def _execute_effects(world: World, index: int, effects: list[ElectorEffect]) -> 
 def _gained(world: World, gained: LeadershipGained) -> World:
     term, before = gained.holder.term, world.highest_led
     if term < before or (term == before and not gained.resumed):
-        raise BrokenPromiseError(f"{gained.holder} leads after term {before}")
+        raise SearchInvariantError(f"{gained.holder} leads after term {before}")
     snapshots = world.snapshots or tuple(instance.snapshot() for instance in world.instances)
     return world._replace(highest_led=term, snapshots=snapshots)
 
@@ -291,10 +291,10 @@ def check(world: World) -> None:
     """Check that at most one agent leads.
 
     Raises:
-        BrokenPromiseError: both agents lead.
+        SearchInvariantError: both agents lead.
     """
     if all(_leads(world, index) for index in range(len(NODES))):
-        raise BrokenPromiseError("two leaders")
+        raise SearchInvariantError("two leaders")
 
 
 def _leads(world: World, index: int) -> bool:

@@ -24,7 +24,7 @@ from tests.simulation.jobs_summary import MIN_TICK_SEEDS, TICKS_MUST_HAPPEN
 from tests.simulation.jobs_veto_mutants import VETO_MUTANTS
 from tests.simulation.loader import load
 from tests.simulation.mutants import MUTANTS, Mutant
-from tests.simulation.seeds import Outcome
+from tests.simulation.seeds import SeedResult
 from tests.simulation.summary import (
     CHANGES_MUST_HAPPEN,
     ENOUGH_SEEDS,
@@ -39,26 +39,26 @@ MAX_FAILED_SEEDS = 20
 
 
 @dataclass(frozen=True, slots=True)
-class Program:
+class SeedRunner:
     """A seed runner, and the events that `enough_seeds` seeds must cover."""
 
-    run_seed: Callable[..., Outcome]
+    run_seed: Callable[..., SeedResult]
     must_happen: tuple[str, ...]
     enough_seeds: int = ENOUGH_SEEDS
 
 
-LEASES = Program(seeds.run_seed, MUST_HAPPEN)
-OPERATORS = Program(operators_seeds.run_seed, OPERATORS_MUST_HAPPEN)
-CHANGES = Program(changes_seeds.run_seed, CHANGES_MUST_HAPPEN)
-TICKS = Program(jobs_seeds.run_seed, TICKS_MUST_HAPPEN, MIN_TICK_SEEDS)
-EVERYTHING = Program(everything_seeds.run_seed, EVERYTHING_MUST_HAPPEN, MIN_COMBINED_SEEDS)
-PROGRAMS = {
+LEASES = SeedRunner(seeds.run_seed, MUST_HAPPEN)
+OPERATORS = SeedRunner(operators_seeds.run_seed, OPERATORS_MUST_HAPPEN)
+CHANGES = SeedRunner(changes_seeds.run_seed, CHANGES_MUST_HAPPEN)
+TICKS = SeedRunner(jobs_seeds.run_seed, TICKS_MUST_HAPPEN, MIN_TICK_SEEDS)
+EVERYTHING = SeedRunner(everything_seeds.run_seed, EVERYTHING_MUST_HAPPEN, MIN_COMBINED_SEEDS)
+RUNNERS = {
     "everything": EVERYTHING,
     "leases": LEASES,
     "operators": OPERATORS,
     "changes": CHANGES,
     "ticks": TICKS,
-    "cron": Program(cron_seeds.run_seed, cron_seeds.MUST_HAPPEN),
+    "cron": SeedRunner(cron_seeds.run_seed, cron_seeds.MUST_HAPPEN),
 }
 
 
@@ -71,35 +71,35 @@ def print_line(text: str) -> None:
 def soak(minutes: float, jobs: int, first: int, name: str) -> SeedSummary:
     """Run seeds for the given time and return their summary, printing failures immediately."""
     end = clock.now_ns() + int(minutes * MINUTE_NS)
-    program = PROGRAMS[name]
-    account, numbers = SeedSummary(must_happen=program.must_happen), count(first)
+    runner = RUNNERS[name]
+    summary, numbers = SeedSummary(must_happen=runner.must_happen), count(first)
     with ProcessPoolExecutor(jobs) as pool:
-        running: dict[Future[Outcome], int] = {}
+        running: dict[Future[SeedResult], int] = {}
         goes_on = True
         while running or goes_on:
             while goes_on and len(running) < jobs:
                 seed = next(numbers)
-                running[pool.submit(program.run_seed, seed)] = seed
+                running[pool.submit(runner.run_seed, seed)] = seed
             for done in wait(running, return_when=FIRST_COMPLETED).done:
                 outcome = outcome_of(done, running.pop(done))
-                account.add(outcome)
+                summary.add(outcome)
                 if outcome.broken:
                     print_line(f"BROKEN {outcome.what}\n  {command(name, outcome.seed)}")
-                goes_on = goes_on and outcome.broken != POOL and len(account.broken) < MAX_FAILED_SEEDS
+                goes_on = goes_on and outcome.broken != POOL and len(summary.broken) < MAX_FAILED_SEEDS
             goes_on = goes_on and clock.now_ns() < end
-    return account
+    return summary
 
 
 POOL = "pool"
 """The value of `broken` when a worker process has died."""
 
 
-def outcome_of(done: Future[Outcome], seed: int) -> Outcome:
+def outcome_of(done: Future[SeedResult], seed: int) -> SeedResult:
     """Return a seed's result, treating an exception as a failure."""
     error = done.exception()
     if error is None:
         return done.result()
-    return Outcome(seed, POOL if isinstance(error, BrokenProcessPool) else "crash", repr(error))
+    return SeedResult(seed, POOL if isinstance(error, BrokenProcessPool) else "crash", repr(error))
 
 
 def command(name: str, seed: int) -> str:
@@ -107,20 +107,20 @@ def command(name: str, seed: int) -> str:
     return f"python -m tests.simulation.soak {name} --seed {seed}"
 
 
-def kill(mutant: Mutant, limit: int) -> Outcome | None:
+def kill(mutant: Mutant, limit: int) -> SeedResult | None:
     """Return the result of the first seed that kills the mutant, or None if it survives `limit` seeds.
 
     Rule R3's deadline formula is not checked here: an invariant that it protects must fail.
     """
     bent = load(mutant, mutant.seeds)
     for seed in range(limit):
-        outcome: Outcome = bent.run_seed(seed, checks_deadline=False)
+        outcome: SeedResult = bent.run_seed(seed, checks_deadline=False)
         if outcome.broken:
-            return Outcome(seed, outcome.broken, outcome.what)
+            return SeedResult(seed, outcome.broken, outcome.what)
     return None
 
 
-def kill_all(limit: int, jobs: int, only: str = "") -> Iterator[tuple[Mutant, Outcome | None]]:
+def kill_all(limit: int, jobs: int, only: str = "") -> Iterator[tuple[Mutant, SeedResult | None]]:
     """Yield each mutant with the result that killed it, or None, in order of completion."""
     with ProcessPoolExecutor(jobs) as pool:
         chosen = [
@@ -145,19 +145,19 @@ def _soak_mutants(limit: int, jobs: int, only: str) -> bool:
 
 
 def _soak_seeds(minutes: float, jobs: int, first: int, name: str) -> bool:
-    program = PROGRAMS[name]
-    account = soak(minutes, jobs, first, name)
-    print_line("\n".join(account.lines()))
-    for outcome in account.broken:
+    runner = RUNNERS[name]
+    summary = soak(minutes, jobs, first, name)
+    print_line("\n".join(summary.lines()))
+    for outcome in summary.broken:
         print_line(f"\nseed {outcome.seed}: {outcome.what}\n  {command(name, outcome.seed)}")
-    return not account.broken and (account.seeds < program.enough_seeds or not account.never())
+    return not summary.broken and (summary.seeds < runner.enough_seeds or not summary.never())
 
 
 def main() -> int:
     """Run the command line; return 1 if a check failed or a mutant survived."""
     parser = argparse.ArgumentParser(prog="python -m tests.simulation.soak", description=__doc__)
     words = "which worlds (default everything)"
-    parser.add_argument("world", nargs="?", choices=PROGRAMS, default="everything", help=words)
+    parser.add_argument("world", nargs="?", choices=RUNNERS, default="everything", help=words)
     parser.add_argument("--minutes", type=float, default=60, help="how long to run seeds (default 60)")
     parser.add_argument("--jobs", type=int, default=2, help="processes (default 2)")
     parser.add_argument("--first", type=int, default=0, help="the first seed")
@@ -167,7 +167,7 @@ def main() -> int:
     parser.add_argument("--limit", type=int, default=2000, help="seeds per mutant at most")
     options = parser.parse_args()
     if options.seed is not None:
-        outcome = PROGRAMS[options.world].run_seed(options.seed, keeps_log=True)
+        outcome = RUNNERS[options.world].run_seed(options.seed, keeps_log=True)
         print_line("\n".join((*outcome.log, outcome.what or "every promise held")))
         return int(bool(outcome.broken))
     if options.mutants:

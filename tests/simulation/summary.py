@@ -13,7 +13,7 @@ from tests.simulation.parameters import (
     SCRIPTED_FAULTS,
     TARGETED_FAULTS,
 )
-from tests.simulation.seeds import Outcome
+from tests.simulation.seeds import SeedResult
 
 TARGETED_EFFECTS = ("LeadershipGained", "LeadershipEnded", "SaveLeaseHolder", "SaveTerm", "SendLeaseRequest")
 """The effects before which targeted faults are injected."""
@@ -81,10 +81,10 @@ class SeedSummary:
     answered_yes: int = 0
     slowest_leases: float = 0.0
     counts: Counter[str] = field(default_factory=Counter)
-    broken: list[Outcome] = field(default_factory=list)
+    broken: list[SeedResult] = field(default_factory=list)
     must_happen: tuple[str, ...] = MUST_HAPPEN
 
-    def add(self, outcome: Outcome) -> None:
+    def add(self, outcome: SeedResult) -> None:
         """Add one seed's result."""
         self.seeds += 1
         self.leases += outcome.leases
@@ -95,7 +95,7 @@ class SeedSummary:
         if outcome.broken:
             self.broken.append(outcome)
 
-    def add_all(self, outcomes: Iterable[Outcome]) -> "SeedSummary":
+    def add_all(self, outcomes: Iterable[SeedResult]) -> "SeedSummary":
         """Add several results and return this summary."""
         for outcome in outcomes:
             self.add(outcome)

@@ -8,8 +8,8 @@ from leader.election.rules import quorum
 from leader.election.rules.calls import LeaseState
 from leader.election.rules.events import NS_PER_MS, Instant
 from leader.election.rules.instance_tracker import ServerLeaseTracker
-from tests.simulation.exhaustive import Search
-from tests.simulation.small_state import Budget
+from tests.simulation.exhaustive import StateSearch
+from tests.simulation.small_state import FaultBudget
 from tests.simulation.small_world import begin_led
 
 MAX_STATES = 1500
@@ -18,16 +18,16 @@ MAX_STATES = 1500
 @pytest.mark.parametrize(
     "budget",
     [
-        Budget(faults=1, restarts=0, crashes=0, hand_overs=0),
-        Budget(faults=0, restarts=1, crashes=0, hand_overs=0),
+        FaultBudget(faults=1, restarts=0, crashes=0, hand_overs=0),
+        FaultBudget(faults=0, restarts=1, crashes=0, hand_overs=0),
     ],
     ids=["a late or lost message, or a pause", "a restart of an instance"],
 )
 def test_full_search_with_one_fault_finds_no_violation(
-    budget: Budget, figures: Callable[[str], None]
+    budget: FaultBudget, figures: Callable[[str], None]
 ) -> None:
     """Every reachable state is visited."""
-    result = Search(begin_led(budget)).run()
+    result = StateSearch(begin_led(budget)).run()
     figures(str(result))
     assert result.broken is None, result.broken
     assert result.complete == 1, str(result)
@@ -37,15 +37,15 @@ def test_full_search_with_one_fault_finds_no_violation(
 @pytest.mark.parametrize(
     "budget",
     [
-        Budget(faults=0, restarts=0, crashes=1, hand_overs=0),
-        Budget(faults=0, restarts=0, crashes=0, hand_overs=1),
-        Budget(faults=2, restarts=1, crashes=1, hand_overs=1),
+        FaultBudget(faults=0, restarts=0, crashes=1, hand_overs=0),
+        FaultBudget(faults=0, restarts=0, crashes=0, hand_overs=1),
+        FaultBudget(faults=2, restarts=1, crashes=1, hand_overs=1),
     ],
     ids=["a crash and its resume", "a hand-over", "everything"],
 )
-def test_bounded_search_finds_no_violation(budget: Budget, figures: Callable[[str], None]) -> None:
+def test_bounded_search_finds_no_violation(budget: FaultBudget, figures: Callable[[str], None]) -> None:
     """States with the fewest faults are visited first. `make soak` searches further."""
-    result = Search(begin_led(budget)).run(states=MAX_STATES)
+    result = StateSearch(begin_led(budget)).run(states=MAX_STATES)
     figures(str(result))
     assert result.broken is None, result.broken
     assert result.states >= MAX_STATES
@@ -69,10 +69,10 @@ def half_as_majority(instances: int) -> int:
     return instances // 2
 
 
-MUTANTS: dict[str, tuple[object, str, object, Budget]] = {
-    "watch too short": (ServerLeaseTracker, "takeable_at", watch_too_short, Budget(2, 0, 0, 0)),
-    "fresh as released": (ServerLeaseTracker, "takeable_at", fresh_as_released, Budget(0, 2, 0, 0)),
-    "half as majority": (quorum, "majority", half_as_majority, Budget(0, 1, 0, 0)),
+MUTANTS: dict[str, tuple[object, str, object, FaultBudget]] = {
+    "watch too short": (ServerLeaseTracker, "takeable_at", watch_too_short, FaultBudget(2, 0, 0, 0)),
+    "fresh as released": (ServerLeaseTracker, "takeable_at", fresh_as_released, FaultBudget(0, 2, 0, 0)),
+    "half as majority": (quorum, "majority", half_as_majority, FaultBudget(0, 1, 0, 0)),
 }
 
 
@@ -81,6 +81,6 @@ def test_search_finds_two_leaders_in_each_mutant(name: str, monkeypatch: pytest.
     """This shows that the search can fail."""
     place, attribute, mutant, budget = MUTANTS[name]
     monkeypatch.setattr(place, attribute, mutant)
-    result = Search(begin_led(budget)).run()
+    result = StateSearch(begin_led(budget)).run()
     assert result.broken is not None, str(result)
     assert result.broken[0] == "two leaders"

@@ -34,14 +34,14 @@ def run(
         tempfile.TemporaryDirectory(dir=TMPFS) as directory,
         lease_file_simulation(Path(directory), seed, agent=agent, script=script, operators=seed % 2 == 1) as (
             storm,
-            watch,
+            checker,
         ),
     ):
         for _ in range(STORMS):
             storm.rage(STORM_LEASES)
             if calms:
                 settle(storm)
-    return watch.counts
+    return checker.counts
 
 
 @pytest.mark.timeout(600)

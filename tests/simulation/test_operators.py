@@ -6,7 +6,7 @@ import pytest
 
 from tests.simulation.fault_schedule import HANDOVER_KINDS
 from tests.simulation.parameters import DRAIN, JOB, OPERATORS, RELOAD
-from tests.simulation.soak import OPERATORS as PROGRAM
+from tests.simulation.soak import OPERATORS as RUNNER
 from tests.simulation.trials import ENOUGH_SEEDS, assert_invariants_hold
 
 SEED_DIVISOR = 5
@@ -24,6 +24,6 @@ MUST_HAPPEN = (
 @pytest.mark.timeout(600)
 def test_invariants_hold_during_operator_commands(seeds: int, figures: Callable[[str], None]) -> None:
     """Leaderless periods are short, two nodes never lead, and each preemption is justified and delayed."""
-    summary = assert_invariants_hold(PROGRAM, max(1, seeds // SEED_DIVISOR), figures)
+    summary = assert_invariants_hold(RUNNER, max(1, seeds // SEED_DIVISOR), figures)
     not_reached = [what for what in MUST_HAPPEN if not summary.counts[what]]
     assert seeds < ENOUGH_SEEDS or not_reached == []

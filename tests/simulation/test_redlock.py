@@ -15,7 +15,7 @@ from tests.simulation.compare import (
 )
 from tests.simulation.instance import EMPTY_SNAPSHOT
 from tests.simulation.redlock import DRIFT_NS, TTL_NS, RedlockClient
-from tests.simulation.redlock_faults import NODES, ROWS, Row, draw, schedule_faults
+from tests.simulation.redlock_faults import NODES, ROWS, ComparisonRow, draw, schedule_faults
 from tests.simulation.redlock_instance import (
     NO_CONFIGURATION,
     Command,
@@ -48,7 +48,7 @@ SAFE_FOR_REDLOCK = (
 """What Redlock withstands: nothing here takes a key away before its time."""
 
 
-def row(name: str) -> Row:
+def row(name: str) -> ComparisonRow:
     """The row of this name."""
     return next(row for row in ROWS if row.name == name)
 
@@ -215,7 +215,7 @@ def test_each_row_injects_all_its_fault_kinds() -> None:
 
 
 @pytest.mark.parametrize("row", ROWS, ids=lambda row: row.name)
-def test_each_system_withstands_its_expected_faults(row: Row) -> None:
+def test_each_system_withstands_its_expected_faults(row: ComparisonRow) -> None:
     """`leader` is safe in every row. Redlock is safe in the rows where no key is lost before it expires."""
     redlock, leader = measure(row, 2, leases=3).twice
     assert leader == 0
