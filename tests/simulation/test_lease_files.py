@@ -131,10 +131,10 @@ def test_checker_detects_each_agent_and_script_mutant(mutant: str) -> None:
             MUTANTS[mutant](seed)
 
 
-def test_unremovable_lease_file_never_causes_two_leaders() -> None:
+def test_unremovable_lease_file_never_causes_two_leaders(seeds: int) -> None:
     """The agent waits until its deadline, as it does when it cannot write the file of rule R5."""
     counts: Counter[str] = Counter()
-    for seed in range(3):
+    for seed in range(3 if seeds >= ENOUGH_SEEDS else 1):
         counts += run(seed, UnremovableFileAgent, calms=False)
     assert counts["yes, cannot be removed"]
     assert counts["not released"]

@@ -25,6 +25,7 @@ from tests.simulation.redlock_instance import (
 )
 from tests.simulation.redlock_summary import LeadershipTotals
 from tests.simulation.timeline import LEASE_MS, LEASE_NS, Timeline
+from tests.simulation.trials import ENOUGH_SEEDS
 from tests.support.pages import GUIDE
 
 NO_FAULTS = ROWS[0]
@@ -215,17 +216,18 @@ def test_each_row_injects_all_its_fault_kinds() -> None:
 
 
 @pytest.mark.parametrize("row", ROWS, ids=lambda row: row.name)
-def test_each_system_withstands_its_expected_faults(row: ComparisonRow) -> None:
+def test_each_system_withstands_its_expected_faults(row: ComparisonRow, seeds: int) -> None:
     """`leader` is safe in every row. Redlock is safe in the rows where no key is lost before it expires."""
-    redlock, leader = measure(row, 2, leases=3).twice
+    redlock, leader = measure(row, 2 if seeds >= ENOUGH_SEEDS else 1, leases=3).twice
     assert leader == 0
     assert redlock == 0 or row.name not in SAFE_FOR_REDLOCK
 
 
-def test_table_has_one_line_per_row() -> None:
-    """Two seeds per row are enough to see it."""
+def test_table_has_one_line_per_row(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Two rows show the format; the test above simulates all of them."""
+    monkeypatch.setattr("tests.simulation.compare.ROWS", ROWS[:2])
     lines = list(table(2, leases=1))
-    assert [cells(line)[0] for line in lines[2:]] == [row.name for row in ROWS]
+    assert [cells(line)[0] for line in lines[2:]] == [row.name for row in ROWS[:2]]
     assert {len(cells(line)) for line in lines} == {len(HEADER)}
 
 

@@ -4,12 +4,15 @@ import os
 import shutil
 import subprocess
 import sys
+from functools import cache
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import pytest
 
 from tests.support.node import PROJECT
 
+pytestmark = pytest.mark.xdist_group("conftest")  # the tests share cached pytest runs
 CONFTEST = PROJECT / "tests/conftest.py"
 GOOD = "def test_good(): pass\n"
 SKIPS = """
@@ -31,60 +34,78 @@ IGNORING = ("sh", "-c", "trap '' HUP INT QUIT; exec \"$@\"", "sh")
 """Starts a program as nohup and `&` in a script do."""
 MANY_WITH_FIGURES = """
 import pytest
-@pytest.mark.parametrize("number", range(200))
+@pytest.mark.parametrize("number", range(197))
 def test_many(number, figures): figures(f"counted {number} faults")
 """
-WORKERS = pytest.mark.parametrize("options", [(), ("-n", "1")], ids=["one process", "xdist"])
+ONE_WITH_FIGURES = 'def test_one(figures): figures("counted 7 faults")\n'
 SKIPS_ALL = "import pytest\npytest.importorskip('no_such_module_anywhere')\n"
+FAILS = "def test_bad(): assert 1 == 2\n"
+XDIST = ("-n", "1")
+WORKERS = pytest.mark.parametrize("options", [(), XDIST], ids=["one process", "xdist"])
+
+PytestRun = subprocess.CompletedProcess[str]
 
 
-def run_pytest(
-    folder: Path, *options: str, ci: bool, prefix: tuple[str, ...] = ()
-) -> subprocess.CompletedProcess[str]:
-    """Run pytest on the files of a folder, with the project's conftest, after a command prefix."""
-    shutil.copy(CONFTEST, folder)
-    (folder / "pytest.ini").write_text(
-        "[pytest]\nmarkers = needs(*things): x\nconsole_output_style = classic\n"
-        f"pythonpath = {PROJECT}\naddopts = -p no:valkey --no-header\n"
-    )
+def run_pytest(sources: dict[str, str], *options: str, ci: bool, prefix: tuple[str, ...] = ()) -> PytestRun:
+    """Run pytest on test files, given by name, with the project's conftest and after a command prefix."""
     environ = {name: value for name, value in os.environ.items() if name != "CI" and "PYTEST" not in name}
-    return subprocess.run(
-        [*prefix, sys.executable, "-m", "pytest", *options, str(folder)],
-        env=environ | ({"CI": "true"} if ci else {}),
-        cwd=folder,
-        capture_output=True,
-        text=True,
-        check=False,
-        timeout=50,
-    )
+    with TemporaryDirectory() as directory:
+        folder = Path(directory)
+        shutil.copy(CONFTEST, folder)
+        for name, source in sources.items():
+            (folder / name).write_text(source)
+        # Hypothesis's plugin would scan every imported module of the project for constants.
+        (folder / "pytest.ini").write_text(
+            "[pytest]\nmarkers = needs(*things): x\nconsole_output_style = classic\n"
+            f"pythonpath = {PROJECT}\naddopts = -p no:valkey -p no:hypothesispytest --no-header\n"
+        )
+        return subprocess.run(
+            [*prefix, sys.executable, "-m", "pytest", *options, directory],
+            env=environ | ({"CI": "true"} if ci else {}),
+            cwd=folder,
+            capture_output=True,
+            text=True,
+            check=False,
+            timeout=50,
+        )
+
+
+@cache
+def passing_run(options: tuple[str, ...]) -> PytestRun:
+    """Run 200 passing tests in CI, with signals ignored: 197 record figures, and 3 send signals."""
+    sources = {"test_many.py": MANY_WITH_FIGURES, "test_signals.py": SIGNALS}
+    return run_pytest(sources, *options, ci=True, prefix=IGNORING)
+
+
+@cache
+def skipping_run(options: tuple[str, ...]) -> PytestRun:
+    """Run with `--figures` in CI, and skip one test and one file."""
+    sources = {"test_one.py": ONE_WITH_FIGURES + SKIPS, "test_two.py": SKIPS_ALL}
+    return run_pytest(sources, *options, "--figures", ci=True)
 
 
 @WORKERS
-def test_skipped_tests_are_listed_and_fail_the_run_in_ci(tmp_path: Path, options: tuple[str, ...]) -> None:
+def test_skipped_tests_are_listed_and_fail_the_run_in_ci(options: tuple[str, ...]) -> None:
     """Skipped files count too, and pytest's closing line stays the last line."""
-    (tmp_path / "test_one.py").write_text(GOOD + SKIPS)
-    (tmp_path / "test_two.py").write_text(SKIPS_ALL)
-    run = run_pytest(tmp_path, *options, ci=True)
+    run = skipping_run(options)
     assert run.returncode == 1
     assert "test_one.py::test_skipped: missing: no-such-program-anywhere" in run.stdout
     assert "test_two.py: could not import" in run.stdout
     assert "1 passed, 2 skipped, 1 xfailed" in run.stdout.splitlines()[-1]
 
 
-def test_skipped_tests_get_one_line_of_advice_outside_ci(tmp_path: Path) -> None:
+def test_skipped_tests_get_one_line_of_advice_outside_ci() -> None:
     """The run passes."""
-    (tmp_path / "test_one.py").write_text(GOOD + SKIPS)
-    run = run_pytest(tmp_path, ci=False)
+    run = run_pytest({"test_one.py": GOOD + SKIPS}, ci=False)
     assert run.returncode == 0
     (advice,) = [line for line in run.stdout.splitlines() if "no-such-program-anywhere" in line]
     assert advice.endswith("apt install no-such-program-anywhere")
 
 
 @WORKERS
-def test_passing_run_prints_at_most_one_screen(tmp_path: Path, options: tuple[str, ...]) -> None:
+def test_passing_run_prints_at_most_one_screen(options: tuple[str, ...]) -> None:
     """It shows its progress, but no figures and no character per test."""
-    (tmp_path / "test_one.py").write_text(MANY_WITH_FIGURES)
-    run = run_pytest(tmp_path, *options, ci=True)
+    run = passing_run(options)
     assert run.returncode == 0
     assert len(run.stdout.splitlines()) <= 24
     assert "100 of 200 tests finished" in run.stdout.splitlines()
@@ -92,24 +113,19 @@ def test_passing_run_prints_at_most_one_screen(tmp_path: Path, options: tuple[st
     assert ".." not in run.stdout
 
 
-def test_figures_option_prints_the_recorded_statistics(tmp_path: Path) -> None:
-    """They come from an xdist worker."""
-    (tmp_path / "test_one.py").write_text(MANY_WITH_FIGURES)
-    assert "counted 199 faults" in run_pytest(tmp_path, "-n", "1", "--figures", ci=False).stdout
+@WORKERS
+def test_figures_option_prints_the_recorded_statistics(options: tuple[str, ...]) -> None:
+    """With xdist, they come from a worker."""
+    assert "counted 7 faults" in skipping_run(options).stdout
 
 
-def test_failed_test_is_named_before_the_run_ends(tmp_path: Path) -> None:
+def test_failed_test_is_named_before_the_run_ends() -> None:
     """Its details follow at the end."""
-    (tmp_path / "test_one.py").write_text("def test_bad(): assert 1 == 2\n" + GOOD)
-    output = run_pytest(tmp_path, ci=False).stdout
+    output = run_pytest({"test_one.py": FAILS + GOOD}, ci=False).stdout
     assert output.index("FAILED test_one.py::test_bad") < output.index("2 of 2") < output.index("1 == 2")
 
 
 @WORKERS
-def test_child_processes_receive_signals_that_pytest_ignores(
-    tmp_path: Path, options: tuple[str, ...]
-) -> None:
-    """A script starts the tests with nohup, or in the background."""
-    (tmp_path / "test_one.py").write_text(SIGNALS)
-    run = run_pytest(tmp_path, *options, ci=True, prefix=IGNORING)
-    assert "3 passed" in run.stdout.splitlines()[-1]
+def test_child_processes_receive_signals_that_pytest_ignores(options: tuple[str, ...]) -> None:
+    """A script starts the tests with nohup, or in the background. The run includes the tests of `SIGNALS`."""
+    assert "200 passed" in passing_run(options).stdout.splitlines()[-1]

@@ -4,6 +4,7 @@ import ast
 import os
 import re
 import subprocess
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -37,6 +38,7 @@ def directory(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return written
 
 
+@cache
 def render_page(page: Path) -> str:
     """Return the page as `man` shows it, joined into one line."""
     done = subprocess.run(
@@ -91,7 +93,8 @@ def test_every_environment_variable_is_documented(directory: Path) -> None:
     read = {
         name
         for file in PACKAGE.rglob("*.py")
-        for node in ast.walk(ast.parse(file.read_text()))
+        if "LEADER_" in (source := file.read_text())
+        for node in ast.walk(ast.parse(source))
         if isinstance(node, ast.Constant) and isinstance(node.value, str)
         for name in re.findall(r"\bLEADER_[A-Z]+(?:_[A-Z]+)*\b", node.value)
     }

@@ -167,7 +167,12 @@ def test_elector_never_spins_and_always_schedules_a_wakeup(seed: int) -> None:
 
 def test_random_events_reach_every_tenure_stage() -> None:
     """Otherwise these tests would say nothing about the stages that are not reached."""
-    assert set().union(*(run_random_events(seed) for seed in range(100))) == {None, *TenureStage}
+    missing = {None, *TenureStage}
+    for seed in range(100):
+        missing -= run_random_events(seed)
+        if not missing:
+            break
+    assert not missing
 
 
 def run_random_events(seed: int) -> set[TenureStage | None]:
