@@ -129,7 +129,7 @@ def test_renewal_reply_during_or_after_release_does_not_restore_leadership() -> 
     node.handle(EligibilityChanged(allowed=False, reason="paused"))
     node.grant(late[0])
     assert node.elector.tenure is not None
-    assert node.elector.tenure.deadline is None, "a vote of what is being given up counts for nothing"
+    assert node.elector.tenure.deadline is None, "a vote for a lease that is being released must not count"
     node.handle(LeaderJobsEnded(holder.term))
     node.grant(late[1])
     assert not node.leads()

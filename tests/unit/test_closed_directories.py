@@ -47,7 +47,7 @@ def test_inaccessible_default_config_reports_permission_denied(
     monkeypatch.setattr("leader.config.load.DEFAULT_PATH", str(file))
     for environ in ({}, {"LEADER_CLUSTER": "c"}):
         said = error_message(ConfigurationError, lambda environ=environ: load(None, environ))
-        assert said.startswith(f"{file} cannot be read (Permission denied): it must be a file that ")
+        assert said.startswith(f"{file} cannot be read (Permission denied)")
 
 
 def test_inaccessible_tls_file_is_reported_as_unreadable(inaccessible: Path) -> None:

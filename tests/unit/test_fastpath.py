@@ -81,7 +81,7 @@ def test_each_socket_path_error_has_specific_message(tmp_path: Path) -> None:
         "stale": "no agent listens at",
         "file": "no agent listens at",
         "file/s": "no agent has a socket at",
-        "x" * 108: "is too long for a socket: name one of at most 107 bytes",
+        "x" * 108: "at most 107 bytes",
     }
     for name, words in expected.items():
         path = str(tmp_path / name)

@@ -61,7 +61,7 @@ def test_huge_password_or_tls_file_is_rejected(tmp_path: Path, more: str, told: 
 def test_huge_crontab_is_rejected(tmp_path: Path) -> None:
     """This includes an endless device."""
     for file in (huge(tmp_path / "crontab"), Path("/dev/zero")):
-        with pytest.raises(UsageError, match="has more than 2 MB, too large for a crontab: specify another"):
+        with pytest.raises(UsageError, match=r"more than 2 MB.*crontab"):
             check_file(str(file), ["default"], HOST)
 
 

@@ -94,7 +94,7 @@ def test_every_shared_record_survives_decoding_and_encoding(commit: str) -> None
     assert {path.partition("/")[0] for path in encoded} == {schema.name for schema in SCHEMAS}
 
 
-def test_job_histories_keep_their_meaning(commit: str) -> None:
+def test_released_job_histories_decode_to_expected_values(commit: str) -> None:
     """Runs and totals are stored by position."""
     histories = read_table(commit, HISTORY_SCHEMA)
     failed, done = histories["backup:default"].runs
@@ -110,7 +110,7 @@ def test_job_histories_keep_their_meaning(commit: str) -> None:
     assert (failed.in_crontab, histories["timer:default"].runs[0].in_crontab) == (True, False)
 
 
-def test_disabled_jobs_keep_their_meaning(commit: str) -> None:
+def test_released_disabled_jobs_decode_to_expected_values(commit: str) -> None:
     """One is disabled indefinitely, one for an hour, and one was enabled again."""
     disables = read_table(commit, DISABLE_SCHEMA)
     archive, limited = disables["archive:default"], disables["import:default"]
@@ -120,7 +120,7 @@ def test_disabled_jobs_keep_their_meaning(commit: str) -> None:
     assert disables["backup:default"] is None
 
 
-def test_job_output_keeps_its_bytes(commit: str) -> None:
+def test_released_job_output_decodes_to_original_bytes(commit: str) -> None:
     """The output of `seq 2000` was cut to its last 8 KiB."""
     outputs = read_table(commit, OUTPUT_SCHEMA)
     backup, export = outputs["backup:default"], outputs["export:default"]
@@ -146,7 +146,7 @@ def test_alerts_keep_their_keys_and_deliveries(commit: str) -> None:
     assert by_job["minutely"].problem.kind == "missed"
 
 
-def test_alert_baseline_and_schedule_checks_keep_their_meaning(commit: str) -> None:
+def test_released_alert_baseline_and_schedule_checks_decode_to_expected_values(commit: str) -> None:
     """One run was due while b led, whose crontab lacks the line."""
     baseline = read_table(commit, BASELINE_SCHEMA)["cluster"]
     assert baseline.has_lines is True
@@ -167,7 +167,7 @@ def test_every_inventory_survives_decoding_and_encoding(commit: str) -> None:
         assert_same_json(json.loads(encode_inventory(decode_inventory(text))), json.loads(text))
 
 
-def test_inventory_keeps_its_meaning(commit: str) -> None:
+def test_released_inventory_decodes_to_expected_values(commit: str) -> None:
     """Lines, schedules, time zones and issues are stored by position."""
     digest = read_node_entry(commit, "c").cron.digest
     inventory = decode_inventory(read_json(commit, "redis.json")["inventories"][digest])
@@ -190,7 +190,7 @@ def test_every_node_entry_survives_decoding_and_encoding(commit: str) -> None:
         assert_same_json(json.loads(node_entry.encode(read_node_entry(commit, node))), json.loads(text))
 
 
-def test_node_entries_keep_their_meaning(commit: str) -> None:
+def test_released_node_entries_decode_to_expected_values(commit: str) -> None:
     """The cron of a is silent, and an operator has made a the leader nevertheless."""
     a, b = read_node_entry(commit, "a"), read_node_entry(commit, "b")
     assert a.version.startswith(VERSIONS[commit])

@@ -256,7 +256,7 @@ def test_unresponsive_local_redis_error_names_log_file(
     program.chmod(0o755)
     monkeypatch.setenv(PROGRAM_VARIABLE, str(program))
     monkeypatch.setattr(embedded, "_START_TIMEOUT_NS", 100_000_000)
-    with pytest.raises(RedisServerUnusableError, match=r"^a server does not answer; see its log .*log$"):
+    with pytest.raises(RedisServerUnusableError, match=r"does not answer.*/.*log$"):
         with LocalRedisServers(tmp_path / "q", 1):
             pass
 

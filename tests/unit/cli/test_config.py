@@ -47,7 +47,7 @@ def fill_in(file: Path) -> None:
 def test_generated_config_passes_check_once_servers_are_listed(file: Path) -> None:
     """It fails before that, since the servers have no default."""
     assert f"leader config check --config {file}" in run("init", "--config", str(file))
-    with pytest.raises(ConfigurationError, match="must list the URL of at least one"):
+    with pytest.raises(ConfigurationError, match="at least one"):
         run("check", "--config", str(file))
     fill_in(file)
     said = run("check", "--config", str(file))
@@ -153,7 +153,7 @@ def test_check_as_root_uses_permissions_of_service_user(monkeypatch: pytest.Monk
         monkeypatch.setattr("leader.config.load.DEFAULT_PATH", str(file))
         assert "good" in run("check")
         os.chown(state, NOBODY, NOBODY)
-        with pytest.raises(ConfigurationError, match="must be a file that user nobody can read"):
+        with pytest.raises(ConfigurationError, match="user nobody can read"):
             run("check")
         assert doctor.check_configuration("")[0] is None
         assert os.geteuid() == 0

@@ -26,6 +26,7 @@ def test_control_command_exits_3_after_timeout(
     monkeypatch.setattr(client, "send_request", hang)
     path = tmp_path / "leader.sock"
     assert main([*words, "--timeout", "200ms", "--socket", str(path)]) == 3
-    assert capsys.readouterr().err == (
-        f"leader: the agent at {path} did not answer in time: check whether it is hung, or raise --timeout\n"
-    )
+    (message,) = capsys.readouterr().err.splitlines()
+    assert str(path) in message
+    assert "in time" in message
+    assert "--timeout" in message

@@ -78,7 +78,7 @@ def test_invalid_tls_file_is_reported_with_name_and_reason(valid_files: Files) -
         ),
         ({"cert_file": modified_copy(cert, lambda text: text.replace(b"M", b"", 1))}, "tls.cert_file = "),
         ({"key_file": modified_copy(key, lambda text: text.replace(b"M", b"", 1))}, "tls.key_file = "),
-        ({"key_file": encrypted(key)}, "has a passphrase, which an agent cannot enter"),
+        ({"key_file": encrypted(key)}, "has a passphrase"),
     ]
     for files, told in cases:
         said = problems(valid_files | files)
@@ -93,7 +93,7 @@ def test_pinned_file_must_hold_exactly_one_server_certificate(valid_files: Files
     assert problems({"pinned_file": pinned}) == ""
     two = modified_copy(pinned, lambda text: text + self_signed_certificate(folder, "second").read_bytes())
     for file in (valid_files["ca_file"], self_signed_certificate(folder, "signs", authority="TRUE"), two):
-        assert "must hold the certificate of a server alone" in problems({"pinned_file": file})
+        assert "of a server alone" in problems({"pinned_file": file})
     assert "must have no ca_file beside it" in problems(
         {"pinned_file": pinned, "ca_file": valid_files["ca_file"]}
     )

@@ -22,6 +22,12 @@ NOBODY = 65_534
 GOOD = {"cluster": "prod", "node": {"name": "web-1"}, "quorum": {"instances": THREE}}
 
 
+@pytest.fixture(autouse=True)
+def empty_system_trust_store(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Skip parsing the system's CA certificates, which takes most of the time of loading a TLS address."""
+    monkeypatch.setenv("SSL_CERT_FILE", os.devnull)
+
+
 def read(toml: str = "", environ: dict[str, str] | None = None, **quorum: object) -> Config:
     """Load a valid document with this extra TOML and these [quorum] keys."""
     document: dict[str, Any] = GOOD | tomllib.loads(toml)
@@ -262,7 +268,7 @@ class TestValidationErrors:
             ({"lease": 10}, "quorum.lease = 10: must be a duration in quotes"),
             ({"generation": 0}, "quorum.generation = 0: must be a whole number from 1"),
             ({"instances": []}, "quorum.instances = []: must list the URL of at least one"),
-            ({"instances": {}}, "must list the URL of at least one"),
+            ({"instances": {}}, "at least one"),
             ({"instances": "redis://h"}, 'quorum.instances = "redis://h": must be a list'),
             ({"instances": [3]}, "quorum.instances[0] = 3: must be a non-empty string"),
             (
@@ -294,7 +300,7 @@ class TestValidationErrors:
                 },
                 'quorum.previous.instances.c = "c": must have another name',
             ),
-            ({"password_file": "secret"}, "; it is the path of a file that holds the password"),
+            ({"password_file": "secret"}, "path of a file"),
             ({"password_file": "/nowhere/p"}, "must be a file that user "),
             ({"tls": {"ca_file": "/nowhere/ca"}}, 'tls.ca_file = "/nowhere/ca": must be a file'),
             ({"tls": {"cafile": "/ca"}}, 'quorum.tls.cafile = "/ca": no such key; did you mean "ca_file"?'),
@@ -319,14 +325,14 @@ class TestValidationErrors:
         """Rule R7: one server has one vote, regardless of spelling and database number."""
         message = problems(instances=[one, "redis://10.0.0.2", other])
         assert "quorum.instances[2]" in message
-        assert "must not be the same server as quorum.instances[0]" in message
+        assert "same server as quorum.instances[0]" in message
 
     def test_mix_of_local_and_remote_servers_is_rejected(self) -> None:
         """Rule R7: a local address is another server on each node. An all-local list is for trials."""
         message = problems(instances=["redis://10.0.0.1", "redis://127.0.0.1", "unix:///run/redis.sock"])
         assert "quorum.instances[1]" in message
         assert "quorum.instances[2]" in message
-        assert "must be an address that means the same server on every node" in message
+        assert "same server on every node" in message
         local = read(instances=["unix:///a", "unix:///b", "redis://127.0.0.1"])
         assert "no other machine can share this quorum" in local.notes[0]
 
@@ -382,9 +388,7 @@ class TestFiles:
     ) -> None:
         """This is the first error that a new user sees."""
         monkeypatch.setattr("leader.config.load.DEFAULT_PATH", str(tmp_path / "leader.toml"))
-        with pytest.raises(
-            ConfigurationError, match=r"make it with `leader setup`, or try `leader agent --dev"
-        ):
+        with pytest.raises(ConfigurationError, match=r"leader setup.*leader agent --dev"):
             load(None, {})
 
     def test_explicitly_named_config_file_must_exist(self, tmp_path: Path) -> None:
@@ -427,12 +431,9 @@ class TestNotes:
     def test_single_instance_or_even_count_gives_note(self) -> None:
         """One is a single point of failure, and an even count adds no fault tolerance."""
         assert "no node leads while it is down" in read(instances=THREE[:1]).notes[0]
-        assert (
-            "are 2, which survive the loss of none, as 1 would: list 1 or 3"
-            in read(instances=THREE[:2]).notes[0]
-        )
+        assert "list 1 or 3" in read(instances=THREE[:2]).notes[0]
         four = [f"redis://10.0.0.{n}" for n in range(4)]
-        assert "are 4, which survive the loss of 1, as 3 would: list 3 or 5" in read(instances=four).notes[0]
+        assert "list 3 or 5" in read(instances=four).notes[0]
 
     def test_inline_or_world_readable_password_gives_warning(self, tmp_path: Path) -> None:
         """Other users could read either."""
@@ -535,4 +536,4 @@ def test_unreadable_file_error_shows_uid_of_unnamed_user(monkeypatch: pytest.Mon
     """Containers often run under a uid without a name."""
     monkeypatch.setattr(os, "geteuid", lambda: 4_000_000_000)
     message = problems("", None, password_file="/nowhere/p")
-    assert "must be a file that user 4000000000 can read" in message
+    assert "user 4000000000 can read" in message

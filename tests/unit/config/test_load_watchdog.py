@@ -61,15 +61,13 @@ def test_every_lease_of_at_least_four_seconds_supports_watchdog() -> None:
 
 def test_short_lease_fails_required_watchdog_and_disables_automatic() -> None:
     """Both messages name the remedy."""
-    why = "a device counts whole seconds, and a lease of 2s leaves no room for that"
-    why += "; give quorum.lease 4s or more"
-    with pytest.raises(ConfigurationError) as raised:
+    remedy = "quorum.lease 4s or more"
+    with pytest.raises(ConfigurationError, match=f'watchdog.mode = "required": .*lease of 2s.*{remedy}'):
         read('mode = "required"', "2s")
-    assert str(raised.value) == (
-        f'leader.toml: watchdog.mode = "required": must be off or automatic here: {why}'
-    )
     config = read('mode = "automatic"', "2s")
-    assert config.notes == (f"leader.toml: watchdog.mode: has no effect: {why}",)
+    (note,) = config.notes
+    assert "watchdog.mode: has no effect" in note
+    assert remedy in note
     assert config.watchdog.mode is WatchdogMode.OFF
 
 

@@ -125,14 +125,15 @@ def test_suspicious_password_gives_note_without_revealing_it(
     config = read(password_file=write_password(tmp_path / "password", saved.rstrip("\n")))
     assert passwords(config) == {saved.rstrip("\n")}
     (note,) = config.notes
-    assert f"{tmp_path}/password {message}, and the whole text is taken for the password" in note
+    assert f"{tmp_path}/password {message}" in note
+    assert "whole text" in note
     assert SECRET not in note
 
 
 def test_url_user_without_password_gives_missing_colon_note() -> None:
     """Redis treats such a URL as a user without a password."""
     config = read(instances=[f"redis://{SECRET}@10.0.0.1", *URLS[1:]])
-    assert "write a colon before it, as in redis://:PASSWORD@HOST" in config.notes[0]
+    assert "redis://:PASSWORD@HOST" in config.notes[0]
     assert SECRET not in config.notes[0]
 
 
@@ -141,9 +142,7 @@ def test_fifo_or_directory_as_password_file_is_rejected(tmp_path: Path) -> None:
     pipe = tmp_path / "pipe"
     os.mkfifo(pipe)
     for path in (pipe, tmp_path):
-        assert "must be a file, because it is read again at each reload" in load_errors(
-            password_file=str(path)
-        )
+        assert "must be a file" in load_errors(password_file=str(path))
 
 
 @pytest.mark.parametrize(

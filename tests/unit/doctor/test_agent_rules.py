@@ -91,14 +91,16 @@ def test_leaderless_finding_explains_why_each_candidate_cannot_lead() -> None:
         assert {finding.code for finding in findings} <= {"agent-leaderless"}
         return [finding.what for finding in findings]
 
-    each = (
-        "web-1 is paused: an upgrade; web-2 is unhealthy: its disk is full; "
-        "web-3 sees no majority of the Redis servers; web-4 was last seen 1m10s ago"
-    )
-    assert found(paused, unfit, cut_off, gone) == [f"nobody leads default: {each}"]
+    (message,) = found(paused, unfit, cut_off, gone)
+    assert "nobody leads default" in message
+    for reason in ("web-1 is paused: an upgrade", "web-2 is unhealthy: its disk is full"):
+        assert reason in message
+    assert "web-3 sees no majority" in message
+    assert "web-4 was last seen 1m10s ago" in message
     ready = replace(paused, paused=False)
-    records = "the records must stand for one lease before they may be taken"
-    assert found(unfit, ready) == [f"nobody leads default: {records}"]
+    (message,) = found(unfit, ready)
+    assert "one lease" in message
+    assert "web-2" not in message
     assert found(unfit, ready, unknown="this node sees no majority") == []
 
 

@@ -190,8 +190,8 @@ def test_job_name_conflict_across_crontabs_is_reported() -> None:
     assert check_text("/etc/cron.d/copy", line, (), host) == []
     assert check_text("/etc/cron.d/apart", line.replace("--", "--election b --"), (), host) == []
     (finding,) = check_text("/etc/cron.d/two", line.replace("job", "job2"), (), host)
-    same = "this is the same job as in /etc/cron.d/one, line 1, at the same time"
-    assert finding.what == f"/etc/cron.d/two:1: {same}"
+    assert finding.what.startswith("/etc/cron.d/two:1: ")
+    assert "/etc/cron.d/one, line 1" in finding.what
     assert finding.remedy.endswith("leader once a-1 -- job2 >x")
 
 

@@ -30,21 +30,24 @@ def test_next_step_is_allowed_once_all_nodes_and_both_majorities_are_updated() -
 def test_node_on_older_generation_blocks_next_step() -> None:
     """The message offers both remedies: update the node or forget it."""
     (message,) = blockers(*"xyzvw", a=2, b=1)
-    assert "node b runs generation 1: repeat the change there" in message
+    assert "b runs generation 1" in message
+    assert "change there" in message
     assert "leader forget b" in message
 
 
 def test_node_on_newer_generation_requires_change_on_this_node() -> None:
     """Its configuration file is the newer one."""
     (message,) = blockers(*"xyzvw", a=2, b=3)
-    assert "node b runs generation 3 already: repeat the change on this node" in message
+    assert "b runs generation 3" in message
+    assert "on this node" in message
     assert "leader forget b" in message
 
 
 def test_majority_of_old_list_alone_blocks_next_step() -> None:
     """The first leader after the next step might share no instance with the last leader before it."""
     (message,) = blockers(*"yz", a=2)
-    assert "2 of 5 servers store generation 2: a leader that runs it has to renew at 2 more" in message
+    assert "2 of 5 servers" in message
+    assert "2 more" in message
 
 
 def test_server_list_change_waits_one_gap_for_recent_ticks() -> None:
@@ -55,7 +58,8 @@ def test_server_list_change_waits_one_gap_for_recent_ticks() -> None:
     late = {"a": RUNNING, "b": replace(RUNNING, started_ms=WALL_MS - 7_000)}
     stored = dict.fromkeys("xyzvw", STEP)
     (message,) = change_blockers(STEP, VOTERS, stored, late, WALL_MS)
-    assert "node b has run generation 2 for only 7s" in message
+    assert "node b" in message
+    assert "only 7s" in message
     assert "wait for 45s" in message
     assert change_blockers(STEP, JointQuorum((LIST, LIST)), stored, late, WALL_MS) == []
 

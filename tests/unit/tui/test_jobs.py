@@ -74,7 +74,7 @@ def test_warnings_cover_drift_stale_data_and_outdated_nodes() -> None:
     assert "web-9 still runs disabled jobs" in outdated
 
 
-def test_escape_sequences_in_crontabs_stay_text() -> None:
+def test_escape_sequences_in_crontabs_are_not_sent_to_the_terminal() -> None:
     """Any user can write a crontab."""
     text = "\x1b[2J"
     line = replace(LINE, file=text, user=text, schedule=text, time_zone=text, may_claim=False)
@@ -84,7 +84,7 @@ def test_escape_sequences_in_crontabs_stay_text() -> None:
 
 
 @pytest.mark.parametrize("width", [50, 80, 200])
-def test_long_tables_look_like_short_ones(width: int) -> None:
+def test_long_and_short_tables_have_the_same_layout(width: int) -> None:
     """They bypass rich's layout."""
     jobs = [*SUMMARIES, JobStatusPresenter(JobStatus("日本語" * 12), None, WALL_MS)]
     short, long = (render(job_table(jobs * n, {LINE: "[b]x"}), width=width) for n in (1, MAX_LAYOUT_ROWS))

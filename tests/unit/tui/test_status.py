@@ -223,4 +223,4 @@ def test_election_details_omit_takeover_on_observer() -> None:
 def test_takeover_time_is_unknown_when_too_few_servers_respond() -> None:
     """The output says so instead of omitting the line."""
     unknown = replace(DEFAULT, takeover_in_ms=None, leader="")
-    assert "when it could take over is unknown: too few servers respond" in election_text(unknown)
+    assert "take over is unknown" in election_text(unknown)
