@@ -10,8 +10,10 @@ from pathlib import Path
 
 import pytest
 
+from leader.claims.gap import DEFAULT_GAP_MS
 from leader.manual.__main__ import main
 from tests.e2e.terminal import on_terminal
+from tests.e2e.timeouts import STABLE_LEASE
 from tests.support.agents import PROJECT, Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.job_api import run_job
 from tests.support.polling import until
@@ -40,12 +42,13 @@ def node() -> Iterator[Node]:
     """Run the node `web-1` with three elections."""
     elections = {"default": 100, "reports": 100, "roll-up": 100}
     with quorum_of(1) as quorum, short_directory() as directory:
-        with Cluster(directory, Settings(quorum.urls, elections=elections), "") as cluster:
+        with Cluster(directory, Settings(quorum.urls, STABLE_LEASE, elections=elections), "") as cluster:
             found = cluster.add("web-1")
             found.start()
             until(lambda: found.status()["nodes"], "the node has registered")
             until(found.leads, "the node leads")
-            run_job(found, "nightly")
+            # Without a gap the call would not wait, and one Redis timeout would fail it.
+            assert run_job(found, "nightly", gap_ms=DEFAULT_GAP_MS) == "yours"
             yield found
 
 
@@ -107,7 +110,8 @@ def test_bash_and_fish_offer_exactly_the_valid_completions(
     complete: Complete, line: str, offers: set[str]
 ) -> None:
     """These are commands, options, option values, files, elections and nodes."""
-    assert complete(line) == offers
+    # The scripts give the agent 500 ms, and offer no names after that. A wrong offer fails at once.
+    assert (until(lambda: complete(line), "there is a completion") if offers else complete(line)) == offers
 
 
 @pytest.mark.parametrize("line", ["leader run reports -- mkd", "leader once job --gap 30s -- mkd"])

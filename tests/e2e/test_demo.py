@@ -12,6 +12,7 @@ from pathlib import Path
 import psutil
 import pytest
 
+from leader.demo.chapters import ORDINARY_TICKS
 from tests.e2e.terminal import INTERRUPT, on_terminal
 from tests.support.agents import PROJECT, short_directory
 from tests.support.polling import until
@@ -69,7 +70,7 @@ def left_behind(place: Path) -> list[str]:
 
 def wait_until_all_are_gone(place: Path) -> None:
     """Wait until the demo's processes are gone. A killed process stays listed until it is next scheduled."""
-    until(lambda: not left_behind(place), f"nothing is left: {left_behind(place)}")
+    until(lambda: not left_behind(place), f"nothing is left: {left_behind(place)}", poll_s=0.2)
 
 
 def read_until(process: "subprocess.Popen[str]", text: str) -> None:
@@ -94,7 +95,8 @@ def test_piped_demo_completes_all_chapters_and_cleans_up(place: Path) -> None:
     assert all(row[-1] == "ok" for row in rows.values()), told
     assert all(re.fullmatch(r"\d+ ms|\d+\.\d\d s", rows[what][0]) for what in TIMES)
     assert rows["ticks run twice"][0] == "0"
-    assert int(rows["ticks"][0]) > 40
+    # A slow tick delays the next one, so only the ticks that the chapters wait for are certain.
+    assert int(rows["ticks"][0]) > ORDINARY_TICKS
     assert "\x1b" not in told
     wait_until_all_are_gone(place)
     assert list(place.iterdir()) == []

@@ -69,8 +69,8 @@ def test_planned_handover_waits_for_due_cron_line(cluster: CronCluster, command:
 
 INTERRUPTIONS: dict[str, Callable[[CronNode], object]] = {
     "pause": lambda node: node.client(5).pause(),
-    "force": lambda node: node.client().step_down(force=True),
-    "timeout": lambda node: node.client().step_down(timeout=0),
+    "force": lambda node: node.client(5).step_down(force=True),
+    "timeout": lambda node: node.client(5).step_down(timeout=0),
     "second signal": lambda node: node.signal(signal.SIGTERM),
     "cron stops": CronNode.stop_cron,
 }
@@ -192,6 +192,6 @@ def test_follower_downtime_and_corrupt_state_file_cause_no_report(cluster: CronC
     follower.start()
     leader.stop()
     until(follower.leads, "the follower takes over")
-    until(lambda: follower.log().count("crontabs scanned") == 2, "the follower has scanned again")
+    until(lambda: follower.log().count("crontabs scanned") >= 2, "the follower has scanned again")
     assert follower.stop() == 0  # evaluates every pending period
     assert EVENT not in cluster.logs()

@@ -26,7 +26,7 @@ from tests.support.job_api import operate, run_job, status_of
 from tests.support.polling import until
 from tests.support.schemas import check
 
-pytestmark = pytest.mark.xdist_group("job-commands")
+pytestmark = [pytest.mark.xdist_group("job-commands"), pytest.mark.timeout(120)]
 CRONTAB = r"""LEADER_SOCKET={socket}
 PATH={bin}:/usr/bin:/bin
 GREETING=hello
@@ -48,9 +48,9 @@ PLAIN = job_name_for_line(current_user(), "default", b"leader is-leader && true"
 
 @pytest.fixture(scope="module")
 def agents() -> Iterator[Cluster]:
-    """Two agents with the same crontab."""
+    """Two agents with the same crontab. With a shorter lease, a stall would stop the job `slow`."""
     with quorum_of(1) as quorum, short_directory() as directory:
-        cluster = Cluster(directory, Settings(quorum.urls, "4s", more="[jobs]\nkeep_output = true"), "ab")
+        cluster = Cluster(directory, Settings(quorum.urls, "10s", more="[jobs]\nkeep_output = true"), "ab")
         for node in cluster.nodes.values():
             tree = CrontabTree(node.directory / "root")
             tree.write(

@@ -17,7 +17,10 @@ from tests.support.example_jobs import install_crontab, record_runs
 from tests.support.job_api import run_job, status_of
 from tests.support.polling import until
 
-pytestmark = pytest.mark.needs("root")  # cron only loads system crontabs that root owns
+pytestmark = [
+    pytest.mark.needs("root"),  # cron only loads system crontabs that root owns
+    pytest.mark.timeout(120),
+]
 
 
 @pytest.fixture
@@ -86,6 +89,8 @@ def test_top_opens_disables_and_clears_a_job(leader: Node) -> None:
             screen.press("y")
             screen.shows(result)
         screen.press("q")
+        # A key that arrives before the dialog has closed would go to the dialog.
+        until(lambda: "STARTED" not in screen.text(), "the dialog closes")
         screen.shows("RESULT")
         screen.press("x")
         screen.shows("Enable db-backup?")

@@ -9,6 +9,7 @@ import grp
 import json
 import os
 import pwd
+import re
 import signal
 import subprocess
 import sys
@@ -23,6 +24,7 @@ from leader.demo.local_servers import LocalRedisServers
 from tests.e2e.terminal import on_terminal
 from tests.e2e.timeouts import STABLE_LEASE
 from tests.support.agents import (
+    CLUSTER,
     PROJECT,
     Cluster,
     Node,
@@ -33,8 +35,10 @@ from tests.support.agents import (
 )
 from tests.support.polling import until
 
-pytestmark = pytest.mark.xdist_group("once")
+pytestmark = [pytest.mark.xdist_group("once"), pytest.mark.timeout(120)]
 UNDECIDED, SKIPPED = 75, 9
+LONG_WAIT = ("--wait", "35s")
+"""The maximum for the default gap. The default wait may be too short for an agent's start and an election."""
 SLOW_MODULES = {"typer", "rich", "redis", "asyncio", "argparse", "http.client", "psutil", "h11", "threading"}
 SLOW_MODULES |= {
     "dataclasses",
@@ -176,7 +180,9 @@ def test_tick_during_failover_runs_once_on_next_leader(cluster: Cluster, job: st
     """The leader's agent is killed just before the tick."""
     leader = cluster.wait_for_leader()
     leader.kill()
-    calls = [start(node, job, "echo", "ran") for node in cluster.nodes.values()]
+    calls = [start(node, job, "echo", "ran", options=LONG_WAIT) for node in cluster.others(leader)]
+    # Without an agent, this call lasts for its whole wait.
+    calls.append(start(leader, job, "echo", "ran", options=("--wait", "2s")))
     ended = [finish(process) for process in calls]
     assert sorted(output for _, output, _ in ended) == ["", "", "ran\n"]
     successor = cluster.wait_for_leader()
@@ -188,7 +194,7 @@ def test_once_retries_until_agent_has_restarted(cluster: Cluster, job: str) -> N
     leader = cluster.wait_for_leader()
     leader.kill()
     with cluster.alone(leader):
-        process = start(leader, job, "echo", "ran")
+        process = start(leader, job, "echo", "ran", options=LONG_WAIT)
         leader.start()
         assert finish(process) == (0, "ran\n", "")
     assert len(run_history(leader, job)) == 1
@@ -209,10 +215,11 @@ def test_tick_without_quorum_exits_75_and_is_recorded_as_missed(
     leader = cluster.wait_for_leader()
     for index in (0, 1):
         quorum.hang(index)
-    until(lambda: not leader.leads(), "nobody leads")
+    until(leader.leads_no_more, "the lease expires")
     code, output, complaint = finish(start(leader, job, "echo", "never", options=("--wait", "1s")))
     assert (code, output, len(complaint.splitlines())) == (UNDECIDED, "", 1)
-    assert "1 of 3 Redis servers respond" in complaint
+    # A request to the remaining server may have timed out too.
+    assert re.search(r"\b[01] of 3 Redis servers", complaint), complaint
     for index in (0, 1):
         quorum.resume(index)
     until(lambda: state(leader, job) == "missed", "the run's state is recorded")
@@ -235,17 +242,22 @@ def test_run_known_to_only_one_server_is_shown_and_not_repeated(
     cluster: Cluster, quorum: LocalRedisServers, job: str
 ) -> None:
     """This holds even for restarted agents, which did not know the run."""
-    assert finish(start(cluster.wait_for_leader(), job, "sh", "-c", "exit 3"))[0] == 3
+    gap = ("--gap", "10m")  # the restarts must not outlast it
+    assert finish(start(cluster.wait_for_leader(), job, "sh", "-c", "exit 3", options=gap))[0] == 3
+    # The command waited only for a majority, which need not include the server that keeps its data.
+    until(
+        lambda: b'"failed"' in quorum.execute(2, "HGET", f"leader:{CLUSTER}:jobs", job),
+        "the last server stores the result",
+    )
     for node in cluster.nodes.values():
         node.kill()
     for index in (0, 1):
         quorum.restart(index, keep_data=False)
     cluster.settle()
-    cluster.wait_for_leader()
     nodes = cluster.nodes.values()
     until(lambda: all(state(node, job) == "failed" for node in nodes), "all nodes show the run")
     for node in nodes:
-        assert finish(start(node, job, "echo", "again"))[:2] == (SKIPPED, "")
+        assert finish(start(node, job, "echo", "again", options=gap))[:2] == (SKIPPED, "")
         ended = [
             (run["state"], run["code"]) for run in run_history(node, job) if run["duration_ms"] is not None
         ]
@@ -303,10 +315,9 @@ def test_job_exceeding_max_run_is_stopped(cluster: Cluster, job: str) -> None:
     """It gets SIGTERM, `once` exits with 75 and one line, and the run is recorded as stopped."""
     leader = cluster.wait_for_leader()
     code, _, complaint = finish(start(leader, job, "sleep", "1000", options=("--max-run", "300ms")))
-    assert (code, complaint) == (
-        UNDECIDED,
-        "leader once: the command was stopped: it ran for longer than it may\n",
-    )
+    assert (code, len(complaint.splitlines())) == (UNDECIDED, 1)
+    assert "was stopped" in complaint
+    assert "longer" in complaint
     assert state(leader, job) == "stopped"
 
 

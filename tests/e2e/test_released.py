@@ -18,15 +18,18 @@ import pytest
 
 from leader import __version__
 from tests.e2e.released import RELEASES, RELEASES_WITH_RECORDS, Release, install_release
+from tests.e2e.timeouts import LONG_TIMEOUT, STABLE_LEASE
 from tests.samples.stored import SAMPLES
 from tests.support.agents import PROJECT, Cluster, Node, Settings, quorum_of, short_directory, term_of
 from tests.support.polling import WAIT_TIMEOUT_S, until
 from tests.support.watch import LeaderMonitor
 
-pytestmark = [pytest.mark.xdist_group("released"), pytest.mark.needs("git")]
+pytestmark = [pytest.mark.xdist_group("released"), pytest.mark.needs("git"), pytest.mark.timeout(180)]
 CURRENT = (sys.executable, "-m", "leader")
 SURFACE = PROJECT / "tests/e2e/surface.py"
 SKIPPED = 9
+LONG_GAP = ("--gap", "10m")
+"""Slow process starts between two calls must not make them separate ticks."""
 LAZY_ROUTES = ("/metrics", "/")
 """Routes whose modules a released agent imports on first use."""
 
@@ -102,11 +105,11 @@ ENVIRONMENT = {
 }
 
 EXIT_CODES: dict[tuple[str, ...], int] = {
-    ("is-leader",): 1,
-    ("is-leader", "other"): 2,
+    ("is-leader", *LONG_TIMEOUT): 1,
+    ("is-leader", "other", *LONG_TIMEOUT): 2,
     ("is-leader", "--socket", "/nowhere"): 3,
     ("run", "--timeout", "1ms", "--", "true"): 75,
-    ("once", "report", "--skipped-exit", str(SKIPPED), "--", "true"): SKIPPED,
+    ("once", "report", *LONG_GAP, "--skipped-exit", str(SKIPPED), "--", "true"): SKIPPED,
     ("once", "a b", "--", "true"): 2,
     ("fence", "/proc/none", "--term", "1", "--", "true"): 1,
     ("step-down",): 1,
@@ -157,7 +160,7 @@ def surfaces(release: Release) -> tuple[dict[str, Any], dict[str, Any]]:
 def cluster(release: Release) -> Iterator[Cluster]:
     """Three nodes of the released version; the last finds its package where an upgrade replaces it."""
     with quorum_of(3) as quorum, short_directory() as directory:
-        nodes = Cluster(directory, Settings(quorum.urls), quorum=quorum)
+        nodes = Cluster(directory, Settings(quorum.urls, STABLE_LEASE), quorum=quorum)
         for node in nodes.nodes.values():
             node.program = release.command
         (directory / "package").symlink_to(release.library)
@@ -291,8 +294,8 @@ def test_released_and_current_commands_and_agents_interoperate(release: Release,
     released, upgraded = cluster.others(leader)
     assert upgraded.stop() == 0
     upgraded.program = CURRENT
-    upgraded.start()
-    run_ok(leader, CURRENT, "once", "report", "--", "true")
+    cluster.settle()  # starts the agent; `health` and `/readyz` need its first replies from the servers
+    run_ok(leader, CURRENT, "once", "report", *LONG_GAP, "--", "true")
     for node, command in ((upgraded, release.command), (released, CURRENT)):
         reported = {words: wait_for_exit(start_command(node, command, *words)) for words in EXIT_CODES}
         assert {words: code for words, (code, _) in reported.items()} == EXIT_CODES, reported
@@ -324,7 +327,8 @@ def replace_agent(node: Node, monitor: LeaderMonitor) -> None:
 
 def start_jobs_by_both_versions(release: Release, cluster: Cluster, job: str) -> None:
     """Of the calls of `leader once` at one tick, on all nodes by both versions, one starts the job."""
-    words = ("once", job, "--skipped-exit", str(SKIPPED), "--", "echo", "ran")
+    # Followers must outwait a slow start of the leader's calls.
+    words = ("once", job, "--wait", "25s", "--skipped-exit", str(SKIPPED), "--", "echo", "ran")
     calls = [
         start_command(node, by, *words)
         for node in cluster.nodes.values()
@@ -363,7 +367,7 @@ def upgrade_in_place(node: Node) -> None:
     for route in LAZY_ROUTES:
         with suppress(ConnectionResetError):  # the old agent closes the connection if the import fails
             node.get(route)
-    assert node.leads()
+    assert node.leadership(timeout_s=WAIT_TIMEOUT_S).leader
     run_ok(node, CURRENT, "once", "before-reload", "--", "true")
     findings = wait_for_exit(start_command(node, CURRENT, "doctor", "--json"))[1]
     assert "agent-version" in findings
@@ -383,7 +387,7 @@ def upgrade_in_place(node: Node) -> None:
 def assert_state_preserved(release: Release, leader: Node, paused: Node, term: int) -> None:
     """Assert that the JSON matches the released schemas and includes the released version's data."""
     printed = {
-        command: json.loads(run_ok(leader, CURRENT, command, "--json"))
+        command: json.loads(run_ok(leader, CURRENT, command, "--json", *LONG_TIMEOUT))
         for command in ("status", "history", "jobs")
     }
     for command, document in printed.items():

@@ -77,7 +77,9 @@ def create_records(node: Node) -> None:
 
 def assert_records_apply(node: Node) -> None:
     """Check on the leader that the records of `create_records` are shown and obeyed."""
-    until(lambda: status_of(node, "backup").get("disabled"), f"{node} has the records")
+    # These are three separate records, which arrive in any order.
+    fields = ("disabled", "failure", "has_output")
+    until(lambda: all(map(status_of(node, "backup").get, fields)), f"{node} has the records")
     backup = status_of(node, "backup")
     assert (backup["failure"]["code"], backup["disabled"]["reason"]) == (3, "under repair")
     assert "no such table" in output_of(node, "job", "logs", "backup")

@@ -29,7 +29,8 @@ def test_upgrade_keeps_the_leadership_and_waiting_and_running_jobs(tmp_path: Pat
     wheel = build_wheel(tmp_path / "wheel")
     finish = tmp_path / "finish"
     with quorum_of(3) as quorum, short_directory() as directory:
-        settings = Settings(quorum.urls, "6s", more="[jobs]\nkeep_output = true")
+        # The job with --stop-on-loss ends unless the reload takes much less than the lease.
+        settings = Settings(quorum.urls, "15s", more="[jobs]\nkeep_output = true")
         cluster = Cluster(directory, settings, "ab", quorum)
         for node in cluster.nodes.values():
             node.program = release.command

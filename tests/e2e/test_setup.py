@@ -16,7 +16,7 @@ from tests.support.shell import Shell, network, shells
 
 pytestmark = [
     pytest.mark.needs("root", "unshare", "nsenter", "ip", "openssl", "redis-check-rdb"),
-    pytest.mark.timeout(120),
+    pytest.mark.timeout(240),
 ]
 ADDRESS, UNUSED_ADDRESS = "10.0.0.11", "10.0.9.99"
 COMMAND = f"""

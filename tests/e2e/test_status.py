@@ -3,7 +3,6 @@
 import json
 import os
 import re
-import signal
 import struct
 import subprocess
 import sys
@@ -141,6 +140,11 @@ def test_piped_status_names_leader_on_every_node(leader: Node, candidate: Node) 
 
 def test_election_status_explains_leader_takeover_and_votes(leader: Node, candidate: Node) -> None:
     """It also says why this node does not lead."""
+    # Settling checks only the leader's view of the votes.
+    until(
+        lambda: [vote["holder"] for vote in candidate.votes()] == [leader.name] * 3,
+        "the candidate has seen all three votes",
+    )
     first, second, third, *rest = run_status(candidate, "default").output.splitlines()
     assert first.startswith(f"election default: {leader.name} leads with term ")
     assert second.startswith(f"this node, {candidate.name}, does not lead it; it has been a candidate")
@@ -191,11 +195,8 @@ def test_status_without_agent_exits_3(tmp_path: Path, leader: Node) -> None:
 
 def test_status_with_hung_agent_exits_3_after_timeout(candidate: Node) -> None:
     """A stopped agent does not block the command."""
-    candidate.signal(signal.SIGSTOP)
-    try:
-        said = candidate.run("status", "--timeout", "200ms", within_s=10)
-    finally:
-        candidate.signal(signal.SIGCONT)
+    with candidate.paused():
+        said = candidate.run("status", "--timeout", "200ms")
     assert said.code == 3
     assert "--timeout" in said.complaint
 

@@ -141,10 +141,11 @@ def test_no_color_disables_colours_but_keeps_cursor_visible(cluster: Cluster) ->
         screen.shows("ELECTIONS")
         screen.press("1")
         screen.shows("default", "THIS NODE IS")
-        told = screen.tmux("capture-pane", "-p", "-e")
-        assert re.search(r"\x1b\[[0-9;]*7m(\x1b\[[0-9;]*m)*default ", told), repr(told)
-        assert "\x1b[32m" not in told
-        assert "\x1b[38;" not in told
+        # The table may be drawn before it has the focus, and so without its cursor.
+        cursor = re.compile(r"\x1b\[[0-9;]*7m(\x1b\[[0-9;]*m)*default ")
+        match = until(lambda: cursor.search(screen.tmux("capture-pane", "-p", "-e")), "the cursor is shown")
+        assert "\x1b[32m" not in match.string
+        assert "\x1b[38;" not in match.string
 
 
 def test_top_without_terminal_exits_2_and_suggests_status(cluster: Cluster) -> None:

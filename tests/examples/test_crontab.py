@@ -3,6 +3,7 @@
 import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -85,10 +86,11 @@ def test_all_six_jobs_run_only_on_leader_and_follower_sends_no_mail(
             for each in crons:
                 each.set(minute.of_the_hour)
             with minute.comes_to(machine for each in crons for machine in each.machines.values()):
-                for each in crons:
+                for each, leader in zip(crons, leaders, strict=True):
                     until(each.have_ticked, "each cron has ticked", TICK_TIMEOUT_S)
+                    # Cron starts its lines one by one, so it must keep running after the first mail.
+                    until(partial(each.are_done, leader), "all jobs have finished", TICK_TIMEOUT_S)
         for each, leader in zip(crons, leaders, strict=True):
-            until(lambda: each.are_done(leader), "all jobs have finished")  # noqa: B023 - called at once
             assert_done_once_by(leader, each)
 
 

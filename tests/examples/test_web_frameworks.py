@@ -33,6 +33,8 @@ STOPPED, UNREACHABLE = 75, 3
 ENVIRONMENT = {"PYTHONDONTWRITEBYTECODE": "1", "PYTHONUNBUFFERED": "1"}
 PIPE_BYTES = 4096
 """A small pipe buffer, so that the writer cannot get far ahead of the reader."""
+READ_INTERVAL_S = 0.005
+"""At one line per interval, the reports last longer than the wait for the hand-over."""
 
 
 @dataclass(frozen=True)
@@ -124,7 +126,7 @@ def test_command_stops_between_reports_on_handover(cluster: Cluster, framework: 
         assert process.stdout.readline()
         lines = process.stdout
         with running(leader.command("step-down"), env=leader.places(), cwd=PROJECT) as step_down:
-            until(lambda: not lines.readline(), "the command stops")
+            until(lambda: not lines.readline(), "the command stops", poll_s=READ_INTERVAL_S)
             assert step_down.wait(WAIT_TIMEOUT_S) == 0
         _, complaint = process.communicate(timeout=WAIT_TIMEOUT_S)
     assert process.returncode == STOPPED
