@@ -48,7 +48,7 @@ class Runs:
         return self.notes.read_text().split()
 
 
-class Crons:
+class CronDaemons:
     """The cron daemons of three nodes, with their jobs and mail."""
 
     def __init__(self, directory: Path, programs: Path, cluster: Cluster) -> None:
@@ -92,17 +92,17 @@ def test_cron_jobs_run_once_per_minute_across_failover_without_mail(cluster: Clu
     """
     with short_directory() as directory:
         directory.chmod(0o755)
-        crons, first = Crons(directory, programs, cluster), cluster.settle()
-        with next_minute() as minute, minute.comes_to(crons.machines):
-            until(lambda: crons.have_ticked(1), "the first minute's jobs have run", TWO_MINUTES_S)
+        daemons, first = CronDaemons(directory, programs, cluster), cluster.settle()
+        with next_minute() as minute, minute.comes_to(daemons.machines):
+            until(lambda: daemons.have_ticked(1), "the first minute's jobs have run", TWO_MINUTES_S)
             first.kill()
             second = cluster.wait_for_leader(other_than=first)
             first.start()
-            until(lambda: crons.have_ticked(2), "the second minute's jobs have run", TWO_MINUTES_S)
-        for runs in (crons.asked, crons.once):
+            until(lambda: daemons.have_ticked(2), "the second minute's jobs have run", TWO_MINUTES_S)
+        for runs in (daemons.asked, daemons.once):
             assert runs.all() == [first.name, second.name], cluster.logs()
-        assert not crons.refused.all()
-        for machine in crons.machines:
+        assert not daemons.refused.all()
+        for machine in daemons.machines:
             told = sorted(subject.rpartition(" ")[2] for subject in machine.subjects())
             assert told == ["$?", "$?", "printed", "printed"], "authorized users get no mail"
             sentence = f"put it in the group {GROUP}: adduser {OTHER_USER} {GROUP}\nexit 75\n"

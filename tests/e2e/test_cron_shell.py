@@ -28,28 +28,28 @@ KILLS_MS = (-1000, 10_000, -3000, -200, -1000)
 """When the leader's agent is killed, relative to the start of each minute."""
 SHELL = "SHELL=/usr/bin/leader-once"
 LINES = {
-    "cd SITE && ./note folder && ./note behind-and": ("folder", "behind-and"),
-    "[ -x SITE/note ] && SITE/note condition": ("condition",),
-    "SITE/note before; false; SITE/note behind": ("before", "behind"),
-    "if cd /nowhere 2>/dev/null; then SITE/note never; else SITE/note compound; fi": ("compound",),
-    "echo piped | SITE/note-input | cat": ("piped",),
-    "WORD='two  blanks' SITE/note-word": ("two  blanks",),
-    'SITE/note "it\'s" \'"quoted"\'': ('it\'s "quoted"',),
-    "SITE/notiz-für-Ämter Grüße": ("Grüße",),
-    "SITE/note redirected >> SITE/log 2>&1": ("redirected",),
-    "LEADER_JOB=named LEADER_SHELL=/bin/bash; [[ $0 = *bash ]] && SITE/note bash": ("bash",),
-    "SITE/note-later background & SITE/note foreground": ("background", "foreground"),
-    "setsid SITE/note-later daemon >/dev/null 2>&1 &": ("daemon",),
+    "cd DIR && ./note folder && ./note behind-and": ("folder", "behind-and"),
+    "[ -x DIR/note ] && DIR/note condition": ("condition",),
+    "DIR/note before; false; DIR/note behind": ("before", "behind"),
+    "if cd /nowhere 2>/dev/null; then DIR/note never; else DIR/note compound; fi": ("compound",),
+    "echo piped | DIR/note-input | cat": ("piped",),
+    "WORD='two  blanks' DIR/note-word": ("two  blanks",),
+    'DIR/note "it\'s" \'"quoted"\'': ('it\'s "quoted"',),
+    "DIR/notiz-für-Ämter Grüße": ("Grüße",),
+    "DIR/note redirected >> DIR/log 2>&1": ("redirected",),
+    "LEADER_JOB=named LEADER_SHELL=/bin/bash; [[ $0 = *bash ]] && DIR/note bash": ("bash",),
+    "DIR/note-later background & DIR/note foreground": ("background", "foreground"),
+    "setsid DIR/note-later daemon >/dev/null 2>&1 &": ("daemon",),
 }
 """The words that each line records if it runs completely."""
 DEBIAN_ONLY_LINES = {
-    "SITE/note-input%first%second": ("first", "second"),
-    "leader once own --max-run 1m -c 'SITE/note own && SITE/note options'": ("own", "options"),
+    "DIR/note-input%first%second": ("first", "second"),
+    "leader once own --max-run 1m -c 'DIR/note own && DIR/note options'": ("own", "options"),
 }
 """Lines that BusyBox's cron cannot run: they need input after `%`, or `leader` on the PATH."""
 
 
-class Site:
+class JobScripts:
     """The programs that the lines call, and a shared file in which they record their node."""
 
     def __init__(self, directory: Path) -> None:
@@ -72,7 +72,7 @@ class Site:
 
     def crontab(self, lines: Sequence[str], user: str = "") -> str:
         """Return a crontab that runs these lines every minute."""
-        return "".join(f"* * * * * {user}{line.replace('SITE', str(self.directory))}\n" for line in lines)
+        return "".join(f"* * * * * {user}{line.replace('DIR', str(self.directory))}\n" for line in lines)
 
     def nodes(self, word: str) -> list[str]:
         """Return the nodes that recorded this word, oldest first."""
@@ -85,14 +85,14 @@ class Site:
 
 
 @contextmanager
-def cluster_and_site() -> Iterator[tuple[Cluster, Site]]:
+def cluster_and_scripts() -> Iterator[tuple[Cluster, JobScripts]]:
     """Run three agents with the default lease that let an ordinary user run jobs."""
     with quorum_of(3) as quorum, short_directory() as directory, short_directory() as place:
         directory.chmod(0o755)
         place.chmod(0o755)
         settings = Settings(quorum.urls, lease="10s", more=f'[jobs]\nusers = ["{USER}"]')
         with Cluster(directory, settings) as cluster:
-            yield cluster, Site(place)
+            yield cluster, JobScripts(place)
 
 
 def running_calls(cluster: Cluster) -> list[str]:
@@ -108,13 +108,14 @@ def running_calls(cluster: Cluster) -> list[str]:
     return found
 
 
-def debian_machine(node: Node, site: Site, programs: Path) -> Machine:
+def debian_machine(node: Node, scripts: JobScripts, programs: Path) -> Machine:
     """Set up a node's cron, with the guarded lines in one file and an unguarded line in another."""
     machine = Machine(node.directory / "cron", programs)
     (machine.directory / "bin/leader-once").symlink_to(programs / "leader-once")
     machine.add_for_all(
-        f"{SHELL}\nLEADER_RUNTIME_DIR={node.directory}\n{site.crontab([*LINES, *DEBIAN_ONLY_LINES], 'root ')}"
-        f"{site.crontab(['SITE/note-user'], f'{USER} ')}{site.crontab(['echo said'], 'root ')}"
+        f"{SHELL}\nLEADER_RUNTIME_DIR={node.directory}\n"
+        f"{scripts.crontab([*LINES, *DEBIAN_ONLY_LINES], 'root ')}"
+        f"{scripts.crontab(['DIR/note-user'], f'{USER} ')}{scripts.crontab(['echo said'], 'root ')}"
     )
     other = machine.directory / "cron.d/every-node"
     other.write_text("* * * * * root echo printed\n")
@@ -131,10 +132,12 @@ def kill_and_restart(cluster: Cluster, at_ms: int) -> None:
     leader.start()
 
 
-def assert_whole(site: Site, lines: dict[str, tuple[str, ...]], times: int, logs: Callable[[], str]) -> None:
+def assert_lines_ran_completely(
+    scripts: JobScripts, lines: dict[str, tuple[str, ...]], times: int, logs: Callable[[], str]
+) -> None:
     """Check that each line ran this often, with all its parts on the same node."""
     for line, words in lines.items():
-        ran = [site.nodes(word) for word in words]
+        ran = [scripts.nodes(word) for word in words]
         assert all(len(nodes) == times and nodes == ran[0] for nodes in ran), f"{line}: {ran}\n{logs()}"
 
 
@@ -145,32 +148,34 @@ def test_each_crontab_line_runs_completely_on_one_node_during_failover(programs:
     Cron mails only that node's output. A line in another file still runs on every node.
     """
     words = [word for several in (LINES | DEBIAN_ONLY_LINES).values() for word in several]
-    with cluster_and_site() as (cluster, site):
-        machines = [debian_machine(node, site, programs) for node in cluster.nodes.values()]
+    with cluster_and_scripts() as (cluster, scripts):
+        machines = [debian_machine(node, scripts, programs) for node in cluster.nodes.values()]
         cluster.settle()
         with next_minute() as minute, minute.comes_to(machines):
             kill_and_restart(cluster, wall_ms() + STARTUP_MARGIN_MS - 1000)
-            until(lambda: site.have_run([words[0]], 1), "a line has run")
+            until(lambda: scripts.have_run([words[0]], 1), "a line has run")
             until(lambda: not running_calls(cluster), "all calls have ended")
-            assert not site.have_run(["daemon"], 1), "the daemon outlives its line, and still waits"
-            site.go.touch()
-            until(lambda: site.have_run([*words, USER], 1), "all lines have run")
+            assert not scripts.have_run(["daemon"], 1), "the daemon outlives its line, and still waits"
+            scripts.go.touch()
+            until(lambda: scripts.have_run([*words, USER], 1), "all lines have run")
             until(lambda: sum(len(one.subjects()) for one in machines) > 3, "all mail has arrived")
-        assert_whole(site, LINES | DEBIAN_ONLY_LINES | {"as a user": (USER,)}, 1, cluster.logs)
+        assert_lines_ran_completely(
+            scripts, LINES | DEBIAN_ONLY_LINES | {"as a user": (USER,)}, 1, cluster.logs
+        )
         mails = [subject.rpartition(" ")[2] for machine in machines for subject in machine.subjects()]
         assert sorted(mails) == ["printed", "printed", "printed", "said"]
 
 
 @contextmanager
-def debians_cron(cluster: Cluster, site: Site, programs: Path) -> Iterator[int]:
+def debian_cron(cluster: Cluster, scripts: JobScripts, programs: Path) -> Iterator[int]:
     """Run Debian's cron on each node, and yield the start of its first minute."""
-    machines = [debian_machine(node, site, programs) for node in cluster.nodes.values()]
+    machines = [debian_machine(node, scripts, programs) for node in cluster.nodes.values()]
     with next_minute() as minute, minute.comes_to(machines):
         yield wall_ms() + STARTUP_MARGIN_MS
 
 
 @contextmanager
-def busyboxs_cron(cluster: Cluster, site: Site, programs: Path) -> Iterator[int]:
+def busybox_cron(cluster: Cluster, scripts: JobScripts, programs: Path) -> Iterator[int]:
     """Do the same with BusyBox's cron, which reads few variables from a crontab and inherits the rest."""
     applets = subprocess.run([BUSYBOX, "--list"], capture_output=True, text=True, check=False).stdout
     if "crond" not in applets.split():
@@ -181,7 +186,7 @@ def busyboxs_cron(cluster: Cluster, site: Site, programs: Path) -> Iterator[int]
         for node in cluster.nodes.values():
             spool = node.directory / "spool"
             spool.mkdir()
-            (spool / "root").write_text(f"SHELL={programs}/leader-once\n{site.crontab([*LINES])}")
+            (spool / "root").write_text(f"SHELL={programs}/leader-once\n{scripts.crontab([*LINES])}")
             cron = subprocess.Popen([*BUSYBOX_CROND, "-c", str(spool)], env=node.places())
             stack.callback(cron.wait)
             stack.callback(cron.kill)
@@ -190,18 +195,18 @@ def busyboxs_cron(cluster: Cluster, site: Site, programs: Path) -> Iterator[int]
 
 @pytest.mark.slow
 @pytest.mark.timeout(MINUTES * 60 + 180)
-@pytest.mark.parametrize("crons", [debians_cron, busyboxs_cron])
+@pytest.mark.parametrize("run_cron", [debian_cron, busybox_cron])
 def test_sixty_ticks_run_exactly_once_with_leader_killed_every_minute(
-    programs: Path, crons: Callable[[Cluster, Site, Path], AbstractContextManager[int]]
+    programs: Path, run_cron: Callable[[Cluster, JobScripts, Path], AbstractContextManager[int]]
 ) -> None:
     """Twelve lines run for five minutes. None is missed, repeated or split between nodes."""
     words = [word for several in LINES.values() for word in several]
-    with cluster_and_site() as (cluster, site):
-        site.go.touch()
+    with cluster_and_scripts() as (cluster, scripts):
+        scripts.go.touch()
         cluster.settle()
-        with crons(cluster, site, programs) as begins_ms:
+        with run_cron(cluster, scripts, programs) as begins_ms:
             for minute, kill_ms in enumerate(KILLS_MS):
                 kill_and_restart(cluster, begins_ms + minute * MINUTE_MS + kill_ms)
-            until(lambda: site.have_run(words, MINUTES), "all lines have run", 60)
+            until(lambda: scripts.have_run(words, MINUTES), "all lines have run", 60)
             until(lambda: not running_calls(cluster), "all calls have ended")
-        assert_whole(site, LINES, MINUTES, cluster.logs)
+        assert_lines_ran_completely(scripts, LINES, MINUTES, cluster.logs)

@@ -12,7 +12,10 @@ from tests.e2e.lease_files import valid_fields, write
 from tests.e2e.shells import SCRIPT
 from tests.support.processes import running
 
-pytestmark = pytest.mark.xdist_group("installed")  # otherwise each worker builds and installs its own wheel
+pytestmark = [
+    pytest.mark.xdist_group("installed"),  # otherwise each worker builds and installs its own wheel
+    pytest.mark.timeout(180),  # includes the installation
+]
 
 
 @pytest.fixture(scope="module")

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.e2e.timeouts import STABLE_LEASE
-from tests.examples.site import Site, site
+from tests.examples.job_resources import JobResources, job_resources
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.mail import Mailbox, mail_server
 from tests.support.postgres import Postgres, postgres
@@ -34,18 +34,18 @@ def mailbox() -> Iterator[Mailbox]:
 
 
 @pytest.fixture
-def place(agents: Cluster, database_server: Postgres, mailbox: Mailbox) -> Iterator[Site]:
+def resources(agents: Cluster, database_server: Postgres, mailbox: Mailbox) -> Iterator[JobResources]:
     """Create this test's job data, and point the nodes' environment at it."""
     with short_directory() as directory:
         database = database_server.with_database(directory.name)
-        with site(directory, database, mailbox) as made:
+        with job_resources(directory, database, mailbox) as made:
             for node in agents.nodes.values():
                 node.environment = made.environment
             yield made
 
 
 @pytest.fixture
-def leader(agents: Cluster, place: Site) -> Node:
+def leader(agents: Cluster, resources: JobResources) -> Node:
     """Return the leader once both nodes are running."""
-    assert place.shared.is_dir()
+    assert resources.shared.is_dir()
     return agents.settle()

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.examples.as_told import documented_command, environment_of, shell
-from tests.examples.site import Site
+from tests.examples.job_resources import JobResources
 from tests.support.agents import Cluster, Node, ProcessResult
 from tests.support.examples import example
 from tests.support.polling import WAIT_TIMEOUT_S, until
@@ -14,6 +14,7 @@ from tests.support.processes import running
 
 pytestmark = [
     pytest.mark.xdist_group("examples"),
+    pytest.mark.timeout(120),  # includes starting the agents and PostgreSQL
     pytest.mark.needs("anacron", "initdb", "postgres", "psql", "setpriv", "import:aiosmtpd"),
 ]
 ANACRONTAB = "anacron/anacrontab"
@@ -21,33 +22,33 @@ LONG_AGO = "20200101\n"
 
 
 @pytest.fixture
-def spool(tmp_path: Path, place: Site) -> Path:
+def spool(tmp_path: Path, resources: JobResources) -> Path:
     """Create work for every job, and return anacron's timestamp directory."""
-    place.make_ready("anacron")
+    resources.make_ready("anacron")
     made = tmp_path / "spool"
     made.mkdir()
     return made
 
 
 @pytest.fixture
-def line(tmp_path: Path, place: Site, spool: Path) -> str:
+def line(tmp_path: Path, resources: JobResources, spool: Path) -> str:
     """Return the documented command, with `-n` to skip anacron's delay before each job."""
     table = tmp_path / "anacrontab"
-    table.write_text(place.of_this_site(example(ANACRONTAB).read_text()))
+    table.write_text(resources.adapt_example(example(ANACRONTAB).read_text()))
     words = {f"examples/{ANACRONTAB}": table, "SPOOL": spool, "anacron -d": "anacron -n -d"}
     return documented_command(ANACRONTAB, words).replace("'anacron -n -d'", "anacron -n -d")
 
 
 def test_due_jobs_run_on_leader_and_are_not_repeated_by_successor(
-    agents: Cluster, leader: Node, place: Site, spool: Path, line: str
+    agents: Cluster, leader: Node, resources: JobResources, spool: Path, line: str
 ) -> None:
     """The spool is shared, so no leader repeats a job on the same day."""
     follower = agents.others(leader)[0]
     assert shell(follower, line) == ProcessResult(1, "")
     assert not list(spool.iterdir())
     assert shell(leader, line) == ProcessResult(0, "")
-    assert dates(spool) == dict.fromkeys(("archive", "report", "roll-up"), today(place))
-    report = yesterdays_report(place)
+    assert dates(spool) == dict.fromkeys(("archive", "report", "roll-up"), today(resources))
+    report = yesterdays_report(resources)
     report.unlink()
     leader.stop()
     second = agents.wait_for_leader(other_than=leader)
@@ -56,15 +57,15 @@ def test_due_jobs_run_on_leader_and_are_not_repeated_by_successor(
     (spool / "report").write_text(LONG_AGO)
     assert shell(second, line) == ProcessResult(0, "")
     assert report.exists()
-    assert dates(spool)["report"] == today(place)
+    assert dates(spool)["report"] == today(resources)
 
 
 def test_stopped_job_is_restarted_by_next_leader(
-    agents: Cluster, leader: Node, place: Site, spool: Path, line: str, tmp_path: Path
+    agents: Cluster, leader: Node, resources: JobResources, spool: Path, line: str, tmp_path: Path
 ) -> None:
     """The end of the leadership stops anacron before it records the job's date."""
     began = tmp_path / "began"
-    script = place.scripts / "report.sh"
+    script = resources.scripts / "report.sh"
     text = script.read_text()
     script.write_text(f"#!/bin/sh\necho >{began}\nexec sleep 1000\n")
     with running(["sh", "-c", line], env=environment_of(leader)) as process:
@@ -75,7 +76,7 @@ def test_stopped_job_is_restarted_by_next_leader(
     assert dates(spool).get("report", "") == ""
     second = agents.wait_for_leader(other_than=leader)
     assert shell(second, line) == ProcessResult(0, "")
-    assert dates(spool)["report"] == today(place)
+    assert dates(spool)["report"] == today(resources)
 
 
 def dates(spool: Path) -> dict[str, str]:
@@ -83,11 +84,11 @@ def dates(spool: Path) -> dict[str, str]:
     return {file.name: file.read_text() for file in spool.iterdir()}
 
 
-def today(place: Site) -> str:
-    """Return the site's date in anacron's format."""
-    return time.strftime("%Y%m%d\n", time.localtime(place.created_s))
+def today(resources: JobResources) -> str:
+    """Return the jobs' date in anacron's format."""
+    return time.strftime("%Y%m%d\n", time.localtime(resources.created_s))
 
 
-def yesterdays_report(place: Site) -> Path:
+def yesterdays_report(resources: JobResources) -> Path:
     """Return the most recently written report."""
-    return max((place.shared / "reports").iterdir(), key=lambda file: file.stat().st_mtime)
+    return max((resources.shared / "reports").iterdir(), key=lambda file: file.stat().st_mtime)

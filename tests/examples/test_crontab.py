@@ -12,8 +12,8 @@ from leader.doctor import FindingSeverity
 from leader.doctor.crontab import check_text
 from tests.e2e.crontabs import next_minute
 from tests.e2e.installed import installed
-from tests.examples.crons import GROUP, ONCE_JOBS, PRINTS, Crons
-from tests.examples.site import USER, site
+from tests.examples.example_crontab import GROUP, ONCE_JOBS, PRINTS, ExampleCrontab
+from tests.examples.job_resources import USER, job_resources
 from tests.support.agents import Cluster, Settings, quorum_of, short_directory
 from tests.support.examples import example
 from tests.support.mail import mail_server
@@ -55,19 +55,19 @@ def cluster() -> Iterator[Cluster]:
 
 
 @contextmanager
-def crons_of_both_forms(programs: Path) -> Iterator[list[Crons]]:
-    """Run two clusters with separate sites: one with the system crontab, one with the user crontab."""
+def system_and_user_crontabs(programs: Path) -> Iterator[list[ExampleCrontab]]:
+    """Run two clusters with separate resources: one with the system crontab, one with the user crontab."""
     with ExitStack() as stack:
         clusters = {form: stack.enter_context(cluster()) for form in ("system", "user")}
         server, mailbox = stack.enter_context(postgres()), stack.enter_context(mail_server())
         server.directory.chmod(0o755)
         made = []
         for form, nodes in clusters.items():
-            own = site(nodes.directory / "site", server.with_database(form), mailbox)
-            place = stack.enter_context(own)
-            place.make_ready(form)
-            place.give_to(USER)
-            made.append(Crons(form, place, nodes, programs))
+            own = job_resources(nodes.directory / "resources", server.with_database(form), mailbox)
+            resources = stack.enter_context(own)
+            resources.make_ready(form)
+            resources.give_to(USER)
+            made.append(ExampleCrontab(form, resources, nodes, programs))
         yield made
 
 
@@ -80,34 +80,34 @@ def test_all_six_jobs_run_only_on_leader_and_follower_sends_no_mail(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
     """They run as www-data with cron's PATH. The only mail from a job says that a service is down."""
-    with crons_of_both_forms(installed(tmp_path_factory)) as crons:
-        leaders = [each.cluster.settle() for each in crons]
+    with system_and_user_crontabs(installed(tmp_path_factory)) as crontabs:
+        leaders = [each.cluster.settle() for each in crontabs]
         with next_minute() as minute:
-            for each in crons:
+            for each in crontabs:
                 each.set(minute.of_the_hour)
-            with minute.comes_to(machine for each in crons for machine in each.machines.values()):
-                for each, leader in zip(crons, leaders, strict=True):
+            with minute.comes_to(machine for each in crontabs for machine in each.machines.values()):
+                for each, leader in zip(crontabs, leaders, strict=True):
                     until(each.have_ticked, "each cron has ticked", TICK_TIMEOUT_S)
                     # Cron starts its lines one by one, so it must keep running after the first mail.
                     until(partial(each.are_done, leader), "all jobs have finished", TICK_TIMEOUT_S)
-        for each, leader in zip(crons, leaders, strict=True):
+        for each, leader in zip(crontabs, leaders, strict=True):
             assert_done_once_by(leader, each)
 
 
-def assert_done_once_by(leader: Node, crons: Crons) -> None:
+def assert_done_once_by(leader: Node, crontab: ExampleCrontab) -> None:
     """Check that the leader ran all six jobs once, and that the other node ran none."""
-    place, cluster = crons.place, crons.cluster
+    resources, cluster = crontab.resources, crontab.cluster
     (other,) = cluster.others(leader)
     once = {job: [(leader.name, "done")] for job in ONCE_JOBS}
-    assert crons.runs(leader) == once, cluster.logs()
-    (report,) = (place.shared / "reports").iterdir()
+    assert crontab.runs(leader) == once, cluster.logs()
+    (report,) = (resources.shared / "reports").iterdir()
     assert report.read_text().splitlines()[1].split() == ["web-1", "3", "1", "failed"]
-    assert place.letters_to(crons.form) == 1
-    assert place.prices == "first"
-    assert len(list((place.shared / "archives").glob("contracts-*.tar.gz"))) == 1
-    assert place.database.ask("-c", "SELECT page, visits FROM visits_by_month") == "/recent|1"
-    printed, health_check = crons.mails(leader.name)
-    assert (printed, *crons.mails(other.name)) == (PRINTS, PRINTS)
+    assert resources.letters_to(crontab.form) == 1
+    assert resources.prices == "first"
+    assert len(list((resources.shared / "archives").glob("contracts-*.tar.gz"))) == 1
+    assert resources.database.ask("-c", "SELECT page, visits FROM visits_by_month") == "/recent|1"
+    printed, health_check = crontab.mails(leader.name)
+    assert (printed, *crontab.mails(other.name)) == (PRINTS, PRINTS)
     assert "health-check.py" in health_check
-    mail = crons.machines[leader.name].mail_file.read_text()
-    assert mail.count(f"DOWN {place.web.url}: HTTP Error 503: Service Unavailable\n") == 1
+    mail = crontab.machines[leader.name].mail_file.read_text()
+    assert mail.count(f"DOWN {resources.web.url}: HTTP Error 503: Service Unavailable\n") == 1

@@ -13,7 +13,7 @@ import pytest
 
 from leader.doctor.crontab import check_text
 from tests.examples.as_told import environment_of, shell
-from tests.examples.site import USER
+from tests.examples.job_resources import USER
 from tests.support.agents import Cluster, Node, quorum_of
 from tests.support.examples import example
 from tests.support.polling import until

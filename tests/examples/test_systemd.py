@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.examples.as_told import shell
-from tests.examples.site import Site
+from tests.examples.job_resources import JobResources
 from tests.support.agents import Cluster, Node, ProcessResult
 from tests.support.examples import example
 
@@ -65,7 +65,9 @@ def test_timers_fire_simultaneously_on_all_nodes() -> None:
         assert not {"Persistent", "RandomizedDelaySec", "OnBootSec", "OnUnitActiveSec"} & said.keys()
 
 
-def test_exec_condition_runs_health_check_only_on_leader(agents: Cluster, leader: Node, place: Site) -> None:
+def test_exec_condition_runs_health_check_only_on_leader(
+    agents: Cluster, leader: Node, resources: JobResources
+) -> None:
     """On a follower, or if the agent is down, its exit code makes systemd skip the unit."""
     said = settings("systemd/health-check.service")
     condition = said["ExecCondition"].removeprefix("/usr/bin/")
@@ -74,14 +76,16 @@ def test_exec_condition_runs_health_check_only_on_leader(agents: Cluster, leader
     assert shell(follower, condition).code in SKIPS
     follower.stop()
     assert shell(follower, condition).code in SKIPS
-    start = place.of_this_site(said["ExecStart"]).replace("https://www.example.org/healthz", place.web.url)
+    start = resources.adapt_example(said["ExecStart"]).replace(
+        "https://www.example.org/healthz", resources.web.url
+    )
     assert shell(leader, start) == ProcessResult(0, "")
 
 
-def test_report_service_runs_job_on_one_node(agents: Cluster, leader: Node, place: Site) -> None:
+def test_report_service_runs_job_on_one_node(agents: Cluster, leader: Node, resources: JobResources) -> None:
     """The service calls `leader once` on every node."""
-    place.make_ready("systemd")
-    start = place.of_this_site(settings("systemd/report.service")["ExecStart"]).removeprefix("/usr/bin/")
+    resources.make_ready("systemd")
+    start = resources.adapt_example(settings("systemd/report.service")["ExecStart"]).removeprefix("/usr/bin/")
     start = start.replace("once report", "once report-of-systemd")
     nodes = [leader, *agents.others(leader)]
     assert [shell(node, start) for node in nodes] == [ProcessResult(0, "")] * 2

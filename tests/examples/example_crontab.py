@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.e2e.crontabs import Machine
-from tests.examples.site import USER, Site
+from tests.examples.job_resources import USER, JobResources
 from tests.support.agents import Cluster
 from tests.support.examples import example
 from tests.support.node import Node
@@ -17,12 +17,12 @@ PRINTS = "echo printed"
 ONCE_JOBS = ("report", "send-mail", "archive", "roll-up")
 
 
-class Crons:
+class ExampleCrontab:
     """A system or user crontab on every node, with each line scheduled once at a chosen minute."""
 
-    def __init__(self, form: str, place: Site, cluster: Cluster, programs: Path) -> None:
+    def __init__(self, form: str, resources: JobResources, cluster: Cluster, programs: Path) -> None:
         """`programs` holds the installed `leader`."""
-        self.form, self.place, self.cluster = form, place, cluster
+        self.form, self.resources, self.cluster = form, resources, cluster
         nodes = cluster.nodes.items()
         self.machines = {name: Machine(node.directory / "cron", programs) for name, node in nodes}
 
@@ -38,8 +38,8 @@ class Crons:
 
     def _text(self, node: Node) -> str:
         """Return the node's crontab, plus a line whose output shows that cron has run."""
-        text = self.place.of_this_site(example(f"crontab/{self.form}").read_text())
-        servers = self.place.environment | {"LEADER_SOCKET": str(node.socket)}
+        text = self.resources.adapt_example(example(f"crontab/{self.form}").read_text())
+        servers = self.resources.environment | {"LEADER_SOCKET": str(node.socket)}
         settings = "".join(f"{name}={value}\n" for name, value in servers.items())
         user = f"{USER} " if self.form == "system" else ""
         return f"{settings}{text}* * * * * {user}{PRINTS}\n"
@@ -61,7 +61,7 @@ class Crons:
         if not runs.keys() >= set(ONCE_JOBS):
             return False  # a job that has not claimed its run yet has no state
         states = {state for job_runs in runs.values() for _, state in job_runs}
-        is_published = (self.place.shared / "catalogue").exists()
+        is_published = (self.resources.shared / "catalogue").exists()
         return states == {"done"} and is_published and len(self.mails(leader.name)) > 1
 
     def runs(self, leader: Node) -> dict[str, list[tuple[str, str]]]:

@@ -67,7 +67,7 @@ def service() -> Iterator[Service]:
             thread.join()
 
 
-class Site:
+class JobResources:
     """The directories and servers that one cluster's jobs use."""
 
     def __init__(self, directory: Path, database: Postgres, mailbox: Mailbox, web: Service) -> None:
@@ -124,13 +124,13 @@ class Site:
         return {**self.database.environment, "SMTP_SERVER": self.mailbox.address, "TZ": self._noon_zone()}
 
     def _noon_zone(self) -> str:
-        """Return a time zone in which the site was created at about noon, so that no test spans midnight."""
+        """Return a time zone in which the creation time is about noon, so that no test spans midnight."""
         created = time.localtime(self.created_s)
         hours_east = created.tm_gmtoff // 3600 + 12 - created.tm_hour
         return f"NOON{-hours_east:+d}"  # POSIX counts hours west of Greenwich
 
-    def of_this_site(self, text: str) -> str:
-        """Replace the directories and servers in an example's text with this site's."""
+    def adapt_example(self, text: str) -> str:
+        """Replace the directories and servers in an example's text with the real ones."""
         servers = {
             "SMTP_SERVER": self.mailbox.address,
             "PGDATABASE": self.database.environment["PGDATABASE"],
@@ -146,14 +146,14 @@ class Site:
         return self.database.ask("-c", rows).splitlines()
 
     def give_to(self, user: str) -> None:
-        """Make the user the owner of the site's data."""
+        """Make the user the owner of the jobs' data."""
         subprocess.run(["chown", "-R", user, str(self.srv)], check=True)
 
 
 @contextmanager
-def site(directory: Path, database: Postgres, mailbox: Mailbox) -> Iterator[Site]:
-    """Yield a site whose database has three visits in February."""
+def job_resources(directory: Path, database: Postgres, mailbox: Mailbox) -> Iterator[JobResources]:
+    """Yield resources whose database has three visits in February."""
     database.ask("-f", str(example("jobs/roll-up-tables.sql")))
     database.ask("-c", VISITS)
     with service() as web:
-        yield Site(directory, database, mailbox, web)
+        yield JobResources(directory, database, mailbox, web)
