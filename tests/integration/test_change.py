@@ -1,7 +1,6 @@
 """The manual's procedure for changing the quorum of a running cluster, on real servers and agents."""
 
 import signal
-import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
@@ -9,7 +8,8 @@ from datetime import datetime, timedelta
 import pytest
 
 from leader.demo.local_servers import LocalRedisServers
-from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
+from leader.node.membership import SUCCESSOR_TIMEOUT_LEASES
+from tests.support.agents import LEASE_S, Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.polling import until
 from tests.support.watch import LeaderMonitor
 
@@ -81,9 +81,8 @@ def test_quorum_grows_to_five_servers_and_replaces_a_dead_one(
     five = first_step(first, servers.urls[:5])
     with LeaderMonitor(cluster.nodes.values()) as watch:
         apply_step(cluster, five, watch)
-        assert "generation 3 may not begin yet: node c has run generation 2 for" in wait_for_quorum_verdict(
-            cluster
-        )
+        too_early = "generation 3 may not begin yet: node c has run generation 2 for"
+        until(lambda: too_early in wait_for_quorum_verdict(cluster), "the last node has registered again")
         apply_step(cluster, last_step(five), watch)
         assert wait_for_quorum_verdict(cluster) == "generation 4 may begin"
         servers.kill(0)
@@ -104,35 +103,47 @@ def last_logged_at(node: Node, words: str) -> datetime:
     return max(datetime.fromisoformat(line.split()[0]) for line in node.log().splitlines() if words in line)
 
 
-@pytest.mark.parametrize("apart_leases", [0, 1.3])
+@pytest.mark.parametrize("followers_are_back", [False, True], ids=["followers restarting", "follower back"])
 def test_leader_delays_its_quorum_reload_until_a_successor_is_ready(
-    cluster: Cluster,
-    servers: LocalRedisServers,
-    first: Settings,
-    figures: Callable[[str], None],
-    apart_leases: float,
+    servers: LocalRedisServers, first: Settings, figures: Callable[[str], None], *, followers_are_back: bool
 ) -> None:
-    """At any pace of reloads, the successor has first observed the new servers for one lease."""
-    five = first_step(first, servers.urls[:5])
-    leader = cluster.settle()
-    others = cluster.others(leader)
-    with LeaderMonitor(cluster.nodes.values()) as watch:
-        for node in (*others, leader):
-            node.configure(five)
-            watch.hands_over(node)
-            node.signal(signal.SIGHUP)
-            time.sleep(apart_leases)
-        until(
-            lambda: all(node.status()["generation"] == 2 for node in cluster.nodes.values()),
-            "all nodes run the new generation",
-        )
-        cluster.wait_for_leader()
-    nodes = cluster.nodes.values()
-    last = max(last_logged_at(node, "agent re-executes") for node in nodes)  # of whoever led by then
-    assert last - min(last_logged_at(node, "agent starts") for node in nodes) >= timedelta(seconds=1)
+    """The successor has first observed the new servers for one lease, unless the leader's wait times out."""
+    before = Settings(first.urls)
+    # Heartbeats alone delay the leader by about one old lease, so the new lease must be clearly longer.
+    old_lease, new_lease = timedelta(seconds=LEASE_S), timedelta(seconds=2 * LEASE_S)
+    five = first_step(before, servers.urls[:5], f"{new_lease.seconds}s")
+    with short_directory() as directory, Cluster(directory, before) as cluster:
+        leader = cluster.settle()
+        nodes, followers = cluster.nodes.values(), cluster.others(leader)
+        with LeaderMonitor(nodes) as watch:
+            for node in nodes:
+                node.configure(five)
+                watch.hands_over(node)
+            for node in followers:
+                node.signal(signal.SIGHUP)
+            # A follower that has not yet handled its signal would rightly count as a ready successor.
+            for node in followers:
+                node.tells("agent re-executes")
+            if followers_are_back:
+                until(
+                    lambda: any(entry["generation"] == 2 for entry in leader.status()["nodes"]),
+                    "the leader sees a reloaded follower",
+                )
+            leader.signal(signal.SIGHUP)
+            until(lambda: all(node.log().count("agent starts") == 2 for node in nodes), "all have reloaded")
+            assert [node.status()["generation"] for node in nodes] == [2, 2, 2]
+            cluster.wait_for_leader()
+        earliest_reload = min(last_logged_at(node, "agent starts") for node in followers) + new_lease
+        if not followers_are_back:
+            # Slow restarts outlast the leader's timeout. That counts from when it last saw a follower, which
+            # can be up to one lease before the follower stopped.
+            stopped_at = min(last_logged_at(node, "agent re-executes") for node in followers)
+            earliest_reload = min(earliest_reload, stopped_at + (SUCCESSOR_TIMEOUT_LEASES - 1) * old_lease)
+        assert last_logged_at(leader, "agent re-executes") >= earliest_reload
     figures(f"without a leader for {watch.longest_gap_ns() / 1e6:.0f} ms")
 
 
+@pytest.mark.timeout(120)  # six reloads in a row
 def test_quorum_moves_to_new_servers_with_a_different_lease(
     cluster: Cluster, servers: LocalRedisServers, first: Settings
 ) -> None:
