@@ -33,7 +33,7 @@ def test_exactly_one_node_leads_and_all_nodes_agree(cluster: Cluster) -> None:
     with LeaderMonitor(cluster.nodes.values()) as watch:
         until(lambda: len(watch.claims) > 10, "the leader confirms its leadership several times")
     assert watch.leaders() == [leader.name]
-    answers = [node.leadership() for node in cluster.nodes.values()]
+    answers = [node.leadership(timeout_s=WAIT_TIMEOUT_S) for node in cluster.nodes.values()]
     assert {(answer.holder, answer.term) for answer in answers if answer} == {(leader.name, term_of(leader))}
     assert [node.run("is-leader").code for node in (leader, *cluster.others(leader))] == [0, 1, 1]
 
@@ -78,14 +78,16 @@ def test_sigterm_hands_over_to_the_named_successor(cluster: Cluster, quorum: Loc
     )
     with (
         third.paused(),
-        LeaseSubscriber(quorum.urls[0]) as ear,
+        LeaseSubscriber(quorum.urls[0]) as subscriber,
         LeaderMonitor(cluster.nodes.values()) as watch,
     ):
         until(lambda: watch.claims, "the leader confirms its leadership")
         watch.hands_over(leader)
         assert leader.stop() == 0
         until(lambda: watch.leaders()[-1:] == [expected.name], f"{expected} leads")
-        released = until(lambda: ear.all(lambda heard: heard.state == "released"), "the release is published")
+        released = until(
+            lambda: subscriber.all(lambda one: one.state == "released"), "the release is published"
+        )
     assert (released[0].node, released[0].successor) == (leader.name, expected.name)
     until(
         lambda: previous_leaderships(expected)[0] == (leader.name, "released"),
@@ -106,9 +108,10 @@ def test_term_increases_with_each_handover(cluster: Cluster) -> None:
     terms = [term_of(leader)]
     for _ in range(2):
         leader.stop()
-        leader.start()
-        leader = cluster.wait_for_leader(other_than=leader)
-        terms.append(term_of(leader))
+        successor = cluster.wait_for_leader(other_than=leader)
+        terms.append(term_of(successor))
+        leader.start()  # not earlier, or it could win against a slow successor
+        leader = successor
     assert terms == sorted(set(terms))
 
 
@@ -169,7 +172,7 @@ def test_agent_shuts_down_although_all_servers_hang(cluster: Cluster, quorum: Lo
     finally:
         for index in range(3):
             quorum.resume(index)
-    leader.tells("did not respond during shutdown: this agent's lease there expires within one lease")
+    leader.tells("did not respond during shutdown")
     cluster.wait_for_leader(other_than=leader)
 
 

@@ -1,6 +1,5 @@
 """Faults of a minority of the Redis servers do not affect the leadership."""
 
-import statistics
 from collections.abc import Callable
 
 import pytest
@@ -48,8 +47,11 @@ def without_timeouts(lines: list[str]) -> list[str]:
 
 
 def phase_ns(moments: list[int]) -> int:
-    """Return the median offset of these times from the nearest heartbeat."""
-    return int(statistics.median((moment + BEAT_NS // 2) % BEAT_NS - BEAT_NS // 2 for moment in moments))
+    """Return the second smallest offset of these times from the nearest heartbeat.
+
+    Load only delays a renewal, so small offsets are the most accurate. The smallest may belong to a retry.
+    """
+    return sorted((moment + BEAT_NS // 2) % BEAT_NS - BEAT_NS // 2 for moment in moments)[1]
 
 
 @pytest.mark.parametrize("inject", FAULTS.values(), ids=FAULTS.keys())
@@ -66,12 +68,13 @@ def test_fault_of_one_server_changes_neither_leader_nor_renewal_times(
     with LeaseSubscriber(quorum.urls[0]) as subscriber, LeaderMonitor(cluster.nodes.values()) as watch:
         until(lambda: len(renewals(subscriber, 0)) > BEATS, "renewals before")
         before = renewals(subscriber, 1)
+        first_after = len(before) + 2
         inject(quorum, 2)
         try:
-            until(lambda: len(renewals(subscriber, 0)) > 2 * BEATS + 1, "renewals afterwards")
+            until(lambda: len(renewals(subscriber, first_after)) >= BEATS, "renewals afterwards")
         finally:
             heal(quorum, 2)
-        after = renewals(subscriber, len(before) + 2)
+        after = renewals(subscriber, first_after)
     assert watch.leaders() == [leader.name]
     assert (term_of(leader), cluster.leader()) == (term, leader)
     origin = before[0]

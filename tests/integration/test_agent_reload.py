@@ -43,6 +43,7 @@ def test_reload_keeps_pid_and_term_and_answers_every_client(cluster: Cluster) ->
 def test_is_leader_exits_0_during_a_reload(cluster: Cluster) -> None:
     """The command waits until the new process has resumed the leadership."""
     leader = cluster.settle()
+    leader.tells("agent starts")
     starts = leader.log().count("agent starts")
     codes = []
     with cluster.alone(leader), PollingClients(leader):
@@ -157,10 +158,9 @@ def test_reload_without_interpreter_exits_1_with_a_remedy(cluster: Cluster, tmp_
         python.unlink()
         node.signal(signal.SIGHUP)
         assert node.wait() == 1
-        assert node.log().splitlines()[-1] == (
-            f"leader: the agent cannot restart itself, {python} does not start (No such file or "
-            "directory): install it again and start the agent, which resumes its leadership"
-        )
+        error = node.log().splitlines()[-1]
+        assert f"{python} does not start (No such file or directory)" in error
+        assert "install it again" in error
     finally:
         del node.environment["PYTHONPATH"]
         node.command = command

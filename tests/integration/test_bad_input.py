@@ -103,7 +103,7 @@ def test_node_with_different_quorum_settings_cannot_lead_and_says_why(
     try:
         odd.start()
         reason = until(
-            lambda: odd.reason() if "different server list, lease or generation" in odd.reason() else "",
+            lambda: text if "different server list, lease or generation" in (text := odd.reason()) else "",
             "the status shows the reason",
         )
         assert f"written by node {leader.name}: give all nodes the same [quorum]" in reason
@@ -111,12 +111,18 @@ def test_node_with_different_quorum_settings_cannot_lead_and_says_why(
         until(lambda: reason in " ".join(odd.run("status", "default").output.split()), "the status shows it")
         always(lambda: not odd.leads(), "the node does not lead", LEASE_S * 2)
         assert odd.run("is-leader").code == 1
+        odd.tells("this node cannot become leader")
         (told,) = [line for line in odd.log().splitlines() if "this node cannot become leader" in line]
         assert f"has a different server list, lease or generation, written by node {leader.name}" in told
         assert odd.get("/readyz") == 503
-        checked = odd.run("health")
-        assert checked.code == 1
-        assert "this node cannot become leader: Redis server" in checked.output
+        # With two servers, one request timeout is CRITICAL for a moment.
+        until(
+            lambda: (
+                (checked := odd.run("health")).code == 1
+                and "this node cannot become leader: Redis server" in checked.output
+            ),
+            "the health check warns",
+        )
         entry = ("HGET", f"leader:{CLUSTER}:about", "odd")
         until(lambda: b'"contends":false' in shared_tcp.execute(0, *entry), "nobody names it as a successor")
     finally:

@@ -25,7 +25,8 @@ def problem_of(node: Node, index: int) -> str:
     node.tells(problem)
     until(node.leads, f"{node} leads with the others")
     assert node.run("is-leader").code == 0
-    assert problem in " ".join(node.run("status").output.split())
+    # A request timeout replaces the problem for a moment.
+    until(lambda: problem in " ".join(node.run("status").output.split()), "`leader status` shows the problem")
     return problem
 
 

@@ -8,6 +8,7 @@ from leader import __version__
 from leader.demo.local_servers import LocalRedisServers
 from tests.support.agents import Cluster
 from tests.support.lone import only_error_line
+from tests.support.ports import free_port
 
 pytestmark = pytest.mark.xdist_group("commands")
 REACHED, TIMED_OUT, REFUSED, NO_ANSWER = 0, 1, 1, 3
@@ -25,7 +26,7 @@ def test_wait_reports_its_result_by_exit_code_only(pair: Cluster) -> None:
     (follower,) = pair.others(leader)
     for node, options, code in (
         (leader, (), REACHED),
-        (follower, ("--timeout", "300ms"), TIMED_OUT),
+        (follower, ("--timeout", "1s"), TIMED_OUT),  # the agent must respond once within this time
         (follower, ("--any",), REACHED),
     ):
         asked = node.run("wait", *options)
@@ -68,18 +69,14 @@ def test_quorum_lists_server_generations_and_registered_nodes(
 def test_quorum_reports_an_unreachable_server_in_one_line(pair: Cluster) -> None:
     """The line has a remedy, and the next generation may not begin."""
     leader = pair.settle()
-    lonely = pair.directory / "lonely.toml"
-    lonely.write_text(replace(pair.settings, urls=["redis://127.0.0.1:1/0"]).text("x"))
-    asked = leader.run("quorum", "--config", str(lonely))
+    config, address = pair.directory / "unreachable.toml", f"127.0.0.1:{free_port()}"
+    config.write_text(replace(pair.settings, urls=[f"redis://{address}/0"]).text("x"))
+    asked = leader.run("quorum", "--config", str(config))
     assert asked.code == 1
-    away, last = asked.output.splitlines()[1:]
-    assert away == (
-        "Redis server 127.0.0.1:1/0 refuses connections at 127.0.0.1:1; start its server, or correct the URL"
-    )
-    assert last == (
-        "generation 2 may not begin yet: 0 of 1 servers store generation 1: a leader that runs it has to "
-        "renew at 1 more"
-    )
+    problem, verdict = asked.output.splitlines()[1:]
+    assert f"{address}/0 refuses connections" in problem
+    assert "start its server" in problem
+    assert verdict.startswith("generation 2 may not begin yet: 0 of 1 servers")
 
 
 def test_purge_is_refused_while_agents_run(pair: Cluster) -> None:

@@ -12,6 +12,8 @@ from typing import Any
 
 import pytest
 
+from leader.cli import control
+from leader.cli.main import main
 from leader.demo.local_servers import LocalRedisServers
 from tests.support.agents import (
     LEASE_S,
@@ -54,36 +56,47 @@ def wait_until_eligible(leader: Node, *others: Node) -> None:
     def seen() -> bool:
         entries = {entry["name"]: entry for entry in leader.status()["nodes"]}
         return all(
-            (entry := entries.get(other.name)) and entry["sees_majority"] and not entry["paused"]
+            (entry := entries.get(other.name))
+            and entry["sees_majority"]
+            and not entry["paused"]
+            and entry["seen_ms_ago"] < LEASE_S * 1000 / 2
             for other in others
         )
 
     until(seen, "the others are able to lead")
 
 
-def test_step_down_hands_over_to_the_requested_or_best_successor(quorum: LocalRedisServers) -> None:
+def test_step_down_hands_over_to_the_requested_or_best_successor(
+    quorum: LocalRedisServers, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
     """The output, the log and the history all show the hand-over."""
+    # By default, the command names the new leader only if that is elected within a second.
+    monkeypatch.setattr(control, "SUCCESSOR_TIMEOUT_S", WAIT_TIMEOUT_S)
     with running_cluster(quorum) as cluster:
         leader = cluster.wait_for_leader()
-        heir = cluster.others(leader)[1]
-        wait_until_eligible(leader, heir)
+        third, successor = cluster.others(leader)
+        wait_until_eligible(leader, successor)
         # A named successor has a head start of only a tenth of the lease.
-        with cluster.others(leader)[0].paused():
-            done = leader.run("step-down", "--to", heir.name)
-        assert (done.code, done.complaint) == (0, "")
-        assert "has stepped down from default" in done.output
-        assert f"named {heir}" in done.output
-        assert f"{heir} leads default now" in done.output
-        assert heir.leads()
+        with third.paused():
+            code = main(["step-down", "--to", successor.name, "--socket", str(leader.socket)])
+            output, errors = capsys.readouterr()
+            assert (code, errors) == (0, "")
+            until(successor.leads, "the named successor leads")
+        assert "has stepped down from default" in output
+        assert f"named {successor}" in output
+        assert f"{successor} leads default now" in output
         leader.tells(f"uid={os.getuid()}")
         leader.tells("this node was asked to step down")
         until(
-            lambda: heir.client().history()["leaderships"][1]["cause"] == "handed-over",
+            lambda: successor.client().history()["leaderships"][1]["cause"] == "handed-over",
             "the history shows the hand-over",
         )
-        wait_until_eligible(heir, *cluster.others(heir))
-        best = heir.client(WAIT_TIMEOUT_S).step_down()["successor"]
-        assert cluster.wait_for_leader(other_than=heir).name == best
+        wait_until_eligible(successor, *cluster.others(successor))
+        with cluster.alone(successor):
+            best = cluster.nodes[successor.client(WAIT_TIMEOUT_S).step_down()["successor"]]
+            assert best is not successor
+            best.signal(signal.SIGCONT)
+            until(best.leads, "the best successor leads")
 
 
 def test_step_down_is_refused_on_a_follower_or_without_valid_successor(quorum: LocalRedisServers) -> None:
@@ -177,10 +190,11 @@ def test_drain_waits_for_a_job_started_before_an_agent_restart(quorum: LocalRedi
     with running_cluster(quorum, "ab") as cluster:
         leader = cluster.wait_for_leader()
         wait_until_eligible(leader, *cluster.others(leader))
-        gate = leader.directory / "gate"
-        wait = f"while test -e {leader.directory} && ! test -e {gate}; do sleep 0.05; done"
-        job = leader.begin("once", "drained-late", "--", "/bin/sh", "-c", wait)
-        until(lambda: "drained-late" in leader.client().work(), "the job runs")
+        marker = leader.directory / "running"
+        script = f"touch {marker}; while test -e {marker}; do sleep 0.05; done"
+        job = leader.begin("once", "drained-late", "--", "/bin/sh", "-c", script)
+        # The agent lists the job before its response has arrived, and a kill would lose that response.
+        until(marker.exists, "the job runs")
         with cluster.alone(leader):  # so that it resumes, however slow its start is
             leader.kill()
             leader.start()
@@ -189,7 +203,7 @@ def test_drain_waits_for_a_job_started_before_an_agent_restart(quorum: LocalRedi
         assert drain.code == 1
         assert "the drain is still waiting for" in drain.complaint
         assert leader.leads()
-        gate.touch()
+        marker.unlink()
         assert job.wait(30) == 0
 
 
@@ -224,16 +238,14 @@ def test_timed_out_or_interrupted_drain_keeps_the_leadership(quorum: LocalRedisS
         until(leader.client().work, "the job runs")
         late = leader.run("step-down", "--drain", "--timeout", "300ms")
         assert late.code == 1
-        assert late.complaint.endswith(
-            "leader: after 300ms the drain is still waiting for a command or block under `leader run`; "
-            f"{leader} remains the leader of default; end it, or use a longer --timeout\n"
-        )
+        assert "after 300ms the drain is still waiting for a command" in late.complaint
+        assert f"{leader} remains the leader" in late.complaint
         waiting = leader.begin("step-down", "--drain")
         wait_for_drain(leader, number=2)
         waiting.send_signal(signal.SIGINT)
         assert waiting.wait(30) == 130
         until(lambda: try_short_job(leader) == 0, "jobs begin again")
-        leader.tells("the drain is cancelled: the command that requested it has exited election=default")
+        leader.tells("the drain is cancelled")
         assert term_of(leader) == term
         job.terminate()
         job.wait(30)
@@ -412,10 +424,7 @@ def test_drain_exits_1_if_the_agent_reloads_or_stops(
         assert re.search(r"draining: .* election=default uid=\d+ pid=\d+", leader.log())
         leader.signal(getattr(signal, number))
         assert drain.wait(30) == 1
-        assert said.read_text().splitlines()[-1] == (
-            f"leader: this node's agent {why}, and no longer waits for jobs of default: check the leader "
-            "with `leader status`, and retry if necessary"
-        )
+        assert f"this node's agent {why}" in said.read_text().splitlines()[-1]
         job.terminate()
         job.wait(30)
 

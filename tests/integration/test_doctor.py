@@ -101,9 +101,8 @@ def test_each_server_fault_is_reported_with_a_working_remedy() -> None:
         quorum.execute(5, "CONFIG", "SET", "maxmemory", "1")
         quorum.execute(6, "CONFIG", "SET", "min-replicas-to-write", "1")
         quorum.kill(7)
-        until(
-            lambda: b"connected_slaves:1" in quorum.execute(3, "INFO", "replication"), "the replica is there"
-        )
+        # During its first synchronization, the replica could report that it is loading instead.
+        until(lambda: b"link_status:up" in quorum.execute(2, "INFO", "replication"), "the replica is ready")
         with lone_node(Settings(urls, "1s")) as node:
             found = run_doctor(node)
             assert found.keys() - {"agent-absent"} == {
@@ -228,9 +227,10 @@ def test_other_clusters_are_not_reported_without_pubsub_permission() -> None:
             stray.start()
             refused = b"pubsub"
             until(lambda: refused in quorum.execute(0, "ACL", "LOG").lower(), "the agent has tried PUBSUB")
+            until(stray.leads, "the stray node leads its own cluster")
             assert stray.status()["other_clusters"] == []
-            assert "alone" not in stray.log()
             assert run_doctor(stray) == {}
+            assert "alone" not in stray.log()
 
 
 def register(quorum: LocalRedisServers, node: str, entry: NodeRegistryEntry, ago_ms: int = -AHEAD_MS) -> None:

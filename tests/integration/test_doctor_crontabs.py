@@ -233,6 +233,7 @@ LINES = {
 """Each command's output on a follower. `{}` is replaced by a unique job name."""
 
 
+@pytest.mark.timeout(180)  # sixty commands, each with a full interpreter start
 def test_doctor_reports_exactly_the_lines_that_run_on_followers() -> None:
     """Both nodes run each line. It must be reported if and only if the follower prints something."""
     with quorum_of(3) as quorum, short_directory() as directory:

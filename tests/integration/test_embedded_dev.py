@@ -58,7 +58,7 @@ def start_agent(directory: Path) -> "subprocess.Popen[str]":
     """Start a process that joins the quorum."""
     agent = subprocess.Popen(
         [sys.executable, "-c", AGENT, str(directory)],
-        cwd=ROOT, stdout=subprocess.PIPE, text=True, start_new_session=True,
+        cwd=ROOT, stdout=subprocess.PIPE, text=True, process_group=0,
     )  # fmt: skip
     assert agent.stdout is not None
     assert agent.stdout.readline() == "joined\n"

@@ -102,6 +102,7 @@ def test_node_whose_first_check_fails_never_leads_and_says_why(
             node.start()
             assert "health check" in node.reason() or reason in node.reason()
             until(lambda: reason in node.reason(), "the status shows the reason")
+            assert node.stop() == 0  # the log is complete only now
             assert "this node leads" not in node.log()
         finally:
             cluster.__exit__()

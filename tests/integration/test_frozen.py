@@ -141,8 +141,9 @@ def test_leader_frozen_for_less_than_a_heartbeat_keeps_its_term(long_lease_leade
 
 def freeze(node: Node, share: float) -> int:
     """Freeze the leader just after a renewal, for a fraction of its lease, and return its term."""
+    term = term_of(node)  # first, so that no request delays the freeze
     until(lambda: remaining_ms(node) > LONG_LEASE_S * 870, "the lease has just been renewed")
-    term, wakes_ns = term_of(node), now_ns() + int(share * LONG_LEASE_S * NS_PER_S)
+    wakes_ns = now_ns() + int(share * LONG_LEASE_S * NS_PER_S)
     with node.paused():
         until(lambda: now_ns() > wakes_ns, "the freeze has lasted long enough")
     return term

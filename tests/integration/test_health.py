@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from leader.base.clock import SECOND_NS, now_ns
-from tests.support.agents import Cluster, ProcessResult, Settings, quorum_of, short_directory
+from tests.support.agents import Cluster, Node, ProcessResult, Settings, quorum_of, short_directory
 from tests.support.lone import standalone_node
 from tests.support.polling import until
 from tests.support.ports import free_port
@@ -23,19 +23,26 @@ def only_line(ended: ProcessResult) -> str:
     return lines[0]
 
 
+def wait_for_health(node: Node, code: int, start: str) -> str:
+    """Return the first result line with this exit code and start. A request timeout changes both briefly."""
+
+    def matching_line() -> str:
+        ended = node.run("health")
+        line = only_line(ended)
+        if ended.code != code or not line.startswith(start):
+            raise ValueError(f"exit code {ended.code}: {line}")  # `until` reports the last one
+        return line
+
+    return until(matching_line, f"the result starts with {start!r}")
+
+
 def test_health_is_ok_on_leader_and_follower(cluster: Cluster) -> None:
     """Both name the leader and the quorum's state, with performance data."""
     leader = cluster.settle()
     for node, who in ((leader, "this node"), (cluster.others(leader)[0], leader.name)):
-        until(lambda node=node: not any(node.problems().values()), "all servers respond")
-        ended = node.run("health")
-        line = only_line(ended)
-        assert ended.code == OK, line
-        assert line.startswith(
-            f"LEADER OK - default: {who} leads; 3 of 3 Redis servers respond; 1 more may fail | "
-        )
-        assert " leaderless=0;;0;0;1 " in line
-        assert node.run("health", "default").code == OK
+        start = f"LEADER OK - default: {who} leads; 3 of 3 Redis servers respond; 1 more may fail | "
+        assert " leaderless=0;;0;0;1 " in wait_for_health(node, OK, start)
+        until(lambda node=node: node.run("health", "default").code == OK, "the named election is OK")
 
 
 def test_health_is_critical_without_a_majority() -> None:
@@ -65,18 +72,16 @@ def test_missed_run_is_a_warning_even_after_a_later_success(own_cluster: Cluster
     """The leader is frozen, so no node claims the run. The warning lasts for an hour."""
     leader = own_cluster.settle()
     standby = own_cluster.others(leader)[0]
+    standby.client().pause("")  # otherwise it could take over before a slow command has started
     with leader.paused():
         assert standby.run("once", "report", "--wait", "0s", "--gap", "2s", "--", "true").code == LOST
     gap_end = now_ns() + 2 * SECOND_NS
+    standby.client().resume()
     leader = own_cluster.settle()
-
-    def warns(words: str) -> bool:
-        return only_line(standby.run("health")).startswith(f"LEADER WARNING - {words}")
-
-    until(lambda: warns("job report was missed "), "the missed run is reported")
+    wait_for_health(standby, WARNING, "LEADER WARNING - job report was missed ")
     until(lambda: now_ns() > gap_end, "a new call is no longer a late start of the missed run")
     assert leader.run("once", "report", "--gap", "0s", "--", "true").code == OK
-    until(lambda: warns("job report had 1 missed run in the last hour"), "the missed run is still reported")
+    wait_for_health(standby, WARNING, "LEADER WARNING - job report had 1 missed run in the last hour")
 
 
 @pytest.mark.parametrize(
@@ -116,5 +121,4 @@ def test_one_server_down_is_a_warning(cluster: Cluster) -> None:
     leader = cluster.settle()
     cluster.quorum.kill(0)
     until(lambda: next(iter(leader.problems().values())), "the server is reported")
-    ended = leader.run("health")
-    assert (ended.code, only_line(ended).startswith("LEADER WARNING - Redis server ")) == (WARNING, True)
+    wait_for_health(leader, WARNING, "LEADER WARNING - Redis server ")

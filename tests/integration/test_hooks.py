@@ -35,7 +35,7 @@ class HookLog:
     """A file to which each hook appends its event, node, term and reason."""
 
     def __init__(self, directory: Path) -> None:
-        self.file = directory / "diary"
+        self.file = directory / "hooks.log"
         self.file.touch()
 
     def hook(self, before: str = "") -> str:
@@ -56,7 +56,7 @@ def cluster_with_hooks(
     quorum: LocalRedisServers,
     gained: list[str],
     lost: list[str],
-    timeout: str = "5s",
+    timeout: str = "30s",
     names: str = "ab",
     *,
     lease_s: float = LEASE_S,
@@ -86,6 +86,14 @@ def wait_for_successor(cluster: Cluster, leader: Node) -> Node:
     return cluster.wait_for_leader(ELECTION, other_than=leader)
 
 
+def request_reload(node: Node) -> None:
+    """Send the first SIGHUP, and wait until the agent has read its configuration again."""
+    note = "are all on this machine"  # logged at each reading
+    node.tells(note)
+    node.signal(signal.SIGHUP)
+    until(lambda: node.log().count(note) == 2, "the configuration is read again")
+
+
 def test_handover_runs_on_lost_before_the_successors_on_gained(
     quorum: LocalRedisServers, hook_log: HookLog
 ) -> None:
@@ -106,10 +114,11 @@ def test_hooks_of_one_election_run_sequentially(quorum: LocalRedisServers, hook_
     """They run in list order, and `on_lost` waits for a slow `on_gained`."""
     gained = ["echo one >>{0}", "sleep 0.5; echo two >>{0}", "echo three >>{0}"]
     with cluster_with_hooks(
-        quorum, [line.format(hook_log.file) for line in gained], [f"echo lost >>{hook_log.file}"]
+        quorum, [line.format(hook_log.file) for line in gained], [f"echo lost >>{hook_log.file}"], names="a"
     ) as cluster:
+        until(hook_log.lines, "the first hook has run")
         assert cluster.nodes["a"].stop() == 0
-    assert hook_log.file.read_text().split()[:4] == ["one", "two", "three", "lost"]
+    assert hook_log.file.read_text().split() == ["one", "two", "three", "lost"]
 
 
 def test_hung_hook_is_killed_at_its_timeout_and_delays_no_renewal(
@@ -147,8 +156,8 @@ def test_resumed_leadership_runs_no_hook(quorum: LocalRedisServers, hook_log: Ho
     with cluster_with_hooks(quorum, [hook_log.hook()], [hook_log.hook()], names="a") as cluster:
         node = cluster.nodes["a"]
         term = term_of(node, ELECTION)
-        node.signal(signal.SIGHUP)
-        until(lambda: node.log().count("agent starts") == 2, "the agent has reloaded")
+        until(hook_log.lines, "on_gained has run")
+        node.reload()
         until(lambda: node.leads(ELECTION), "the node leads again")
         node.kill()
         node.start()
@@ -164,6 +173,7 @@ def test_failed_resume_after_restart_runs_on_lost(quorum: LocalRedisServers, hoo
         first = cluster.nodes["a"]
         first.kill()
         wait_for_successor(cluster, first)
+        until(lambda: hook_log.events() == ["gained a", "gained b"], "the successor's on_gained has run")
         first.start()
         until(lambda: len(hook_log.lines()) == 3, "on_lost has run")
         assert hook_log.events() == ["gained a", "gained b", "lost a"]
@@ -220,10 +230,8 @@ def test_jobs_start_while_a_reload_waits_for_a_hook(quorum: LocalRedisServers, t
     with cluster_with_hooks(quorum, [gained], [], timeout="1m", names="a") as cluster:
         node = cluster.nodes["a"]
         until(begun.exists, "on_gained runs")
-        notes = node.log().count("are all on this machine")
-        node.signal(signal.SIGHUP)
-        until(lambda: node.log().count("are all on this machine") > notes, "the file is read again")
-        ended = node.run("once", "report", "--election", ELECTION, "--wait", "2s", "--", "echo", "done")
+        request_reload(node)
+        ended = node.run("once", "report", "--election", ELECTION, "--wait", "20s", "--", "echo", "done")
         goes_on.touch()
         assert (ended.code, ended.output) == (0, "done\n"), ended.complaint
         assert "agent re-executes" not in node.log().partition("a scheduled run was claimed")[0]
@@ -239,9 +247,7 @@ def test_second_signal_ends_agent_while_reload_waits_for_a_hook(
         node = cluster.nodes["a"]
         until(begun.exists, "on_gained runs")
         stack.callback(begun.unlink)
-        notes = node.log().count("are all on this machine")
-        node.signal(signal.SIGHUP)
-        until(lambda: node.log().count("are all on this machine") > notes, "the file is read again")
+        request_reload(node)
         node.signal(signal.SIGTERM)
         node.signal(signal.SIGINT)
         assert node.wait() in {128 + signal.SIGTERM, 128 + signal.SIGINT}
@@ -251,8 +257,9 @@ def test_crash_during_on_lost_does_not_resume_the_old_term(
     quorum: LocalRedisServers, hook_log: HookLog
 ) -> None:
     """`on_gained` runs again, to restore what `on_lost` has undone."""
-    kill = f'kill -KILL "$(cat {hook_log.file}.pid)"; '
-    with cluster_with_hooks(quorum, [hook_log.hook()], [hook_log.hook(kill)], names="a") as cluster:
+    # The line is written first, because the hook may die with the agent.
+    lost = f'{hook_log.hook()}; kill -KILL "$(cat {hook_log.file}.pid)"'
+    with cluster_with_hooks(quorum, [hook_log.hook()], [lost], names="a") as cluster:
         node = cluster.nodes["a"]
         Path(f"{hook_log.file}.pid").write_text(str(node.pid))
         until(lambda: hook_log.events() == ["gained a"], "on_gained has run")
@@ -269,19 +276,20 @@ def test_election_removed_by_reload_runs_on_lost_and_is_released(
     quorum: LocalRedisServers, hook_log: HookLog
 ) -> None:
     """The hook runs with no signal blocked."""
-    tell_mask = f"grep SigBlk /proc/self/status >{hook_log.file}.mask; "
-    with cluster_with_hooks(quorum, [hook_log.hook()], [hook_log.hook(tell_mask)], names="a") as cluster:
+    save_mask = f"grep SigBlk /proc/self/status >{hook_log.file}.mask; "
+    with cluster_with_hooks(quorum, [hook_log.hook()], [hook_log.hook(save_mask)], names="a") as cluster:
         node = cluster.nodes["a"]
         until(lambda: hook_log.events() == ["gained a"], "on_gained has run")
-        until(
-            lambda: all(record_of(quorum, i, ELECTION).get("state") == "held" for i in range(3)),
-            "all servers vote for it",
-        )
+        term = str(term_of(node, ELECTION))
+
+        def all_records_are(state: str) -> bool:
+            # The term matters, since a server can still hold the lease of an earlier test's agent.
+            records = [record_of(quorum, index, ELECTION) for index in range(3)]
+            return all((record["state"], record["term"]) == (state, term) for record in records)
+
+        until(lambda: all_records_are("held"), "all servers vote for it")
         node.configure(replace(cluster.settings, elections={"other": 100}, more=""))
         node.reload()
         assert hook_log.events() == ["gained a", "lost a"]
-        until(
-            lambda: {record_of(quorum, index, ELECTION)["state"] for index in range(3)} == {"released"},
-            "all servers have the release",
-        )
+        until(lambda: all_records_are("released"), "all servers have the release")
     assert int(Path(f"{hook_log.file}.mask").read_text().split()[1], 16) == 0
