@@ -175,9 +175,9 @@ def kill_majority(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
     """Kill three of five servers and check that leadership and jobs stop before the lease expires."""
     leader = cluster.wait_for_leader()
     gone = INSTANCES[: len(INSTANCES) // 2 + 1]
-    killed = clock.now_ns()
     for name in gone:
         cluster.inject_fault(name, KILLED)
+    killed = clock.now_ns()  # until the last kill, the leader can still renew
     cluster.log(f"servers {', '.join(gone)} are killed: no majority")
     cluster.wait_until(
         "nobody leading",
