@@ -13,6 +13,7 @@ from leader.api.run_reporting import JobRunLivenessConnection, report_end
 from leader.api.transport import send_request
 from leader.base.clock import MINUTE_NS, now_ns
 from tests.e2e.released import install_release
+from tests.integration.long_leases import seed_released_lease
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.cron_cluster import CronCluster, cron_cluster, needs_cron_cluster
 from tests.support.inventories import inventory_of
@@ -50,7 +51,7 @@ def cluster(pager: Receiver) -> Iterator[Cluster]:
 
 
 @pytest.fixture
-def crons(pager: Receiver) -> Iterator[CronCluster]:
+def machines(pager: Receiver) -> Iterator[CronCluster]:
     """Provide two booted machines with a crontab."""
     with cron_cluster(RARE, "ab", lease="4s", more=jobs_section(pager)) as booted:
         yield booted
@@ -91,12 +92,17 @@ def metrics(node: Node) -> str:
 
 def test_problems_route_health_metrics_and_notifications_agree(cluster: Cluster, pager: Receiver) -> None:
     """Clearing a job ends its problem in all of them."""
+    seed_released_lease(cluster.quorum)
+    # A call without a gap has one attempt, which times out after a tenth of the lease.
+    cluster.settings = replace(cluster.settings, lease="10s")
     node, labels = start(cluster, "a"), '{election="default",leader_job="pay"}'
     run_job(node, "pay")
     run_job(node, "pay", 3)
     expect(pager, ": leader job logs pay")
     check(request(node, "/v1/problems")[1], "problems")
-    assert "WARNING - job pay failed on a with exit code 3" in node.run("health").output
+    until(
+        lambda: "WARNING - job pay failed on a with exit code 3" in node.run("health").output, "health warns"
+    )
     assert 'leader_problems{kind="failed"} 1' in metrics(node)
     for name in ("last_success_timestamp_seconds", "last_duration_seconds", "skipped_runs_total"):
         assert f"leader_job_{name}{labels}" in metrics(node)
@@ -217,10 +223,10 @@ def test_health_and_test_alert_handle_a_released_agent(cluster: Cluster, tmp_pat
 
 @pytest.mark.slow
 @needs_cron_cluster
-def test_cron_and_crontab_problems_raise_and_resolve_alerts(crons: CronCluster, pager: Receiver) -> None:
+def test_cron_and_crontab_problems_raise_and_resolve_alerts(machines: CronCluster, pager: Receiver) -> None:
     """A manual call on a follower raises no alert."""
-    crons.skip_to_minute(50)
-    (follower,) = crons.others(start(crons))
+    machines.skip_to_minute(50)
+    (follower,) = machines.others(start(machines))
     assert inventory_of(follower)["lines"][0]["predictable"]
     assert "leader_job_next_run_timestamp_seconds{" in metrics(follower)
     assert follower.run("once", "rare", "--wait", "0s", "--", "true").code == 75
@@ -231,11 +237,11 @@ def test_cron_and_crontab_problems_raise_and_resolve_alerts(crons: CronCluster, 
     follower.write_crontab(RARE.replace("rare", "extra"), "more")
     follower.write_crontab(RARE.replace("rare", "ignored"), "ignored.cron")
     expect(pager, "crontabs differ between (a) and (b) for extra", "/etc/cron.d/ignored.cron")
-    assert "ignored.cron" in crons.leader().run("health").output
+    assert "ignored.cron" in machines.leader().run("health").output
     follower.remove_crontab("more")
     follower.remove_crontab("ignored.cron")
     expect(pager, "resolved: the crontabs differ", "resolved: leader doctor")
-    for node in crons.nodes.values():
+    for node in machines.nodes.values():
         node.remove_crontab()
     expect(pager, "no node has a guarded crontab line")
 
@@ -243,19 +249,19 @@ def test_cron_and_crontab_problems_raise_and_resolve_alerts(crons: CronCluster, 
 @pytest.mark.slow
 @needs_cron_cluster
 def test_hung_cron_on_all_nodes_raises_leader_and_missed_run_alerts(
-    crons: CronCluster, pager: Receiver
+    machines: CronCluster, pager: Receiver
 ) -> None:
     """The leader keeps leading, because no node can replace it."""
-    minute = crons.skip_to_minute(25)
-    for node in crons.nodes.values():
+    minute = machines.skip_to_minute(25)
+    for node in machines.nodes.values():
         node.write_crontab(f"{minute % 60} * * * * root leader once hourly -- true\n")
-    leader = start(crons)
-    crons.others(leader)[0].client(5).pause()  # or it could take over before its own fault is known
-    for node in crons.nodes.values():
+    leader = start(machines)
+    machines.others(leader)[0].client(5).pause()  # or it could take over before its own fault is known
+    for node in machines.nodes.values():
         node.signal_cron(signal.SIGSTOP)
     expect(pager, f"{leader} still leads default")
     assert leader.run("health").code == 2
-    crons.sleep_until(minute + 2)
+    machines.sleep_until(minute + 2)
     until(lambda: "(/etc/cron.d/jobs:1)" in str(pager.heard), "the line is named")
     expect(pager, f"hourly was missed while {leader} led (cron on {leader} did not start")
     leader.signal_cron(signal.SIGCONT)  # it makes up for the minutes that it slept through
@@ -264,29 +270,29 @@ def test_hung_cron_on_all_nodes_raises_leader_and_missed_run_alerts(
 
 @pytest.mark.slow
 @needs_cron_cluster
-def test_possibly_missed_is_leader_line_is_notified_once(crons: CronCluster, pager: Receiver) -> None:
+def test_possibly_missed_is_leader_line_is_notified_once(machines: CronCluster, pager: Receiver) -> None:
     """The leader dies just before an `is-leader` line is due."""
-    minute = crons.skip_to_minute(30)
-    for node in crons.nodes.values():
+    minute = machines.skip_to_minute(30)
+    for node in machines.nodes.values():
         node.write_crontab("* * * * * root leader is-leader && true\n")
-    leader = start(crons)
-    crons.sleep_until(minute, -0.5)
+    leader = start(machines)
+    machines.sleep_until(minute, -0.5)
     leader.power_off()
     expect(pager, "may not have run")
-    assert "may not have run" not in crons.leader().run("health").output
+    assert "may not have run" not in machines.leader().run("health").output
 
 
 @pytest.mark.slow
 @needs_cron_cluster
-def test_each_cron_restart_that_loses_a_run_is_notified(crons: CronCluster, pager: Receiver) -> None:
+def test_each_cron_restart_that_loses_a_run_is_notified(machines: CronCluster, pager: Receiver) -> None:
     """Both happen within one term."""
-    minute = crons.skip_to_minute(30)
-    for node in crons.nodes.values():
+    minute = machines.skip_to_minute(30)
+    for node in machines.nodes.values():
         node.write_crontab("* * * * * root leader is-leader && true\n")
-    leader = start(crons)
+    leader = start(machines)
     for due in (minute, minute + 1):
-        crons.sleep_until(due, -0.5)
+        machines.sleep_until(due, -0.5)
         leader.stop_cron()
-        crons.sleep_until(due, 0.2)
+        machines.sleep_until(due, 0.2)
         leader.start_cron()
         expect(pager, f"may not have run: cron on the leader {leader} was not running")

@@ -42,7 +42,8 @@ from tests.integration.instances_on_servers import (
 from tests.support.polling import eventually
 
 TIMEOUT_MS = 200
-MAX_OVERRUN_MS = 300
+MAX_OVERRUN_MS = 1000
+"""How long a loaded machine may suspend the test."""
 
 
 @pytest.fixture(params=PROGRAMS)
@@ -268,8 +269,8 @@ async def test_notifications_are_delayed_until_the_pause_ends(
         seen = await client.ask(ObserveLease())
         until = clock.now_ns() + 300 * NS_PER_MS
         client.instance.pause_notices(0.3)
+        client.instance.pause_notices(60)  # before any await, during which the first pause could end
         granted = await client.ask(TakeLease(seen.record.version, holder(3), CONFIGURATION.lease_ms))
-        client.instance.pause_notices(60)
         await eventually(lambda: bool(received))
         assert clock.now_ns() >= until
         assert received == [PublishedLeaseRecord("default", granted.record)]

@@ -11,19 +11,29 @@ from leader.api.run_reporting import JobRunLivenessConnection, JobRunReportBuild
 from leader.base import clock
 from leader.inventory.schedule import DAY_MS
 from leader.job_history.history import JOB_EXPIRY_MS
-from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
+from tests.integration.long_leases import seeded_quorum
+from tests.support.agents import Cluster, Node, Settings, short_directory
 from tests.support.inventories import CrontabTree
 from tests.support.job_api import claim, operate, request, run_job, status_of
 from tests.support.polling import until
 
+with_longer_lease = pytest.mark.parametrize("lease", ["6s"])
+"""A call with a short gap has one attempt, which times out after a tenth of the lease."""
+
 
 @pytest.fixture
-def cluster() -> Iterator[Cluster]:
+def lease() -> str:
+    """Return a lease that is short, because the election after a reboot waits for it."""
+    return "3s"
+
+
+@pytest.fixture
+def cluster(lease: str) -> Iterator[Cluster]:
     """Provide a cluster with one node, which is not started yet."""
     with (
-        quorum_of(3) as quorum,
+        seeded_quorum() as quorum,
         short_directory() as directory,
-        Cluster(directory, Settings(quorum.urls, "3s"), "", quorum) as cluster,
+        Cluster(directory, Settings(quorum.urls, lease), "", quorum) as cluster,
     ):
         cluster.add("a")
         yield cluster
@@ -50,6 +60,7 @@ def reboot(cluster: Cluster, job: str) -> None:
     node.start()
 
 
+@with_longer_lease
 def test_only_jobs_outside_the_crontabs_expire_or_count_as_removed(cluster: Cluster) -> None:
     """An incomplete inventory is no evidence that a line is gone."""
     node, tree = cluster.nodes["a"], CrontabTree(cluster.directory / "root")
@@ -74,6 +85,7 @@ def test_only_jobs_outside_the_crontabs_expire_or_count_as_removed(cluster: Clus
     until(lambda: removed_flags() == {"recent": False, "retired": True}, "the lines are known to be gone")
 
 
+@with_longer_lease
 def test_followers_record_a_skip_once_if_the_leader_gets_no_call(cluster: Cluster) -> None:
     """Otherwise the run would be reported as missed."""
     cluster.add("b")

@@ -9,6 +9,7 @@ import pytest
 from leader.api.run_reporting import JobRunLivenessConnection, report_end
 from leader.demo.local_servers import LocalRedisServers
 from leader.errors import Refused
+from tests.integration.long_leases import seed_released_lease
 from tests.support.agents import Cluster, Node, Settings, short_directory
 from tests.support.inventories import CrontabTree
 from tests.support.job_api import claim, operate, request, run_job, status_of
@@ -23,7 +24,9 @@ NOBODY, DAEMON = 65_534, 1
 @pytest.fixture(scope="module")
 def shared_cluster(quorum: LocalRedisServers) -> Iterator[Cluster]:
     """Run two agents that keep job output."""
-    settings = Settings(quorum.urls, "4s", more='[jobs]\nkeep_output = true\nusers = ["nobody", "daemon"]')
+    seed_released_lease(quorum)
+    # A call without a gap has one attempt, which times out after a tenth of the lease.
+    settings = Settings(quorum.urls, "10s", more='[jobs]\nkeep_output = true\nusers = ["nobody", "daemon"]')
     with short_directory() as directory, Cluster(directory, settings, "ab", quorum) as cluster:
         directory.chmod(0o755)
         yield cluster

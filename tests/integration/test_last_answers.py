@@ -16,6 +16,7 @@ from leader.election.shutdown import ShutdownPlan
 from leader.node.step_down import StepDownRequest
 from leader.redis_client.factory import make_instances
 from leader.server.peers import PeerCredentials
+from tests.integration.long_leases import seed_released_lease_async
 from tests.support.polling import eventually
 
 pytestmark = pytest.mark.xdist_group("last-answers")
@@ -24,7 +25,7 @@ RELOAD_PLAN = ShutdownPlan("it takes its own place", frozenset({"default"}), is_
 
 
 def build_agent(quorum: LocalRedisServers, directory: Path, lease: str) -> Agent:
-    """Build an agent without starting it. Its new cluster has no leader for the first lease."""
+    """Build an agent without starting it. Its cluster is named after the directory."""
     document = {"cluster": directory.name, "quorum": {"instances": list(quorum.urls), "lease": lease}}
     config = from_document(document, "leader.toml", node="a")
     return make_agent(
@@ -36,7 +37,8 @@ async def test_handover_started_while_draining_clients_completes(
     quorum: LocalRedisServers, tmp_path: Path
 ) -> None:
     """A client's last request may be a step-down. All servers confirm the release before the exit."""
-    agent = build_agent(quorum, tmp_path, "2s")
+    await seed_released_lease_async(quorum, tmp_path.name)
+    agent = build_agent(quorum, tmp_path, "10s")
     elector = agent.driver.electors["default"]
 
     async def drain_clients() -> None:
@@ -67,12 +69,13 @@ async def test_agent_sends_heartbeats_but_no_claims_while_draining_clients(
 
 async def make_reloaded_leader(quorum: LocalRedisServers, directory: Path) -> Agent:
     """Build an agent that has not yet resumed the lease of its previous process."""
-    before = build_agent(quorum, directory, "3s")
+    await seed_released_lease_async(quorum, directory.name)
+    before = build_agent(quorum, directory, "10s")
     running = asyncio.create_task(before.run())
     await eventually(lambda: before.driver.electors["default"].leads(clock.now_ns()))
     before.shutdown_signal.trigger(RELOAD_PLAN)
     await running
-    return build_agent(quorum, directory, "3s")
+    return build_agent(quorum, directory, "10s")
 
 
 async def test_agent_stopped_before_resuming_releases_the_lease(

@@ -18,14 +18,13 @@ from leader.base.clock import now_ns
 from leader.demo.local_servers import LocalRedisServers
 from leader.election.store import HOLDERS_FILE
 from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection
+from tests.integration.long_leases import LONG_LEASE_S, long_lease_cluster, seeded_quorum
 from tests.integration.workers import KINDS, Worker, seconds, working
 from tests.support.agents import (
-    LEASE_S,
     PROJECT,
     Cluster,
     Node,
     Settings,
-    quorum_of,
     short_directory,
     term_of,
 )
@@ -52,10 +51,17 @@ def kind(request: pytest.FixtureRequest) -> type[Worker]:
 @pytest.fixture(scope="module")
 def steady() -> Iterator[Cluster]:
     """Run two agents with a lease that tolerates a busy machine."""
-    with quorum_of(3) as servers, short_directory() as directory:
+    with seeded_quorum() as servers, short_directory() as directory:
         settings = Settings(servers.urls, lease=f"{STEADY_LEASE_S}s")
         with Cluster(directory, settings, "ab", quorum=servers) as cluster:
             yield cluster
+
+
+@pytest.fixture
+def long_lease() -> Iterator[Cluster]:
+    """Run two new agents whose lease outlasts a reload."""
+    with long_lease_cluster() as cluster:
+        yield cluster
 
 
 def hang_all(_node: Node, quorum: LocalRedisServers) -> None:
@@ -139,27 +145,25 @@ def test_handover_waits_for_a_stuck_block_only_until_the_deadline(
 
 @pytest.mark.parametrize("how", ["killed and started again", "reloaded"])
 def test_agent_restart_or_reload_does_not_interrupt_work(
-    steady: Cluster, kind: type[Worker], how: str
+    long_lease: Cluster, kind: type[Worker], how: str
 ) -> None:
     """The term stays, and a later hand-over still waits for the block."""
-    leader = steady.settle()
+    leader = long_lease.wait_for_leader()
     term = term_of(leader)
     with working(kind, leader.socket, stubborn=True, grace=0.2) as worker:
-        with steady.alone(leader):
-            if how == "reloaded":
-                starts = leader.log().count("agent starts")
-                leader.signal(signal.SIGHUP)
-                until(lambda: leader.log().count("agent starts") > starts, "the agent has reloaded")
-            else:
-                leader.kill()
-                leader.start()
-            assert leader.client(5).check(term=term).term == term
-            always(lambda: not worker.told.is_set(), "the work goes on", LEASE_S)
+        if how == "reloaded":
+            leader.reload()
+        else:
+            leader.kill()
+            leader.start()
+        until(leader.leads, "the node leads again")
+        assert leader.client(5).check(term=term).term == term
+        always(lambda: not worker.told.is_set(), "the work goes on", LONG_LEASE_S / 10)  # one query interval
         send_sigterm(leader)
         assert worker.lost_in_time()
-        always(lambda: nobody_else_leads(steady, leader, worker), "nobody leads", 0.3)
+        always(lambda: nobody_else_leads(long_lease, leader, worker), "nobody leads", 0.3)
         worker.may_leave.set()
-        steady.wait_for_leader(other_than=leader)
+        long_lease.wait_for_leader(other_than=leader)
         assert leader.wait() == 0
     assert worker.term == term
 
@@ -180,10 +184,10 @@ def test_finished_work_raises_nothing_and_does_not_delay_handover(
     assert (now_ns() - asked) / NS_PER_S < MIN_EXPIRY_S
 
 
-def test_run_while_leader_raises_on_follower_unknown_election_or_no_agent(cluster: Cluster) -> None:
+def test_run_while_leader_raises_on_follower_unknown_election_or_no_agent(steady: Cluster) -> None:
     """Each case has its own exception."""
-    leader = cluster.settle()
-    other = cluster.others(leader)[0]
+    leader = steady.settle()
+    other = steady.others(leader)[0]
     with pytest.raises(TimeoutError, match=f"{leader} leads it"):
         # The agent's answer must arrive within the timeout.
         Client(other.socket).run_while_leader(timeout=1.5).__enter__()
@@ -193,16 +197,16 @@ def test_run_while_leader_raises_on_follower_unknown_election_or_no_agent(cluste
         Client(leader.directory / "nowhere.sock").run_while_leader(timeout=0.1).__enter__()
 
 
-def test_check_accepts_only_the_current_term_on_the_leader(cluster: Cluster) -> None:
+def test_check_accepts_only_the_current_term_on_the_leader(steady: Cluster) -> None:
     """A job under `leader run` checks its own term. An older term or a follower is refused."""
-    leader = cluster.settle()
+    leader = steady.settle()
     code = "import leader; print(leader.term(), leader.check(for_s=0.01).term)"
     job = leader.run("run", "--", sys.executable, "-c", code)
     assert job.output == f"{term_of(leader)} {term_of(leader)}\n", job.complaint
     with pytest.raises(LeadershipLost, match="no longer leads default with term"):
         leader.client(WAIT_TIMEOUT_S).check(term=term_of(leader) - 1)
     with pytest.raises(LeadershipLost, match=f"{leader} does"):
-        cluster.others(leader)[0].client(WAIT_TIMEOUT_S).check(term=term_of(leader))
+        steady.others(leader)[0].client(WAIT_TIMEOUT_S).check(term=term_of(leader))
 
 
 @contextmanager
@@ -226,15 +230,16 @@ def running_example(
 
 
 @pytest.mark.parametrize("example", ["python/while_leader.py", "python/while_leader_async.py"])
-def test_example_moves_its_work_to_the_next_leader(cluster: Cluster, tmp_path: Path, example: str) -> None:
+def test_example_moves_its_work_to_the_next_leader(steady: Cluster, tmp_path: Path, example: str) -> None:
     """It runs on every node. Its terms only increase, and a stopped instance waits to lead again."""
-    first = cluster.settle()
+    first = steady.settle()
     output = tmp_path / "output"
-    with running_example(example, cluster.nodes.values(), output) as started:
+    with running_example(example, steady.nodes.values(), output) as started:
         until(lambda: f"{first} does piece 2" in output.read_text(), "the leader's program works")
         first.stop()
-        second = cluster.wait_for_leader(other_than=first)
+        second = steady.wait_for_leader(other_than=first)
         until(lambda: f"{second} does piece 2" in output.read_text(), "the successor's program works")
+        until(lambda: "stopped" in output.read_text(), "the old leader's program reports the stop")
         assert all(process.poll() is None for process in started)
     lines = output.read_text().splitlines()
     assert sum("stopped" in line for line in lines) == 1
@@ -266,9 +271,9 @@ def program_environment(node: Node) -> dict[str, str]:
     return node.places() | {"PYTHONPATH": os.pathsep.join([str(PROJECT), os.environ.get("PYTHONPATH", "")])}
 
 
-def test_python_examples_in_the_guide_run(cluster: Cluster) -> None:
+def test_python_examples_in_the_guide_run(steady: Cluster) -> None:
     """Each runs verbatim on the leader, under `leader run`."""
-    leader = cluster.settle()
+    leader = steady.settle()
     programs = blocks("python")
     assert programs
     for code in programs:

@@ -15,13 +15,25 @@ from typing import Any
 import pytest
 
 from leader.api.once import ClaimedTick
-from tests.support.agents import PROJECT, Cluster, Node, term_of
+from leader.demo.local_servers import LocalRedisServers
+from tests.integration.long_leases import seed_released_lease
+from tests.support.agents import PROJECT, Cluster, Node, Settings, short_directory, term_of
 from tests.support.blocks import BLOCKS, Block
 from tests.support.polling import WAIT_TIMEOUT_S, always, until
 
 pytestmark = pytest.mark.xdist_group("library-once")
+LEASE_S = 4
 RETURN_S = 6
 """Longer than an agent waits for a run's program to reconnect."""
+
+
+@pytest.fixture(scope="module")
+def shared_cluster(quorum: LocalRedisServers) -> Iterator[Cluster]:
+    """Run three agents whose term survives a stall of a second."""
+    seed_released_lease(quorum)
+    settings = Settings(quorum.urls, f"{LEASE_S}s")
+    with short_directory() as directory, Cluster(directory, settings, quorum=quorum) as cluster:
+        yield cluster
 
 
 @pytest.fixture(params=BLOCKS)

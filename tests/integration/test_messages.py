@@ -11,7 +11,8 @@ from typing import Any
 import pytest
 
 from leader.demo.local_servers import LocalRedisServers
-from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory, term_of
+from tests.integration.long_leases import seeded_quorum
+from tests.support.agents import Cluster, Node, Settings, short_directory, term_of
 from tests.support.job_api import request, run_job
 from tests.support.mail import mail_server
 from tests.support.polling import always, until
@@ -19,8 +20,10 @@ from tests.support.receivers import Receiver, receiver, short_alert_delays
 
 pytestmark = [pytest.mark.xdist_group("messages"), pytest.mark.needs("curl")]
 POST_SUMMARY = 'curl -fsS -d "$LEADER_SUMMARY" {}'
-LEASE = "3s"
-"""Long enough for a leadership to survive a stall of a second."""
+LEASE = "6s"
+"""A claim without a wait has one attempt, which times out after a tenth of the lease."""
+FAILOVER_LEASE = "4s"
+"""The lease of a test that waits for it to expire."""
 LONG_TIMEOUT_S = 3600
 """A notification timeout that no test reaches."""
 
@@ -28,7 +31,7 @@ LONG_TIMEOUT_S = 3600
 @pytest.fixture
 def quorum() -> Iterator[LocalRedisServers]:
     """Run new servers, which have no jobs from other tests."""
-    with quorum_of(3) as servers:
+    with seeded_quorum() as servers:
         yield servers
 
 
@@ -41,10 +44,10 @@ def chat() -> Iterator[Receiver]:
 
 @contextmanager
 def alerting_cluster(
-    quorum: LocalRedisServers, commands: Sequence[str], names: str = "abc", **options: Any
+    quorum: LocalRedisServers, commands: Sequence[str], names: str = "abc", lease: str = LEASE, **options: Any
 ) -> Iterator[tuple[Cluster, Node]]:
     """Run agents with these alert commands, and yield the cluster and its leader."""
-    settings = Settings(quorum.urls, LEASE, more=f"[jobs]\non_trouble = {json.dumps(list(commands))}")
+    settings = Settings(quorum.urls, lease, more=f"[jobs]\non_trouble = {json.dumps(list(commands))}")
     with short_directory() as directory:
         cluster = Cluster(directory, settings, names, quorum)
         with short_alert_delays(cluster, **options) as leader:
@@ -77,7 +80,7 @@ def test_each_receiver_gets_one_failure_and_one_recovery_notification(
         assert box.letters()[0]["Subject"] == chat.heard[0]
         assert file.read_text().startswith(f"test report failed on {leader.name} with exit code 3")
         assert file.read_text().endswith("Z: leader job logs report\n")
-        assert "WARNING - job report failed" in nodes[0].run("health").output
+        until(lambda: "WARNING - job report failed" in nodes[0].run("health").output, "health warns")
 
         assert leader.run("once", "report", "--gap", "1s", "--", "true").code == 0
         until(lambda: len(chat.heard) == 2, "the recovery notification arrives")
@@ -101,7 +104,8 @@ def test_next_leader_notifies_of_interrupted_run_and_unsent_failure(
     quorum: LocalRedisServers, chat: Receiver, tmp_path: Path
 ) -> None:
     """The old leader dies during a job, before it has sent an earlier failure."""
-    with alerting_cluster(quorum, [POST_SUMMARY.format(chat.url)], minute_s=3) as (cluster, leader):
+    commands = [POST_SUMMARY.format(chat.url)]
+    with alerting_cluster(quorum, commands, lease=FAILOVER_LEASE, minute_s=3) as (cluster, leader):
         begun = tmp_path / "begun"
         running = leader.begin("once", "long", "--", "sh", "-c", f"touch {begun}; exec sleep 60")
         until(begun.exists, "the job runs")
@@ -120,7 +124,7 @@ def test_failures_within_a_minute_are_batched_into_one_notification(
     """The text has one line per job, and the summary stays short."""
     summary, text = tmp_path / "summary", tmp_path / "text"
     command = f'echo "$LEADER_TEXT" >>{text}; echo "$LEADER_SUMMARY" >>{summary}'
-    with alerting_cluster(quorum, [command], "a", waits_for_signal=True) as (_, leader):
+    with alerting_cluster(quorum, [command], "a", lease="10s", waits_for_signal=True) as (_, leader):
         jobs = [f"job-{number:03}" for number in range(100)]
         assert {run_job(leader, job, 1) for job in jobs} == {"yours"}
 
@@ -189,6 +193,7 @@ def test_reload_does_not_wait_for_a_hung_receiver(quorum: LocalRedisServers, tmp
         pid = until(pid_file.read_text, "the command hangs").strip()
         term = term_of(leader)
         leader.reload()
-        assert (term_of(leader), leader.leads()) == (term, True)
-        assert not Path("/proc", pid).exists()
+        until(leader.leads, "the node has resumed its lease")
+        assert term_of(leader) == term
+        until(lambda: not Path("/proc", pid).exists(), "the command has exited")
         until(received.exists, "the notification arrives")

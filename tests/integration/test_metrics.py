@@ -11,15 +11,27 @@ from prometheus_client.metrics_core import Metric
 from prometheus_client.parser import text_string_to_metric_families
 
 from leader.base.clock import now_ns
-from tests.support.agents import PROJECT, Cluster, Node
+from leader.demo.local_servers import LocalRedisServers
+from tests.integration.long_leases import seed_released_lease
+from tests.support.agents import PROJECT, Cluster, Node, Settings, short_directory
 from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, until
 from tests.support.unix import UnixConnection
 
 pytestmark = pytest.mark.xdist_group("metrics")
+LEASE_S = 5
 PROMETHEUS = PROJECT / "examples" / "prometheus"
 DASHBOARD = PROJECT / "examples" / "grafana" / "leader.json"
 PROMETHEUS_METRICS = {"up"}
 """Metrics that Prometheus itself adds."""
+
+
+@pytest.fixture(scope="module")
+def shared_cluster(quorum: LocalRedisServers) -> Iterator[Cluster]:
+    """Run three agents whose term survives a stall of a second."""
+    seed_released_lease(quorum)
+    settings = Settings(quorum.urls, f"{LEASE_S}s")
+    with short_directory() as directory, Cluster(directory, settings, quorum=quorum) as cluster:
+        yield cluster
 
 
 def scrape(node: Node, method: str = "GET") -> str:
@@ -64,7 +76,7 @@ def test_metrics_show_role_term_and_quorum_on_leader_and_follower(cluster: Clust
     assert [value(node, "leader_is_leader", election="default") for node in (leader, standby)] == [1, 0]
     terms = {value(node, "leader_term", election="default") for node in (leader, standby)}
     assert len(terms) == 1
-    assert 0 < value(leader, "leader_lease_remaining_seconds", election="default") <= 2
+    assert 0 < value(leader, "leader_lease_remaining_seconds", election="default") <= LEASE_S
     assert value(standby, "leader_lease_remaining_seconds", election="default") == 0
     for node in (leader, standby):
         assert value(node, "leader_election_has_leader", election="default") == 1

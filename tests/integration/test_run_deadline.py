@@ -14,13 +14,12 @@ import pytest
 
 from leader.base.clock import now_ns
 from leader.demo.local_servers import LocalRedisServers
+from tests.integration.long_leases import LONG_LEASE_S, long_lease_cluster, seeded_quorum
 from tests.support.agents import (
     HEARTBEAT_S,
-    LEASE_S,
     Cluster,
     Node,
     Settings,
-    quorum_of,
     short_directory,
     term_of,
 )
@@ -60,10 +59,17 @@ def child_of(pid: int) -> int:
 @pytest.fixture(scope="module")
 def steady() -> Iterator[Cluster]:
     """Run three agents with a longer lease, on their own servers."""
-    with quorum_of(3) as servers, short_directory() as directory:
+    with seeded_quorum() as servers, short_directory() as directory:
         settings = Settings(servers.urls, lease=f"{STEADY_LEASE_S}s")
         with Cluster(directory, settings, quorum=servers) as cluster:
             yield cluster
+
+
+@pytest.fixture
+def long_lease() -> Iterator[Cluster]:
+    """Run two new agents whose lease outlasts a reload."""
+    with long_lease_cluster() as cluster:
+        yield cluster
 
 
 FaultInjector = Callable[[Node, LocalRedisServers], None]
@@ -88,6 +94,12 @@ FAULTS: dict[str, FaultInjector] = {
 }
 
 
+def is_between_renewals(leader: Node) -> bool:
+    """Return whether the last renewal is 1 to 1.5 s old, and the next one is not yet due."""
+    status = leader.leadership()
+    return status is not None and 1 <= STEADY_VALIDITY_S - status.remaining_ms / 1000 <= 1.5
+
+
 @pytest.mark.parametrize("inject", FAULTS.values(), ids=FAULTS.keys())
 def test_whole_process_tree_is_killed_before_the_lease_deadline(
     steady: Cluster, tmp_path: Path, inject: FaultInjector
@@ -96,6 +108,9 @@ def test_whole_process_tree_is_killed_before_the_lease_deadline(
     leader = steady.settle()
     job = StubbornJob(tmp_path, "job")
     with running(leader, job) as process:
+        # The kill precedes the deadline by only 150 ms. A fault right after a renewal would leave a loaded
+        # machine no more than that to end the processes and to notice it.
+        until(lambda: is_between_renewals(leader), "the leader is between two renewals")
         struck_at = now_ns()
         inject(leader, steady.quorum)
         try:
@@ -151,18 +166,20 @@ def test_planned_handover_waits_until_the_whole_job_has_exited(steady: Cluster, 
     assert 0.25 < took_s < MIN_EXPIRY_S, "SIGTERM came first, and then SIGKILL after the grace"
 
 
-def test_handover_does_not_wait_out_the_grace_period_if_job_exits(steady: Cluster, tmp_path: Path) -> None:
+def test_handover_does_not_wait_out_the_grace_period_if_job_exits(
+    long_lease: Cluster, tmp_path: Path
+) -> None:
     """The job exits on SIGTERM."""
-    leader = steady.settle()
+    leader = long_lease.wait_for_leader()
     started = tmp_path / "started"
     job = leader.begin("run", "--", "sh", "-c", f"touch {started}; exec sleep 1000")
     until(started.exists, "the job has begun")
     asked_at = now_ns()
     leader.signal(signal.SIGTERM)
-    steady.wait_for_leader(other_than=leader)
+    long_lease.wait_for_leader(other_than=leader)
     took_s = (now_ns() - asked_at) / NS_PER_S
     assert job.wait(30) == STOPPED
-    assert took_s < STEADY_LEASE_S / 3
+    assert took_s < LONG_LEASE_S / 4, "the grace period is a third of the lease"
     assert leader.wait() == 0
 
 
@@ -178,30 +195,22 @@ def test_one_lost_heartbeat_does_not_stop_a_job(steady: Cluster, tmp_path: Path)
 
 
 @pytest.mark.parametrize("how", ["killed and started again", "reloaded"])
-def test_agent_restart_or_reload_does_not_stop_a_job(steady: Cluster, tmp_path: Path, how: str) -> None:
-    """The term stays, the guard reconnects, and a later hand-over still waits for the job.
-
-    The lease is longer: a loaded machine may take 2 s to start an agent, and then the job
-    has to end although the leadership is resumed.
-    """
-    cluster = steady
-    leader = cluster.settle()
+def test_agent_restart_or_reload_does_not_stop_a_job(long_lease: Cluster, tmp_path: Path, how: str) -> None:
+    """The term stays, the guard reconnects, and a later hand-over still waits for the job."""
+    leader = long_lease.wait_for_leader()
     term = term_of(leader)
     job = StubbornJob(tmp_path, "job")
     with running(leader, job, "--grace", "200ms") as process:
-        with cluster.alone(leader):
-            if how == "reloaded":
-                starts = leader.log().count("agent starts")
-                leader.signal(signal.SIGHUP)
-                until(lambda: leader.log().count("agent starts") > starts, "the agent has reloaded")
-            else:
-                leader.kill()
-                leader.start()
-            until(leader.leads, "the node leads again")
-            assert term_of(leader) == term
-            always(lambda: len(job.alive()) == 4, "the job runs", LEASE_S)
+        if how == "reloaded":
+            leader.reload()
+        else:
+            leader.kill()
+            leader.start()
+        until(leader.leads, "the node leads again")
+        assert term_of(leader) == term
+        always(lambda: len(job.alive()) == 4, "the job runs", LONG_LEASE_S / 10)  # one query interval
         leader.signal(signal.SIGTERM)
-        until(lambda: cluster.leader() not in (None, leader), "another node leads")
+        until(lambda: long_lease.leader() not in (None, leader), "another node leads")
         assert job.alive() == []
         assert process.wait(30) == STOPPED
         assert leader.wait() == 0
@@ -228,9 +237,9 @@ def test_stop_on_loss_stops_job_on_handover_but_not_on_agent_restart(steady: Clu
         job.wait()
 
 
-def test_suspending_leader_run_does_not_stop_its_job(cluster: Cluster, tmp_path: Path) -> None:
+def test_suspending_leader_run_does_not_stop_its_job(steady: Cluster, tmp_path: Path) -> None:
     """Its watcher process keeps tracking the lease meanwhile."""
-    leader = cluster.settle()
+    leader = steady.settle()
     done = tmp_path / "done"
     script = f"while [ ! -e {done} ]; do sleep 0.05; done; exit 7"
     run = leader.begin("run", "--", "sh", "-c", script)
@@ -240,28 +249,28 @@ def test_suspending_leader_run_does_not_stop_its_job(cluster: Cluster, tmp_path:
         "the job runs",
     )
     run.send_signal(signal.SIGSTOP)
-    always(leader.leads, "the node leads", 1.5 * LEASE_S)
+    always(leader.leads, "the node leads", STEADY_LEASE_S)
     run.send_signal(signal.SIGCONT)
     always(lambda: run.poll() is None, "the job runs", HEARTBEAT_S)
     done.touch()
     assert run.wait(30) == 7
 
 
-def test_job_receives_sigterm_only_once(cluster: Cluster, tmp_path: Path) -> None:
+def test_job_receives_sigterm_only_once(steady: Cluster, tmp_path: Path) -> None:
     """Many programs exit immediately on a second SIGTERM."""
-    leader = cluster.settle()
+    leader = steady.settle()
     notes = tmp_path / "notes"
     script = f"trap 'echo TERM >>{notes}' TERM; echo begun >>{notes}; while :; do :; done"
-    run = leader.begin("run", "--", "sh", "-c", script)
+    run = leader.begin("run", "--grace", "1s", "--", "sh", "-c", script)
     until(lambda: notes.exists() and notes.read_text(), "the job has begun")
     leader.stop()
     assert run.wait(30) == STOPPED
     assert notes.read_text() == "begun\nTERM\n"
 
 
-def test_forever_does_not_restart_the_command_after_sigterm(cluster: Cluster, tmp_path: Path) -> None:
+def test_forever_does_not_restart_the_command_after_sigterm(steady: Cluster, tmp_path: Path) -> None:
     """The signal is forwarded to the command."""
-    leader = cluster.settle()
+    leader = steady.settle()
     started = tmp_path / "started"
     script = f"trap '' TERM; echo x >>{started}; while :; do sleep 0.05; done"
     process = leader.begin("run", "--forever", "--grace", "200ms", "--", "sh", "-c", script)
@@ -272,19 +281,19 @@ def test_forever_does_not_restart_the_command_after_sigterm(cluster: Cluster, tm
     assert started.read_text() == "x\n"
 
 
-def test_forever_restarts_the_command_in_each_new_term(cluster: Cluster, tmp_path: Path) -> None:
+def test_forever_restarts_the_command_in_each_new_term(steady: Cluster, tmp_path: Path) -> None:
     """The command is stopped when a leadership ends, and started on the next leader."""
-    leader = cluster.settle()
+    leader = steady.settle()
     terms = tmp_path / "terms"
     terms.touch()
     script = f"echo $LEADER_TERM >>{terms}; exec sleep 1000"
-    services = [node.begin("run", "--forever", "--", "sh", "-c", script) for node in cluster.nodes.values()]
+    services = [node.begin("run", "--forever", "--", "sh", "-c", script) for node in steady.nodes.values()]
     try:
         until(lambda: len(terms.read_text().split()) == 1, "one service runs")
         leader.stop()
         until(lambda: len(terms.read_text().split()) == 2, "another node's service runs")
         leader.start()
-        second = cluster.wait_for_leader()
+        second = steady.wait_for_leader()
         second.stop()
         until(lambda: len(terms.read_text().split()) == 3, "the command starts a third time")
         second.start()
@@ -301,7 +310,7 @@ def test_forever_waits_while_its_election_is_not_configured(tmp_path: Path) -> N
     """It starts the command again when a reload restores the election."""
     terms, complaints = tmp_path / "terms", tmp_path / "complaints"
     terms.touch()
-    with quorum_of(3) as quorum, standalone_node(Settings(quorum.urls)) as node:
+    with seeded_quorum() as quorum, standalone_node(Settings(quorum.urls)) as node:
         node.start()
         script = f"echo $LEADER_TERM >>{terms}; exec sleep 1000"
         words = ("run", "--forever", "--", "sh", "-c", script)

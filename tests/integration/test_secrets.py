@@ -216,10 +216,14 @@ def body(node: Node, route: str) -> str:
 
 def processes(agent: int) -> dict[str, str]:
     """Return the command lines of an agent and its children, and the children's environments."""
-    found = {"ps of the agent": " ".join(psutil.Process(agent).cmdline())}
+    agent_command = psutil.Process(agent).cmdline()
+    found = {"ps of the agent": " ".join(agent_command)}
     for child in psutil.Process(agent).children(recursive=True):
         with contextlib.suppress(psutil.Error):
-            found[f"ps of its child {child.pid}"] = f"{child.cmdline()} {child.environ()}"
+            command = child.cmdline()
+            # Between fork and exec, a child still shows the agent's command line and environment.
+            if command != agent_command:
+                found[f"ps of its child {child.pid}"] = f"{command} {child.environ()}"
     return found
 
 

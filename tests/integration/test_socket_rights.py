@@ -11,6 +11,7 @@ from dataclasses import replace
 import pytest
 
 from leader.demo.local_servers import LocalRedisServers
+from tests.integration.long_leases import seed_released_lease
 from tests.support.agents import PROJECT, Cluster, Node, ProcessResult, Settings, short_directory
 from tests.support.polling import WAIT_TIMEOUT_S, until
 from tests.support.ports import fetch, free_port
@@ -43,7 +44,8 @@ def run_as_nobody(node: Node, *words: str, groups: str = "") -> ProcessResult:
 @pytest.fixture(scope="module")
 def node(quorum: LocalRedisServers) -> Iterator[Node]:
     """Run a leader whose API group does not include the user nobody."""
-    settings = Settings(quorum.urls, more=f'[api]\ngroup = "{GROUP.gr_name}"')
+    seed_released_lease(quorum)
+    settings = Settings(quorum.urls, "10s", more=f'[api]\ngroup = "{GROUP.gr_name}"')
     with short_directory() as directory:
         directory.chmod(0o755)
         with Cluster(directory, settings, "a") as cluster:
@@ -52,10 +54,9 @@ def node(quorum: LocalRedisServers) -> Iterator[Node]:
 
 def reload(node: Node, settings: Settings) -> None:
     """Reload the agent with these settings, and wait until it leads."""
-    count = node.log().count("agent re-executes")
     node.configure(settings)
-    node.signal(signal.SIGHUP)
-    until(lambda: node.log().count("agent re-executes") > count and node.leads(), "the agent has reloaded")
+    node.reload()
+    until(node.leads, "the node leads again")
 
 
 def test_any_user_may_read_and_only_the_group_may_write(node: Node) -> None:
@@ -110,8 +111,8 @@ def test_writes_over_tcp_are_refused_even_for_root(node: Node) -> None:
 @pytest.mark.parametrize("mode", ["0666", "0660"])
 def test_reload_logs_an_error_if_the_socket_was_deleted(node: Node, mode: str) -> None:
     """The agent keeps running, and is reachable again after a restart."""
-    before, starts = node.settings, node.log().count("agent starts")
-    told = node.log().count(f"the permissions of {node.socket} cannot be changed")
+    before, error = node.settings, f"the permissions of {node.socket} cannot be changed"
+    log_start = len(node.log())
     reloads = node.log().count("agent re-executes")
     text = replace(before, more=f'{before.more}\nsocket_mode = "{mode}"').text(node.name)
     # A running agent would recreate the socket, so it is removed between the two processes.
@@ -124,8 +125,7 @@ def test_reload_logs_an_error_if_the_socket_was_deleted(node: Node, mode: str) -
     node.socket.unlink()
     node.config.write_text(text)
     node.config.unlink()
-    until(lambda: node.log().count("agent starts") > starts, "the new process starts")
-    assert node.log().count(f"the permissions of {node.socket} cannot be changed") > told
+    until(lambda: "agent starts" in node.log()[log_start:].partition(error)[2], "it starts despite the error")
     node.stop()
     node.configure(before)
     node.start()

@@ -11,6 +11,7 @@ import pytest
 from leader.api.transport import send_request
 from leader.base.clock import MINUTE_NS, now_ns
 from leader.demo.local_servers import LocalRedisServers
+from tests.integration.long_leases import seed_released_lease
 from tests.support.agents import Cluster, Node, Settings, short_directory, term_of
 from tests.support.feature_faults import FAULTS, planted, start_with_faults
 from tests.support.job_api import operate, request, run_job, status_of
@@ -38,6 +39,7 @@ POLL_S = 0.3
 @pytest.fixture(scope="module")
 def shared_cluster(quorum: LocalRedisServers) -> Iterator[Cluster]:
     """Run three agents with plantable faults and one disabled job. Each appends its alerts to a file."""
+    seed_released_lease(quorum)
     with short_directory() as directory:
         command = f'echo "$LEADER_NODE: $LEADER_TEXT" >> {directory}/alerts'
         settings = Settings(quorum.urls, "5s", more=f"[jobs]\non_trouble = {json.dumps([command])}\n")
@@ -77,6 +79,11 @@ def wait_for_state(cluster: Cluster, feature: str, *, is_down: bool) -> None:
     until(has_state, f"{feature} is {'down' if is_down else 'up'} on all nodes", 60, poll_s=POLL_S)
 
 
+def wait_for_logged_recovery(node: Node, feature: str, log_start: int) -> None:
+    """Wait for the recovery's log line, which the next test could otherwise mistake for its own."""
+    until(lambda: f"{feature} has recovered" in node.log()[log_start:], f"{node} logs the recovery")
+
+
 def scrape(node: Node) -> str:
     """Return a node's metrics."""
     return send_request(str(node.socket), "/metrics", now_ns() + MINUTE_NS)[1].decode()
@@ -114,6 +121,7 @@ def test_fault_on_all_nodes_stops_only_its_feature(cluster: Cluster, fault: str)
         assert feature == "metrics" or f'leader_feature_up{{feature="{feature}"}} 0' in scrape(leader)
         assert f"{feature} has recovered" not in leader.log()[log_start:]
     wait_for_state(cluster, feature, is_down=False)
+    wait_for_logged_recovery(leader, feature, log_start)
     assert f'leader_feature_up{{feature="{feature}"}} 1' in scrape(leader)
     assert status_of(leader, DISABLED_JOB)["runs"][0]["state"] == "disabled"
     assert (cluster.leader(), term_of(leader)) == (leader, term)
@@ -123,10 +131,11 @@ def test_fault_on_all_nodes_stops_only_its_feature(cluster: Cluster, fault: str)
 def test_other_node_sends_alert_while_alerts_are_down_on_leader(cluster: Cluster) -> None:
     """The leader would normally be the sender."""
     leader, alerts = cluster.wait_for_leader(), cluster.directory / "alerts"
+    log_start = len(leader.log())
     with planted("alerts.task", leader):
         until(lambda: "alerts" in failed_features(leader), "the leader's alerts are down")
         check(request(leader, "/v1/features")[1], "features")
-        assert run_job(leader, "backup", 3) == "yours"
+        assert run_job(leader, "backup", 3, gap_ms=GAP_MS) == "yours"
         lines = until(
             lambda: [line for line in alerts.read_text().splitlines() if "backup failed" in line],
             "the alert arrives",
@@ -134,6 +143,7 @@ def test_other_node_sends_alert_while_alerts_are_down_on_leader(cluster: Cluster
     assert lines[0].partition(":")[0] in {node.name for node in cluster.others(leader)}
     operate(leader, "backup", "clear")
     until(lambda: not failed_features(leader), "the leader's alerts recover")
+    wait_for_logged_recovery(leader, "alerts", log_start)
 
 
 @pytest.mark.slow

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from leader.demo.local_servers import LocalRedisServers
+from tests.integration.long_leases import seed_released_lease
 from tests.support.agents import Node, Settings, record_of
 from tests.support.lone import standalone_node
 from tests.support.polling import until
@@ -40,14 +41,15 @@ def test_agent_with_blocked_stderr_leads_responds_and_releases(
     shared_tcp: LocalRedisServers, full_pipe: Path
 ) -> None:
     """Its standard error accepts nothing, like a terminal after Ctrl-S."""
-    with standalone_node(Settings(shared_tcp.urls, elections={"unread": 100})) as node:
+    seed_released_lease(shared_tcp)
+    with standalone_node(Settings(shared_tcp.urls, "6s")) as node:
         start_logging_to(full_pipe, node)
-        until(lambda: node.run("is-leader", "unread").code == 0, "the node leads")
+        until(lambda: node.run("is-leader").code == 0, "the node leads")
         # The first server need not be in the majority that elected it.
-        until(lambda: record_of(shared_tcp, 0, "unread").get("state") == "held", "that server votes for it")
-        before = record_of(shared_tcp, 0, "unread")
-        until(lambda: record_of(shared_tcp, 0, "unread") != before, "the lease is renewed")
-        assert node.run("is-leader", "unread").code == 0
-        assert record_of(shared_tcp, 0, "unread")["term"] == before["term"]
+        until(lambda: record_of(shared_tcp, 0).get("state") == "held", "that server votes for it")
+        before = record_of(shared_tcp, 0)
+        until(lambda: record_of(shared_tcp, 0) != before, "the lease is renewed")
+        assert node.run("is-leader").code == 0
+        assert record_of(shared_tcp, 0)["term"] == before["term"]
         assert node.stop() == 0
-        assert record_of(shared_tcp, 0, "unread")["state"] == "released"
+        until(lambda: record_of(shared_tcp, 0)["state"] == "released", "the lease is released")

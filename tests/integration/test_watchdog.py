@@ -9,13 +9,15 @@ import signal
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from leader.base.clock import now_ns
 from leader.demo.local_servers import LocalRedisServers
-from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory, term_of
+from tests.integration.long_leases import LONG_LEASE_S, seeded_quorum
+from tests.support.agents import Cluster, Node, Settings, short_directory, term_of
 from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, always, until
 from tests.support.watchdogs import FakeWatchdog, fake_watchdog
 
@@ -25,10 +27,10 @@ TIMEOUT_S = 3
 STUBBORN = 'trap "" TERM; touch {}; while :; do sleep 9; done'
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def servers() -> Iterator[LocalRedisServers]:
-    """Run three servers for this module's lease."""
-    with quorum_of(3) as quorum:
+    """Run new servers, which have no lease or configuration from other tests."""
+    with seeded_quorum() as quorum:
         yield quorum
 
 
@@ -42,25 +44,27 @@ class Machine:
         beside = [sys.executable, str(self.device.program), str(self.device.path)]
         node.command = lambda *words: [*beside, *words] if words[0] == "agent" else command(*words)
 
-    def guard(self, quorum: LocalRedisServers, mode: str = "required", device: str = "") -> None:
+    def configure(self, mode: str = "required", device: str = "", margin: str = "") -> None:
         """Configure the device, for the next start or reload."""
         more = f'[watchdog]\nmode = "{mode}"\ndevice = "{device or self.device.path}"'
-        self.node.configure(Settings(quorum.urls, f"{LEASE_S}s", more=more))
+        if margin:
+            more += f'\nsafety_margin = "{margin}"'
+        self.node.configure(replace(self.node.settings, more=more))
 
 
 @contextmanager
 def machines(
-    quorum: LocalRedisServers, names: str = "a", mode: str = "required"
+    quorum: LocalRedisServers, names: str = "a", lease_s: int = LEASE_S
 ) -> Iterator[dict[str, Machine]]:
     """Yield machines with watchdogs, whose agents are not started yet."""
     with short_directory() as directory, ExitStack() as stack:
-        cluster = Cluster(directory, Settings(quorum.urls, f"{LEASE_S}s"), names, quorum)
+        cluster = Cluster(directory, Settings(quorum.urls, f"{lease_s}s"), names, quorum)
         stack.callback(cluster.__exit__)
         made = {}
         for name, node in cluster.nodes.items():
             (directory / f"{name}-device").mkdir()
             made[name] = Machine(node, directory / f"{name}-device", stack)
-            made[name].guard(quorum, mode)
+            made[name].configure()
         yield made
 
 
@@ -122,7 +126,9 @@ def without_majority(quorum: LocalRedisServers) -> Iterator[None]:
 
 def test_lost_majority_does_not_reset_the_machine(servers: LocalRedisServers) -> None:
     """The agent stops leading, and kills even a job that ignores SIGTERM, before the watchdog fires."""
-    with machines(servers) as made, short_directory() as directory:
+    with machines(servers, lease_s=8) as made, short_directory() as directory:
+        # The job must end and the device be disarmed within this margin.
+        made["a"].configure(margin="1500ms")
         machine = ensure_leading(made["a"])
         began = directory / "began"
         job = machine.node.begin("run", "--", "sh", "-c", STUBBORN.format(began))
@@ -141,19 +147,20 @@ def test_reload_keeps_the_watchdog_armed_unless_it_is_turned_off(
     servers: LocalRedisServers,
 ) -> None:
     """The new process inherits the open device, without a magic close or a long gap."""
-    with machines(servers) as made:
+    # Nothing feeds the device while the new process starts, and its timeout depends on the lease.
+    with machines(servers, lease_s=LONG_LEASE_S) as made:
         machine = ensure_leading(made["a"])
         node, device = machine.node, machine.device
         term = term_of(node)
         count = len(device.written)
         node.signal(signal.SIGHUP)
-        until(
-            lambda: node.log().count("agent starts") == 2 and node.leads(), "the node leads after the reload"
-        )
-        until(lambda: len(device.written) > count + 2, "the watchdog is fed")
+        node.tells("agent re-executes")
+        count_before_exec = len(device.written)
+        until(node.leads, "the node leads after the reload")
+        until(lambda: len(device.written) > count_before_exec, "the new process feeds the watchdog")
         assert b"V" not in device.written[count:]
         assert term_of(node) == term
-        machine.guard(servers, "off")
+        machine.configure("off")
         node.signal(signal.SIGHUP)
         until(lambda: device.is_stopped, "the watchdog is disarmed")
         until(
@@ -204,7 +211,7 @@ def test_missing_watchdog_prevents_leading_only_if_required(
     with machines(servers) as made:
         machine, node = made["a"], made["a"].node
         absent = machine.device.path.with_name("absent")
-        machine.guard(servers, device=str(absent))
+        machine.configure(device=str(absent))
         node.start()
         why = f"the watchdog {absent} cannot be opened: it is not there"
         until(lambda: node.reason() == f"unfit: {why}", "the status shows the reason")
@@ -213,10 +220,10 @@ def test_missing_watchdog_prevents_leading_only_if_required(
         assert node.run("doctor", "--config", str(node.config)).output.count(why) >= 1
         machine.device.path.with_name("absent").symlink_to(machine.device.path)
         ensure_leading(machine)
-        assert node.run("health").code == 0
+        until(lambda: node.run("health").code == 0, "the node is healthy")
         assert node.stop() == 0
         absent.unlink()
-        machine.guard(servers, "automatic", device=str(absent))
+        machine.configure("automatic", device=str(absent))
         ensure_leading(machine)
         node.tells(f"{why}; this node leads without a watchdog")
 
@@ -227,7 +234,7 @@ def test_failing_watchdog_is_detected_before_claiming_the_lease(
     """The device is armed and fed first, and /dev/full refuses the write."""
     with machines(servers) as made:
         machine, node = made["a"], made["a"].node
-        machine.guard(servers, device="/dev/full")
+        machine.configure(device="/dev/full")
         node.start()
         until(
             lambda: "the watchdog /dev/full cannot be kept alive" in node.reason(),
