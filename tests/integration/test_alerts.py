@@ -252,8 +252,11 @@ def test_hung_cron_on_all_nodes_raises_leader_and_missed_run_alerts(
     machines: CronCluster, pager: Receiver
 ) -> None:
     """The leader keeps leading, because no node can replace it."""
-    minute = machines.skip_to_minute(25)
+    # After Redis timeouts on the leader, the follower sends too. A longer lease has longer timeouts.
+    machines.settings = replace(machines.settings, lease="10s")
+    minute = machines.skip_to_minute(40)
     for node in machines.nodes.values():
+        node.configure(machines.settings)
         node.write_crontab(f"{minute % 60} * * * * root leader once hourly -- true\n")
     leader = start(machines)
     machines.others(leader)[0].client(5).pause()  # or it could take over before its own fault is known

@@ -11,10 +11,11 @@ import re
 import signal
 import subprocess
 import sys
+import threading
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from multiprocessing import get_context
+from multiprocessing import connection, get_context
 from multiprocessing.context import ForkServerProcess
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -27,6 +28,8 @@ PROJECT = Path(__file__).resolve().parents[2]
 STARTUP_VARIABLES = re.compile("PYTHON|LC_|LANG|LD_")
 """Prefixes of variables that are read at startup, too early for a forked process to apply them."""
 SERVICE_NICE = -5
+EXIT_CODE_LOCK = threading.Lock()
+"""Guards reading the exit codes of forked processes. Of two concurrent readers, one would get 255."""
 
 get_context("forkserver").set_forkserver_preload(
     [
@@ -72,7 +75,8 @@ class Forked(ForkServerProcess):
         self._environment = dict(environment)
         self._streams = streams
         self._group = group
-        self.start()
+        with EXIT_CODE_LOCK:  # `start` polls all other children
+            self.start()
 
     def run(self) -> None:
         """Run the command in the child process."""
@@ -102,14 +106,17 @@ class Forked(ForkServerProcess):
 
     def poll(self) -> int | None:
         """Return the exit code, or None if the process is running."""
-        return self.exitcode
+        with EXIT_CODE_LOCK:
+            return self.exitcode
 
     def wait(self, timeout: float | None = None) -> int:
         """Wait for the process to exit, and return its exit code."""
-        self.join(timeout)
-        if self.exitcode is None:
+        if self.poll() is None:
+            connection.wait([self.sentinel], timeout)
+        code = self.poll()
+        if code is None:
             raise subprocess.TimeoutExpired(self._command, timeout or 0)
-        return self.exitcode
+        return code
 
     def send_signal(self, number: signal.Signals) -> None:
         """Send a signal if the process is still running."""
