@@ -295,7 +295,7 @@ def test_every_checker_rule_is_violated_by_some_history() -> None:
         assert broken, rule.__name__
 
 
-def test_tick_is_not_guaranteed_during_network_fault() -> None:
+def test_checker_requires_no_job_run_during_network_fault() -> None:
     """The valid history guarantees its tick; a network fault in the tick's first seconds voids that."""
     assert promised(valid_history()) == [A_TICK]
     history = valid_history()

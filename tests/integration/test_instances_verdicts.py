@@ -91,7 +91,7 @@ async def test_take_at_a_stale_version_is_refused(client: LeaseTestClient) -> No
         assert (answer.verdict, answer.record) == (LeaseVerdict.CHANGED, record)
 
 
-async def test_take_of_released_lease_requires_released_state(client: LeaseTestClient) -> None:
+async def test_acquiring_lease_before_expiry_requires_its_release(client: LeaseTestClient) -> None:
     """A released lease can be taken immediately, which clears its successor."""
     assert await take(client, 5, released=True) is LeaseVerdict.NOT_RELEASED
     assert await take(client, 5) is LeaseVerdict.GRANTED

@@ -380,7 +380,7 @@ def test_blocked_tick_claim_is_interrupted_until_rival_has_majority() -> None:
     assert reported_state(driver) is RunState.TAKEN
 
 
-def test_tick_claim_blocked_by_taken_claim_is_reported_as_interrupted() -> None:
+def test_claim_blocked_by_a_losing_claim_is_reported_as_interrupted() -> None:
     """Otherwise none of three claims would be reported if the first and last are more than the gap apart."""
     driver = ClaimDriver(claim_request(), leads=True)
     driver.step()

@@ -127,7 +127,7 @@ def test_earlier_deadline_is_written_immediately(tmp_path: Path) -> None:
     assert harness.deadline_offset() == -2
 
 
-def test_new_term_is_written_immediately(tmp_path: Path) -> None:
+def test_lease_file_is_updated_immediately_for_a_new_term(tmp_path: Path) -> None:
     """Each leadership has its own file."""
     harness = LeaseFileHarness(tmp_path)
     harness.publish(term=7)

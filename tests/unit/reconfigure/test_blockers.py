@@ -35,7 +35,7 @@ def test_node_on_older_generation_blocks_next_step() -> None:
     assert "leader forget b" in message
 
 
-def test_node_on_newer_generation_requires_change_on_this_node() -> None:
+def test_quorum_change_is_blocked_if_peer_has_newer_generation() -> None:
     """Its configuration file is the newer one."""
     (message,) = blockers(*"xyzvw", a=2, b=3)
     assert "b runs generation 3" in message

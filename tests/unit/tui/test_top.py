@@ -80,7 +80,7 @@ async def test_empty_events_pane_points_to_history_command() -> None:
         await shows(pilot, app, "none yet", "leader history")
 
 
-async def test_open_election_details_update_live() -> None:
+async def test_top_election_details_follow_leadership_changes() -> None:
     """They show the current state, not the state when they were opened."""
     agent = FakeAgent()
     app = top(agent)
