@@ -117,9 +117,12 @@ class RuntimeFileRestorer:
 
     def needs_restore(self) -> bool:
         """Return whether the socket or a lock file was deleted or replaced."""
-        return _inode(self._paths.socket) != self._socket or not all(
-            lock.is_intact() for lock in self._resources.locks
-        )
+        return self._is_socket_lost() or not all(lock.is_intact() for lock in self._resources.locks)
+
+    def _is_socket_lost(self) -> bool:
+        inode = _inode(self._paths.socket)
+        # A socket that was deleted during a reload was already missing when its inode was recorded.
+        return inode is None or inode != self._socket
 
     def restore(self) -> None:
         """Recreate the missing directories, locks and socket without disconnecting clients.
@@ -134,7 +137,7 @@ class RuntimeFileRestorer:
         for index, path in enumerate(self._paths.locked):
             locks[index] = _reacquire(path, locks[index])
             self._resources.locks = tuple(locks)  # keeps this lock if the next one fails
-        if _inode(self._paths.socket) != self._socket:
+        if self._is_socket_lost():
             self._resources.listening = bind_socket(
                 self._paths.socket, self._api.socket_mode, self._api.group
             )

@@ -10,6 +10,22 @@ from leader.server.binding import TcpListener, bind_socket
 from tests.support.agents import short_directory
 
 
+def test_socket_deleted_during_a_reload_is_recreated():
+    """The new process inherits the listening socket, and never sees its file."""
+    with short_directory() as root:
+        paths = AgentPaths(root / "socket", AgentDirectories(root / "run", root / "state"))
+        paths.create_directories()
+        with bind_socket(paths.socket) as listening:
+            resources = SocketsAndLocks(listening, TcpListener(), tuple(map(FileLock, paths.locked)))
+            paths.socket.unlink()
+            restorer = RuntimeFileRestorer(paths, resources, ApiConfig())
+            assert restorer.needs_restore()
+            restorer.restore()
+            assert paths.socket.is_socket()
+            assert not restorer.needs_restore()
+            resources.release()
+
+
 def test_partially_failed_runtime_file_restore_can_be_retried():
     """The agent must not be locked out by a lock that it took in the first attempt."""
     with short_directory() as root:
