@@ -15,7 +15,8 @@ from leader.cron_failover.detector import SavedCronObservations
 from leader.cron_failover.policy import SavedCronHandoverState
 
 FILE_NAME = "cron-memory.json"
-MAX_BYTES = 4 * 1024 * 1024
+MAX_BYTES = 1_000_000
+"""Enough for hundreds of elections, and too little to delay the agent's start."""
 
 
 @immutable

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from pathlib import Path
 
-from leader.base.files import MAX_STATE_FILE_BYTES, open_regular_file, read_limited, replace
+from leader.base.files import open_regular_file, replace
 from leader.base.logs import log
 from leader.base.scheduling import run_in_thread
 
@@ -21,6 +21,8 @@ WRITE_DELAY_S = 0.5
 """Writes are delayed by this long, so that lines are batched."""
 MAX_PARSED_LINES = 5000
 """Twice the length at which a full history is compacted. A longer file must not delay the agent's start."""
+MAX_READ_BYTES = 2_000_000
+"""Only this much of the file's end is read, for the same reason. A full history of usual lines is shorter."""
 
 HistoryLine = Mapping[str, object]
 
@@ -41,7 +43,7 @@ class LeadershipHistoryFile:
     def read(self) -> list[HistoryLine]:
         """Return the valid lines in order, without the oldest ones of an oversized file."""
         try:
-            texts = read_limited(self._path, MAX_STATE_FILE_BYTES).decode(errors="replace").splitlines()
+            texts = self._read_end().decode(errors="replace").splitlines()
         except FileNotFoundError:
             return []
         except OSError as error:
@@ -49,6 +51,12 @@ class LeadershipHistoryFile:
             return []
         self.length = len(texts)
         return [line for text in texts[-MAX_PARSED_LINES:] if (line := _parse_line(text)) is not None]
+
+    def _read_end(self) -> bytes:
+        """Return the end of the file. Its first line may be incomplete, and is then skipped as invalid."""
+        with os.fdopen(open_regular_file(self._path, os.O_RDONLY), "rb") as file:
+            file.seek(max(0, os.fstat(file.fileno()).st_size - MAX_READ_BYTES))
+            return file.read(MAX_READ_BYTES)
 
     def add(self, line: HistoryLine) -> None:
         """Queue a line for appending."""

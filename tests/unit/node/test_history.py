@@ -11,7 +11,7 @@ from leader.election.rules.calls import LeaseHolder
 from leader.election.rules.events import NS_PER_MS
 from leader.node import history
 from leader.node.history import LeadershipHistory, LeaseRenewalObservation
-from leader.node.history_file import FILE, LeadershipHistoryFile
+from leader.node.history_file import FILE, MAX_READ_BYTES, LeadershipHistoryFile
 from leader.node.registry_entry import PublishedLeadershipEndCause, encode, read_ends
 from leader.node.registry_reader import MAX_REGISTRATION_CHARS
 from tests.unit.node.test_membership_registry import ENTRY
@@ -362,3 +362,9 @@ async def test_unwritable_history_file_logs_once_and_keeps_history_in_memory(
     assert [record.getMessage().partition(" (")[0] for record in caplog.records] == [
         f"the history in {tmp_path}/not/there/{FILE} cannot be saved"
     ]
+
+
+def test_only_the_end_of_a_huge_file_is_read(history_file: LeadershipHistoryFile, tmp_path: Path) -> None:
+    """Parsing all of it would delay the agent's first heartbeat."""
+    (tmp_path / FILE).write_text(f'{{"line": "old"}}\n{"x" * MAX_READ_BYTES}\n{{"line": "new"}}\n')
+    assert history_file.read() == [{"line": "new"}]
