@@ -41,7 +41,9 @@ def make_agent(
 ) -> Agent:
     """Build an agent's core and start its features."""
     agent = Agent(config, directories, socket, instances)
-    FeatureWiring(agent, directories, socket, agent.environment).start_all()
+    wiring = FeatureWiring(agent, directories, socket, agent.environment)
+    agent.records.start_loading()  # all tables exist now
+    wiring.start_all()
     return agent
 
 
@@ -180,7 +182,13 @@ class FeatureWiring:
             failed_features=features.failed,
         )
         scope.subscribe(agent.event_bus.subscribe, alerts.on_event)
-        scope.add_task(partial(alerts.run, agent.heartbeats))
+
+        async def run_when_loaded() -> None:
+            # Incomplete tables would repeat notifications, and show cleared or disabled jobs as failing.
+            await agent.records.loaded.wait()
+            await alerts.run(agent.heartbeats)
+
+        scope.add_task(run_when_loaded)
         return alerts
 
     def _start_metrics(self, scope: FeatureScope) -> AgentEventCounters:

@@ -46,6 +46,8 @@ def make_job_components(  # noqa: PLR0913 - wiring
         event_bus=event_bus,
         heartbeats=heartbeats,
     )
+    records.load_listeners.append(jobs.wake_claims)
+    records.first_sync_listeners.append(jobs.wake_claims)
     service = JobManagementService(
         config,
         jobs=jobs,

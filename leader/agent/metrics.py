@@ -38,7 +38,7 @@ class MetricsSnapshot:
     is_ready: bool
     counters: AgentMetricCounters
     problems: Sequence[Problem] | None
-    """None while the alerts are down."""
+    """None while the alerts are down or the job history is loading."""
     jobs: Sequence[JobStatus]
     features: Mapping[str, bool] = field(default_factory=dict)
     """Whether each supervised feature is up, by name."""

@@ -4,6 +4,7 @@ The routes of the core hold their components. Those of a supervised feature look
 because a restart replaces them.
 """
 
+from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -11,6 +12,7 @@ from typing import Any
 from leader.agent.agent import Agent
 from leader.agent.counters import AgentMetricCounters
 from leader.agent.election_routes import AgentIdentity, ElectionRoutes
+from leader.agent.loading_routes import LOAD_TIMEOUT_S, RoutesAfterLoading
 from leader.agent.metrics import MetricsSnapshot, register_metrics_route
 from leader.agent.page_route import register_page_route
 from leader.agent.status_routes import StatusRoutes, register_feature_state_route
@@ -20,6 +22,7 @@ from leader.alerts.problem_rules import report_from_status
 from leader.alerts.problems import failed_feature_problems
 from leader.alerts.routes import AlertRoutes
 from leader.base import clock
+from leader.base.scheduling import wait_for_event
 from leader.base.snapshot import JobView, LeadershipHistoryView, LeadershipStatus
 from leader.claims.routes import ClaimRouteCallbacks, ClaimRoutes
 from leader.claims.runs import RunRecord
@@ -31,6 +34,7 @@ from leader.inventory.routes import register_inventory_routes
 from leader.job_history.routes import JobControlRoutes, JobListRoutes
 from leader.job_history.status import JobStatusReport
 from leader.node.routes import OperatorRoutes, history_view, register_history_routes
+from leader.records.store import LOADING_MESSAGE
 from leader.server.peers import PeerCredentials
 from leader.server.permissions import ApiPermissions
 from leader.server.router import FeatureRoutes, Router
@@ -68,7 +72,8 @@ def _register_core(router: Router, agent: Agent, permissions: ApiPermissions) ->
     claims = ClaimRoutes(config, driver, agent.jobs, permissions, _claim_callbacks(agent))
     claims.register(router.feature("claims"))
     OperatorRoutes(agent.controller, driver.electors, permissions).register(router.feature("node"))
-    JobControlRoutes(lambda: agent.job_service, permissions).register(router.feature("job_control"))
+    job_control = RoutesAfterLoading("job_control", router, nullcontext, agent.records.loaded)
+    JobControlRoutes(lambda: agent.job_service, permissions).register(job_control)
 
 
 def _register_features(router: Router, agent: Agent, permissions: ApiPermissions) -> None:
@@ -81,7 +86,10 @@ def _register_features(router: Router, agent: Agent, permissions: ApiPermissions
         return routes
 
     job_list = JobListRoutes(lambda: agent.job_service, partial(_read_jobs, agent))
-    job_list.register(routes_of(features.job_history))
+    display = features.job_history
+    job_routes = RoutesAfterLoading(display.name, router, display.route_context, agent.records.loaded)
+    display.probe = job_routes.probe
+    job_list.register(job_routes)
     alerts = AlertRoutes(features.alerts.require, partial(_refresh_runs, agent), permissions)
     alerts.register(routes_of(features.alerts))
     register_inventory_routes(routes_of(features.inventory), agent.config.node.name, features.inventories)
@@ -107,13 +115,17 @@ def _claim_callbacks(agent: Agent) -> ClaimRouteCallbacks:
     def store_output(run: RunRecord, data: bytes, peer: PeerCredentials, *, truncated: bool) -> None:
         agent.job_service.store_output(run, data, peer, truncated=truncated)
 
-    return ClaimRouteCallbacks(partial(_explain_unclaimed, agent.driver), start_manual_run, store_output)
+    return ClaimRouteCallbacks(partial(_explain_unclaimed, agent), start_manual_run, store_output)
 
 
-def _explain_unclaimed(driver: ElectionDriver, election: str) -> str:
+def _explain_unclaimed(agent: Agent, election: str) -> str:
     """Explain why no node claimed a scheduled job run in this election."""
-    now, elector = clock.now_ns(), driver.electors[election]
+    if not agent.records.loaded.is_set():
+        return LOADING_MESSAGE
+    now, elector = clock.now_ns(), agent.driver.electors[election]
     status = leadership(elector, now)
+    if status.leader and not agent.records.is_first_sync_over:
+        return "the agent has not yet read the disabled jobs from a majority of the Redis servers"
     if status.leader:
         return "no majority accepted the claim"
     return explain_not_leader(elector, status, now)
@@ -121,6 +133,7 @@ def _explain_unclaimed(driver: ElectionDriver, election: str) -> str:
 
 async def _refresh_runs(agent: Agent, job: str = "") -> None:
     """Fetch the recent runs of all jobs, or of the named job, from Redis."""
+    await wait_for_event(agent.records.loaded, LOAD_TIMEOUT_S)
     await agent.jobs.runs.refresh(job)
 
 
@@ -130,8 +143,10 @@ async def _read_jobs(agent: Agent, job: str) -> tuple[JobView, ...]:
 
 
 def _job_report(agent: Agent) -> JobStatusReport:
-    """Return the status of all jobs; there are none while their display is down."""
+    """Return the status of all jobs; there are none while they are loading or their display is down."""
     empty = JobStatusReport(agent.config.node.name, clock.wall_ms(), ())
+    if not agent.records.loaded.is_set():
+        return empty
     return agent.features.job_history.call(lambda _display: agent.job_service.report(), empty)
 
 
@@ -148,11 +163,12 @@ def _metrics_snapshot(agent: Agent) -> MetricsSnapshot:
         round_trips={worker.name: worker.round_trips.histogram for worker in agent.workers.values()},
         runs={(job, str(state)): count for job, states in runs.items() for state, count in states.items()},
     )
+    problems = features.alerts.call(lambda alerts: alerts.problems().problems, None)
     return MetricsSnapshot(
         view=agent.status.view(),
         is_ready=not agent.status.unready_reasons(),
         counters=counters,
-        problems=features.alerts.call(lambda alerts: alerts.problems().problems, None),
+        problems=problems if agent.records.loaded.is_set() else None,
         jobs=_job_report(agent).jobs,
         features=features.states(),
     )

@@ -148,8 +148,8 @@ class JobCoordinator:
         """
         for listener in self.call_listeners:
             listener(request)
-        if self._cluster.leads(request.election):
-            # A job may have been disabled or started while this agent was down.
+        if self._cluster.leads(request.election) or not self._history.is_loaded:
+            # No run starts before the first sync, so even a call without a wait allows a moment for it.
             await self._history.wait_synced()
         now = clock.now_ns()
         tick = ScheduledRunClaimer(request, self._voters, self._lease_ms, now, self.runs.cache)
@@ -192,11 +192,18 @@ class JobCoordinator:
         self, tick: ScheduledRunClaimer, state: JobClaimClusterState, now: Instant
     ) -> JobClaimClusterState:
         """Check a claim against the job's history, and return the cluster state for its next step."""
+        # Without the lease the attempt only reads, until its wait ends.
+        waiting = replace(state, holder=None)
+        # A partly loaded history may lack a veto, or hold one that a later line of the file lifts.
+        if not self._history.is_loaded:
+            return waiting
         with self._veto_faults.contain(tick.request.job):
-            return check_claim(tick, state, self._history, self.runs.cache, now)
-        # The check failed, so the job may be disabled or already started. Without the lease the attempt only
-        # reads. The check is repeated at each step, and the run is reported as missed if it never succeeds.
-        return replace(state, holder=None)
+            checked = check_claim(tick, state, self._history, self.runs.cache, now)
+            # The job may have been disabled or started while this agent was down.
+            return checked if self._history.is_first_sync_over else waiting
+        # The check failed, so the job may be disabled or already started. The check is repeated at each
+        # step, and the run is reported as missed if it never succeeds.
+        return waiting
 
     def _cluster_state(self, tick: ScheduledRunClaimer) -> JobClaimClusterState:
         holder = self._cluster.holder(tick.request.election)
@@ -272,6 +279,9 @@ class JobCoordinator:
         """
         report = tick.report(clock.now_ns())
         if report is None:
+            return
+        # The job may be disabled, and then no run is missed. The check of the schedules finds a real miss.
+        if report.run.state is RunState.MISSED and not self._history.is_loaded:
             return
         is_followers_miss = report.run.state is RunState.MISSED and not tick.term
         # The leader's crontab may not have this line at this time. Then no run was due, and none is missed.

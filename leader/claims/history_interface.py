@@ -53,6 +53,14 @@ class RunHistory(RunVetoes, Protocol):
     A fault in one job's data must not make a recording method raise, because that would end the agent.
     """
 
+    @property
+    def is_loaded(self) -> bool:
+        """Whether the histories have been loaded from disk. Until then, no veto can be evaluated."""
+
+    @property
+    def is_first_sync_over(self) -> bool:
+        """Whether the first sync with Redis has succeeded or was given up. Until then, no run may start."""
+
     async def wait_synced(self) -> None:
         """Wait briefly until the histories have been read from Redis for the first time."""
 

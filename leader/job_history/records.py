@@ -22,7 +22,7 @@ from leader.job_history.history import (
     JobHistoryEntry,
 )
 from leader.job_history.status import MAX_REASON_CHARS, JobDisableRecord
-from leader.records.model import ReplicatedTableSchema
+from leader.records.model import ReplicatedTableSchema, SharedRecord
 
 _STATES = {state: state for state in (*RunState, *SKIP_STATES)}
 _MAX_RUNS = MAX_RUNNING_RUNS + 3 * MAX_STORED_RUNS
@@ -95,6 +95,12 @@ def _decode_disable(values: list[Any] | None) -> JobDisableRecord | None:
     )
 
 
+def _unreadable_disable(record: SharedRecord) -> JobDisableRecord:
+    """Keep a job disabled if its record cannot be decoded, because the record may forbid a start."""
+    reason = "its disable record cannot be read: use leader job enable, or disable it again"
+    return JobDisableRecord(min(record.version, clock.MAX_WALL_MS), None, reason, "unknown", "unknown")
+
+
 def _decode_output(values: list[Any]) -> FailedRunOutput:
     run, user, truncated, data = values
     return FailedRunOutput(
@@ -117,6 +123,7 @@ DISABLE_SCHEMA: ReplicatedTableSchema[JobDisableRecord | None] = ReplicatedTable
     lambda disable: astuple(disable) if disable else None,
     _decode_disable,
     is_pinned=lambda disable: disable is not None and disable.applies_at(clock.wall_ms()),
+    fallback=_unreadable_disable,
 )
 """The value is None after the job was enabled."""
 OUTPUT_SCHEMA: ReplicatedTableSchema[FailedRunOutput] = ReplicatedTableSchema(

@@ -27,7 +27,7 @@ from leader.job_history.status import (
 from leader.job_history.status_builder import job_status, lines_by_job, run_status
 from leader.job_history.store import JobHistoryStore
 from leader.node.membership import NodeRegistry
-from leader.records.store import SharedRecordStore
+from leader.records.store import LOADING_MESSAGE, SharedRecordStore
 from leader.server.peers import PeerCredentials, control_denial_reason, user_name
 
 JOB_CONTROL_FEATURE = "job-control"
@@ -220,10 +220,12 @@ class JobManagementService:
         The change then gets a higher version than the stored records, even if the nodes' clocks differ.
 
         Raises:
-            Refused: no majority responded in time.
+            Refused: the records are still loading, or no majority responded in time.
         """
         self._records.request_sync()
         if not await self._records.wait_replicated(WRITE_TIMEOUT_S):
+            if not self.history.is_loaded:
+                raise Refused(f"{LOADING_MESSAGE}, so nothing was done: try again")
             raise Refused("no majority of the Redis servers responds, so nothing was done: see leader status")
 
     async def _commit(self) -> str:

@@ -58,14 +58,27 @@ class JobHistoryStore:
         self._running: set[JobKey] = set()
         self._last_starts: dict[JobKey, tuple[str, Instant]] = {}
         """For every job, the nonce of its last start, if any, and when this agent first saw it."""
-        for name in self._table:
-            with self._faults.contain(name):
-                self._on_record(name)
-        self._opened_at = clock.now_ns()
-        self._restored_nonces = {run.nonce for _, run in self.running()}
+        self._loaded_at = clock.now_ns()
+        self._restored_nonces: set[str] = set()
         self._timer = CoalescingTimer(self.write_due)
+        if records is not None:
+            records.load_listeners.append(self._on_loaded)
+
+    def _on_loaded(self) -> None:
+        self._loaded_at = clock.now_ns()
+        self._restored_nonces = {run.nonce for _, run in self.running()}
 
     # Queries.
+
+    @property
+    def is_loaded(self) -> bool:
+        """Whether the histories and disabled states have been loaded from the state directory."""
+        return self._records is None or self._records.loaded.is_set()
+
+    @property
+    def is_first_sync_over(self) -> bool:
+        """Whether the first sync with Redis has succeeded or was given up. It follows the loading."""
+        return self._records is None or self._records.is_first_sync_over
 
     @property
     def has_synced(self) -> bool:
@@ -97,7 +110,10 @@ class JobHistoryStore:
         return self._last_starts.keys()
 
     def histories(self) -> dict[JobKey, JobHistory]:
-        """Return the histories of all jobs."""
+        """Return the histories of all jobs, or none while they are loading."""
+        # A partly loaded history could show a failure that has been cleared.
+        if not self.is_loaded:
+            return {}
         return {key: self._merged_history(key) for key in self.jobs()}
 
     def protected_count(self) -> int:
@@ -149,7 +165,7 @@ class JobHistoryStore:
         The machine may have rebooted and killed the job since the state was saved. The result is True only
         for a short time after the agent starts.
         """
-        return run.nonce in self._restored_nonces and now - self._opened_at < RESTORE_PERIOD_NS
+        return run.nonce in self._restored_nonces and now - self._loaded_at < RESTORE_PERIOD_NS
 
     def overlapping_run(self, request: JobClaimRequest, nodes: Collection[str]) -> JobHistoryEntry | None:
         """Return another run of the requested job that is still running on one of `nodes`, or None.

@@ -2,6 +2,9 @@
 
 Changes are appended on a thread, so a hung disk blocks nothing. The file is rewritten when most of it is
 outdated, and after any failure. Only the agent's user may read it, because it can hold the output of jobs.
+
+Records that change while the file is loading are appended after a `SECTION_START` line. They were written
+without knowledge of the earlier lines, so a reader merges the sections instead of keeping only the last line.
 """
 
 import asyncio
@@ -15,10 +18,15 @@ from leader.base import clock
 from leader.base.files import open_regular_file, replace
 from leader.base.logs import log
 from leader.base.scheduling import run_in_thread, wait_for_event
-from leader.records.model import SharedRecord
+from leader.records.model import STAMP_DIGITS, SharedRecord
 
 FILE_MODE = 0o600
 MAX_FILE_BYTES, MAX_LINE_BYTES = 256_000_000, 4_000_000
+READ_CHUNK_BYTES = 32_768
+MAX_SECTION_RECORDS = 20_000
+"""More than all tables hold. It bounds the memory and the garbage collection pauses for a huge file."""
+SECTION_START = SharedRecord.create("section/start", 0, "null", pinned=False)
+"""A record of no table, which older releases ignore."""
 MIN_COMPACTION_BYTES = 262_144
 WRITE_DELAY_S = 0.5
 RETRY_DELAY_S = 5.0
@@ -43,6 +51,8 @@ class ReplicatedRecordDiskCopy:
         self._attempted.set()
         self._write_error = self._damage = ""
         self._loaded_at = clock.now_ns()
+        self._is_loading = True
+        self._has_new_section = False
 
     @property
     def problem(self) -> str:
@@ -50,25 +60,47 @@ class ReplicatedRecordDiskCopy:
         is_recent = clock.now_ns() - self._loaded_at < DAMAGE_REPORT_NS
         return self._write_error or (self._damage if is_recent else "")
 
-    def load(self) -> list[SharedRecord]:
-        """Return the last intact version of each record."""
-        records: dict[str, SharedRecord] = {}
+    def load(self) -> Iterator[SharedRecord | None]:
+        """Yield the last intact version of each record in each section.
+
+        None is yielded after each chunk, so that the caller can pause even if the file has no valid record.
+        The file is not rewritten until the iterator is exhausted.
+        """
+        section: dict[str, SharedRecord] = {}
+        for records in self._read_chunks():
+            for record in records:
+                if record == SECTION_START or len(section) >= MAX_SECTION_RECORDS:
+                    yield from section.values()
+                    section.clear()
+                if record != SECTION_START:
+                    section[record.path] = record
+            yield None
+        yield from section.values()
+        self._is_loading, self._loaded_at = False, clock.now_ns()
+        if self._damage or self._has_new_section:
+            self._changed.set()
+
+    def _read_chunks(self) -> Iterator[list[SharedRecord]]:
+        """Yield the intact records of each chunk of the file, and report any damage."""
         try:
             with os.fdopen(open_regular_file(self._path, os.O_RDONLY), "rb") as file:
                 if os.fstat(file.fileno()).st_size > MAX_FILE_BYTES:
                     self._report_damage("is too large")
-                    return []
-                for line in iter(partial(file.readline, MAX_LINE_BYTES), b""):
-                    record = SharedRecord.from_line(line.decode(errors="replace").removesuffix("\n"))
-                    if record.is_intact():
-                        records[record.path] = record
-                    elif line.endswith(b"\n") or not records:  # a crash may tear the last append
+                    return
+                has_records = False
+                while chunk := file.read(READ_CHUNK_BYTES) + file.readline(MAX_LINE_BYTES):
+                    lines = chunk.decode(errors="replace").removesuffix("\n").split("\n")
+                    records = _intact_records(lines)
+                    has_records = has_records or bool(records)
+                    # A crash may tear the last append. That is no damage.
+                    is_torn = has_records and not chunk.endswith(b"\n") and not _intact_records(lines[-1:])
+                    if len(records) < len(lines) - int(is_torn):
                         self._report_damage("is corrupt")
+                    yield records
         except FileNotFoundError:
             pass
         except OSError as error:
             self._report_damage(f"cannot be read ({error.strerror})")
-        return list(records.values())
 
     def _report_damage(self, cause: str) -> None:
         if not self._damage:
@@ -77,7 +109,6 @@ class ReplicatedRecordDiskCopy:
                 "check the disk"
             )
             log.warning("%s", self._damage)
-            self._changed.set()
 
     def add(self, record: SharedRecord) -> None:
         """Queue a record for saving."""
@@ -97,6 +128,8 @@ class ReplicatedRecordDiskCopy:
             await self._changed.wait()
             await wait_for_event(self._urgent, RETRY_DELAY_S if self._write_error else WRITE_DELAY_S)
             self._changed.clear()
+            if self._is_loading and not self._pending:
+                continue  # a failed append is repaired by the rewrite that follows the loading
             try:
                 await self._write()
             except OSError as error:
@@ -109,6 +142,11 @@ class ReplicatedRecordDiskCopy:
 
     async def _write(self) -> None:
         records, self._pending = list(self._pending.values()), {}
+        if self._is_loading:
+            # The snapshot is incomplete, so a rewrite would drop the records that are not loaded yet.
+            self._has_new_section = True
+            await run_in_thread(partial(self._append, [SECTION_START, *records]))
+            return
         self._spare_bytes -= sum(map(len, _lines(records)))
         if self._spare_bytes > 0:
             with contextlib.suppress(FileNotFoundError):
@@ -119,7 +157,10 @@ class ReplicatedRecordDiskCopy:
         self._spare_bytes = max(sum(map(len, _lines(records))), MIN_COMPACTION_BYTES)
 
     def _append(self, records: Iterable[SharedRecord]) -> None:
-        with os.fdopen(open_regular_file(self._path, os.O_WRONLY | os.O_APPEND), "ab") as file:
+        with os.fdopen(open_regular_file(self._path, os.O_RDWR | os.O_APPEND), "ab") as file:
+            size = file.tell()
+            if size > 0 and os.pread(file.fileno(), 1, size - 1) != b"\n":
+                file.write(b"\n")  # otherwise a torn line would also corrupt the first new one
             file.writelines(map(str.encode, _lines(records)))
             file.flush()
             os.fsync(file.fileno())
@@ -133,6 +174,12 @@ class ReplicatedRecordDiskCopy:
             log.warning("%s", message)
         self._write_error, self._spare_bytes = message, 0
         self._changed.set()
+
+
+def _intact_records(lines: Iterable[str]) -> list[SharedRecord]:
+    # The length check skips millions of blank lines quickly.
+    records = (SharedRecord.from_line(line) for line in lines if len(line) > STAMP_DIGITS)
+    return [record for record in records if record.is_intact()]
 
 
 def _lines(records: Iterable[SharedRecord]) -> Iterator[str]:

@@ -26,7 +26,8 @@ class ReplicatedTableSchema(Generic[Value]):
 
     `decode` gets untrusted JSON and raises an exception if it is invalid. Invalid records are deleted, so an
     incompatible format needs a new table name. With `merge`, concurrent writes are combined instead of lost;
-    it must be commutative and idempotent.
+    it must be commutative and idempotent. With `fallback`, an intact record that cannot be decoded is kept,
+    and has the value that `fallback` returns for it.
     """
 
     name: str
@@ -36,6 +37,7 @@ class ReplicatedTableSchema(Generic[Value]):
     decode: Callable[[Any], Value]
     merge: Callable[[Value, Value], Value] | None = None
     is_pinned: Callable[[Value], bool] | None = None
+    fallback: "Callable[[SharedRecord], Value] | None" = None
 
 
 class SharedRecord(NamedTuple):

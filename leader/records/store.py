@@ -3,10 +3,14 @@
 A write goes to every server, which publishes it to the other agents. A sync compares a server's stamps with
 the agent's, and copies the newer records in both directions. That repairs lost messages, empty servers and
 new machines alike. The store has no timer while idle: the caller of `request_sync` decides how often to sync.
+
+The file is loaded in small steps on the event loop, so that a huge one delays no heartbeat. Until `loaded` is
+set, the tables are incomplete: they accept changes, but nothing may be concluded from a missing record.
 """
 
 import asyncio
 import contextlib
+import time
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -14,6 +18,7 @@ from typing import Any
 from weakref import WeakKeyDictionary
 
 from leader.base import clock
+from leader.base.logs import log
 from leader.base.scheduling import wait_for_event
 from leader.election.rules.quorum import JointQuorum
 from leader.records.file import ReplicatedRecordDiskCopy
@@ -29,6 +34,12 @@ BATCH_PAUSE_S = 0.005
 """The pause between batches, so that a long sync leaves time for other work."""
 MAX_QUEUED_READS = 20_000
 """Bounds memory use if a server publishes without end."""
+STARTUP_LOAD_CPU_S = 0.2
+"""The CPU time for loading before the agent serves requests. Unlike a timeout, it ignores the system load."""
+LOAD_SLICE_NS = 2 * clock.MILLISECOND_NS
+"""How long the rest of the loading may occupy the event loop at a time."""
+MAX_FIRST_SYNC_ATTEMPTS = 3
+LOADING_MESSAGE = "the agent is still loading the job history from its state directory"
 
 
 @dataclass(slots=True)
@@ -43,6 +54,7 @@ class ServerReplicationState:
     is_syncing: bool = False
     has_synced: bool = False
     has_failed: bool = False
+    failed_attempts: int = 0
 
     def enqueue(self, operation: str, record: SharedRecord) -> None:
         """Queue a read, write or delete of a record on this Redis server.
@@ -70,7 +82,7 @@ class SharedRecordStore:
         lease_ns: int,
         responding: Callable[[], Collection[str]],
     ) -> None:
-        """Load the file at `path`. `responding` names the servers that currently answer heartbeats."""
+        """Use the file at `path`. `responding` names the servers that currently answer heartbeats."""
         self._voters = voters
         self._timeout_ns = lease_ns // 10
         self._responding = responding
@@ -79,32 +91,66 @@ class SharedRecordStore:
         self._waiters: WeakKeyDictionary[asyncio.Event, set[str]] = WeakKeyDictionary()
         """The servers that have caught up since each event was created, until its owner drops it."""
         self._file = ReplicatedRecordDiskCopy(path, self._records)
-        self._loaded = self._file.load()
-        self._is_loading = False
+        self._load_steps = self._load_file()
+        self._is_applying_file = False
+        self.loaded = asyncio.Event()
+        """Set once the tables hold all records of the file."""
+        self.load_listeners: list[Callable[[], None]] = []
+        """Callbacks for the end of the loading."""
+        self.is_first_sync_over = False
+        """Whether the first sync with a majority of the servers has succeeded or was given up."""
+        self.first_sync_listeners: list[Callable[[], None]] = []
+        """Callbacks for the end of the first sync."""
         self.has_synced = False
         """Whether a majority of the servers has been read since the agent started."""
 
     def table(self, schema: ReplicatedTableSchema[Value]) -> ReplicatedRecordTable[Value]:
-        """Create a replicated table and fill it with its records from disk. Call this before `run`."""
+        """Create an empty replicated table. Call this before `start_loading`."""
         table = self._tables[schema.name] = ReplicatedRecordTable(schema, self._on_change)
-        self._is_loading = True
-        for record in self._loaded:
-            if self._table_of(record.path) is table:
+        return table
+
+    def start_loading(self) -> None:
+        """Fill the tables from the file. If that takes long, leave the rest to `run`."""
+        deadline = time.thread_time() + STARTUP_LOAD_CPU_S
+        for _ in self._load_steps:
+            if time.thread_time() > deadline:
+                log.warning("the job history is large: scheduled runs wait until it is loaded")
+                return
+
+    async def _finish_loading(self) -> None:
+        # A thread would compete with the renewals for the interpreter lock, and would need locked tables.
+        pause_at = 0
+        for _ in self._load_steps:
+            if clock.now_ns() > pause_at:
+                await asyncio.sleep(0)
+                pause_at = clock.now_ns() + LOAD_SLICE_NS
+        log.info("the job history is loaded")
+
+    def _load_file(self) -> Iterator[None]:
+        """Merge the file's records into the tables, and yield after each small step."""
+        for record in self._file.load():
+            if record is not None and (table := self._table_of(record.path)) is not None:
+                self._is_applying_file = True
                 with contextlib.suppress(ValueError):
                     table.receive(record)
-        self._is_loading = False
-        return table
+                self._is_applying_file = False
+            yield
+        self.loaded.set()
+        for listener in self.load_listeners:
+            listener()
 
     @property
     def problem(self) -> str:
-        """The reason why this node cannot save or could not load its records, or an empty string."""
-        return self._file.problem
+        """The reason why this node cannot save or has not loaded its records, or an empty string."""
+        return self._file.problem if self.loaded.is_set() else LOADING_MESSAGE
 
     async def run(self) -> None:
-        """Save and replicate until cancelled, with one task per server so that none blocks another."""
-        self._loaded = []
+        """Load, save and replicate until cancelled, with one task per server so that none blocks another."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._file.run(), name="record file")
+            # A sync of incomplete tables would overwrite complete records on the servers.
+            if not self.loaded.is_set():
+                await self._finish_loading()
             for name, replica in self._replicas.items():
                 group.create_task(self._replicate(replica), name=f"records {name}")
 
@@ -176,7 +222,7 @@ class SharedRecordStore:
         return {path: stamp for table in self._tables.values() for path, stamp, _ in table.records.values()}
 
     def _on_change(self, record: SharedRecord, is_local: bool) -> None:  # noqa: FBT001 - a callback
-        if not self._is_loading:
+        if is_local or not self._is_applying_file:
             self._file.add(record)
         if is_local:
             for replica in self._replicas.values():
@@ -189,15 +235,38 @@ class SharedRecordStore:
             except (RedisNoReplyError, RedisRefusalError):
                 replica.needs_sync = replica.has_failed = True
                 replica.queue.clear()
+                replica.failed_attempts += 1
+                self._check_first_sync()
                 await self._wait_until_responding(replica)
                 replica.has_failed = False
                 continue
             replica.has_synced = True
             synced = [name for name, other in self._replicas.items() if other.has_synced]
             self.has_synced = self._voters.spare_votes(synced) >= 0
+            self._check_first_sync()
             self._wake_waiters()
             replica.wakeup.clear()
             await replica.wakeup.wait()
+
+    def _check_first_sync(self) -> None:
+        """End the first sync once a majority of the servers has been read or keeps failing."""
+        # Only a server that answers heartbeats is retried, so an outage does not use up the attempts.
+        # One that always refuses the records must not block every job forever.
+        finished = [
+            name
+            for name, replica in self._replicas.items()
+            if replica.has_synced or replica.failed_attempts >= MAX_FIRST_SYNC_ATTEMPTS
+        ]
+        if self.is_first_sync_over or self._voters.spare_votes(finished) < 0:
+            return
+        self.is_first_sync_over = True
+        if not self.has_synced:
+            log.warning(
+                "the job history cannot be synced with a majority of the Redis servers, so this node's copy "
+                "decides which jobs are disabled: run leader doctor"
+            )
+        for listener in self.first_sync_listeners:
+            listener()
 
     async def _wait_until_responding(self, replica: ServerReplicationState) -> None:
         """Sleep until a failed Redis server answers heartbeats again, sending it nothing meanwhile."""

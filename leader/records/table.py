@@ -89,6 +89,8 @@ class ReplicatedRecordTable(Mapping[str, Value]):
         try:
             return self.schema.decode(json.loads(record.text))
         except Exception as error:
+            if self.schema.fallback is not None:
+                return self.schema.fallback(record)
             # Callers handle only ValueError. Any other type would let one record end every agent.
             raise ValueError("invalid record") from error
 

@@ -51,7 +51,9 @@ async def open_store(quorum: LocalRedisServers, tmp_path: Path) -> AsyncIterator
         ]
         tasks.extend(map(asyncio.create_task, (store.run(), *listeners)))
         clients.extend(instances)
-        return store, store.table(SCHEMA)
+        table = store.table(SCHEMA)
+        store.start_loading()
+        return store, table
 
     yield start
     assert not any(task.done() for task in tasks)

@@ -96,6 +96,7 @@ class JobHistoryAgent(JobAgent):
                 self._host, lambda: set(self.names) - self._silent, self.known_records.add
             )
             self.history = SimulatedHistoryStore(self._host, self._records)
+            self._records.load()
             self._maintainer = JobHistoryMaintainer(self.history, setup.node, self._leads)
 
     # Lifecycle.

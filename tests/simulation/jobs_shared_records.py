@@ -235,6 +235,11 @@ class SimulatedRecordStore(record_store.SharedRecordStore):
         finally:
             record_store.ReplicatedRecordDiskCopy = real_file
 
+    def load(self) -> None:
+        """Load the whole file at once, so that no result depends on real CPU time."""
+        for _ in self._load_steps:
+            pass
+
     def start(self) -> None:
         """Start replicating, as `run` does."""
         for replica in self._replicas.values():

@@ -86,7 +86,7 @@ VETO_MUTANTS = (
         "shared records",
         "veto-start-on-disk",
         RECORD_STORE,
-        "for record in self._loaded:",
+        "for record in self._file.load():",
         "for record in ():",
     ),
     SeedMutant(

@@ -1,0 +1,50 @@
+"""Loading the file of shared records, and saving changes meanwhile."""
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from leader.records.file import READ_CHUNK_BYTES, ReplicatedRecordDiskCopy
+from leader.records.model import SharedRecord
+
+
+def record(key: str, version: int = 1) -> SharedRecord:
+    """Build a valid record."""
+    return SharedRecord.create(f"notes/{key}", version, '"text"', pinned=False)
+
+
+def as_lines(*records: SharedRecord) -> str:
+    """Return the file content for these records."""
+    return "".join(f"{' '.join(each)}\n" for each in records)
+
+
+@pytest.mark.parametrize(
+    ("ending", "is_damaged"), [("", False), ("notes/torn 0001", False), ("\n", True), ("junk\n", True)]
+)
+def test_load_reads_records_across_chunks(tmp_path: Path, ending: str, *, is_damaged: bool) -> None:
+    """Only a torn last line is not reported as damage."""
+    records = [record(str(number)) for number in range(READ_CHUNK_BYTES // 10)]
+    (tmp_path / "records").write_text(as_lines(*records) + ending)
+    file = ReplicatedRecordDiskCopy(tmp_path / "records", list)
+    assert list(filter(None, file.load())) == records
+    assert bool(file.problem) == is_damaged
+
+
+def test_load_can_pause_in_a_file_without_records(tmp_path: Path) -> None:
+    """Otherwise blank lines would block the event loop."""
+    (tmp_path / "records").write_text("\n" * 10 * READ_CHUNK_BYTES)
+    assert list(ReplicatedRecordDiskCopy(tmp_path / "records", list).load()) == [None] * 10
+
+
+async def test_change_while_loading_does_not_replace_the_saved_version(tmp_path: Path) -> None:
+    """The next start gets both versions to merge, even after a torn line."""
+    path = tmp_path / "records"
+    path.write_text(as_lines(record("key", 1), record("key", 2)) + "notes/torn 0001")
+    file = ReplicatedRecordDiskCopy(path, list)
+    writer = asyncio.create_task(file.run())
+    file.add(record("key", 3))
+    await file.flush()
+    writer.cancel()
+    loaded = ReplicatedRecordDiskCopy(path, list).load()
+    assert list(filter(None, loaded)) == [record("key", 2), record("key", 3)]
