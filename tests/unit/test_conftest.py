@@ -12,7 +12,13 @@ import pytest
 
 from tests.support.node import PROJECT
 
-pytestmark = pytest.mark.xdist_group("conftest")  # the tests share cached pytest runs
+RUN_TIMEOUT_S = 120
+"""A run with xdist starts two interpreters in turn, and each imports pytest and most of the project."""
+
+pytestmark = [
+    pytest.mark.xdist_group("conftest"),  # the tests share cached pytest runs
+    pytest.mark.timeout(RUN_TIMEOUT_S + 10),
+]
 CONFTEST = PROJECT / "tests/conftest.py"
 GOOD = "def test_good(): pass\n"
 SKIPS = """
@@ -66,7 +72,7 @@ def run_pytest(sources: dict[str, str], *options: str, ci: bool, prefix: tuple[s
             capture_output=True,
             text=True,
             check=False,
-            timeout=50,
+            timeout=RUN_TIMEOUT_S,
         )
 
 

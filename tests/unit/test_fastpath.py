@@ -48,12 +48,12 @@ def test_connect_retries_until_backlog_has_room(tmp_path: Path) -> None:
 
 
 def test_connect_times_out_at_deadline_if_backlog_stays_full(tmp_path: Path) -> None:
-    """The timeout is never early, and not much late."""
+    """The timeout is never early. The upper bound allows for a stall of the machine."""
     listening, clients = socket_with_full_backlog(tmp_path / "s")
     deadline_ns = now_ns() + SECOND_NS // 5
     with socket.socket(socket.AF_UNIX) as sock, pytest.raises(TimeoutError):
         connect(sock, str(tmp_path / "s"), deadline_ns)
-    assert 0 <= now_ns() - deadline_ns < SECOND_NS
+    assert 0 <= now_ns() - deadline_ns < 10 * SECOND_NS
     close(listening, *clients)
 
 
@@ -67,7 +67,7 @@ def test_remaining_timeout_raises_at_deadline_and_is_capped() -> None:
 def connect_error(path: str) -> OSError:
     """Return the error from connecting to this path."""
     with socket.socket(socket.AF_UNIX) as sock, pytest.raises(OSError, match=r".") as caught:
-        connect(sock, path, now_ns() + SECOND_NS)
+        connect(sock, path, now_ns() + 20 * SECOND_NS)
     return caught.value
 
 

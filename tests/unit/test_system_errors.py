@@ -48,6 +48,7 @@ from leader.node.hooks import LeadershipHookRunner
 from leader.redis_client.executable import PROGRAM_VARIABLE
 from leader.server.binding import TcpListener
 from tests.support.fake_server import fake_unix_server
+from tests.support.polling import WAIT_TIMEOUT_S
 from tests.unit.api import fakes
 
 
@@ -159,14 +160,14 @@ def test_expired_response_is_an_error(tmp_path: Path) -> None:
     source = fakes.FakeSource(remaining_ms=0)
     with fakes.thread(tmp_path / "s", source):
         with raises_naming(AgentUnreachable, "too old"):
-            Client(tmp_path / "s").leadership()
+            Client(tmp_path / "s", WAIT_TIMEOUT_S).leadership()
 
 
 def test_refused_event_stream_error_includes_reason_from_agent(tmp_path: Path) -> None:
     """The agent has no free stream slot."""
     with fake_unix_server(tmp_path / "s", b'HTTP/1.1 503 -\r\nContent-Length: 16\r\n\r\n{"error": "why"}'):
         with raises_naming(AgentUnreachable, "why"):
-            next(Client(tmp_path / "s").events())
+            next(Client(tmp_path / "s", WAIT_TIMEOUT_S).events())
 
 
 def test_guard_error_reports_connection_closed_by_agent(tmp_path: Path) -> None:

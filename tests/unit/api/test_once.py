@@ -103,11 +103,11 @@ def test_undecided_claim_is_retried_with_same_nonce(path: Path, block: Block) ->
     with thread(path, deciding_source(None)) as served:
         caller = threading.Thread(target=block, args=(path, do_nothing))
         caller.start()
-        until(lambda: served.source.wishes, "it has asked")
+        # The fake agent records a claim before it decides, so only a retry proves an undecided response.
+        until(lambda: len(served.source.wishes) > 1, "the claim is retried")
         served.source.decision = JobClaimDecision.YOURS
         caller.join()
     first, *more = served.source.wishes
-    assert more
     assert {claim.nonce for claim in more} == {first.nonce}
     assert len(served.source.ended) == 1
 

@@ -223,6 +223,8 @@ def test_lease_monitor_crash_raises_leadership_lost(
             monkeypatch.setattr(lead._policy, "record_response", None)
             clock.advance(QUERY_INTERVAL_S)
             assert lead.lost.wait(WAIT_TIMEOUT_S)
+    # The thread sets `lost` first, and reports its exception afterwards.
+    until(lambda: reported, "the exception is reported")
     assert len(reported) == 1
 
 

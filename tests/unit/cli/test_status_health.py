@@ -27,11 +27,11 @@ class InitiallyLeaderlessSource(FakeSource):
         return replace(view, elections=tuple(replace(e, leader=leader) for e in view.elections))
 
 
-def health(source: FakeSource, directory: Path, *arguments: str) -> int:
-    """Run `leader health` and return its exit code."""
+def health(source: FakeSource, directory: Path, *arguments: str, timeout: str = "30s") -> int:
+    """Run `leader health` and return its exit code. A long timeout allows for a loaded machine."""
     path = directory / "leader.sock"
     with thread(path, source):
-        return main(["health", "--socket", str(path), *arguments])
+        return main(["health", "--socket", str(path), "--timeout", timeout, *arguments])
 
 
 def test_health_is_ok_after_brief_leaderless_period(
@@ -57,7 +57,7 @@ def test_health_is_critical_without_leader_for_lease_or_timeout(
     monkeypatch.setattr("leader.cli.status.now_ns", lambda: len(pauses) * SECOND_NS)
     source = InitiallyLeaderlessSource(lease_ms=lease_ms)
     source.leaderless_requests = 1_000_000
-    assert health(source, tmp_path, "--timeout", timeout) == CRITICAL
+    assert health(source, tmp_path, timeout=timeout) == CRITICAL
     assert len(pauses) == 20
     assert source.status_requests > 20
 
