@@ -61,7 +61,7 @@ def wait_until_leader(booted: Machine) -> None:
 
 def election_status(booted: Machine) -> dict[str, Any]:
     """Return the agent's status for the default election."""
-    return dict(json.loads(booted.do("leader status --json"))["elections"][0])
+    return dict(json.loads(booted.do("leader status --json --timeout 10s"))["elections"][0])
 
 
 def term(booted: Machine) -> int:

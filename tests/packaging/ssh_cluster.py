@@ -15,6 +15,8 @@ from tests.packaging.machine import SHARED, Machine
 from tests.support.polling import until
 
 CRONTAB = f"* * * * * root leader once minutely -- sh -c 'date +\\%s >> {SHARED}/runs' 2>> /var/log/job.log\n"
+RUN_TIMEOUT_S = 100
+"""The first checked minute may begin 65 s after cron has started."""
 SSHD_CONFIG = """\
 HostKey /run/host_key
 AuthorizedKeysFile /etc/ssh/test_keys
@@ -62,13 +64,14 @@ def minutely_job(machines: Sequence[Machine]) -> Iterator[list[int]]:
     first = (wall_ms() + 5000) // 60_000 + 1
     minutes: list[int] = []
     yield minutes
-    last = wall_ms() // 60_000
+    # A block may end before the first full minute, and cron has not run the job in the current one then.
+    last = max(first, wall_ms() // 60_000)
 
     def recorded() -> list[int]:
         files = [file for machine in machines for file in machine.shared.glob("runs")]
         return sorted(int(second) // 60 for file in files for second in file.read_text().split())
 
-    until(lambda: last in recorded(), "the current minute's run is recorded")
+    until(lambda: last in recorded(), "the last minute's run is recorded", RUN_TIMEOUT_S)
     minutes += [minute for minute in recorded() if first <= minute <= last]
     report = f"hostname; cat {SHARED}/runs /var/log/job.log /var/log/leader.log; leader jobs minutely"
     assert minutes == list(range(first, last + 1)), "\n".join(

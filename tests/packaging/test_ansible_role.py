@@ -34,7 +34,6 @@ HOST = "web-1"
 VARIABLES = {
     "leader_package": f"{SHARED}/leader.deb",
     "leader_instances": [f"redis://127.0.0.1:{port}" for port in PORTS],
-    "leader_lease": "5s",
     "ansible_python_interpreter": "/usr/bin/python3",
 }
 

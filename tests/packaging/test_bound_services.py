@@ -37,7 +37,7 @@ ASK_RIVAL = "LEADER_SOCKET=/run/rival/leader.sock leader"
 WORKER = f"""\
 #!/bin/sh
 # Notes at its end what the rival says of itself.
-trap '{ASK_RIVAL} is-leader; echo $? >> /tmp/ends; exit' TERM
+trap '{ASK_RIVAL} is-leader --timeout 10s; echo $? >> /tmp/ends; exit' TERM
 echo started >> /tmp/starts
 sleep infinity &
 wait
@@ -68,8 +68,10 @@ def is_worker_running(node: Machine) -> bool:
 def lead_again(node: Machine) -> None:
     """Move leadership from the rival back to this node."""
     node.do("leader resume")
-    node.do(f"{ASK_RIVAL} pause; {ASK_RIVAL} resume")
+    node.do(f"{ASK_RIVAL} pause")
     until(lambda: is_worker_running(node), "the worker runs again")
+    # Resumed any earlier, the rival could win the lease that it has just released.
+    node.do(f"{ASK_RIVAL} resume")
 
 
 def test_bound_service_stops_before_handover_and_restarts_with_leadership(bound: Machine) -> None:

@@ -77,7 +77,7 @@ def test_deb_installs_upgrades_while_leading_and_purges_cleanly(fresh: Machine) 
     assert "no longer leads" not in fresh.log("leader")  # the old version's lines precede the new one's
     assert fresh.shown("leader", "NRestarts") == "0"
     assert fresh.do(f"tail -1 {FILE}") == "# mine"
-    until(lambda: fresh.says("test -s /tmp/ran"), "cron has run the job", TWO_MINUTES_S)
+    until(lambda: fresh.says("test -s /tmp/ran"), "cron has run the job", TWO_MINUTES_S, poll_s=0.5)
 
     fresh.do("dpkg --remove leader")
     fresh.wait_for_log("leader", "cause=released")

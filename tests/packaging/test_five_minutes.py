@@ -92,7 +92,8 @@ def test_quick_start_ends_with_a_recorded_run_and_a_test_alert(deb: Path) -> Non
         observer.write("/run/receiver.py", RECEIVER)
         observer.do("systemd-run --unit=receiver python3 -u /run/receiver.py")
         observer.wait_for_log("receiver", "listening")
-        until(lambda: run_minutes(nodes), "cron starts the job", RUN_TIMEOUT_S)
+        # Each poll starts processes, which would take CPU time from other tests for a minute.
+        until(lambda: run_minutes(nodes), "cron starts the job", RUN_TIMEOUT_S, poll_s=0.5)
         until(lambda: re.search(r"report .*done", observer.run("leader jobs").output), "the run is recorded")
         assert "report" in observer.do(readme_script(check))
         observer.wait_for("receiver", lambda: "test" in observer.log("receiver").lower(), "the alert arrives")

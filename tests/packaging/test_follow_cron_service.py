@@ -37,6 +37,16 @@ def wait_for_runs(nodes: list[Machine]) -> Machine:
     return until(runner, "both jobs run", 200)
 
 
+def wait_for_output(node: Machine, command: str, texts: tuple[str, ...]) -> None:
+    """Wait until a command's output contains all these texts. Other nodes' state arrives with a delay."""
+
+    def has_all_texts() -> bool:
+        output = node.run(command).output
+        return all(text in output for text in texts)
+
+    node.wait_for("leader", has_all_texts, f"`{command}` shows {texts}")
+
+
 def test_jobs_fail_over_after_deleted_crontab_and_expired_account(deb: Path) -> None:
     """Each fault hits the current leader. The last machine names both causes, and no run is repeated."""
     with bare_machines(deb) as nodes:
@@ -60,7 +70,9 @@ def test_jobs_fail_over_after_deleted_crontab_and_expired_account(deb: Path) -> 
 
         all_runs = [run for node in nodes for run in runs(node)]
         assert len(all_runs) == len(set(all_runs))
+        causes = (
+            f"no crontab on {first.do('hostname')} has a job",
+            f"cron on {second.do('hostname')} did not start a due job",
+        )
         for command in ("status", "history", "doctor"):
-            output = third.run(f"leader {command} --json").output
-            assert f"no crontab on {first.do('hostname')} has a job" in output
-            assert f"cron on {second.do('hostname')} did not start a due job" in output
+            wait_for_output(third, f"leader {command} --json", causes)

@@ -56,6 +56,11 @@ def active_units(host: Machine) -> tuple[str, ...]:
     return tuple(unit for unit in UNITS if host.shown(unit, "ActiveState") == "active")
 
 
+def wait_for_active_units(host: Machine) -> None:
+    """Wait until all of UNITS are active. A unit may still be starting or reloading."""
+    host.wait_for("leader", lambda: active_units(host) == UNITS, "all units are active")
+
+
 def wait_for_leader(host: Machine, version: str = __version__) -> None:
     """Wait until an agent of that version leads."""
     running = f"grep version= /var/log/leader.log | tail -1 | grep -F version={version}"
@@ -70,7 +75,7 @@ def test_reinstallation_restores_enabled_services(host: Machine, package: Path) 
     assert active_units(host) == ()
 
     assert "leader: " not in install(host, package)
-    assert active_units(host) == UNITS
+    wait_for_active_units(host)
     wait_for_leader(host)
 
     host.do(f"systemctl disable leader leader-redis leader-contend@default && {REMOVE[package.suffix]}")
@@ -107,11 +112,11 @@ def test_upgrade_from_version_0_1_and_back(host: Machine, deb: Path, tmp_path: P
         assert (term(host), host.shown("leader-redis", "MainPID")) == before
         assert host.do("systemctl --failed --no-legend") == ""
         if package == deb:
-            assert active_units(host) == UNITS
+            wait_for_active_units(host)
 
     host.do(f"printf '[jobs]\\nkeep_output = true\\n' >> {FILE}")
     assert "run 'leader config check', remove any keys" in install(host, released)
-    assert host.says("leader is-leader")
+    assert host.says("leader is-leader --timeout 10s")
     assert "keep_output" in host.run("leader config check").complaint
     host.do(f"sed -i /keep_output/d {FILE}; systemctl reload leader")
     wait_for_leader(host, old_version)
@@ -140,7 +145,7 @@ def test_upgrade_and_downgrade_keep_the_term_and_the_job_records(
         wait_for_leader(host, version)
         assert (term(host), host.shown("leader-redis", "MainPID")) == before
         assert host.do("systemctl --failed --no-legend") == ""
-        assert active_units(host) == UNITS
+        wait_for_active_units(host)
         assert "no such table" in host.do("leader job logs backup")
         assert host.do("leader once backup --gap 1ms -- echo ran 2>/dev/null") == "", "the job is disabled"
 

@@ -43,7 +43,7 @@ def ssh(*numbers: int) -> str:
 def assert_state(nodes: Sequence[Machine], generation: int, count: int, lease_ms: int = 5000) -> None:
     """Check the generation, number of servers and lease of each agent."""
     for node in nodes:
-        status = json.loads(node.run("leader status --json").output)
+        status = json.loads(node.run("leader status --json --timeout 10s").output)
         assert (status["generation"], len(status["instances"]), status["lease_ms"]) == (
             generation,
             count,

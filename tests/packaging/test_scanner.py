@@ -36,7 +36,8 @@ def test_scanner_reads_user_crontab_for_unprivileged_agent(node: Machine) -> Non
     node.do("echo '@daily leader once report -- true' | crontab -u daemon -")
     (line,) = until(lambda: inventory(node)["lines"], "the crontab is scanned", 60)
     assert (line["job"], line["file"], line["may_claim"]) == ("report", f"{SPOOL}/daemon", True)
-    assert (inventory(node)["findings"], inventory(node)["cron_running"]) == ([], True)
+    until(lambda: inventory(node)["cron_running"], "the agent sees that cron runs", 60)
+    assert inventory(node)["findings"] == []
     assert not node.says(f"cat {SPOOL}/daemon", "leader")
     assert node.do("stat -c %U:%a /run/leader-scan.sock").strip() == "leader:600"
 

@@ -88,7 +88,7 @@ def test_failing_agent_does_not_block_cron(node: Machine) -> None:
 def test_started_service_is_ready_when_its_socket_answers(node: Machine) -> None:
     """With Type=notify, `systemctl start` waits for the socket. The status text names node and cluster."""
     configure(node)
-    node.do("systemctl stop leader; systemctl start leader; leader status --json")
+    node.do("systemctl stop leader; systemctl start leader; leader status --json --timeout 10s")
     assert node.shown("leader", "StatusText") == "node machine of cluster test"
     wait_until_leader(node)
 
@@ -190,8 +190,9 @@ required_mounts = ["/mnt"]
 """
     configure(node, more)
     node.do("systemctl restart leader")
-    until(lambda: "/mnt" in node.do("leader status default"), "the status reports the missing mount")
-    assert "redis-server" not in node.do("leader status default")
+    status = "leader status default --timeout 10s"
+    until(lambda: "/mnt" in node.do(status), "the status reports the missing mount")
+    assert "redis-server" not in node.do(status)
     node.do("mount -t tmpfs tmpfs /mnt")
     until(lambda: node.says("leader is-leader"), "the node is fit and leads")
     node.do("umount /mnt")

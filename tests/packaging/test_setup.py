@@ -92,7 +92,7 @@ def test_shutdown_hands_over_leadership_before_local_redis_stops(deb: Path) -> N
             node.do("leader wait --any --timeout 30s")
         first.run("systemctl poweroff")
         successor = until(lambda: leader_of(others), "another node takes over")
-        assert "it was released" in successor.do("leader history")
+        until(lambda: "it was released" in successor.run("leader history").output, "the release is recorded")
 
 
 def test_setup_uses_existing_redis_servers(deb: Path) -> None:

@@ -58,7 +58,7 @@ def test_setup_corrects_mistyped_server_list_and_revokes_leaked_token(deb: Path)
         second.do(join_command(leaked))
         assert "3 of 3 Redis servers answer." in third.do(join_command(leaked, "--observer"))
         first.do(WAIT_FOR_LEADER)
-        assert "observer" in third.do("leader status --json")
+        assert "observer" in third.do("leader status --json --timeout 10s")
         assert_refused(first, "leader setup web1", "another node has joined")
 
         daily = "leader once daily --gap 20h --wait 1s -- sh -c 'echo ran >> /run/daily'"

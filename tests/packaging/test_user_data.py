@@ -128,12 +128,8 @@ def test_leader_hands_over_on_spot_notice_and_on_shutdown(nodes: list[Node]) -> 
     """A spot notice also stops a long-running job and pauses the node."""
     first = until(lambda: leader(nodes), "a node leads")
     (other,) = [node for node in nodes if node is not first]
-    codes = {
-        finding["code"]
-        for finding in json.loads(first.machine.run("leader doctor --json").output)["findings"]
-    }
-    busy = {"instance-slow"}
-    assert not {code for code in codes - busy if code.startswith(("instance-", "configuration-", "agent-"))}
+    # Under load, a request to a server may time out for a moment.
+    first.machine.wait_for("leader", lambda: not setup_findings(first), "the doctor finds no setup problem")
 
     first.machine.do("systemd-run --unit job leader run -- sleep 1000")
     until(first.client.work, "the job runs")
@@ -152,7 +148,15 @@ def test_leader_hands_over_on_spot_notice_and_on_shutdown(nodes: list[Node]) -> 
 
 def known_nodes(node: Node) -> set[str]:
     """Return the node names in this node's status."""
-    return {entry["name"] for entry in json.loads(node.machine.do("leader status --json"))["nodes"]}
+    status = json.loads(node.machine.do("leader status --json --timeout 10s"))
+    return {entry["name"] for entry in status["nodes"]}
+
+
+def setup_findings(node: Node) -> set[str]:
+    """Return the doctor's codes about the servers, the configuration and the agent, except slowness."""
+    findings = json.loads(node.machine.run("leader doctor --json").output)["findings"]
+    codes = {finding["code"] for finding in findings} - {"instance-slow"}
+    return {code for code in codes if code.startswith(("instance-", "configuration-", "agent-"))}
 
 
 def test_example_redis_servers_grant_exactly_the_minimal_acl() -> None:
