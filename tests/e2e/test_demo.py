@@ -16,7 +16,7 @@ from leader.demo.chapters import ORDINARY_TICKS
 from tests.e2e.terminal import INTERRUPT, on_terminal
 from tests.support.agents import PROJECT, short_directory
 from tests.support.polling import until
-from tests.support.processes import running
+from tests.support.processes import give_service_priority, running
 
 pytestmark = pytest.mark.xdist_group("demo")
 
@@ -46,6 +46,7 @@ def demo(place: Path, *options: str) -> "Iterator[subprocess.Popen[str]]":
     """Run the demo with its output piped."""
     streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
     with running([*DEMO, *options], env=environment(place), cwd=PROJECT, **streams) as process:
+        give_service_priority(process.pid)  # its agents inherit it, and the demo has time limits
         yield process
 
 

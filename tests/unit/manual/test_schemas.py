@@ -95,8 +95,8 @@ def test_status_history_and_jobs_output_match_schemas(
 ) -> None:
     """Every list has an entry."""
     agent.shown = shown
-    check(json_output(capsys, tmp_path, "status"), "status")
-    check(json_output(capsys, tmp_path, "history"), "history")
+    check(json_output(capsys, tmp_path, "status", "--timeout", "30s"), "status")
+    check(json_output(capsys, tmp_path, "history", "--timeout", "30s"), "history")
     check(json_output(capsys, tmp_path, "jobs"), "jobs")
     check(json_output(capsys, tmp_path, "jobs", "report"), "jobs", "job")
 
