@@ -1,0 +1,47 @@
+"""Alerts for events, which happen once and cannot be detected again later."""
+
+from leader.alerts.engine import ReplicatedTable, alert_key
+from leader.alerts.notification_policy import Alert
+from leader.alerts.problems import Problem, ProblemKind
+from leader.base import clock
+from leader.base.event_bus import AgentEvent
+from leader.base.fault_log import FaultLog
+from leader.node.membership import NodeRegistry
+from leader.node.registry_entry import ALERTS, FAILED_PREFIX, NOTIFICATIONS
+
+
+class EventAlertRecorder:
+    """Store a shared alert for each report of `is-leader` jobs that may not have run.
+
+    It is not part of the supervised feature, so it also works while alerts are down on this node.
+    """
+
+    def __init__(
+        self, alerts: ReplicatedTable[Alert], registry: NodeRegistry, *, has_receivers: bool
+    ) -> None:
+        self._alerts = alerts
+        self._registry = registry
+        self._has_receivers = has_receivers
+        self._faults = FaultLog("the alert for the event %s cannot be stored")
+
+    def on_event(self, event: AgentEvent) -> None:
+        """Store the event's alert, if it has one. No exception reaches the publisher."""
+        if event["event"] != "runs-uncertain":
+            return
+        with self._faults.contain("runs-uncertain"):
+            problem = Problem(
+                ProblemKind.UNCERTAIN_RUNS,
+                str(event["reason"]),
+                election=str(event["election"]),
+                subject=f"{event['term']} {event['until']}",
+                command="leader history",
+            )
+            # Without this check, the first alert command to be configured would get all past events.
+            if self._may_be_sent():
+                self._alerts.put(alert_key(problem), Alert(problem, clock.wall_ms()))
+
+    def _may_be_sent(self) -> bool:
+        """Return whether any node may have an alert command."""
+        features = {name for _, entry in self._registry.nodes().values() for name in entry.features}
+        # A node whose alerts are down does not publish whether it has commands.
+        return self._has_receivers or NOTIFICATIONS in features or FAILED_PREFIX + ALERTS in features
