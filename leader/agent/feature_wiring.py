@@ -13,6 +13,7 @@ from leader.agent.counters import AgentEventCounters
 from leader.agent.features import CronFailoverComponents, InventoryComponents, LeadershipHistoryComponents
 from leader.agent.runtime_files import AgentDirectories
 from leader.agent.supervisor import FeatureScope
+from leader.alerts.event_recorder import EventAlertRecorder
 from leader.alerts.missed_runs import is_false_miss
 from leader.alerts.records import open_alert_tables
 from leader.alerts.service import AlertService
@@ -67,6 +68,9 @@ class FeatureWiring:
         self._environment = environment
         # Tables belong to the shared records: they are loaded once, and replicate while alerts are down.
         self._alert_tables = open_alert_tables(agent.records)
+        has_receivers = bool(self._config.jobs.on_trouble)
+        recorder = EventAlertRecorder(self._alert_tables.alerts, agent.registry, has_receivers=has_receivers)
+        agent.event_bus.subscribe(recorder.on_event)
 
     def start_all(self) -> None:
         """Start all features. One that fails here is restarted once the agent runs."""
@@ -181,7 +185,6 @@ class FeatureWiring:
             leaderships=lambda: history.call(lambda parts: parts.history.leaderships(clock.now_ns()), ()),
             failed_features=features.failed,
         )
-        scope.subscribe(agent.event_bus.subscribe, alerts.on_event)
 
         async def run_when_loaded() -> None:
             # Incomplete tables would repeat notifications, and show cleared or disabled jobs as failing.

@@ -10,9 +10,9 @@ from leader.alerts.cluster_state import ClusterState
 from leader.alerts.engine import SETTLE_MINUTES, AlertEngine, AlertTables
 from leader.alerts.notification_policy import Notification
 from leader.alerts.notifications import AlertCommandRunner
-from leader.alerts.problems import Problem, ProblemKind, ProblemReport
+from leader.alerts.problems import ProblemReport
 from leader.base import clock
-from leader.base.event_bus import AgentEvent, AgentEventBus
+from leader.base.event_bus import AgentEventBus
 from leader.base.fault_log import FaultLog
 from leader.base.scheduling import RedisHeartbeatSchedule
 from leader.base.snapshot import ClusterStatusView, LeadershipPeriodView, StallOrClockJumpView
@@ -139,18 +139,6 @@ class AlertService:
             election=key[1],
             due=clock.utc_iso(due_ms),
         )
-
-    def on_event(self, event: AgentEvent) -> None:
-        """Raise an alert for `is-leader` jobs that may not have run."""
-        if event["event"] == "runs-uncertain" and self._notifiers():
-            problem = Problem(
-                ProblemKind.UNCERTAIN_RUNS,
-                str(event["reason"]),
-                election=str(event["election"]),
-                subject=f"{event['term']} {event['until']}",
-                command="leader history",
-            )
-            self._engine.raise_alert(problem, clock.wall_ms())
 
     def _nodes_with(self, feature: str) -> set[str]:
         nodes = self._registry.nodes()
