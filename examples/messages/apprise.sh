@@ -14,7 +14,8 @@
 # - Without mode=private, apprise may take your ntfy server's name for a topic of the public service.
 # - workflows:// is for Teams, and needs a newer apprise than Debian 12's.
 # - So does a Slack webhook (slack://A/B/C): Debian 12's reports success as failure. Or use slack.sh.
-# - If one service fails, the retry goes to all of them. An invalid URL beside valid ones is skipped.
+# - If one service fails, each retry goes to all of them: prefer one command and file per service.
+# - An invalid URL beside valid ones is skipped.
 # - For a private certificate authority, set REQUESTS_CA_BUNDLE.
 set -eu
 printf '%s\n' "$LEADER_TEXT" | apprise --verbose --config "$1" --title "$LEADER_SUMMARY" >&2

@@ -5,6 +5,7 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import field
 from datetime import datetime
 from functools import cached_property
+from typing import NamedTuple
 
 from leader.base.immutable import immutable
 from leader.base.snapshot import ClusterStatusView, LeadershipPeriodView, StallOrClockJumpView
@@ -13,6 +14,20 @@ from leader.cron_failover.readiness import NodeCronReadinessFault
 from leader.inventory.model import GuardedCrontabLine, NodeCronSnapshot
 from leader.job_history.history import JobHistory
 from leader.job_history.status import JobDisableRecord
+
+
+class DeliveryFailure(NamedTuple):
+    """An alert command that fails on one node. It is persisted, so field changes must be compatible."""
+
+    node: str
+    version: str
+    """The node's release. After a downgrade, the node would never withdraw the failure."""
+    receiver: str
+    number: int
+    """The command's position in `on_trouble`, from 1."""
+    error: str
+    oldest_ms: int | None
+    """Since when the oldest undelivered alert has waited; None if other nodes delivered all."""
 
 
 @immutable
@@ -39,6 +54,8 @@ class ClusterState:
     """The nodes of a release without the problem list."""
     notifiers: Collection[str] = ()
     """The nodes that have `on_trouble` commands."""
+    delivery_failures: Sequence[DeliveryFailure] = ()
+    """The failing alert commands of the live nodes."""
     is_synced: bool = True
     """Whether the shared records have been read from a majority since the agent started."""
     nodes_unable_to_check: Collection[str] = ()

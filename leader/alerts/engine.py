@@ -11,18 +11,29 @@ from dataclasses import replace
 from typing import NamedTuple, Protocol
 
 from leader.alerts import notification_policy
-from leader.alerts.cluster_state import ClusterState
+from leader.alerts.cluster_state import ClusterState, DeliveryFailure
 from leader.alerts.job_problems import failure_problem
 from leader.alerts.missed_runs import DRIFT_MINUTES, MissedRunCheckpoint, check_schedule
 from leader.alerts.notification_policy import (
+    COMMAND_TIMEOUT_MS,
     Alert,
     AlertDeliveryRecord,
-    AlertResolution,
     Notification,
     due_notifications,
+    is_delivered,
+    sort_notifications,
 )
 from leader.alerts.problem_rules import find_problems
 from leader.alerts.problems import EVENT_KINDS, FAILURE_KINDS, Problem, ProblemKind, ProblemReport
+from leader.alerts.resolution import find_resolution
+from leader.alerts.senders import (
+    TakeoverTimer,
+    choose_node,
+    choose_outage_senders,
+    current_outage_senders,
+    plan_outage_senders,
+    rank_nodes,
+)
 from leader.base.immutable import immutable
 from leader.claims.runs import JobKey
 from leader.inventory.schedule import HOUR_MS, MINUTE_MS
@@ -52,12 +63,9 @@ LISTED_AFTER_DELAY = (ProblemKind.LEADER_NOT_READY, ProblemKind.CRON_DOWN, Probl
 OUTAGE_KINDS = (ProblemKind.NO_MAJORITY, ProblemKind.NO_LEADER)
 LOCAL_KINDS = (ProblemKind.NO_MAJORITY, ProblemKind.STORAGE)
 """Only the affected node sees these, and it sends them without Redis."""
-CRON_KINDS = (ProblemKind.CRON_DOWN, ProblemKind.CRONTAB, ProblemKind.DRIFT, ProblemKind.LEADER_NOT_READY)
-"""These are detected from the nodes' inventories and cron reports."""
 BOOT_MINUTES = 5
 SETTLE_MINUTES = 1
 """After a start or an outage, the other nodes' runs and inventories take time to arrive."""
-SENDER_EXPIRY_MS = 5 * MINUTE_MS
 BASELINE_KEY = "cluster"
 NO_JOBS = Problem(ProblemKind.NO_JOBS, "no node has a guarded crontab line any more", command="leader doctor")
 
@@ -92,6 +100,8 @@ class AlertTables:
     alerts: ReplicatedTable[Alert]
     checkpoints: ReplicatedTable[MissedRunCheckpoint]
     baseline: ReplicatedTable[SharedAlertEngineState]
+    delivery_failures: ReplicatedTable[tuple[DeliveryFailure, ...]]
+    """By node. Each node writes only its own record."""
 
 
 class AlertEngine:
@@ -100,9 +110,12 @@ class AlertEngine:
     In all methods, `uptime_ms` is the time since the machine booted.
     """
 
-    def __init__(self, tables: AlertTables, receivers: Collection[str]) -> None:
+    def __init__(
+        self, tables: AlertTables, receivers: Collection[str], command_timeout_ms: int = COMMAND_TIMEOUT_MS
+    ) -> None:
         self._tables = tables
         self._receivers = receivers
+        self._takeovers = {name: TakeoverTimer(name, command_timeout_ms) for name in receivers}
         self._first_seen: dict[tuple[str, ...], int] = {}
         self._connected_at: int | None = None
         self._may_send = self._is_settled = False
@@ -136,7 +149,7 @@ class AlertEngine:
         self._first_seen = {key: self._first_seen.get(key, uptime_ms) for key in problems}
         if self._receivers:
             for problem in problems.values():
-                if self._is_sender(state, problem) and self._is_raised(problem, uptime_ms):
+                if self.is_sender(state, problem) and self._is_raised(problem, uptime_ms):
                     with _isolate(state, problem):
                         self.raise_alert(problem, state.now_ms, uptime_ms - self._first_seen[problem.key])
             self._update_baseline(state, uptime_ms)
@@ -151,19 +164,30 @@ class AlertEngine:
             problem = alert.problem  # keep the cause, which may have been repaired since
         self._put(alert.reopened(problem, now_ms) if alert else Alert(problem, now_ms - age_ms))
 
-    def due(self, state: ClusterState, receiver: str) -> list[Notification]:
+    def due(self, state: ClusterState, receiver: str, uptime_ms: int) -> list[Notification]:
         """Return the notifications that this node must send to `receiver` now.
 
-        The caller must run `update` first.
+        They include those that other nodes have failed to deliver. The caller must run `update` first.
         """
-        alerts = (
-            alert
-            for alert in self._tables.alerts.values()
-            if not (alert.is_closed and all(last.is_final for last in alert.deliveries.values()))
-            and not (alert.resolution and alert.problem.key in self._first_seen)
-            and self._is_sender(state, alert.problem)
+        own = []
+        by_senders_before: dict[tuple[str, ...], list[Alert]] = {}
+        for alert in self._tables.alerts.values():
+            is_finished = alert.is_closed and all(last.is_final for last in alert.deliveries.values())
+            has_returned = alert.resolution and alert.problem.key in self._first_seen
+            if is_finished or has_returned:
+                continue
+            if self.is_sender(state, alert.problem):
+                own.append(alert)
+            elif self._may_take_over(state, alert, receiver):
+                by_senders_before.setdefault(self._senders_before(state, alert.problem), []).append(alert)
+        waiting = (
+            (notification, len(senders))
+            for senders, alerts in by_senders_before.items()
+            if senders
+            for notification in due_notifications(alerts, receiver, state.now_ms)
         )
-        return due_notifications(alerts, receiver, state.now_ms)
+        overdue = self._takeovers[receiver].overdue(waiting, uptime_ms)
+        return sort_notifications([*due_notifications(own, receiver, state.now_ms), *overdue])
 
     def record_delivery(self, receiver: str, notifications: Iterable[Notification], now_ms: int) -> None:
         """Mark notifications as delivered to `receiver`, so that they are not sent again.
@@ -200,30 +224,49 @@ class AlertEngine:
             return False
         return _has_lasted(ALERT_DELAY_MINUTES[problem.kind], self._first_seen.get(problem.key), uptime_ms)
 
-    def _is_sender(self, state: ClusterState, problem: Problem) -> bool:
+    def is_sender(self, state: ClusterState, problem: Problem) -> bool:
+        """Return whether this node raises and resolves a problem's alert, and is the first to send it."""
         node = state.view.node
         if problem.kind == ProblemKind.NO_MAJORITY and problem.node == node:
             baseline = self._tables.baseline.get(BASELINE_KEY)
             alert = self._tables.alerts.get(alert_key(problem))
-            senders = baseline.outage_senders if baseline else _choose_outage_senders(state.notifiers)
-            return node in senders or (alert is not None and not alert.is_closed)
+            planned = baseline.outage_senders if baseline else choose_outage_senders(state.notifiers)
+            is_open = alert is not None and not alert.is_closed
+            return is_open or node in current_outage_senders(state, planned)
         if problem.kind in LOCAL_KINDS and (problem.node in state.alive or not self._is_settled):
             return problem.node == node
+        return self._sender_order(state, problem)[:1] == [node]
+
+    def _sender_order(self, state: ClusterState, problem: Problem) -> list[str]:
         is_called_run = problem.kind in FAILURE_KINDS and not problem.run.startswith(UNCALLED_NONCE_PREFIX)
         if is_called_run and state.leader_of(problem.election) in state.outdated_nodes:
-            return False  # an older leader sends these itself
-        return self._may_send and _choose_node(state, state.notifiers, problem.election) == node
+            return []  # an older leader sends these itself
+        return rank_nodes(state, state.notifiers, problem.election) if self._may_send else []
+
+    def _senders_before(self, state: ClusterState, problem: Problem) -> tuple[str, ...]:
+        """Return the nodes that try to send an alert before this one, or none if this one must not try."""
+        order = self._sender_order(state, problem)
+        if problem.kind in LOCAL_KINDS:
+            order = [problem.node, *(node for node in order if node != problem.node)]
+        return tuple(order[: order.index(state.view.node)]) if state.view.node in order else ()
+
+    def _may_take_over(self, state: ClusterState, alert: Alert, receiver: str) -> bool:
+        """Return whether a missing delivery to `receiver` means that the first sender has failed."""
+        is_failing = any(failure.receiver == receiver for failure in state.delivery_failures)
+        if is_failing or receiver in alert.deliveries:
+            return True
+        # The sender may have other commands, as during a deploy. Every variant would repeat the alert.
+        unknown = (name for name in alert.deliveries if name not in self._receivers)
+        return not any(is_delivered(alert, name, state.now_ms) for name in unknown)
 
     def _update_baseline(self, state: ClusterState, uptime_ms: int) -> None:
-        if not self._is_sender(state, NO_JOBS):
+        if not self.is_sender(state, NO_JOBS):
             return
         old = self._tables.baseline.get(BASELINE_KEY) or SharedAlertEngineState(state.now_ms - HOUR_MS)
         has_lines = _has_lines(state) or (old.has_lines and not self._is_raised(NO_JOBS, uptime_ms))
-        # Not `alive`: as an outage begins, each node can briefly see only itself alive.
-        recent = {node.name for node in state.view.nodes if node.seen_ms_ago < SENDER_EXPIRY_MS}
         senders = old.outage_senders
         if self._is_settled or not senders:
-            senders = _choose_outage_senders(recent.intersection(state.notifiers))
+            senders = plan_outage_senders(state)
         baseline = SharedAlertEngineState(min(old.since_ms, state.now_ms), has_lines, senders)
         self._tables.baseline.put(BASELINE_KEY, baseline)
 
@@ -250,16 +293,16 @@ class AlertEngine:
         alert = self._tables.alerts.get(alert_key(identity))
         known_ms = alert.problem.at_ms if alert else baseline.since_ms
         is_new = run.ended_ms > known_ms and not (alert and alert.problem.run == run.nonce)
-        if is_new and self._is_sender(state, identity) and not state.is_removed(job):
+        if is_new and self.is_sender(state, identity) and not state.is_removed(job):
             self.raise_alert(failure_problem(state, job, run), state.now_ms)
 
     def _resolve_alerts(self, state: ClusterState) -> None:
         for alert in tuple(self._tables.alerts.values()):
             if alert.resolution or alert.problem.kind in EVENT_KINDS or alert.problem.key in self._first_seen:
                 continue
-            may_resolve = self._is_settled and self._is_sender(state, alert.problem)
+            may_resolve = self._is_settled and self.is_sender(state, alert.problem)
             with _isolate(state, alert.problem):
-                if may_resolve and (resolution := _find_resolution(state, alert.problem)):
+                if may_resolve and (resolution := find_resolution(state, alert.problem)):
                     self._put(replace(alert, resolution=resolution, resolved_ms=state.now_ms))
 
     def _find_missed_runs(self, state: ClusterState) -> Iterator[tuple[JobKey, int]]:
@@ -269,7 +312,7 @@ class AlertEngine:
         nodes = [node for node in state.alive if node not in state.outdated_nodes]
         nodes = [node for node in nodes if node not in state.nodes_unable_to_check] or nodes
         for election in (entry.election for entry in state.view.elections):
-            if _choose_node(state, nodes, election) == state.view.node:
+            if choose_node(state, nodes, election) == state.view.node:
                 checkpoint = self._tables.checkpoints.get(election) or MissedRunCheckpoint(state.now_ms)
                 missed, checkpoint = check_schedule(state, election, checkpoint)
                 self._tables.checkpoints.put(election, checkpoint)
@@ -298,51 +341,3 @@ def _is_connected(state: ClusterState) -> bool:
 
 def _has_lines(state: ClusterState) -> bool:
     return any(node.inventory and node.inventory.elections for node in state.inventories.values())
-
-
-def _choose_node(state: ClusterState, names: Collection[str], election: str) -> str:
-    """Choose the node in `names` that handles an election's alerts, or return "" if none can.
-
-    The node must be alive and reach a majority of Redis servers. The leader is preferred, then any other
-    participant in the election. For cluster-wide problems, `election` is empty and the first by name is used.
-    """
-    nodes = [n for n in state.view.nodes if n.name in names and n.name in state.alive and n.sees_majority]
-    election = election or min((name for node in nodes for name in node.roles), default="")
-    ranks = ((node.roles.get(election) != "holder", election not in node.roles, node.name) for node in nodes)
-    return min(ranks, default=(True, True, ""))[-1]
-
-
-def _choose_outage_senders(nodes: Collection[str]) -> tuple[str, ...]:
-    """Choose the nodes that report a lost Redis majority: the first, middle and last by name.
-
-    Machines with adjacent names tend to fail together.
-    """
-    names = sorted(nodes)
-    return tuple(sorted({names[0], names[len(names) // 2], names[-1]})) if names else ()
-
-
-def _find_resolution(state: ClusterState, problem: Problem) -> AlertResolution | None:  # noqa: PLR0911 - one for each case
-    """Return how a problem that is no longer detected was resolved: recovered, cleared or removed.
-
-    Return None if the problem may still exist, for example because the affected node is offline.
-    """
-    # A problem that could not be evaluated is not detected either, but it has not gone away.
-    if (problem.job, problem.election) in state.faulty_jobs:
-        return None
-    if problem.kind in CRON_KINDS and not state.is_cron_state_complete:
-        return None
-    if problem.job:
-        job = state.jobs.get((problem.job, problem.election))
-        if job is None or state.is_removed(job):
-            return AlertResolution.REMOVED
-        return AlertResolution.CLEARED if job.cleared_ms >= problem.at_ms else AlertResolution.RECOVERED
-    if problem.node and problem.node not in state.alive:
-        return None if problem.node in state.inventories else AlertResolution.REMOVED
-    if problem.kind not in (ProblemKind.NO_LEADER, ProblemKind.LEADER_NOT_READY):
-        return AlertResolution.RECOVERED
-    if not any(problem.election in node.roles for node in state.view.nodes):
-        return AlertResolution.REMOVED
-    able = set(state.alive)
-    if problem.kind == ProblemKind.LEADER_NOT_READY:  # a new term hides the problem for a grace period
-        able -= {fault.node for fault in state.cron_faults if fault.election == problem.election}
-    return AlertResolution.RECOVERED if state.leader_of(problem.election) in able else None

@@ -19,6 +19,8 @@ MINUTE_MS = 60_000
 BATCH_MINUTES, RECOVERY_MINUTES = 1, 1
 REPEAT_MINUTES = MAX_BACKOFF_MINUTES = FLAPPING_MINUTES = 60
 MAX_DELIVERIES = 100
+CHECKS_PER_MINUTE = 4
+COMMAND_TIMEOUT_MS = 30_000
 
 
 def has_elapsed(minutes: int, since_ms: int, now_ms: int) -> bool:
@@ -109,8 +111,28 @@ def due_notifications(alerts: Iterable[Alert], receiver: str, now_ms: int) -> li
     """
     pending = [entry for alert in alerts if (entry := _pending_notification(alert, receiver, now_ms))]
     if any(e.alert.episode > 1 or has_elapsed(BATCH_MINUTES, e.alert.raised_ms, now_ms) for e in pending):
-        return sorted(pending, key=lambda entry: (entry.is_final, entry.alert.problem.key[2:]))
+        return sort_notifications(pending)
     return []
+
+
+def sort_notifications(notifications: Iterable[Notification]) -> list[Notification]:
+    """Sort notifications for a message: open problems first, then by job."""
+    return sorted(notifications, key=lambda entry: (entry.is_final, entry.alert.problem.key[2:]))
+
+
+def is_delivered(alert: Alert, receiver: str, now_ms: int) -> bool:
+    """Return whether `receiver` has had all notifications that exist about an alert so far."""
+    return _pending_notification(alert, receiver, now_ms) is None
+
+
+def waiting_since_ms(notification: Notification, receiver: str) -> int:
+    """Return the time since which `receiver` has lacked a notification."""
+    alert = notification.alert
+    if not notification.reports_problem:
+        return alert.resolved_ms
+    last = alert.deliveries.get(receiver)
+    is_reminder = last is not None and last.episode == alert.episode and not last.is_final
+    return last.at_ms + REPEAT_MINUTES * MINUTE_MS if last and is_reminder else alert.raised_ms
 
 
 def _pending_notification(alert: Alert, receiver: str, now_ms: int) -> Notification | None:

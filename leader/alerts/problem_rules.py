@@ -5,20 +5,32 @@ They are stateless: `engine.py` measures how long a problem has lasted.
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from leader.alerts.cluster_state import ClusterState
+from leader.alerts.cluster_state import ClusterState, DeliveryFailure
 from leader.alerts.job_problems import WARNING_WINDOW_MS, job_problems
 from leader.alerts.problems import CRITICAL, FAILURE_KINDS, Problem, ProblemKind, ProblemReport, list_names
+from leader.base.durations import format_duration
 from leader.base.snapshot import ClusterStatusView, JobView, StallOrClockJumpView
 from leader.inventory.model import CrontabIssue, NodeCronSnapshot
 from leader.job_history.history import JobHistory, JobHistoryEntry
 
 MAX_SUBJECT_CHARS = 200
 STATUS, DOCTOR = "leader status", "leader doctor"
+TEST_ALERT = "leader config test-alert"
 
 
 def find_problems(state: ClusterState) -> list[Problem]:
     """Return all current problems, critical ones first."""
-    rules = _leadership, _servers, _this_node, job_problems, _crontabs, _drift, _storage, _incidents
+    rules = (
+        _leadership,
+        _servers,
+        _this_node,
+        _delivery,
+        job_problems,
+        _crontabs,
+        _drift,
+        _storage,
+        _incidents,
+    )
     return [problem for rule in rules for problem in rule(state)]
 
 
@@ -80,10 +92,32 @@ def _this_node(state: ClusterState) -> Iterator[Problem]:
         if entry.barred:
             message = f"this node cannot become leader: {entry.barred}"
             yield Problem(ProblemKind.BARRED, message, election=entry.election, node=view.node)
-    if view.untold:
+
+
+def _delivery(state: ClusterState) -> Iterator[Problem]:
+    for failure in state.delivery_failures:
+        message = describe_delivery_failure(failure, state.now_ms)
         yield Problem(
-            ProblemKind.UNDELIVERED, view.untold, node=view.node, command="leader config test-alert"
+            ProblemKind.UNDELIVERED,
+            message,
+            node=failure.node,
+            subject=str(failure.number),
+            command=TEST_ALERT,
         )
+    # A report that is derived from an agent's status has only this sentence.
+    if state.view.untold and not state.delivery_failures:
+        yield Problem(ProblemKind.UNDELIVERED, state.view.untold, node=state.view.node, command=TEST_ALERT)
+
+
+def describe_delivery_failure(failure: DeliveryFailure, now_ms: int) -> str:
+    """Name the node, the command's error and the age of the oldest undelivered alert."""
+    if failure.oldest_ms is None:
+        note = f"none is waiting; after a repair, run {TEST_ALERT} on {failure.node}"
+    else:
+        age_ms = max(0, now_ms - failure.oldest_ms)
+        note = f"the oldest undelivered alert is {format_duration(age_ms - age_ms % 1000)} old"
+    error = f"on_trouble command {failure.number} {failure.error}"
+    return f"alerts cannot be delivered by {failure.node}: {error} ({note})"
 
 
 def _crontabs(state: ClusterState) -> Iterator[Problem]:

@@ -4,11 +4,13 @@ import json
 from dataclasses import asdict, replace
 from typing import Any
 
+from leader.alerts.cluster_state import DeliveryFailure
 from leader.alerts.engine import AlertTables, SharedAlertEngineState
 from leader.alerts.missed_runs import DueRun, MissedRunCheckpoint
 from leader.alerts.notification_policy import MAX_DELIVERIES, Alert, AlertDeliveryRecord, AlertResolution
 from leader.alerts.problems import Problem
 from leader.base import clock
+from leader.base.sanitize import printable
 from leader.base.validators import require_name
 from leader.job_history.history import MAX_JOB_HISTORIES
 from leader.records.model import ReplicatedTableSchema
@@ -16,12 +18,16 @@ from leader.records.store import SharedRecordStore
 
 MAX_FIELD_CHARS = 1200
 MAX_ALERT_CHARS, MAX_CHECKPOINT_CHARS = 72_000, 400_000
+MAX_FAILURES_PER_NODE, MAX_ERROR_CHARS, MAX_FAILURES_CHARS = 10, 300, 50_000
 
 
 def open_alert_tables(records: SharedRecordStore) -> AlertTables:
     """Create the replicated tables that hold the alerting state, and load their saved records."""
     return AlertTables(
-        records.table(ALERT_SCHEMA), records.table(CHECKPOINT_SCHEMA), records.table(BASELINE_SCHEMA)
+        records.table(ALERT_SCHEMA),
+        records.table(CHECKPOINT_SCHEMA),
+        records.table(BASELINE_SCHEMA),
+        records.table(DELIVERY_FAILURE_SCHEMA),
     )
 
 
@@ -71,6 +77,24 @@ def _decode_baseline(values: list[Any]) -> SharedAlertEngineState:
     return SharedAlertEngineState(_number(since_ms), bool(has_lines), tuple(map(require_name, senders)))
 
 
+def _encode_failures(failures: tuple[DeliveryFailure, ...]) -> object:
+    return {"failures": [failure._asdict() for failure in failures]}
+
+
+def _decode_failures(document: dict[str, Any]) -> tuple[DeliveryFailure, ...]:
+    return tuple(
+        DeliveryFailure(
+            require_name(values["node"]),
+            str(values["version"]),
+            require_name(values["receiver"]),
+            _number(values["number"]),
+            printable(str(values["error"]), MAX_ERROR_CHARS),
+            None if values["oldest_ms"] is None else _number(values["oldest_ms"]),
+        )
+        for values in document["failures"][:MAX_FAILURES_PER_NODE]
+    )
+
+
 ALERT_SCHEMA = ReplicatedTableSchema(
     "alerts",
     3 * MAX_JOB_HISTORIES,
@@ -84,4 +108,7 @@ CHECKPOINT_SCHEMA: ReplicatedTableSchema[MissedRunCheckpoint] = ReplicatedTableS
 )
 BASELINE_SCHEMA: ReplicatedTableSchema[SharedAlertEngineState] = ReplicatedTableSchema(
     "alert-baseline", 1, 1000, list, _decode_baseline
+)
+DELIVERY_FAILURE_SCHEMA: ReplicatedTableSchema[tuple[DeliveryFailure, ...]] = ReplicatedTableSchema(
+    "alert-delivery-failures", 1000, MAX_FAILURES_CHARS, _encode_failures, _decode_failures, is_pinned=bool
 )

@@ -5,12 +5,15 @@ import logging
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import cache
 
-from leader.alerts import notification_policy
-from leader.alerts.cluster_state import ClusterState
+from leader.alerts import notification_policy, notifications
+from leader.alerts.cluster_state import ClusterState, DeliveryFailure
 from leader.alerts.engine import SETTLE_MINUTES, AlertEngine, AlertTables
-from leader.alerts.notification_policy import Notification
+from leader.alerts.messages import AlertMessage
+from leader.alerts.notification_policy import CHECKS_PER_MINUTE, Notification, waiting_since_ms
 from leader.alerts.notifications import AlertCommandRunner
+from leader.alerts.problem_rules import describe_delivery_failure
 from leader.alerts.problems import ProblemReport
+from leader.alerts.records import MAX_FAILURES_PER_NODE
 from leader.base import clock
 from leader.base.event_bus import AgentEventBus
 from leader.base.fault_log import FaultLog
@@ -32,8 +35,6 @@ from leader.node.registry_entry import (
     NOTIFICATIONS,
 )
 from leader.records.store import SharedRecordStore
-
-CHECKS_PER_MINUTE = 4
 
 
 def full_check_interval_s() -> float:
@@ -76,14 +77,18 @@ class AlertService:
         self._leaderships = leaderships
         self._failed_features = failed_features
         self._receivers = [AlertCommandRunner(text, environment) for text in config.jobs.on_trouble]
-        self._engine = AlertEngine(tables, [receiver.name for receiver in self._receivers])
+        self._failure_table = tables.delivery_failures
+        self._due: dict[str, Sequence[Notification]] = {}
+        """Each receiver's due notifications at the last check."""
+        timeout_ms = notifications.NOTIFICATION_TIMEOUT_S * clock.SECOND_MS
+        self._engine = AlertEngine(tables, [receiver.name for receiver in self._receivers], timeout_ms)
         self._job_faults = FaultLog("the problems of job %s cannot be evaluated")
 
     @property
     def delivery_problem(self) -> str:
-        """A warning if notifications cannot be delivered, or an empty string."""
-        is_failing = any(receiver.failures for receiver in self._receivers)
-        return "alerts cannot be delivered: run leader config test-alert" if is_failing else ""
+        """A warning about the first failing alert command in the cluster, or an empty string."""
+        failures = self._delivery_failures()
+        return describe_delivery_failure(failures[0], clock.wall_ms()) if failures else ""
 
     def problems(self) -> ProblemReport:
         """Return the current problems. This uses no I/O."""
@@ -98,7 +103,13 @@ class AlertService:
         if not self._receivers:
             raise Refused("the agent has no [jobs] on_trouble command: add one and reload the agent")
         text = f"test alert from {self._node} in cluster {self._cluster}: no action is needed"
-        return await asyncio.gather(*(receiver.send(text, text) for receiver in self._receivers))
+        message = AlertMessage(text, text)
+        errors = await asyncio.gather(*(receiver.send(message) for receiver in self._receivers))
+        for receiver, error in zip(self._receivers, errors, strict=True):
+            if not error:
+                receiver.attempts.record_test_success()
+        self._publish_failures()
+        return errors
 
     async def run(self, heartbeats: RedisHeartbeatSchedule) -> None:
         """Check for problems periodically and send alerts, until cancelled.
@@ -112,21 +123,66 @@ class AlertService:
                 state = self._state()
                 missed = self._engine.update(state, _uptime_ms())
                 for receiver in self._receivers:
-                    due = self._engine.due(state, receiver.name)
-                    if not due:
-                        receiver.failures = 0
-                    elif receiver.is_ready:
-                        receiver.is_busy = True
-                        group.create_task(self._deliver(receiver, due), name="notification")
+                    self._start_delivery(group, state, receiver)
+                self._publish_failures()
                 for key, due_ms in missed:
                     with state.isolate_job(key):
                         self._record_missed(state, key, due_ms)
                     await asyncio.sleep(0)  # there may be thousands after an outage
 
-    async def _deliver(self, receiver: AlertCommandRunner, notifications: Sequence[Notification]) -> None:
-        if await receiver.deliver(notifications):
-            self._engine.record_delivery(receiver.name, notifications, clock.wall_ms())
+    def _start_delivery(
+        self, group: asyncio.TaskGroup, state: ClusterState, receiver: AlertCommandRunner
+    ) -> None:
+        due = self._due[receiver.name] = self._engine.due(state, receiver.name, _uptime_ms())
+        if not receiver.is_busy and (messages := receiver.attempts.plan(due, state.now_ms)):
+            receiver.is_busy = True
+            is_first = any(self._engine.is_sender(state, entry.alert.problem) for entry in due)
+            group.create_task(
+                self._deliver(receiver, messages, is_first_sender=is_first), name="notification"
+            )
+
+    async def _deliver(
+        self, receiver: AlertCommandRunner, messages: Sequence[AlertMessage], *, is_first_sender: bool
+    ) -> None:
+        """Try the messages in order until the receiver accepts one."""
+        for message in messages:
+            error = await receiver.send(message)
+            if not error:
+                self._engine.record_delivery(receiver.name, message.notifications, clock.wall_ms())
+                receiver.attempts.record_success(message)
+                break
+        else:
+            due = messages[0].notifications
+            receiver.attempts.record_failure(due, error, clock.wall_ms(), is_first_sender=is_first_sender)
         receiver.is_busy = False
+        self._publish_failures()
+
+    def _publish_failures(self) -> None:
+        """Share the errors of this node's alert commands, so that every node can display them."""
+        failures = []
+        for number, receiver in enumerate(self._receivers, 1):
+            if error := receiver.attempts.error:
+                times = (waiting_since_ms(entry, receiver.name) for entry in self._due[receiver.name])
+                oldest_ms = min(times, default=None)
+                version = self._view().version
+                failures.append(DeliveryFailure(self._node, version, receiver.name, number, error, oldest_ms))
+        if failures or self._failure_table.get(self._node):  # a healthy node needs no record
+            self._failure_table.put(self._node, tuple(failures[:MAX_FAILURES_PER_NODE]))
+
+    def _delivery_failures(self) -> list[DeliveryFailure]:
+        """Return the failing alert commands of the live nodes, those with waiting alerts first."""
+        failures = [failure for record in self._failure_table.values() for failure in record]
+        if not failures:  # this runs for every status request
+            return []
+        versions = {node: entry.version for node, (_, entry) in self._registry.nodes().items()}
+        alive = self._alive()
+        current = (
+            failure
+            for failure in failures
+            if failure.node == self._node
+            or (failure.node in alive and failure.version == versions.get(failure.node))
+        )
+        return sorted(current, key=lambda failure: (failure.oldest_ms is None, failure.node, failure.number))
 
     def _record_missed(self, state: ClusterState, key: JobKey, due_ms: int) -> None:
         leadership = state.leadership_at(key[1], due_ms)
@@ -175,6 +231,7 @@ class AlertService:
             limit_warning=self._jobs.limit_warning(),
             outdated_nodes=self._registry.nodes().keys() - self._nodes_with(JOB_CONTROL) - {self._node},
             notifiers=self._notifiers(),
+            delivery_failures=self._delivery_failures(),
             is_synced=self._records.has_synced,
             nodes_unable_to_check=self._nodes_with_failed(ALERTS, INVENTORY),
             is_cron_state_complete=not self._nodes_with_failed(INVENTORY, CRON_FAILOVER),

@@ -2,7 +2,7 @@
 
 from contextlib import suppress
 
-from leader.alerts.problems import Problem, ProblemReport, failed_feature_problems
+from leader.alerts.problems import Problem, ProblemKind, ProblemReport, failed_feature_problems
 from leader.api.queries import ReadOnlyAgentClient, fetch_document
 from leader.api.transport import parse_json_object, send_request, unreachable_error
 from leader.base import clock
@@ -53,11 +53,14 @@ def fetch_failed_features(agent: ReadOnlyAgentClient) -> tuple[Problem, ...]:
 def send_test_alert(socket: str) -> bool:
     """Ask the agent to test each alert command, print the results, and return whether all succeeded.
 
+    Also print the cluster's delivery failures: a test can arrive while real alerts do not.
+
     Raises:
         Refused: the agent has no alert command, is too old, or denies permission.
         AgentUnreachable: the agent did not respond in time.
     """
-    path = ReadOnlyAgentClient(socket or None).socket_path
+    agent = ReadOnlyAgentClient(socket or None)
+    path = agent.socket_path
     try:
         status, body = send_request(path, "/v1/test-alert", clock.now_ns() + TEST_TIMEOUT_NS, b"{}")
         document = parse_json_object(body)
@@ -69,4 +72,7 @@ def send_test_alert(socket: str) -> bool:
         raise Refused(printable(str(document.get("error"))))
     for number, result in enumerate(document["results"], 1):
         print(f"on_trouble command {number} {printable(result['error']) or 'sent the test alert'}")
+    for problem in fetch_problems(agent).problems:
+        if problem.kind == ProblemKind.UNDELIVERED:
+            print(f"warning: {printable(problem.message)}")
     return all(result["delivered"] for result in document["results"])

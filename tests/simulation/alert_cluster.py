@@ -80,7 +80,7 @@ class AlertCluster:
 
     def __init__(self, crontab: Iterable[CronEntry], names: str = "abc", zone: TimeZone = UTC) -> None:
         self.now_ms, self.zone = START_MS - HOUR_MS, zone
-        self.tables = AlertTables(MemoryTable(), MemoryTable(), MemoryTable())
+        self.tables = AlertTables(MemoryTable(), MemoryTable(), MemoryTable(), MemoryTable())
         self.machines = {name: SimulatedMachine(NodeCronSnapshot(name)) for name in names}
         self.jobs: dict[tuple[str, str], JobHistory] = {}
         self.results: dict[str, str] = {}
@@ -193,7 +193,7 @@ class AlertCluster:
         for (job, _), due_ms in machine.engine.update(state, self.now_ms - machine.booted_ms):
             self.record(job, "missed", due_ms, name)
         if self.is_receiver_up and name in self.notifiers:
-            due = machine.engine.due(state, "pager")
+            due = machine.engine.due(state, "pager", self.now_ms - machine.booted_ms)
             self.messages += [(self.now_ms, entry) for entry in due]
             machine.engine.record_delivery("pager", due, state.now_ms)
 
@@ -214,5 +214,11 @@ def _view(name: str, names: str, alive: str, leader: str, *, has_majority: bool)
         tolerates=0 if has_majority else -1,
         elections=(replace(examples.DEFAULT, leader=leader),),
         instances=tuple(examples.instance(other, "" if other in alive else "down") for other in names),
-        nodes=tuple(examples.node(other, "holder" if other == leader else "candidate") for other in names),
+        nodes=tuple(
+            replace(
+                examples.node(other, "holder" if other == leader else "candidate"),
+                seen_ms_ago=0 if other in alive else MINUTE_MS,
+            )
+            for other in names
+        ),
     )

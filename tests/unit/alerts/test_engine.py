@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 
 from leader.alerts import job_problems
-from leader.alerts.cluster_state import ClusterState
+from leader.alerts.cluster_state import ClusterState, DeliveryFailure
 from leader.alerts.missed_runs import DueRun, MissedRunCheckpoint, check_schedule, is_false_miss
 from leader.alerts.notification_policy import may_retry
 from leader.alerts.problem_rules import find_problems
@@ -186,6 +186,28 @@ def test_three_nodes_report_lost_majority_but_not_soon_after_boot() -> None:
     assert "timer" in cluster.messages[0][1].alert.problem.detail
     cluster.has_majority = True
     assert sent(cluster, 10) == ["missed", *["recovered"] * 3]
+
+
+@pytest.mark.parametrize("minutes_between", [0, 1])
+def test_survivors_report_lost_majority_if_planned_senders_died(minutes_between: int) -> None:
+    """The first, middle and last node die, together or one after another."""
+    cluster = AlertCluster([], "abcde")
+    for name in "ac":
+        cluster.power_off(name)
+        cluster.run(minutes_between)
+    cluster.power_off("e")
+    cluster.has_majority = False
+    assert sent(cluster, 10) == ["no-majority"] * 2
+    assert [entry.alert.problem.node for _, entry in cluster.messages] == ["b", "d"]
+
+
+def test_outage_senders_exclude_dead_nodes_and_failing_commands() -> None:
+    """Without any Redis server, only the planned nodes report."""
+    cluster = AlertCluster([], "abcde")
+    cluster.power_off("e")
+    cluster.overrides["delivery_failures"] = [DeliveryFailure("a", "", "pager", 1, "exited with 1", None)]
+    cluster.run(1)
+    assert cluster.tables.baseline.get("cluster").outage_senders == ("b", "c", "d")
 
 
 @pytest.mark.parametrize(

@@ -6,10 +6,17 @@ from dataclasses import replace
 
 import pytest
 
+from leader.alerts.cluster_state import DeliveryFailure
+from leader.alerts.messages import (
+    build_message,
+    build_short_message,
+    format_line,
+    format_summary,
+    format_text,
+)
 from leader.alerts.notification_policy import Alert, AlertDeliveryRecord, AlertResolution, Notification
-from leader.alerts.notifications import format_line, format_summary, format_text
 from leader.alerts.problems import Problem
-from leader.alerts.records import ALERT_SCHEMA
+from leader.alerts.records import ALERT_SCHEMA, DELIVERY_FAILURE_SCHEMA
 from leader.records.model import SharedRecord
 from leader.records.table import ReplicatedRecordTable
 
@@ -35,6 +42,36 @@ def test_notification_text_always_fits_into_environment_variables() -> None:
     entries = [Notification(Alert(Problem("drift", "\0\n\udcff" + "語" * 300), 0), True, False)] * 500
     subprocess.run(["true"], env={"A": format_text(entries), "B": format_summary(entries)}, check=True)
     assert set(format_text(entries).splitlines()) == {format_line(entries[0]), "and more: leader jobs"}
+
+
+@pytest.mark.parametrize(("count", "words"), [(1, 2000), (40, 10), (3000, 10)])
+def test_short_message_has_counts_and_a_command(count: int, words: int) -> None:
+    """It also fits if a single line is too long."""
+    entries = [Notification(Alert(replace(FAILED, message="語" * words), 0), True, False)] * count
+    message = build_short_message(entries)
+    assert len(message.summary.encode()) <= 250
+    assert len(message.text.encode()) <= 1000
+    assert message.text.startswith("語")
+    assert f"{count} reported and 0 resolved: leader health" in message.text
+    assert message.environment()["LEADER_JOBS"] == "pay"
+
+
+def test_job_list_has_whole_names_and_fits_into_an_environment_variable() -> None:
+    """Problems of the cluster add no name."""
+    jobs = [f"{number:064}" for number in range(3000)]
+    entries = [Notification(Alert(replace(FAILED, job=job), 0), True, False) for job in ("", *jobs)]
+    environment = build_message(entries).environment()
+    subprocess.run(["true"], env=environment, check=True)
+    listed = environment["LEADER_JOBS"].split(" ")
+    assert listed == jobs[: len(listed)]
+
+
+def test_delivery_failure_record_ignores_unknown_fields() -> None:
+    """A later release may add some."""
+    failures = (DeliveryFailure("a", "1.0", "abc123", 1, "exited with 1", None),)
+    document = {"failures": [{**failures[0]._asdict(), "new": 1}], "new": 1}
+    assert DELIVERY_FAILURE_SCHEMA.decode(document) == failures
+    assert DELIVERY_FAILURE_SCHEMA.decode(DELIVERY_FAILURE_SCHEMA.encode(failures)) == failures
 
 
 def test_alert_survives_storage() -> None:

@@ -1,0 +1,35 @@
+"""The rule that decides whether, and how, an alert's problem has ended."""
+
+from leader.alerts.cluster_state import ClusterState
+from leader.alerts.notification_policy import AlertResolution
+from leader.alerts.problems import Problem, ProblemKind
+
+CRON_KINDS = (ProblemKind.CRON_DOWN, ProblemKind.CRONTAB, ProblemKind.DRIFT, ProblemKind.LEADER_NOT_READY)
+"""These are detected from the nodes' inventories and cron reports."""
+
+
+def find_resolution(state: ClusterState, problem: Problem) -> AlertResolution | None:  # noqa: PLR0911 - one for each case
+    """Return how a problem that is no longer detected was resolved: recovered, cleared or removed.
+
+    Return None if the problem may still exist, for example because the affected node is offline.
+    """
+    # A problem that could not be evaluated is not detected either, but it has not gone away.
+    if (problem.job, problem.election) in state.faulty_jobs:
+        return None
+    if problem.kind in CRON_KINDS and not state.is_cron_state_complete:
+        return None
+    if problem.job:
+        job = state.jobs.get((problem.job, problem.election))
+        if job is None or state.is_removed(job):
+            return AlertResolution.REMOVED
+        return AlertResolution.CLEARED if job.cleared_ms >= problem.at_ms else AlertResolution.RECOVERED
+    if problem.node and problem.node not in state.alive:
+        return None if problem.node in state.inventories else AlertResolution.REMOVED
+    if problem.kind not in (ProblemKind.NO_LEADER, ProblemKind.LEADER_NOT_READY):
+        return AlertResolution.RECOVERED
+    if not any(problem.election in node.roles for node in state.view.nodes):
+        return AlertResolution.REMOVED
+    able = set(state.alive)
+    if problem.kind == ProblemKind.LEADER_NOT_READY:  # a new term hides the problem for a grace period
+        able -= {fault.node for fault in state.cron_faults if fault.election == problem.election}
+    return AlertResolution.RECOVERED if state.leader_of(problem.election) in able else None

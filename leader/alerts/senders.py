@@ -1,0 +1,96 @@
+"""The order in which nodes send an alert, and when a later node takes over from the first.
+
+A takeover needs no message from the first sender: the other nodes see that the shared alert is still
+undelivered. It therefore also works if that sender hangs or runs an older release.
+"""
+
+from collections.abc import Collection, Iterable
+
+from leader.alerts import notification_policy
+from leader.alerts.cluster_state import ClusterState
+from leader.alerts.notification_policy import CHECKS_PER_MINUTE, Notification
+
+ATTEMPTS_BEFORE_TAKEOVER = 2
+MAX_STAGGER_TIMEOUTS = 1.5
+"""Limits the total delay in a large cluster. From the fourth node on, all have the same delay."""
+OUTAGE_SENDER_EXPIRY_LEASES = 3
+
+
+def rank_nodes(state: ClusterState, names: Collection[str], election: str) -> list[str]:
+    """Return the nodes in `names` that can handle an election's alerts, the preferred one first.
+
+    A node must be alive and reach a majority of Redis servers. The leader comes first, then the other
+    participants. For cluster-wide problems, `election` is empty and the first election by name is used.
+    """
+    nodes = [n for n in state.view.nodes if n.name in names and n.name in state.alive and n.sees_majority]
+    election = election or min((name for node in nodes for name in node.roles), default="")
+    nodes.sort(key=lambda node: (node.roles.get(election) != "holder", election not in node.roles, node.name))
+    return [node.name for node in nodes]
+
+
+def choose_node(state: ClusterState, names: Collection[str], election: str) -> str:
+    """Return the first node of `rank_nodes`, or "" if there is none."""
+    return next(iter(rank_nodes(state, names, election)), "")
+
+
+def choose_outage_senders(nodes: Collection[str]) -> tuple[str, ...]:
+    """Choose the nodes that report a lost Redis majority: the first, middle and last by name.
+
+    Machines with adjacent names tend to fail together.
+    """
+    names = sorted(nodes)
+    return tuple(sorted({names[0], names[len(names) // 2], names[-1]})) if names else ()
+
+
+def plan_outage_senders(state: ClusterState) -> tuple[str, ...]:
+    """Choose the nodes that will report the next lost majority, among those that are running."""
+    # Not `alive`: as an outage begins, each node can briefly see only itself alive.
+    expiry_ms = OUTAGE_SENDER_EXPIRY_LEASES * state.view.lease_ms
+    running = {node.name for node in state.view.nodes if node.seen_ms_ago < expiry_ms}
+    running.intersection_update(state.notifiers)
+    failing = {failure.node for failure in state.delivery_failures}
+    return choose_outage_senders(running - failing or running)
+
+
+def current_outage_senders(state: ClusterState, planned: Collection[str]) -> Collection[str]:
+    """Return the nodes that report the current outage: the `planned` ones, unless they all died with it."""
+    # Without any Redis server, all other nodes look dead, and every node would report.
+    knows_live_nodes = any(server.votes for server in state.view.instances)
+    if knows_live_nodes and not any(node in state.alive for node in planned):
+        return choose_outage_senders(set(state.alive).intersection(state.notifiers))
+    return planned
+
+
+def takeover_delay_ms(rank: int, command_timeout_ms: int) -> float:
+    """Return how long a node leaves a due notification to the `rank` nodes before it.
+
+    With the real timeout, that is 75 s for the second node, 105 s for the third, and 120 s for all others.
+    """
+    check_interval_ms = notification_policy.MINUTE_MS / CHECKS_PER_MINUTE
+    stagger = min(rank - 1, MAX_STAGGER_TIMEOUTS)  # nodes that send at the same time cause duplicates
+    return check_interval_ms + (ATTEMPTS_BEFORE_TAKEOVER + stagger) * command_timeout_ms
+
+
+class TakeoverTimer:
+    """Measures how long other nodes have left notifications for one receiver undelivered.
+
+    It uses this node's uptime, so neither a wrong clock nor an outage causes a takeover.
+    """
+
+    def __init__(self, receiver: str, command_timeout_ms: int) -> None:
+        self._receiver = receiver
+        self._command_timeout_ms = command_timeout_ms
+        self._due_since: dict[object, int] = {}
+
+    def overdue(self, waiting: Iterable[tuple[Notification, int]], uptime_ms: int) -> list[Notification]:
+        """Return the notifications to take over. `waiting` pairs each due one with this node's rank."""
+        previous, self._due_since = self._due_since, {}
+        overdue = []
+        for notification, rank in waiting:
+            alert = notification.alert
+            # Each delivery changes the key, so the alert's next notification gets the full delay.
+            key = alert.problem.key, alert.deliveries.get(self._receiver)
+            since_ms = self._due_since[key] = previous.get(key, uptime_ms)
+            if uptime_ms - since_ms >= takeover_delay_ms(rank, self._command_timeout_ms):
+                overdue.append(notification)
+        return overdue
