@@ -112,7 +112,7 @@ def _delivery(state: ClusterState) -> Iterator[Problem]:
 def describe_delivery_failure(failure: DeliveryFailure, now_ms: int) -> str:
     """Name the node, the command's error and the age of the oldest undelivered alert."""
     if failure.oldest_ms is None:
-        note = f"none is waiting; after a repair, run {TEST_ALERT} on {failure.node}"
+        note = f"no alert is waiting; after a repair, run {TEST_ALERT} on {failure.node}"
     else:
         age_ms = max(0, now_ms - failure.oldest_ms)
         note = f"the oldest undelivered alert is {format_duration(age_ms - age_ms % 1000)} old"

@@ -145,6 +145,7 @@ class AlertService:
         self, receiver: AlertCommandRunner, messages: Sequence[AlertMessage], *, is_first_sender: bool
     ) -> None:
         """Try the messages in order until the receiver accepts one."""
+        error = ""
         for message in messages:
             error = await receiver.send(message)
             if not error:

@@ -66,7 +66,7 @@ def test_other_node_sends_alert_if_program_is_missing_on_leader(tmp_path: Path) 
         run_job(leader, "pay", 1)
         until(lambda: lines_with("pay", pager), "the follower takes over", 90)
         for node in (leader, follower):
-            until(lambda node=node: "none is waiting" in str(delivery_warnings(node)), "no alert waits")
+            until(lambda node=node: "no alert is waiting" in str(delivery_warnings(node)), "no alert waits")
             health = node.run("health").output
             assert f"cannot be delivered by {leader.name}: on_trouble command 1 exited with 127" in health
         check(request(follower, "/v1/problems")[1], "problems")
