@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from tests.e2e.released import install_release
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.cron_cluster import cron_cluster, needs_cron_cluster
 from tests.support.feature_faults import planted, start_with_faults
@@ -76,6 +77,28 @@ def test_other_node_sends_alert_if_program_is_missing_on_leader(tmp_path: Path) 
         until(lambda: not delivery_warnings(follower), "the warning ends")
         assert lines_with("pay", pager) == [f"{follower.name}: pay"]
         assert lines_with("pay", mail) == [f"{leader.name}: pay"]
+
+
+@pytest.mark.slow
+@pytest.mark.needs("git")
+def test_node_takes_over_from_released_leader_whose_command_fails(tmp_path: Path) -> None:
+    """The released agent publishes no failure. It stops its retries once the alert is delivered."""
+    received, release = tmp_path / "received", install_release(tmp_path, "f38bcfb")
+    command = f'[ "$LEADER_NODE" = new ] && echo "$LEADER_TEXT" >>{received}'
+    with quorum_of(3) as quorum, short_directory() as directory:
+        cluster = Cluster(directory, Settings(quorum.urls, "10s", more=jobs_section(command)), "", quorum)
+        old, new = cluster.add("old"), cluster.add("new")
+        old.environment |= {"PYTHONPATH": str(release.library), "PYTHONSAFEPATH": "1"}
+        with short_alert_delays(cluster, timeout_s=5) as leader:
+            assert old.status()["version"] != new.status()["version"]
+            if leader is new:
+                until(lambda: new.run("step-down", "--to", "old").code == 0, "the leader steps down")
+            until(old.leads, "the released agent leads")
+            run_job(old, "pay", 1)
+            until(lambda: delivery_warnings(old), "its delivery fails")
+            until(lambda: lines_with("pay failed", received), "the other node takes over", 90)
+            until(lambda: not delivery_warnings(old), "the released agent sees the delivery")
+            always(lambda: len(lines_with("pay failed", received)) == 1, "the alert is not repeated", 2)
 
 
 @pytest.mark.slow
