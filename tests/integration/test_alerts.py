@@ -192,7 +192,7 @@ def test_undelivered_alert_survives_later_runs_reboot_and_node_replacement(
     node, pager.status = start(cluster, "a"), 500
     for code in (3, *[0] * 15):
         run_job(node, "pay", code)
-    until(lambda: pager.refused > 1, "the delivery fails")
+    until(lambda: pager.refused > 2, "a retry after the backoff fails")
     node.kill()
     for index in range(3):
         cluster.quorum.restart(index, keep_data=False)

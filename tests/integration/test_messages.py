@@ -156,7 +156,7 @@ def test_hung_or_failing_receiver_is_retried_and_loses_no_alert(
         term = term_of(leader)
         assert once([leader], "first", "false") == {1}
         leader.tells("exited with 22: curl: (22) The requested URL returned error: 500")
-        assert "alerts cannot be delivered" in leader.run("health").output
+        until(lambda: "alerts cannot be delivered" in leader.run("health").output, "health warns")
         leader.tells("was killed: it ran longer than 2s")
         assert once([leader], "second", "false") == {1}
         until(lambda: chat.heard and received.read_text(), "both receivers are notified")
