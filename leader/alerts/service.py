@@ -10,7 +10,7 @@ from leader.alerts.cluster_state import ClusterState, DeliveryFailure
 from leader.alerts.engine import SETTLE_MINUTES, AlertEngine, AlertTables
 from leader.alerts.messages import AlertMessage
 from leader.alerts.notification_policy import CHECKS_PER_MINUTE, Notification, waiting_since_ms
-from leader.alerts.notifications import AlertCommandRunner
+from leader.alerts.notifications import AlertCommandRunner, hide_secrets
 from leader.alerts.problem_rules import describe_delivery_failure
 from leader.alerts.problems import ProblemReport
 from leader.alerts.records import MAX_FAILURES_PER_NODE
@@ -154,6 +154,7 @@ class AlertService:
                 break
         else:
             due = messages[0].notifications
+            error = hide_secrets(error, receiver.command)  # every user of every node can read it
             receiver.attempts.record_failure(due, error, clock.wall_ms(), is_first_sender=is_first_sender)
         receiver.is_busy = False
         self._publish_failures()

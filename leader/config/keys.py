@@ -305,9 +305,9 @@ JOBS = (
         COMMANDS,
         "[]",
         "Commands for /bin/sh -c that send an alert when a job has failed, is stuck, or was stopped, "
-        "interrupted or missed, when the cluster has a lasting problem, and on recovery. LEADER_SUMMARY, a "
-        "line, and LEADER_TEXT, a line for each problem, are in their environment. Try them with leader "
-        "config test-alert.",
+        "interrupted or missed, when the cluster has a lasting problem, and on recovery. Their environment "
+        "has LEADER_SUMMARY (one line), LEADER_TEXT (a line for each problem) and LEADER_JOBS (the affected "
+        "jobs). Try them with leader config test-alert.",
         """['curl -fsS -d "$LEADER_SUMMARY" https://ntfy.example.org/ops']""",
     ),
     ConfigKeyDoc(

@@ -15,7 +15,7 @@ from typing import Any
 
 from leader.base import clock
 from leader.base.event_bus import AgentEvent, AgentEventBus
-from leader.base.files import MAX_STATE_FILE_BYTES, read_limited, replace
+from leader.base.files import read_limited, replace
 from leader.base.logs import log
 from leader.base.scheduling import RedisHeartbeatSchedule, run_in_thread
 from leader.config.model import Config
@@ -44,6 +44,8 @@ from leader.node.membership import NodeRegistry
 
 FILE = "uncertain-runs.json"
 MAX_REPORTS = 100
+MAX_FILE_BYTES = 2_000_000
+"""More than all reports need, and too little to delay the agent's start."""
 
 
 class PossiblyMissedRunRecorder:
@@ -317,7 +319,7 @@ def _load(path: Path, cluster: str) -> tuple[dict[str, LastKnownLeader], list[Po
     Both are empty if the file is missing, is damaged or belongs to another cluster.
     """
     try:
-        saved = json.loads(read_limited(path, MAX_STATE_FILE_BYTES))
+        saved = json.loads(read_limited(path, MAX_FILE_BYTES))
         if saved["cluster"] == cluster:
             leaders = {name: _decode_leader(values) for name, values in saved["leaders"].items()}
             reports = saved["reports"][-MAX_REPORTS:]

@@ -20,7 +20,7 @@ MARKER_POLL_S = 0.1
 FAULTS = {
     "alerts.start": "leader.alerts.engine:AlertEngine.__init__",
     "alerts.task": "leader.alerts.engine:AlertEngine.update",
-    "alerts.callback": "leader.alerts.service:AlertService.on_event",
+    "alerts.route": "leader.alerts.service:AlertService.problems",
     "inventory.start": "leader.inventory.cluster_inventory:ClusterCrontabInventory.__init__",
     "inventory.task": "leader.inventory.cluster_inventory:ClusterCrontabInventory.run",
     "inventory.callback": "leader.inventory.cluster_inventory:ClusterCrontabInventory.on_registry_read",
