@@ -111,7 +111,7 @@ def _elections_with_leader(node: Node) -> set[str]:
 def draw_status(node: Node) -> str:
     """Capture the terminal output of `leader status` as SVG."""
     command = node.command("status")
-    with on_terminal(command, node.places() | {"TERM": "xterm-256color"}) as terminal:
+    with on_terminal(command, node.base_environment() | {"TERM": "xterm-256color"}) as terminal:
         assert terminal.ends() == 0
         printed = terminal.output.replace("\r", "")
     return picture(Text.from_ansi(f"$ leader status\n{printed.rstrip()}"), "leader status")

@@ -38,7 +38,11 @@ def start(node: Node, shell: str, line: str) -> "subprocess.Popen[bytes]":
     """Start a line as a new job."""
     command, pipe = [shell, "-c", f"LEADER_JOB={token_hex(8)} {line}"], subprocess.PIPE
     return subprocess.Popen(
-        command, env=node.places() | node.environment, stdin=pipe, stdout=pipe, stderr=subprocess.STDOUT
+        command,
+        env=node.base_environment() | node.environment,
+        stdin=pipe,
+        stdout=pipe,
+        stderr=subprocess.STDOUT,
     )
 
 

@@ -103,7 +103,7 @@ def read_clocks(node: Node) -> Sample:
 
 def measure_command(node: Node, command: Sequence[str], expected_code: int) -> Sample:
     """Measure a command from its start to its exit."""
-    environment, start = {"PATH": os.defpath, **node.places()}, read_clocks(node)
+    environment, start = {"PATH": os.defpath, **node.base_environment()}, read_clocks(node)
     result = subprocess.run(command, env=environment, input=b"", capture_output=True, check=False)
     assert result.returncode == expected_code, result
     return read_clocks(node).since(start)

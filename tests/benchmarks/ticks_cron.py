@@ -120,7 +120,7 @@ def _run_cluster(faults: tuple[CronFault, ...], clusters: int, index: int) -> li
             skews_s = dict(zip(cluster.nodes, SKEWS_S[index % len(SKEWS_S)], strict=True))
             cluster.start((index * MINUTE_S / clusters - cluster.time()) % MINUTE_S, skews_s)
             for node in cluster.nodes.values():
-                node.tells("crontabs scanned")
+                node.wait_for_log("crontabs scanned")
         outcomes = []
         # A restart takes the most CPU time, so the clusters have theirs in different minutes.
         planned = deque(fault for fault in faults if fault.is_planned)

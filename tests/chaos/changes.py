@@ -71,9 +71,7 @@ class QuorumChanger:
     def ask(self, node: LabNode) -> bool:
         """Run `leader quorum` on the node; advance to the next step and return True if it succeeds."""
         ended = node.run("quorum", "--config", str(node.config), within_s=STEP_TIMEOUT_S)
-        self._lab.timeline.log(
-            f"leader quorum on {node}: {(ended.output or ended.complaint).splitlines()[-1]}"
-        )
+        self._lab.timeline.log(f"leader quorum on {node}: {(ended.output or ended.stderr).splitlines()[-1]}")
         if ended.code == 0:
             self.step = next(self._steps)
         return ended.code == 0

@@ -54,7 +54,7 @@ class LabNode(Node):
         self._lock = threading.Lock()
         self._wire = self._start_wire(servers, group)
         self._wire_pid = self._first_word(self._wire)
-        self.entrance = ("nsenter", "-t", str(self._wire_pid), "-n", "-m", "-T", "--")
+        self.command_prefix = ("nsenter", "-t", str(self._wire_pid), "-n", "-m", "-T", "--")
 
     def _start_wire(self, servers: Sequence[Path], group: KillOnExitProcessGroup) -> "subprocess.Popen[str]":
         command = [sys.executable, "-m", "tests.chaos.wire", str(self.state), str(DISK_MEGABYTES)]
@@ -144,7 +144,7 @@ class LabNode(Node):
         """Build a `leader` command for the node's namespaces; `agent` runs the system under test."""
         if arguments[0] != "agent":
             return super().command(*arguments)
-        return [*self.entrance, sys.executable, "-m", *self.agent_module, *arguments]
+        return [*self.command_prefix, sys.executable, "-m", *self.agent_module, *arguments]
 
     @property
     def jumps_told(self) -> int:

@@ -25,7 +25,7 @@ class PeerNode(Node):
 
     def command(self, *arguments: str) -> list[str]:
         """Return the agent's command, which takes the same arguments as `leader agent`."""
-        return [*self.entrance, sys.executable, "-m", *REDLOCK.program, *arguments]
+        return [*self.command_prefix, sys.executable, "-m", *REDLOCK.program, *arguments]
 
 
 class RedlockCluster(Cluster):

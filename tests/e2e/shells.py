@@ -31,12 +31,12 @@ class Script:
         self,
         *arguments: str,
         by: Sequence[str] = SHELLS[0],
-        entrance: Sequence[str] = (),
+        command_prefix: Sequence[str] = (),
         **environment: str,
     ) -> "ScriptResult":
-        """Run the script in the shell `by`, with `entrance` as a command prefix."""
+        """Run the script in the shell `by`, with `command_prefix` as a command prefix."""
         done = subprocess.run(
-            [*entrance, *by, str(self.path), *arguments],
+            [*command_prefix, *by, str(self.path), *arguments],
             env={"PATH": os.defpath, **environment},
             stdin=subprocess.DEVNULL,
             capture_output=True,
@@ -50,14 +50,14 @@ class Script:
 class ScriptResult:
     """The script's exit code, stdout and stderr."""
 
-    def __init__(self, code: int, output: str, complaint: str) -> None:
-        self.code, self.output, self.complaint = code, output, complaint
+    def __init__(self, code: int, output: str, stderr: str) -> None:
+        self.code, self.output, self.stderr = code, output, stderr
 
     @property
     def said_yes(self) -> bool:
         """Whether the script silently confirmed leadership. Otherwise it must have fallen back to Python."""
         if self.code == 0:
-            assert (self.output, self.complaint) == ("", "")
+            assert (self.output, self.stderr) == ("", "")
             return True
-        assert (self.code, self.complaint) == (FALLBACK_EXIT_CODE, ""), self.complaint
+        assert (self.code, self.stderr) == (FALLBACK_EXIT_CODE, ""), self.stderr
         return False

@@ -187,7 +187,7 @@ def busybox_cron(cluster: Cluster, scripts: JobScripts, programs: Path) -> Itera
             spool = node.directory / "spool"
             spool.mkdir()
             (spool / "root").write_text(f"SHELL={programs}/leader-once\n{scripts.crontab([*LINES])}")
-            cron = subprocess.Popen([*BUSYBOX_CROND, "-c", str(spool)], env=node.places())
+            cron = subprocess.Popen([*BUSYBOX_CROND, "-c", str(spool)], env=node.base_environment())
             stack.callback(cron.wait)
             stack.callback(cron.kill)
         yield wall_ms() // MINUTE_MS * MINUTE_MS + MINUTE_MS

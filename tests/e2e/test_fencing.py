@@ -21,7 +21,7 @@ from leader.demo.local_servers import LocalRedisServers
 from tests.support.agents import PROJECT, Node, ProcessResult, Settings, quorum_of, short_directory, term_of
 from tests.support.fences import environment
 from tests.support.lone import standalone_node
-from tests.support.objects import Objects, objects
+from tests.support.object_store import ObjectStore, object_store
 from tests.support.polling import WAIT_TIMEOUT_S, until
 from tests.support.postgres import postgres
 
@@ -98,7 +98,7 @@ class Servers:
         return make
 
     def _s3(self) -> Make:
-        store = self._stack.enter_context(objects())
+        store = self._stack.enter_context(object_store())
         return lambda name: s3_target(store, name)
 
     def _file(self) -> Make:
@@ -111,7 +111,7 @@ class Servers:
         return make
 
 
-def s3_target(store: Objects, name: str) -> Target:
+def s3_target(store: ObjectStore, name: str) -> Target:
     """Return a target for an object in this store."""
 
     def value() -> str:
@@ -137,9 +137,9 @@ def test_write_is_rejected_after_higher_term_has_written(servers: Servers, kind:
         assert target.value() == value
     done = target.write(9_007_199_254_739_999, "stale")
     assert (done.code, done.output) == (1, "")
-    assert done.complaint.count("\n") == 1
-    assert "9007199254740000" in done.complaint
-    assert "9007199254739999" in done.complaint
+    assert done.stderr.count("\n") == 1
+    assert "9007199254740000" in done.stderr
+    assert "9007199254739999" in done.stderr
     assert target.value() == "later"
 
 
@@ -150,8 +150,8 @@ def test_write_without_term_is_rejected(servers: Servers, kind: str) -> None:
     assert target.write(1, "there").code == 0
     done = target.write(None, "unfenced")
     assert done.code != 0
-    assert "LEADER_TERM" in done.complaint
-    assert "leader run" in done.complaint
+    assert "LEADER_TERM" in done.stderr
+    assert "leader run" in done.stderr
     assert target.value() == "there"
 
 
@@ -166,24 +166,24 @@ def test_concurrent_writers_leave_value_of_highest_term(servers: Servers, kind: 
     assert target.value() == f"by {max(terms)}"
     assert {end.code for end in done} <= {0, 1}
     assert done[terms.index(max(terms))].code == 0
-    assert all(str(term) in end.complaint for term, end in zip(terms, done, strict=True) if end.code)
+    assert all(str(term) in end.stderr for term, end in zip(terms, done, strict=True) if end.code)
 
 
 @pytest.mark.parametrize("value", ["the same", "another"])
 def test_s3_write_is_rejected_if_higher_term_writes_after_read(value: str) -> None:
     """The higher term writes between the read and the write, with the same or another value."""
-    with objects() as store:
+    with object_store() as store:
         target = s3_target(store, "object")
         assert target.write(5, "the same").code == 0
         store.before_a_put = lambda: _assert_written(target.write(7, value))
         done = target.write(6, "the same")
         assert (done.code, target.value()) == (1, value)
-        assert "was written by term 7, and ours is 6" in done.complaint
+        assert "was written by term 7, and ours is 6" in done.stderr
 
 
 def test_s3_write_rereads_object_created_or_deleted_concurrently() -> None:
     """Of two creators, the higher term wins. A deleted object is created again."""
-    with objects() as store:
+    with object_store() as store:
         target = s3_target(store, "object")
         store.before_a_put = lambda: _assert_written(target.write(7, "seven"))
         assert target.write(6, "six").code == 1
@@ -199,24 +199,24 @@ def _assert_written(done: ProcessResult) -> None:
 
 def test_s3_outage_or_foreign_object_gives_one_line_error() -> None:
     """Nothing is overwritten, and there is no traceback."""
-    with objects() as store:
+    with object_store() as store:
         target = s3_target(store, "object")
         store.content["/bucket/object"] = b"precious"
         done = target.write(6, "six")
     assert done.code == target.write(6, "six").code == 1
     assert store.content["/bucket/object"] == b"precious"
     for end in (done, target.write(6, "six")):
-        assert end.complaint.startswith("s3.py: the object could not be written: ")
-        assert end.complaint.count("\n") == 1
+        assert end.stderr.startswith("s3.py: the object could not be written: ")
+        assert end.stderr.count("\n") == 1
 
 
 def test_s3_error_names_missing_list_bucket_permission() -> None:
     """Without it, S3 responds with 403 for an object that does not exist yet."""
-    with objects() as store:
+    with object_store() as store:
         store.may_list = False
         done = s3_target(store, "object").write(6, "six")
     assert done.code == 1
-    assert "status 403; the key needs s3:GetObject, and s3:ListBucket of the bucket" in done.complaint
+    assert "status 403; the key needs s3:GetObject, and s3:ListBucket of the bucket" in done.stderr
 
 
 def import_example(name: str) -> ModuleType:
@@ -255,7 +255,7 @@ def test_example_under_leader_run_writes_with_current_term(servers: Servers, lea
     target = servers.target(kind, "run")
     leader.environment = dict(target.environment)
     done = leader.run("run", "--", str(target.script), target.name, "led")
-    assert (done.code, done.complaint) == (0, "")
+    assert (done.code, done.stderr) == (0, "")
     assert target.value() == "led"
     assert target.write(term_of(leader) - 1, "stale").code == 1
     assert target.write(term_of(leader), "again").code == 0

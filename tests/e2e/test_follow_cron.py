@@ -139,7 +139,7 @@ def test_is_leader_run_lost_before_handover_is_reported(fault, cause):
         assert_runs(cluster, minute, b, "once")
         assert minute not in [run.minute for run in cluster.runs("plain")]
         report = f"(/etc/cron.d/jobs:1) may not have run: {cause}"
-        b.tells(report)
+        b.wait_for_log(report)
         until(lambda: report in " ".join(c.run("history").output.split()), "a follower shows the report")
         assert cluster.logs().count("scheduled jobs may not have run") == 1
 
@@ -169,7 +169,7 @@ def test_node_without_crontab_ranks_last_unless_operator_chooses_it() -> None:
         until(b.leads, "b leads", 2 * READY_S)
         ended = b.run("step-down", "--to", "a", within_s=40)
         assert ended.code == 0
-        assert NO_LINES in ended.complaint
+        assert NO_LINES in ended.stderr
         b.stop()
         wait_for_status(c, "an operator chose it")
         a.reload()

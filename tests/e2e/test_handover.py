@@ -36,7 +36,7 @@ def start(cluster: CronCluster, offset_s: float) -> tuple[CronNode, int]:
     """Start the cluster, and return its leader and a minute at this offset from that minute."""
     cluster.start(22)
     for node in cluster.nodes.values():
-        node.tells("crontabs scanned")
+        node.wait_for_log("crontabs scanned")
     minute = int((cluster.time() - min(0, offset_s)) // MINUTE_S) + 1
     cluster.sleep_until(minute, offset_s)
     return cluster.nodes[cluster.wait_for_leader().name], minute
@@ -58,7 +58,7 @@ def test_planned_handover_waits_for_due_cron_line(cluster: CronCluster, command:
     else:
         ended = leader.run(*command.split())
         assert ended.code == 0
-        assert "/etc/cron.d/jobs:1 is due now" in ended.complaint
+        assert "/etc/cron.d/jobs:1 is due now" in ended.stderr
     assert cluster.time() >= minute * MINUTE_S + 5
     cluster.wait_for_leader(other_than=leader)
     leader.stop_cron()  # as for maintenance
@@ -81,7 +81,7 @@ def test_handover_wait_for_due_line_can_be_interrupted(cluster: CronCluster, int
     """The stopping agent is gone before the window closes."""
     leader, minute = start(cluster, -2.9)
     leader.signal(signal.SIGTERM)
-    leader.tells(WAITING)
+    leader.wait_for_log(WAITING)
     INTERRUPTIONS[interruption](leader)
     leader.wait()
     assert cluster.time() < minute * MINUTE_S + 5
@@ -96,7 +96,7 @@ def test_preemption_waits_for_due_cron_line(cluster: CronCluster) -> None:
     cluster.start(25)
     preferred.client(5).pause()
     until(leader.leads, "the other node leads")
-    leader.tells("crontabs scanned")
+    leader.wait_for_log("crontabs scanned")
     minute = int((cluster.time() + 3) // MINUTE_S) + 1
     cluster.sleep_until(minute, -3)
     preferred.client(5).resume()
@@ -115,7 +115,7 @@ def test_run_lost_to_leader_crash_is_reported_once(cluster: CronCluster) -> None
     for node in cluster.others(leader):
         (report,) = until(lambda node=node: reports(node), f"{node} reports the run")
         assert (report["previous"], report["successor"]) == (leader.name, successor.name)
-    successor.tells(EVENT)
+    successor.wait_for_log(EVENT)
     successor.reload()
     assert "(/etc/cron.d/jobs:1) may not have run" in successor.run("history", *LONG_TIMEOUT).output
     assert successor.log().count(EVENT) == cluster.logs().count(EVENT) == 1
@@ -133,7 +133,7 @@ def test_run_due_while_all_agents_were_down_is_reported(
     cluster.skip_to_minute(1)
     cluster.skip_to_minute(50)
     leader.start()
-    leader.tells(EVENT)
+    leader.wait_for_log(EVENT)
 
 
 @pytest.mark.parametrize(
@@ -159,7 +159,7 @@ def test_run_lost_to_brief_cron_interruption_is_reported(cluster, fault, since_s
     cluster.sleep_until(minute, 12)
     if cause:
         (report,) = until(lambda: reports(leader), "the leader reports the run")
-        leader.tells(EVENT)
+        leader.wait_for_log(EVENT)
         assert (
             f"(/etc/cron.d/jobs:1) may not have run: cron on the leader {leader} {cause}" in report["message"]
         )
@@ -177,7 +177,7 @@ def test_run_due_during_redis_outage_is_reported(cluster: CronCluster) -> None:
     cluster.sleep_until(minute, 6)
     for index in range(2):
         cluster.quorum.resume(index)
-    cluster.wait_for_leader().tells(EVENT)
+    cluster.wait_for_leader().wait_for_log(EVENT)
     assert minute not in [run.minute for run in cluster.runs("job")]
 
 

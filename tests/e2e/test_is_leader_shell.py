@@ -294,18 +294,18 @@ def test_foreign_clock_or_process_namespace_falls_back_to_python(
     """A container can share the lease directory without sharing the agent's clock or processes."""
     write(leases, valid_fields())
     assert script("is-leader", **environment(path)).said_yes
-    entrance = in_namespaces(tmp_path, unshare, f"cd {tmp_path}; {change}")
-    assert not script("is-leader", entrance=entrance, **environment(path)).said_yes
+    command_prefix = in_namespaces(tmp_path, unshare, f"cd {tmp_path}; {change}")
+    assert not script("is-leader", command_prefix=command_prefix, **environment(path)).said_yes
 
 
 @pytest.mark.needs("root", "setpriv")
 def test_unreadable_lease_directory_falls_back_to_python(script: Script, path: Path, leases: Path) -> None:
     """The shell prints no error."""
     write(leases, valid_fields())
-    assert script("is-leader", entrance=NOBODY, **environment(path)).said_yes
+    assert script("is-leader", command_prefix=NOBODY, **environment(path)).said_yes
     for mode in (0o711, 0o744, 0o700):
         leases.chmod(mode)
-        assert not script("is-leader", entrance=NOBODY, **environment(path)).said_yes
+        assert not script("is-leader", command_prefix=NOBODY, **environment(path)).said_yes
 
 
 @pytest.mark.needs("root", "prlimit", "dash", "busybox")
@@ -321,9 +321,9 @@ def test_fork_failure_resolving_symlink_gives_the_commands_error_code(
     script.path = tmp_path / "link"
     limited = (*NOBODY, "prlimit", "--nproc=0")
     for command, code in {"is-leader": 3, "run": 75, "once": 75, "fence": 75, "status": 3}.items():
-        ended = script(command, by=shell, entrance=limited)
+        ended = script(command, by=shell, command_prefix=limited)
         assert (ended.code, ended.output) == (code, "")
-        assert "fork" in ended.complaint
+        assert "fork" in ended.stderr
 
 
 @needs_shells

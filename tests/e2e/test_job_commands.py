@@ -73,7 +73,7 @@ def on_terminal(node: Node, *arguments: str) -> str:
     """Run a command that must succeed, and return the text on its terminal."""
     screen, terminal = pty.openpty()
     with os.fdopen(screen, "rb", 0) as reader, os.fdopen(terminal, "wb", 0) as writer:
-        environment = node.places() | node.environment
+        environment = node.base_environment() | node.environment
         subprocess.run(node.command(*arguments), env=environment, stdout=writer, stderr=writer, check=True)
         writer.write(b"\0")
         return b"".join(iter(lambda: reader.read(1), b"\0")).decode()
@@ -86,11 +86,11 @@ def test_job_failure_is_read_and_cleared_on_follower(agents: Cluster, leader: No
     until(lambda: status_of(follower, "backup").get("has_output"), "the output arrives")
     logs = follower.run("job", "logs", "backup")
     assert (logs.code, logs.output) == (0, "\\x1b[31mdisk full\n")
-    assert f"backup failed on {leader} with exit code 3" in logs.complaint
+    assert f"backup failed on {leader} with exit code 3" in logs.stderr
     check(json.loads(follower.run("job", "logs", "backup", "--json").output), "job-status", "output")
     assert "is cleared" in follower.run("job", "clear", "backup").output
-    assert "did you mean backup" in follower.run("job", "logs", "bakcup").complaint
-    referral = follower.run("job", "run", "report").complaint
+    assert "did you mean backup" in follower.run("job", "logs", "bakcup").stderr
+    referral = follower.run("job", "run", "report").stderr
     assert f"{leader} leads default, so run this there: leader job run report" in referral
 
 
@@ -98,7 +98,7 @@ def test_manual_run_gets_cron_environment_and_input(leader: Node) -> None:
     """A scheduled run within the gap does not suppress it."""
     run_job(leader, "report", 1, gap_ms=45_000)
     result = leader.run("job", "run", "report")
-    assert (result.code, result.output) == (0, "hello /usr 5%\none\ntwo\n"), result.complaint
+    assert (result.code, result.output) == (0, "hello /usr 5%\none\ntwo\n"), result.stderr
     assert status_of(leader, "report")["failure"] is None
 
 
@@ -119,7 +119,7 @@ def test_manual_run_respects_overlap_and_stops_on_sigterm(leader: Node, tmp_path
     first = leader.begin("job", "run", "slow", output=output)
     until(lambda: "started" in output.read_text(), "the job starts")
     second = leader.run("job", "run", "slow")
-    assert (second.code, f"it is running on {leader}" in second.complaint) == (75, True)
+    assert (second.code, f"it is running on {leader}" in second.stderr) == (75, True)
     assert "still active" in on_terminal(leader, "once", "slow", "--overlap", "skip", "--", "false")
     os.kill(first.pid, signal.SIGTERM)
     assert first.wait(30) == 143
@@ -129,7 +129,7 @@ def test_manual_run_respects_overlap_and_stops_on_sigterm(leader: Node, tmp_path
 def test_disabled_job_can_be_run_manually(leader: Node) -> None:
     """Its escape sequences do not reach the terminal."""
     disabled = leader.run("job", "disable", GENERATED, "--for", "1h", "--reason", "Umzug für 🙂")
-    assert f"LEADER_JOB={GENERATED}" in disabled.complaint
+    assert f"LEADER_JOB={GENERATED}" in disabled.stderr
     assert status_of(leader, GENERATED)["disabled"]["reason"] == "Umzug für 🙂"
     assert "\\x1b[2J\\xff" in on_terminal(leader, "job", "run", GENERATED)
     assert "is enabled" in leader.run("job", "enable", GENERATED).output
@@ -139,7 +139,7 @@ def test_once_explains_skip_only_on_terminal(leader: Node) -> None:
     """Cron would mail the message from every node. A job keeps its terminal despite keep_output."""
     assert on_terminal(leader, "once", "repeat", "-c", "test -t 1 && test -t 2") == ""
     assert "within the gap of 45s" in on_terminal(leader, "once", "repeat", "--", "false")
-    assert leader.run("once", "repeat", "--", "false").complaint == ""
+    assert leader.run("once", "repeat", "--", "false").stderr == ""
     operate(leader, "repeat", "disable")
     assert "it is disabled" in on_terminal(leader, "once", "repeat", "--gap", "0s", "--", "false")
 
@@ -165,7 +165,7 @@ def test_job_command_errors_have_exit_code_and_explanation(
     """No job runs."""
     result = leader.run("job", *arguments)
     assert (result.code, result.output) == (code, "")
-    assert message in result.complaint
+    assert message in result.stderr
 
 
 @pytest.mark.parametrize(

@@ -47,7 +47,7 @@ def leader(node: Node) -> Node:
 
 def terminal_output(node: Node, *arguments: str) -> str:
     """Run a command on a terminal of 80 columns, and check that its output fits."""
-    environment = node.places() | node.environment | {"TERM": "dumb", "COLUMNS": "80"}
+    environment = node.base_environment() | node.environment | {"TERM": "dumb", "COLUMNS": "80"}
     with on_terminal(node.command(*arguments), environment) as terminal:
         assert terminal.ends() == 0, terminal.output
     assert max(map(len, terminal.output.splitlines())) <= 80
@@ -70,7 +70,7 @@ def test_commands_and_status_page_show_same_jobs(leader: Node) -> None:
     assert "skipped" in terminal_output(leader, "jobs", "sync")
     unknown = leader.run("jobs", "backup")
     assert unknown.code == 1
-    assert "did you mean db-backup?" in unknown.complaint
+    assert "did you mean db-backup?" in unknown.stderr
 
 
 @pytest.mark.needs("tmux")

@@ -87,7 +87,7 @@ def start(node: Node, job: str, *words: str, options: tuple[str, ...] = ()) -> "
     """Start `leader once` on a node, with its output piped."""
     return subprocess.Popen(
         node.command("once", job, "--skipped-exit", str(SKIPPED), *options, "--", *words),
-        env=node.places(),
+        env=node.base_environment(),
         cwd=PROJECT,
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
@@ -169,7 +169,7 @@ def test_interactive_call_on_follower_names_leader_and_records_no_missed_run(
     leader = cluster.settle()
     other = cluster.others(leader)[0]
     command = other.command("once", job, "--wait", "2s", "--", "true")
-    with on_terminal(command, other.places()) as terminal:
+    with on_terminal(command, other.base_environment()) as terminal:
         terminal.shows(f"{leader} leads default, so this waits for {job} to be called there")
         assert terminal.ends() == UNDECIDED
         assert "no node has started this job within 2s" in terminal.output
@@ -215,7 +215,7 @@ def test_tick_without_quorum_exits_75_and_is_recorded_as_missed(
     leader = cluster.wait_for_leader()
     for index in (0, 1):
         quorum.hang(index)
-    until(leader.leads_no_more, "the lease expires")
+    until(leader.denies_leadership, "the lease expires")
     code, output, complaint = finish(start(leader, job, "echo", "never", options=("--wait", "1s")))
     assert (code, output, len(complaint.splitlines())) == (UNDECIDED, "", 1)
     # A request to the remaining server may have timed out too.
@@ -367,7 +367,7 @@ def run_line(node: Node, job: str, *words: str, **environment: str) -> tuple[int
     """Run `leader once JOB WORDS` in a minimal environment; return its exit code, stdout and stderr."""
     done = subprocess.run(
         node.command("once", job, *words),
-        env={**node.places(), **environment},
+        env={**node.base_environment(), **environment},
         cwd=PROJECT,
         input="given",
         capture_output=True,
@@ -431,7 +431,7 @@ def run_as(user: str, groups: list[int], node: Node, *words: str) -> tuple[int, 
             "-c",
             AS_USER.format(uid=found.pw_uid, gid=found.pw_gid, groups=groups, words=words),
         ],
-        env=node.places(),
+        env=node.base_environment(),
         capture_output=True,
         text=True,
         check=False,
@@ -484,8 +484,8 @@ def test_ordinary_user_may_claim_only_as_group_member(cluster: Cluster, job: str
 def test_once_usage_error_exits_2_with_one_line(cluster: Cluster, words: list[str], told: str) -> None:
     """Nothing is started."""
     ended = cluster.wait_for_leader().run("once", *words)
-    assert (ended.code, ended.output, len(ended.complaint.splitlines())) == (2, "", 1)
-    assert told in ended.complaint
+    assert (ended.code, ended.output, len(ended.stderr.splitlines())) == (2, "", 1)
+    assert told in ended.stderr
 
 
 def test_once_without_agent_exits_75_after_wait(cluster: Cluster, job: str) -> None:
@@ -493,7 +493,7 @@ def test_once_without_agent_exits_75_after_wait(cluster: Cluster, job: str) -> N
     with cluster.added("z") as node:
         ended = node.run("once", job, "--wait", "300ms", "--", "echo", "never")
     assert (ended.code, ended.output) == (UNDECIDED, "")
-    assert "start `leader agent`" in ended.complaint
+    assert "start `leader agent`" in ended.stderr
 
 
 STARTERS = {
@@ -506,12 +506,12 @@ STARTERS = {
 def test_starting_a_job_imports_no_slow_modules(cluster: Cluster, job: str, program: str) -> None:
     """Neither the full command line nor the agent is loaded: startup is most of the cost of `once`."""
     leader = cluster.wait_for_leader()
-    loaded = loaded_by([word.replace("JOB", job) for word in STARTERS[program]], leader.places())
+    loaded = loaded_by([word.replace("JOB", job) for word in STARTERS[program]], leader.base_environment())
     assert "leader.api.claims" in loaded
     unavoidable = (
         "ctypes, runpy" if "-m" in STARTERS[program] else "ctypes"
     )  # some Pythons load more for them
-    needed = loaded_by(["-c", f"import {unavoidable}"], leader.places())
+    needed = loaded_by(["-c", f"import {unavoidable}"], leader.base_environment())
     assert not (loaded - needed) & (SLOW_MODULES | {"hashlib", "contextlib", "collections"})
 
 

@@ -39,7 +39,7 @@ def start(node: Node, job: str, line: str, **streams: Any) -> "subprocess.Popen[
     """Start `leader once`, by default with three pipes; `job` may include options."""
     command = node.command("once", *job.split(), "-c", line)
     return subprocess.Popen(
-        command, env=node.places(), **{"stdin": PIPE, "stdout": PIPE, "stderr": PIPE} | streams
+        command, env=node.base_environment(), **{"stdin": PIPE, "stdout": PIPE, "stderr": PIPE} | streams
     )
 
 

@@ -189,7 +189,7 @@ def start_command(node: Node, program: Sequence[str], *words: str) -> "subproces
     """Start a command of either version on a node."""
     return subprocess.Popen(
         [*program, *words],
-        env=node.places(),
+        env=node.base_environment(),
         cwd=PROJECT,
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
@@ -301,7 +301,7 @@ def test_released_and_current_commands_and_agents_interoperate(release: Release,
         assert {words: code for words, (code, _) in reported.items()} == EXIT_CODES, reported
     assert {path: upgraded.get(path) for path in ROUTES} == ROUTES
     for node, python, library in ((leader, CURRENT[0], PROJECT), (upgraded, release.python, release.library)):
-        printed = output_of([python, "-c", LIBRARY], **node.places() | {"PYTHONPATH": str(library)})
+        printed = output_of([python, "-c", LIBRARY], **node.base_environment() | {"PYTHONPATH": str(library)})
         assert printed.split() == [str(node is leader), str(term_of(leader)), node.name]
 
 

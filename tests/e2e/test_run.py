@@ -37,13 +37,15 @@ def start(
 ) -> "AbstractContextManager[subprocess.Popen[str]]":
     """Start `leader run` with these arguments and its output piped."""
     output = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
-    return running(node.command("run", *words), env=node.places(), cwd=PROJECT, stdin=stdin, **output)
+    return running(
+        node.command("run", *words), env=node.base_environment(), cwd=PROJECT, stdin=stdin, **output
+    )
 
 
 def test_run_sets_fencing_token_in_command_environment(leader: Node) -> None:
     """It also sets the election, node, cluster and socket."""
     ended = leader.run("run", "--", "sh", "-c", "env | grep ^LEADER_ | sort")
-    assert (ended.code, ended.complaint) == (0, "")
+    assert (ended.code, ended.stderr) == (0, "")
     assert (
         dict(line.split("=", 1) for line in ended.output.splitlines()).items()
         >= {
@@ -72,7 +74,7 @@ def test_run_passes_through_exit_code_of_command(leader: Node, command: list[str
     Source: consul#947: the job's own exit code was lost.
     """
     ended = leader.run("run", "--", *command)
-    assert (ended.code, ended.output, ended.complaint) == (code, "", "")
+    assert (ended.code, ended.output, ended.stderr) == (code, "", "")
 
 
 @pytest.mark.parametrize(
@@ -89,8 +91,8 @@ def test_missing_or_non_executable_command_exits_127_or_126(
     """These are the shell's codes. The error is one line."""
     ended = leader.run("run", "--", word)
     assert ended.code == code
-    assert ended.complaint.startswith(f"leader run: {word!r} cannot be run: {why}")
-    assert ended.complaint.count("\n") == 1
+    assert ended.stderr.startswith(f"leader run: {word!r} cannot be run: {why}")
+    assert ended.stderr.count("\n") == 1
 
 
 def test_script_without_shebang_is_run_by_shell(leader: Node, tmp_path: Path) -> None:
@@ -100,7 +102,7 @@ def test_script_without_shebang_is_run_by_shell(leader: Node, tmp_path: Path) ->
     script.chmod(0o755)
     for words in (["run"], ["once", "report"]):
         ended = leader.run(*words, "--", str(script), "3")
-        assert (ended.code, ended.output, ended.complaint) == (7, "default 3\n", "")
+        assert (ended.code, ended.output, ended.stderr) == (7, "default 3\n", "")
 
 
 @pytest.mark.parametrize(
@@ -122,15 +124,15 @@ def test_run_usage_error_exits_2_with_one_line(leader: Node, words: list[str], t
     """Nothing is started."""
     ended = leader.run("run", *words)
     assert (ended.code, ended.output) == (2, "")
-    assert told in ended.complaint
-    assert ended.complaint.count("\n") == 1
+    assert told in ended.stderr
+    assert ended.stderr.count("\n") == 1
 
 
 def test_run_on_follower_exits_75_after_timeout(leader: Node) -> None:
     """One line names the leader, or says that there is none."""
     ended = leader.run("run", "o", "--timeout", "300ms", "--", "touch", str(leader.directory / "started"))
     assert ended.code == STOPPED
-    assert ended.complaint == "leader run: the command was not started: a does not lead o; nobody does\n"
+    assert ended.stderr == "leader run: the command was not started: a does not lead o; nobody does\n"
     assert not (leader.directory / "started").exists()
 
 
@@ -138,7 +140,7 @@ def test_run_without_agent_retries_and_exits_75_after_timeout(leader: Node) -> N
     """The agent may be restarting."""
     ended = leader.run("run", "--timeout", "300ms", "--socket", "/nowhere/leader.sock", "--", "true")
     assert ended.code == STOPPED
-    assert "the command was not started: no agent has a socket at /nowhere/leader.sock" in ended.complaint
+    assert "the command was not started: no agent has a socket at /nowhere/leader.sock" in ended.stderr
 
 
 def test_command_inherits_standard_streams_and_arguments(leader: Node) -> None:
@@ -163,17 +165,19 @@ def test_command_inherits_standard_streams_and_arguments(leader: Node) -> None:
 def test_run_works_with_closed_standard_streams(leader: Node, closed: str) -> None:
     """Some daemons close them. Files that `leader run` opens must not get their descriptors."""
     script = f"{' '.join(leader.command('run', '--', 'sh', '-c'))} 'sleep 0.3; exit 7' {closed}"
-    done = subprocess.run(["sh", "-c", script], env=leader.places(), cwd=PROJECT, check=False, timeout=30)
+    done = subprocess.run(
+        ["sh", "-c", script], env=leader.base_environment(), cwd=PROJECT, check=False, timeout=30
+    )
     assert done.returncode == 7
 
 
 def test_run_with_zero_timeout_tries_once(leader: Node) -> None:
     """`--timeout 0s` works like `flock -n`."""
     ended = leader.run("run", "--timeout", "0s", "--", "echo", "ran")
-    assert (ended.code, ended.output, ended.complaint) == (0, "ran\n", "")
+    assert (ended.code, ended.output, ended.stderr) == (0, "ran\n", "")
     ended = leader.run("run", "o", "--timeout", "0s", "--", "echo", "ran")
     assert (ended.code, ended.output) == (STOPPED, "")
-    assert ended.complaint == "leader run: the command was not started: a does not lead o; nobody does\n"
+    assert ended.stderr == "leader run: the command was not started: a does not lead o; nobody does\n"
 
 
 def test_command_gets_sigpipe_when_its_reader_exits(leader: Node) -> None:
@@ -181,7 +185,7 @@ def test_command_gets_sigpipe_when_its_reader_exits(leader: Node) -> None:
     script = f"{' '.join(leader.command('run', '--', 'yes'))} | head -1"
     done = subprocess.run(
         ["sh", "-c", script],
-        env=leader.places(),
+        env=leader.base_environment(),
         cwd=PROJECT,
         capture_output=True,
         text=True,
@@ -222,7 +226,7 @@ def test_ctrl_c_while_waiting_to_lead_exits_130(leader: Node) -> None:
 
 def test_run_gives_terminal_to_command(leader: Node) -> None:
     """An interactive shell works, Ctrl-C reaches its foreground job, and its exit code is returned."""
-    environment = {**leader.places(), "TERM": "dumb", "PS1": "> "}
+    environment = {**leader.base_environment(), "TERM": "dumb", "PS1": "> "}
     with on_terminal(leader.command("run", "--", "sh", "-i"), environment) as terminal:
         terminal.press(b"echo term is $LEADER_TERM\n")
         terminal.shows(f"term is {term_of(leader)}")
@@ -261,7 +265,7 @@ def test_run_imports_no_slow_modules(leader: Node) -> None:
     )
     done = subprocess.run(
         [sys.executable, "-c", code],
-        env=leader.places(),
+        env=leader.base_environment(),
         cwd=PROJECT,
         capture_output=True,
         text=True,

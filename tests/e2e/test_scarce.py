@@ -52,7 +52,7 @@ def run_with_limit(node: Node, name: str, limit: str, value: int) -> ProcessResu
     words = [names.get(word, word) for word in COMMANDS[name][0]]
     done = subprocess.run(
         [sys.executable, "-c", LIMITED.format(group=group, limit=limit, value=value, words=words)],
-        env=node.places(),
+        env=node.base_environment(),
         stdin=subprocess.DEVNULL,
         capture_output=True,
         text=True,
@@ -86,7 +86,7 @@ def reports_shortage(ended: ProcessResult, name: str) -> bool:
     """Return whether the result is a one-line error about the shortage, with the right exit code."""
     return (
         (ended.code, ended.output) == (COMMANDS[name][1], "")
-        and ended.complaint.startswith(f"leader {name}: ")
-        and "open file is left here" in ended.complaint
-        and ended.complaint.count("\n") == 1
+        and ended.stderr.startswith(f"leader {name}: ")
+        and "open file is left here" in ended.stderr
+        and ended.stderr.count("\n") == 1
     )

@@ -60,7 +60,7 @@ def run_status(node: Node, *arguments: str) -> ProcessResult:
 
 def is_one_line_error(ended: ProcessResult) -> bool:
     """Return whether the only output is one line on stderr."""
-    return not ended.output and ended.complaint.startswith("leader: ") and ended.complaint.count("\n") == 1
+    return not ended.output and ended.stderr.startswith("leader: ") and ended.stderr.count("\n") == 1
 
 
 def test_status_json_matches_schema(leader: Node, candidate: Node) -> None:
@@ -94,7 +94,7 @@ def test_status_without_majority_matches_schema_and_shows_leader_as_unknown(clus
         asked = alone.run("is-leader", "-v", *LONG_TIMEOUT)
         who = "who does is unknown: this node sees no majority"
         assert (asked.code, asked.output) == (1, f"alone does not lead default; {who}\n")
-        assert who in alone.run("step-down").complaint
+        assert who in alone.run("step-down").stderr
     finally:
         cluster.remove(alone)
 
@@ -181,7 +181,7 @@ def test_unknown_election_exits_2_and_lists_elections(leader: Node) -> None:
         said = leader.run(*options, *LONG_TIMEOUT)
         assert said.code == 2
         assert is_one_line_error(said)
-        assert "default, reports" in said.complaint
+        assert "default, reports" in said.stderr
 
 
 def test_status_without_agent_exits_3(tmp_path: Path, leader: Node) -> None:
@@ -190,7 +190,7 @@ def test_status_without_agent_exits_3(tmp_path: Path, leader: Node) -> None:
     said = leader.run("status", "--socket", str(path))
     assert said.code == 3
     assert is_one_line_error(said)
-    assert str(path) in said.complaint
+    assert str(path) in said.stderr
 
 
 def test_status_with_hung_agent_exits_3_after_timeout(candidate: Node) -> None:
@@ -198,7 +198,7 @@ def test_status_with_hung_agent_exits_3_after_timeout(candidate: Node) -> None:
     with candidate.paused():
         said = candidate.run("status", "--timeout", "200ms")
     assert said.code == 3
-    assert "--timeout" in said.complaint
+    assert "--timeout" in said.stderr
 
 
 def test_invalid_timeout_exits_2(leader: Node) -> None:
@@ -215,7 +215,7 @@ def test_status_exits_1_silently_when_stdout_is_closed(leader: Node) -> None:
     try:
         done = subprocess.run(
             leader.command("status", *LONG_TIMEOUT),
-            env=leader.places(),
+            env=leader.base_environment(),
             cwd=PROJECT,
             stdout=writing,
             stderr=subprocess.PIPE,
@@ -235,7 +235,7 @@ def test_status_on_full_disk_exits_1_with_one_line(leader: Node) -> None:
     with Path("/dev/full").open("w") as full:
         done = subprocess.run(
             leader.command("status", *LONG_TIMEOUT),
-            env=leader.places(),
+            env=leader.base_environment(),
             cwd=PROJECT,
             stdout=full,
             stderr=subprocess.PIPE,
@@ -258,7 +258,7 @@ def test_status_imports_no_slow_modules() -> None:
 
 def test_status_on_terminal_is_coloured_and_fits_width(leader: Node) -> None:
     """NO_COLOR turns the colours off."""
-    coloured = {**leader.places(), "TERM": "xterm-256color"}
+    coloured = {**leader.base_environment(), "TERM": "xterm-256color"}
     for environment, colour in ((coloured, True), ({**coloured, "NO_COLOR": "1"}, False)):
         with on_terminal(leader.command("status", *LONG_TIMEOUT), environment) as terminal:
             assert terminal.ends() == 0

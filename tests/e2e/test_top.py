@@ -69,7 +69,12 @@ class Screen:
 @contextmanager
 def top_of(node: Node, directory: Path, *, polls: bool = True, **more: str) -> Iterator[Screen]:
     """Run top for this node in 60 columns and 15 lines. Unless it `polls`, only events update it."""
-    environment = {**node.places(), "PATH": "/usr/bin:/bin", "TERM": "xterm-256color", "LC_ALL": "C.UTF-8"}
+    environment = {
+        **node.base_environment(),
+        "PATH": "/usr/bin:/bin",
+        "TERM": "xterm-256color",
+        "LC_ALL": "C.UTF-8",
+    }
     screen = Screen(f"leader-{uuid4().hex[:12]}", {**environment, "TMUX_TMPDIR": str(directory), **more})
     top = node.command("top") if polls else [sys.executable, "-c", WITHOUT_POLLING, "top"]
     command = f"{shlex.join(top)}; echo ended with $?; read -r _"
@@ -151,10 +156,10 @@ def test_no_color_disables_colours_but_keeps_cursor_visible(cluster: Cluster) ->
 def test_top_without_terminal_exits_2_and_suggests_status(cluster: Cluster) -> None:
     """This covers a pipe and a dumb terminal."""
     node = next(iter(cluster.nodes.values()))
-    with on_terminal(node.command("top"), {**node.places(), "TERM": "dumb"}) as terminal:
+    with on_terminal(node.command("top"), {**node.base_environment(), "TERM": "dumb"}) as terminal:
         assert terminal.ends() == 2
     assert "leader status" in terminal.output
     said = node.run("top")
     assert said.code == 2
-    assert "leader status" in said.complaint
-    assert said.complaint.count("\n") == 1
+    assert "leader status" in said.stderr
+    assert said.stderr.count("\n") == 1

@@ -44,7 +44,7 @@ def environment_of(node: Node) -> dict[str, str]:
         program = folder / "leader"
         program.write_text(f'#!/bin/sh\nexec {sys.executable} -m leader "$@"\n')
         program.chmod(0o755)
-    return {**node.places(), **node.environment, "PATH": f"{folder}:{os.environ['PATH']}"}
+    return {**node.base_environment(), **node.environment, "PATH": f"{folder}:{os.environ['PATH']}"}
 
 
 def _run_command(command: list[str], environment: dict[str, str]) -> ProcessResult:

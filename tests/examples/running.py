@@ -16,7 +16,7 @@ def started(
     """Run a process on the node, append its output to a file, and stop it with SIGTERM afterwards."""
     with output.open("ab") as file:
         process = subprocess.Popen(
-            [*node.entrance, *words],
+            [*node.command_prefix, *words],
             env={**environment_of(node), **environment},
             stdin=subprocess.DEVNULL,
             stdout=file,

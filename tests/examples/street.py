@@ -22,7 +22,7 @@ class VirtualHost:
     def __init__(self) -> None:
         self._holder = subprocess.Popen(NAMESPACE_COMMAND, stdin=subprocess.DEVNULL)
         self.pid = until(self._first_process, "the namespace exists")
-        self.entrance = ("nsenter", "--target", str(self.pid), "--net", "--")
+        self.command_prefix = ("nsenter", "--target", str(self.pid), "--net", "--")
 
     def _first_process(self) -> int | None:
         """Return the child's PID once it has entered the new namespace."""

@@ -83,14 +83,14 @@ def network() -> Iterator[Network]:
         settings = Settings(quorum.urls, STABLE_LEASE, elections={"default": 100}, more=more)
         cluster = Cluster(directory, settings, "abc", quorum)
         for node, host in zip(cluster.nodes.values(), hosts, strict=True):
-            node.entrance = host.entrance
+            node.command_prefix = host.command_prefix
             node.environment = environment_of(node)
         stack.enter_context(cluster)
         for node in cluster.nodes.values():
             service = [str(HOOK), f"{VIRTUAL}/24", "eth0"]
             stack.enter_context(started(node, service, {}, directory / "said"))
         responses = directory / "responses"
-        caller = [*outside.entrance, sys.executable, "-c", CLIENT]
+        caller = [*outside.command_prefix, sys.executable, "-c", CLIENT]
         with responses.open("wb") as file, running(caller, stdout=file):
             yield Network(cluster, dict(zip("abc", hosts, strict=True)), responses)
 

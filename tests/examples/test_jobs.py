@@ -66,7 +66,7 @@ def test_each_queued_mail_is_sent_once(agents: Cluster, leader: Node, resources:
     words = {"mail.example.org:25": resources.mailbox.address, "OUTBOX": outbox}
     first, second = run_on_all_nodes(agents, "jobs/send-mail.py", words)
     assert sorted((first.code, second.code)) == [0, 1]
-    assert first.complaint + second.complaint == (
+    assert first.stderr + second.stderr == (
         f"send-mail.py: broken.eml was not sent, and stays: {broken} has no From or no To\n"
     )
     assert [resources.letters_to(to) for to in ("ada", "bob")] == [1, 1]
@@ -98,8 +98,8 @@ def test_mail_stays_queued_while_mail_server_is_down(
     done = run_unguarded(leader, "jobs/send-mail.py", tmp_path, term=1)
     leader.environment = resources.environment
     assert (done.code, done.output) == (1, "")
-    assert done.complaint.startswith("send-mail.py: zoe.eml was not sent, and stays: ")
-    assert done.complaint.count("\n") == 1
+    assert done.stderr.startswith("send-mail.py: zoe.eml was not sent, and stays: ")
+    assert done.stderr.count("\n") == 1
     assert (tmp_path / "zoe.eml").exists()
 
 
@@ -126,7 +126,7 @@ def test_directory_is_published_atomically_and_never_by_stale_leader(
     resources.publish_next("stale")
     done = run_as_documented(leader, published, words)
     assert done.code == 1
-    assert f"has seen term {term + 4}" in done.complaint
+    assert f"has seen term {term + 4}" in done.stderr
     assert resources.prices == "later 4"
     assert run_as_documented(agents.others(leader)[0], published, words) == ProcessResult(1, "")
 
@@ -192,7 +192,7 @@ def test_failed_roll_up_is_rolled_back(leader: Node, resources: JobResources) ->
     before = ask("-c", "SELECT term FROM fence")
     done = run_unguarded(leader, "jobs/roll-up.sh", "2025-06", term=int(before) + 1)
     assert done.code != 0
-    assert "few" in done.complaint
+    assert "few" in done.stderr
     assert ask("-c", "SELECT visits FROM visits_by_month WHERE month = '2025-06-01'") == "1"
     assert ask("-c", "SELECT term FROM fence") == before
 

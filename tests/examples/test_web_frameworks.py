@@ -51,7 +51,7 @@ class Framework:
         """Start the `report` command on this node."""
         return running(
             [sys.executable, "-m", *self.words, *names],
-            env={**node.places(), **self.environment, **environment},
+            env={**node.base_environment(), **self.environment, **environment},
             cwd=self.where,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
@@ -105,14 +105,14 @@ def test_command_runs_on_leader_and_is_silent_on_follower(cluster: Cluster, fram
     leader = cluster.settle()
     (other,) = cluster.others(leader)
     ended = framework.run(leader, "daily", "weekly")
-    assert (ended.code, ended.complaint) == (0, "")
+    assert (ended.code, ended.stderr) == (0, "")
     assert [line.split()[0] for line in ended.output.splitlines()] == [leader.name, leader.name]
     assert all(line.endswith(f"with term {term_of(leader)}") for line in ended.output.splitlines())
     assert framework.run(other, "daily") == ProcessResult(0, "", "")
     ended = framework.run(leader, "daily", LEADER_SOCKET="/nowhere/leader.sock")
     assert (ended.code, ended.output) == (UNREACHABLE, "")
-    assert "no agent has a socket at /nowhere/leader.sock" in ended.complaint
-    assert ended.complaint.count("\n") == 1
+    assert "no agent has a socket at /nowhere/leader.sock" in ended.stderr
+    assert ended.stderr.count("\n") == 1
 
 
 def test_command_stops_between_reports_on_handover(cluster: Cluster, framework: Framework) -> None:
@@ -125,7 +125,7 @@ def test_command_stops_between_reports_on_handover(cluster: Cluster, framework: 
         assert process.stdout is not None
         assert process.stdout.readline()
         lines = process.stdout
-        with running(leader.command("step-down"), env=leader.places(), cwd=PROJECT) as step_down:
+        with running(leader.command("step-down"), env=leader.base_environment(), cwd=PROJECT) as step_down:
             until(lambda: not lines.readline(), "the command stops", poll_s=READ_INTERVAL_S)
             assert step_down.wait(WAIT_TIMEOUT_S) == 0
         _, complaint = process.communicate(timeout=WAIT_TIMEOUT_S)
@@ -146,7 +146,7 @@ def test_django_report_is_not_overwritten_by_stale_leader(
         database.commit()
         ended = framework.run(leader, "yearly")
         assert ended.code == STOPPED
-        assert "a later leader has written yearly" in ended.complaint
+        assert "a later leader has written yearly" in ended.stderr
         assert database.execute("SELECT text FROM reports_report WHERE name = 'yearly'").fetchone() == (
             "later",
         )

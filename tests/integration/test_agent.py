@@ -46,7 +46,7 @@ def test_is_leader_prints_nothing_and_status_names_the_leader(cluster: Cluster) 
     leader = cluster.settle()
     for node in cluster.nodes.values():
         asked = node.run("is-leader")
-        assert (asked.output, asked.complaint) == ("", "")
+        assert (asked.output, asked.stderr) == ("", "")
         said = node.run("status")
         assert said.code == 0
         (line,) = [line for line in said.output.splitlines() if line.startswith("default ")]
@@ -124,7 +124,7 @@ def test_restart_after_crash_resumes_the_same_term(cluster: Cluster) -> None:
         leader.start()
         until(leader.leads, f"{leader} leads again")
     assert term_of(leader) == term
-    leader.tells("resumed=True")
+    leader.wait_for_log("resumed=True")
     assert cluster.settle() is leader
     assert term_of(leader) == term
 
@@ -157,8 +157,8 @@ def test_is_leader_exits_3_within_its_timeout_if_agent_is_frozen(cluster: Cluste
         asked = node.run("is-leader", "--timeout", "300ms")
         took_s = (now_ns() - begun) / NS_PER_S
     assert asked.code == 3
-    assert "did not answer in time" in asked.complaint
-    assert asked.complaint.count("\n") == 1
+    assert "did not answer in time" in asked.stderr
+    assert asked.stderr.count("\n") == 1
     assert took_s < 0.3 + SLACK_S
 
 
@@ -172,7 +172,7 @@ def test_agent_shuts_down_although_all_servers_hang(cluster: Cluster, quorum: Lo
     finally:
         for index in range(3):
             quorum.resume(index)
-    leader.tells("did not respond during shutdown")
+    leader.wait_for_log("did not respond during shutdown")
     cluster.wait_for_leader(other_than=leader)
 
 
@@ -190,13 +190,13 @@ def test_second_signal_ends_the_agent_immediately(cluster: Cluster, quorum: Loca
         try:
             node.signal(signal.SIGTERM)
             # If both signals were pending, SIGINT would be handled first.
-            node.tells("this node's agent is stopping")
+            node.wait_for_log("this node's agent is stopping")
             node.signal(signal.SIGINT)
             assert node.wait() == 128 + signal.SIGINT
         finally:
             for index in range(3):
                 quorum.resume(index)
-        node.tells("second signal: the agent exits immediately")
+        node.wait_for_log("second signal: the agent exits immediately")
 
 
 def test_leadership_ends_without_majority_and_returns_with_it(
@@ -214,7 +214,7 @@ def test_leadership_ends_without_majority_and_returns_with_it(
         quorum.kill(0)
         quorum.kill(1)
         gone_at = now_ns()  # a renewal could succeed until the second server was killed
-        until(leader.leads_no_more, f"{leader} gives up")
+        until(leader.denies_leadership, f"{leader} gives up")
         until(lambda: not any(holder_for(node) for node in cluster.nodes.values()), "no node names a leader")
         assert (max(claim.until for claim in watch.claims) - gone_at) / NS_PER_S <= LEASE_VALIDITY_S
         assert [node.run("is-leader").code for node in cluster.nodes.values()] == [1, 1, 1]

@@ -41,7 +41,7 @@ def test_second_agent_on_same_socket_or_directory_is_refused(cluster: Cluster, s
     with cluster.added("second") as second, PollingClients(leader) as crowd:
         ended = run_agent_with_paths(second, **{shared: paths[shared]})
     assert ended.code == 75
-    assert "another agent" in ended.complaint.splitlines()[-1]
+    assert "another agent" in ended.stderr.splitlines()[-1]
     assert crowd.failures == []
     assert all(crowd.answers)
     assert cluster.settle() is leader
@@ -77,7 +77,7 @@ def test_stale_socket_of_killed_agent_is_replaced(cluster: Cluster) -> None:
     assert node.socket.exists()
     asked = node.run("is-leader")
     assert asked.code == 3
-    assert "no agent listens" in asked.complaint
+    assert "no agent listens" in asked.stderr
     node.start()
     assert node.run("is-leader").code == 1
 
@@ -96,13 +96,15 @@ def test_deleted_socket_or_runtime_directory_is_recreated(what: str) -> None:
             # Replace it atomically, or the agent could recreate the socket in between.
             (runtime / "obstacle").touch()
             (runtime / "obstacle").replace(node.socket)
-            node.tells(f"{node.socket} or its directory cannot be recreated: {node.socket} exists and is not")
+            node.wait_for_log(
+                f"{node.socket} or its directory cannot be recreated: {node.socket} exists and is not"
+            )
             node.socket.unlink()
         else:
             with node.paused():  # a running agent renames and recreates files meanwhile
                 shutil.rmtree(runtime)
         until(node.answers, "the agent responds again")
-        node.tells("has been recreated")
+        node.wait_for_log("has been recreated")
         node.reload()
         until(node.leads, "the node still leads")
         assert term_of(node) == term

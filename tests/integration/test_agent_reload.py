@@ -43,7 +43,7 @@ def test_reload_keeps_pid_and_term_and_answers_every_client(cluster: Cluster) ->
 def test_is_leader_exits_0_during_a_reload(cluster: Cluster) -> None:
     """The command waits until the new process has resumed the leadership."""
     leader = cluster.settle()
-    leader.tells("agent starts")
+    leader.wait_for_log("agent starts")
     starts = leader.log().count("agent starts")
     codes = []
     with cluster.alone(leader), PollingClients(leader):
@@ -60,7 +60,7 @@ def test_once_runs_its_job_during_a_reload(cluster: Cluster) -> None:
     with cluster.alone(leader):
         begin_reload(leader)
         ended = leader.run("once", "reload", "--wait", "0s", "--", "true")
-    assert (ended.code, ended.complaint) == (0, "")
+    assert (ended.code, ended.stderr) == (0, "")
 
 
 def test_first_response_after_crash_reports_the_resumed_leadership(cluster: Cluster) -> None:

@@ -154,9 +154,9 @@ def test_uncertain_runs_reported_while_alerts_are_down_are_sent_after_recovery()
             leader = cluster.settle()
             (successor,) = cluster.others(leader)
             with planted("alerts.start", successor), planted("alerts.task", successor):
-                successor.tells("planted fault alerts.start")
+                successor.wait_for_log("planted fault alerts.start")
                 next_minute = int(cluster.time() + 5) // 60 + 1  # the start may have been slow
                 cluster.sleep_until(next_minute, -0.5)
                 leader.power_off()
-                successor.tells("scheduled jobs may not have run")
+                successor.wait_for_log("scheduled jobs may not have run")
             until(lambda: lines_with("may not have run", received), "the alert arrives")

@@ -218,7 +218,7 @@ def test_health_and_test_alert_handle_a_released_agent(cluster: Cluster, tmp_pat
     assert node.run("health").code == 0
     run_job(node, "pay", 3)
     assert "WARNING - job pay failed on a" in node.run("health").output
-    assert "older version" in node.run("config", "test-alert").complaint
+    assert "older version" in node.run("config", "test-alert").stderr
 
 
 @pytest.mark.slow

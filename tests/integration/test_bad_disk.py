@@ -120,7 +120,7 @@ def test_read_only_state_directory_fails_with_one_error_line(shared_tcp: LocalRe
         command = node.command("agent", "--config", str(node.config))
         done = subprocess.run(
             ["unshare", "-m", "sh", "-c", script, "sh", str(node.state), *command],
-            env=node.places(),
+            env=node.base_environment(),
             capture_output=True,
             text=True,
             timeout=30,
@@ -145,7 +145,7 @@ def test_full_state_file_system_is_logged_and_prevents_election(shared_tcp: Loca
         with node.log_file.open("wb") as log:
             node.process = subprocess.Popen(
                 ["unshare", "-m", "sh", "-c", script, "sh", str(node.state), *command],
-                env=node.places(),
+                env=node.base_environment(),
                 stdout=log,
                 stderr=log,
                 process_group=node._group.id,
@@ -161,5 +161,5 @@ def test_unwritable_holders_file_does_not_end_the_leadership(shared_tcp: LocalRe
         (node.directory / "holders.new").mkdir()
         node.start()
         until(lambda: node.leads("runtime"), "the node leads")
-        node.tells("the holders file cannot be written")
+        node.wait_for_log("the holders file cannot be written")
         always(lambda: node.leads("runtime"), "the node leads", LEASE_S)

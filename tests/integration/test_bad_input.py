@@ -111,7 +111,7 @@ def test_node_with_different_quorum_settings_cannot_lead_and_says_why(
         until(lambda: reason in " ".join(odd.run("status", "default").output.split()), "the status shows it")
         always(lambda: not odd.leads(), "the node does not lead", LEASE_S * 2)
         assert odd.run("is-leader").code == 1
-        odd.tells("this node cannot become leader")
+        odd.wait_for_log("this node cannot become leader")
         (told,) = [line for line in odd.log().splitlines() if "this node cannot become leader" in line]
         assert f"has a different server list, lease or generation, written by node {leader.name}" in told
         assert odd.get("/readyz") == 503

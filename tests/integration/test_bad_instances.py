@@ -22,7 +22,7 @@ def problem_of(node: Node, index: int) -> str:
         return "" if "did not answer within" in said else said
 
     problem = until(named, "status names the problem")
-    node.tells(problem)
+    node.wait_for_log(problem)
     until(node.leads, f"{node} leads with the others")
     assert node.run("is-leader").code == 0
     # A request timeout replaces the problem for a moment.

@@ -123,7 +123,7 @@ def test_leader_delays_its_quorum_reload_until_a_successor_is_ready(
                 node.signal(signal.SIGHUP)
             # A follower that has not yet handled its signal would rightly count as a ready successor.
             for node in followers:
-                node.tells("agent re-executes")
+                node.wait_for_log("agent re-executes")
             if followers_are_back:
                 until(
                     lambda: any(entry["generation"] == 2 for entry in leader.status()["nodes"]),

@@ -30,7 +30,7 @@ def test_wait_reports_its_result_by_exit_code_only(pair: Cluster) -> None:
         (follower, ("--any",), REACHED),
     ):
         asked = node.run("wait", *options)
-        assert (asked.code, asked.output, asked.complaint) == (code, "", "")
+        assert (asked.code, asked.output, asked.stderr) == (code, "", "")
 
 
 def test_wait_exits_3_if_no_agent_appears_before_the_timeout(pair: Cluster) -> None:
@@ -94,7 +94,7 @@ def test_lease_can_be_changed_by_stop_purge_and_restart(pair: Cluster, shared_tc
     for node in pair.nodes.values():
         node.stop()
     purged = leader.run("quorum", "--purge", "--config", str(leader.config))
-    assert (purged.code, purged.complaint) == (0, "")
+    assert (purged.code, purged.stderr) == (0, "")
     assert shared_tcp.execute(0, "DBSIZE") == b":0\r\n"
     try:
         for node in pair.nodes.values():

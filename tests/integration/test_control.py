@@ -85,8 +85,8 @@ def test_step_down_hands_over_to_the_requested_or_best_successor(
         assert "has stepped down from default" in output
         assert f"named {successor}" in output
         assert f"{successor} leads default now" in output
-        leader.tells(f"uid={os.getuid()}")
-        leader.tells("this node was asked to step down")
+        leader.wait_for_log(f"uid={os.getuid()}")
+        leader.wait_for_log("this node was asked to step down")
         until(
             lambda: successor.client().history()["leaderships"][1]["cause"] == "handed-over",
             "the history shows the hand-over",
@@ -108,17 +108,17 @@ def test_step_down_is_refused_on_a_follower_or_without_valid_successor(quorum: L
         term = term_of(leader)
         elsewhere = other.run("step-down")
         assert elsewhere.code == 1
-        assert f"{other} does not lead default: {leader} does; run this on {leader}" in elsewhere.complaint
+        assert f"{other} does not lead default: {leader} does; run this on {leader}" in elsewhere.stderr
         for mistaken in ("web-9", leader.name):
             assert leader.run("step-down", "--force", "--to", mistaken).code == 1
         unknown = leader.run("step-down", "--to", "web-9")
         assert unknown.code == 1
-        assert "no other node of default is called web-9" in unknown.complaint
+        assert "no other node of default is called web-9" in unknown.stderr
         itself = leader.run("step-down", "--to", leader.name)
         assert itself.code == 1
-        assert "leads default already" in itself.complaint
+        assert "leads default already" in itself.stderr
         mistyped = leader.run("step-down", "reprots")
-        assert (mistyped.code, mistyped.complaint) == (
+        assert (mistyped.code, mistyped.stderr) == (
             2,
             "leader: there is no election 'reprots'; there is: default\n",
         )
@@ -126,11 +126,11 @@ def test_step_down_is_refused_on_a_follower_or_without_valid_successor(quorum: L
         until(lambda: entry_of(leader, other)["paused"], "the leader sees the pause")
         alone = leader.run("step-down")
         assert alone.code == 1
-        assert "no other node is able to lead" in alone.complaint
-        assert "no power" in alone.complaint
-        assert "; --force steps down anyway" in alone.complaint
+        assert "no other node is able to lead" in alone.stderr
+        assert "no power" in alone.stderr
+        assert "; --force steps down anyway" in alone.stderr
         assert term_of(leader) == term
-        leader.tells("refused to step down from default: no other node")
+        leader.wait_for_log("refused to step down from default: no other node")
         forced = leader.run("step-down", "--force")
         assert forced.code == 0
         assert "named nobody" in forced.output
@@ -174,7 +174,7 @@ def test_scheduled_runs_still_start_during_a_drain(quorum: LocalRedisServers) ->
 
         first = start("first", "repeats", "--gap", "0s")
         drain = leader.begin("step-down", "--drain")
-        leader.tells("draining: ")
+        leader.wait_for_log("draining: ")
         plain, guarded = start("plain", "repeats", "--gap", "0s"), start("guarded", "stops", "--stop-on-loss")
         (leader.directory / "first").unlink()
         assert first.wait(30) == 0
@@ -201,7 +201,7 @@ def test_drain_waits_for_a_job_started_before_an_agent_restart(quorum: LocalRedi
             until(leader.leads, "the leadership is resumed")
             drain = leader.run("step-down", "--force", "--drain", "--timeout", "1s")
         assert drain.code == 1
-        assert "the drain is still waiting for" in drain.complaint
+        assert "the drain is still waiting for" in drain.stderr
         assert leader.leads()
         marker.unlink()
         assert job.wait(30) == 0
@@ -238,14 +238,14 @@ def test_timed_out_or_interrupted_drain_keeps_the_leadership(quorum: LocalRedisS
         until(leader.client().work, "the job runs")
         late = leader.run("step-down", "--drain", "--timeout", "300ms")
         assert late.code == 1
-        assert "after 300ms the drain is still waiting for a command" in late.complaint
-        assert f"{leader} remains the leader" in late.complaint
+        assert "after 300ms the drain is still waiting for a command" in late.stderr
+        assert f"{leader} remains the leader" in late.stderr
         waiting = leader.begin("step-down", "--drain")
         wait_for_drain(leader, number=2)
         waiting.send_signal(signal.SIGINT)
         assert waiting.wait(30) == 130
         until(lambda: try_short_job(leader) == 0, "jobs begin again")
-        leader.tells("the drain is cancelled")
+        leader.wait_for_log("the drain is cancelled")
         assert term_of(leader) == term
         job.terminate()
         job.wait(30)
@@ -258,7 +258,7 @@ def test_pause_survives_a_crash_and_status_shows_its_reason(quorum: LocalRedisSe
         other = cluster.others(leader)[0]
         wait_until_eligible(leader, other)
         paused = leader.run("pause", "--reason", "new disk")
-        assert (paused.code, paused.complaint) == (0, "")
+        assert (paused.code, paused.stderr) == (0, "")
         assert cluster.wait_for_leader(other_than=leader) is other
         leader.kill()
         leader.start()
@@ -272,7 +272,7 @@ def test_pause_survives_a_crash_and_status_shows_its_reason(quorum: LocalRedisSe
         cluster.wait_for_leader(other_than=other)
         again = leader.run("resume")
         assert (again.code, again.output) == (0, "this node was not paused\n")
-        leader.tells(f"uid={os.getuid()}")
+        leader.wait_for_log(f"uid={os.getuid()}")
 
 
 def test_timed_pause_expires_and_warns_if_no_other_node_can_lead(
@@ -284,12 +284,12 @@ def test_timed_pause_expires_and_warns_if_no_other_node_can_lead(
         first = node.run("pause", "--for", "1h", "--reason", "long")
         assert first.code == 0
         assert "paused for 1h, " in first.output
-        assert "no other node is able to lead default: nobody will" in first.complaint
+        assert "no other node is able to lead default: nobody will" in first.stderr
         assert not node.leads()
         second = node.run("pause", "--for", "300ms")
         assert second.code == 0
         until(node.leads, "the node leads again")
-        node.tells("the pause expired")
+        node.wait_for_log("the pause expired")
         assert node.status()["pause"] is None
         assert node.run("pause", "--for", "0s").code == 2
         assert node.run("pause", "--for", "soon").code == 2
@@ -331,10 +331,10 @@ def test_forget_is_refused_for_live_or_unknown_node_or_without_majority() -> Non
         until(lambda: "a" in {entry["name"] for entry in left.status()["nodes"]}, "b has seen a")
         alive = left.run("forget", "a")
         assert alive.code == 1
-        assert "a is alive, and would reappear at once: stop its agent first" in alive.complaint
+        assert "a is alive, and would reappear at once: stop its agent first" in alive.stderr
         unknown = left.run("forget", "web-9")
         assert unknown.code == 1
-        assert "no node is called web-9: the known nodes are a, b" in unknown.complaint
+        assert "no node is called web-9: the known nodes are a, b" in unknown.stderr
         gone.kill()
 
         def seen_ms_ago() -> int:
@@ -347,7 +347,7 @@ def test_forget_is_refused_for_live_or_unknown_node_or_without_majority() -> Non
         quorum.resume(0)
         quorum.resume(1)
         assert late.code == 1
-        assert "a could not be removed from a majority of the Redis servers" in late.complaint
+        assert "a could not be removed from a majority of the Redis servers" in late.stderr
 
 
 def test_forget_works_while_a_server_is_down() -> None:
@@ -389,7 +389,7 @@ def test_concurrent_step_downs_hand_over_once(quorum: LocalRedisServers) -> None
         both = [leader.begin("step-down") for _ in range(2)]
         codes = sorted(process.wait(30) for process in both)
         assert codes in ([0, 1], [0, 0])
-        leader.tells("no longer leads")
+        leader.wait_for_log("no longer leads")
         assert leader.log().count("no longer leads") == 1
 
 

@@ -35,7 +35,7 @@ Findings = dict[str, list[dict[str, str]]]
 def run_doctor(node: Node, *options: str) -> Findings:
     """Run the doctor on this node, and return its findings by code, without those about the host."""
     asked = node.run("doctor", "--json", "--config", str(node.config), *options)
-    assert asked.complaint == ""
+    assert asked.stderr == ""
     return findings_by_code(asked.output)
 
 
@@ -71,7 +71,9 @@ def test_healthy_cluster_has_no_findings_and_lists_the_checks() -> None:
 def test_doctor_shows_progress_on_a_terminal() -> None:
     """It observes the cluster for a little over one heartbeat, and prints the findings afterwards."""
     with quorum_of(1) as quorum, lone_node(Settings(quorum.urls, LEASE)) as node:
-        with on_terminal(node.command("doctor", "--config", str(node.config)), node.places()) as terminal:
+        with on_terminal(
+            node.command("doctor", "--config", str(node.config)), node.base_environment()
+        ) as terminal:
             terminal.shows("Watching the Redis servers and the other nodes for 2 s")
             terminal.shows("Checked: ")
 
@@ -205,7 +207,7 @@ def test_cluster_name_typo_is_reported_by_log_status_and_doctor() -> None:
             stray.start()
             leader = cluster.wait_for_leader()
             alone = f"this node is alone in cluster typo, and its Redis servers also serve {CLUSTER}"
-            stray.tells(alone)
+            stray.wait_for_log(alone)
             assert alone in stray.run("status").output
             until(stray.leads, "the stray node also leads")
             told = run_doctor(stray)["node-other-cluster"][0]
@@ -314,4 +316,4 @@ def test_file_argument_without_crontab_option_is_refused() -> None:
     with lone_node(Settings(["redis://127.0.0.1:1"])) as node:
         asked = node.run("doctor", "/etc/crontab")
         assert asked.code == 2
-        assert "--crontab" in asked.complaint
+        assert "--crontab" in asked.stderr

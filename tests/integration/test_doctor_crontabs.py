@@ -251,7 +251,7 @@ def test_doctor_reports_exactly_the_lines_that_run_on_followers() -> None:
 
 def start_line(node: Node, line: str) -> subprocess.Popen[str]:
     """Start a crontab command on this node, in the shell that cron uses."""
-    environment = node.places() | {"PATH": f"{Path(sys.executable).parent}:/usr/bin:/bin"}
+    environment = node.base_environment() | {"PATH": f"{Path(sys.executable).parent}:/usr/bin:/bin"}
     return subprocess.Popen(
         ["/bin/sh", "-c", line], env=environment, cwd=node.directory, stdout=subprocess.PIPE, text=True
     )

@@ -102,7 +102,7 @@ def test_network_fault_at_a_majority_ends_the_leadership_within_the_lease(
         until(lambda: watch.claims, "the leader confirms its leadership")
         begun_at = now_ns()
         inject(proxies, (0, 1))
-        until(leader.leads_no_more, f"{leader} gives up")
+        until(leader.denies_leadership, f"{leader} gives up")
         assert (
             max(claim.until for claim in watch.claims) - begun_at
         ) / NS_PER_S <= LEASE_VALIDITY_S + LEASE_S / 2
@@ -143,7 +143,7 @@ def test_partitioned_leader_stops_before_its_successor_starts(
         proxies.misbehave(kind, 0, 1, 2, pid=leader.pid)
         if kind is Fault.SWALLOW_REPLIES:
             # Its renewals arrive and block other nodes, but it gets no confirmation and must stop.
-            until(leader.leads_no_more, f"{leader} gives up")
+            until(leader.denies_leadership, f"{leader} gives up")
         successor = cluster.wait_for_leader(other_than=leader)
         until(lambda: watch.claims[-1].node == successor.name, "the monitor has seen the successor")
         proxies.mend()

@@ -23,7 +23,7 @@ def pid_1_of(node: Node) -> psutil.Process:
 def test_agent_as_pid_1_reaps_orphans_and_forwards_signals(cluster: Cluster) -> None:
     """An orphaned job leaves no zombie, and reload and stop work as usual."""
     with cluster.added("contained") as node:
-        node.entrance = CONTAINER
+        node.command_prefix = CONTAINER
         node.start()
         first = pid_1_of(node)
         (agent,) = first.children()
@@ -35,7 +35,7 @@ def test_agent_as_pid_1_reaps_orphans_and_forwards_signals(cluster: Cluster) -> 
         orphan.kill()
         until(lambda: not psutil.pid_exists(orphan.pid), "the orphan is reaped")
         first.send_signal(signal.SIGHUP)
-        node.tells("agent re-executes")
+        node.wait_for_log("agent re-executes")
         until(node.answers, "the agent responds again")
         assert is_alive(str(node.socket))
         first.send_signal(signal.SIGTERM)

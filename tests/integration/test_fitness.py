@@ -121,7 +121,7 @@ def test_status_shows_each_reason_when_all_nodes_are_unhealthy(
         until(lambda: (answer := node.leadership()) and not answer.holder, "nobody leads")
         shown = subprocess.run(
             node.command("status"),
-            env=node.places() | {"LEADER_SOCKET": str(node.socket), "COLUMNS": "200"},
+            env=node.base_environment() | {"LEADER_SOCKET": str(node.socket), "COLUMNS": "200"},
             capture_output=True,
             text=True,
             check=False,

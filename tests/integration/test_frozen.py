@@ -92,8 +92,8 @@ def test_wall_clock_jump_ends_the_term_and_leader_is_reelected(
         assert wait_for_new_term(node, term, "clock-jumped") == (
             f"the wall clock jumped {words}, and its lease may have expired on the other nodes' clocks"
         )
-        node.tells(f"the wall clock jumped {words}")
-        node.tells("cause=clock-jumped")
+        node.wait_for_log(f"the wall clock jumped {words}")
+        node.wait_for_log("cause=clock-jumped")
         told = scrape(node)
         assert 'leader_leaderships_lost_total{cause="clock-jumped",election="default"} 1.0' in told
         assert 'leader_clock_incidents_total{kind="clock-jumped"} 1.0' in told

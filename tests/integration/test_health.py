@@ -17,7 +17,7 @@ LOST = 75
 
 def only_line(ended: ProcessResult) -> str:
     """Return the only line of stdout, and check that stderr is empty."""
-    assert ended.complaint == ""
+    assert ended.stderr == ""
     lines = ended.output.splitlines()
     assert len(lines) == 1, ended.output
     return lines[0]

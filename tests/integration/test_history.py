@@ -97,7 +97,7 @@ def test_history_distinguishes_stop_from_crash_and_survives_a_restart(quorum: Lo
         assert len(shown) >= 4
         assert first.run("history", "--limit", "1").output.count("default") == 1
         assert "leader-changed" not in first.log()
-        first.tells(f"{second} leads")
+        first.wait_for_log(f"{second} leads")
 
 
 def test_frozen_leader_reports_its_stall_to_all_nodes(quorum: LocalRedisServers) -> None:
@@ -114,7 +114,7 @@ def test_frozen_leader_reports_its_stall_to_all_nodes(quorum: LocalRedisServers)
         incident = until(lambda: leader.client().history()["incidents"], "the incident is kept")
         assert "stalled for" in incident[0]["sentence"]
         assert re.search(r"stalled for \d+\.\d s", leaderships(other, term)[1]["reason"])
-        leader.tells("this agent stalled for")
+        leader.wait_for_log("this agent stalled for")
         assert "INCIDENT" in leader.run("history").output
 
 
@@ -128,7 +128,7 @@ def test_lost_majority_is_recorded_as_quorum_lost(tmp_path: Path) -> None:
         term = term_of(node)
         for index in (0, 1):
             quorum.hang(index)
-        until(node.leads_no_more, "the node no longer leads")
+        until(node.denies_leadership, "the node no longer leads")
         for index in (0, 1):
             quorum.resume(index)
         cluster.wait_for_leader()
@@ -194,11 +194,11 @@ def test_history_rejects_unknown_election_and_invalid_limit(quorum: LocalRedisSe
     with running_cluster(quorum, "a") as cluster:
         node = cluster.nodes["a"]
         unknown = node.run("history", "reprots")
-        assert (unknown.code, unknown.complaint) == (
+        assert (unknown.code, unknown.stderr) == (
             2,
             "leader: there is no election 'reprots'; there is: default\n",
         )
         for mistaken in ("-1", "many"):
             refused = node.run("history", "--limit", mistaken)
             said = f"leader: --limit is '{mistaken}': use a number of lines, or 0 for all\n"
-            assert (refused.code, refused.complaint) == (2, said)
+            assert (refused.code, refused.stderr) == (2, said)

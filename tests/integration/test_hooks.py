@@ -89,7 +89,7 @@ def wait_for_successor(cluster: Cluster, leader: Node) -> Node:
 def request_reload(node: Node) -> None:
     """Send the first SIGHUP, and wait until the agent has read its configuration again."""
     note = "are all on this machine"  # logged at each reading
-    node.tells(note)
+    node.wait_for_log(note)
     node.signal(signal.SIGHUP)
     until(lambda: node.log().count(note) == 2, "the configuration is read again")
 
@@ -233,7 +233,7 @@ def test_jobs_start_while_a_reload_waits_for_a_hook(quorum: LocalRedisServers, t
         request_reload(node)
         ended = node.run("once", "report", "--election", ELECTION, "--wait", "20s", "--", "echo", "done")
         goes_on.touch()
-        assert (ended.code, ended.output) == (0, "done\n"), ended.complaint
+        assert (ended.code, ended.output) == (0, "done\n"), ended.stderr
         assert "agent re-executes" not in node.log().partition("a scheduled run was claimed")[0]
 
 

@@ -93,7 +93,7 @@ def test_malicious_server_cannot_inject_control_characters_into_output(
     words = ["--config", str(node.config)] if command == "doctor" else []
     ended = node.run(command, *words)
     assert ended.output
-    assert all(line.isprintable() for line in (ended.output + ended.complaint).splitlines())
+    assert all(line.isprintable() for line in (ended.output + ended.stderr).splitlines())
     assert ended.output.isascii() or "\u202e" not in ended.output
 
 

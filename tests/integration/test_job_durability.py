@@ -124,7 +124,7 @@ def test_full_disk_stops_no_job_and_is_reported(cluster: Cluster) -> None:
     node = cluster.nodes["a"]
     node.stop()
     mount = f'mount -t tmpfs -o size=256k,mode=700 none {shlex.quote(str(node.state))} && exec "$@"'
-    node.entrance = ("unshare", "--mount", "sh", "-c", mount, "sh")
+    node.command_prefix = ("unshare", "--mount", "sh", "-c", mount, "sh")
     cluster.settle()
     state = Path(f"/proc/{node.pid}/root{node.state}")
     with suppress(OSError):

@@ -184,13 +184,13 @@ def test_leader_that_cannot_remove_its_lease_file_does_not_release(cluster: Clus
     """The file stays valid, so no other node may lead before its deadline."""
     leader = cluster.settle()
     leader.stop()
-    leader.entrance = ("unshare", "--mount")
+    leader.command_prefix = ("unshare", "--mount")
     try:
         leader.start()
         check_unremovable(cluster, leader, script)
     finally:
         leader.kill()
-        leader.entrance = ()
+        leader.command_prefix = ()
 
 
 def check_unremovable(cluster: Cluster, leader: Node, script: Script) -> None:
@@ -203,14 +203,14 @@ def check_unremovable(cluster: Cluster, leader: Node, script: Script) -> None:
     subprocess.run(["nsenter", "-t", str(leader.pid), "-m", "sh", "-c", mount], check=True)
     order = threading.Thread(target=leader.run, args=("pause",))  # else it may be the first to lead again
     order.start()
-    until(leader.leads_no_more, "the agent no longer reports leadership")
+    until(leader.denies_leadership, "the agent no longer reports leadership")
     _, ends = read_lease_file(leader)
     assert is_confirmed(script, leader) or now_ns() // 10_000_000 >= ends
     until(other.leads, "the other one leads")
     assert now_ns() // 10_000_000 > ends
     assert not is_confirmed(script, leader)
     order.join()
-    leader.tells("cannot be removed (Read-only file system): this node's lease expires")
+    leader.wait_for_log("cannot be removed (Read-only file system): this node's lease expires")
     assert leader.run("resume").code == 0
 
 
@@ -224,7 +224,7 @@ def test_agent_with_virtualized_uptime_writes_no_lease_file(
         uptime = other.directory / "uptime"
         uptime.write_text("100.00 100.00\n")
         change = f'mount --bind {uptime} /proc/uptime; exec "$@"'
-        other.entrance = ("unshare", "--mount", "sh", "-ec", change, "sh")
+        other.command_prefix = ("unshare", "--mount", "sh", "-ec", change, "sh")
         try:
             other.start()
             hand_over_to(cluster, other)
@@ -232,7 +232,7 @@ def test_agent_with_virtualized_uptime_writes_no_lease_file(
             assert not is_confirmed(script, other)
         finally:
             other.kill()
-            other.entrance = ()
+            other.command_prefix = ()
 
 
 def test_restricted_socket_mode_disables_lease_files(cluster: Cluster, leader: Node) -> None:

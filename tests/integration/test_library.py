@@ -202,7 +202,7 @@ def test_check_accepts_only_the_current_term_on_the_leader(steady: Cluster) -> N
     leader = steady.settle()
     code = "import leader; print(leader.term(), leader.check(for_s=0.01).term)"
     job = leader.run("run", "--", sys.executable, "-c", code)
-    assert job.output == f"{term_of(leader)} {term_of(leader)}\n", job.complaint
+    assert job.output == f"{term_of(leader)} {term_of(leader)}\n", job.stderr
     with pytest.raises(LeadershipLost, match="no longer leads default with term"):
         leader.client(WAIT_TIMEOUT_S).check(term=term_of(leader) - 1)
     with pytest.raises(LeadershipLost, match=f"{leader} does"):
@@ -268,7 +268,9 @@ def test_frozen_program_stops_its_work_as_soon_as_it_continues(
 
 def program_environment(node: Node) -> dict[str, str]:
     """Return the environment of a program that uses this node's agent."""
-    return node.places() | {"PYTHONPATH": os.pathsep.join([str(PROJECT), os.environ.get("PYTHONPATH", "")])}
+    return node.base_environment() | {
+        "PYTHONPATH": os.pathsep.join([str(PROJECT), os.environ.get("PYTHONPATH", "")])
+    }
 
 
 def test_python_examples_in_the_guide_run(steady: Cluster) -> None:
@@ -278,5 +280,5 @@ def test_python_examples_in_the_guide_run(steady: Cluster) -> None:
     assert programs
     for code in programs:
         done = leader.run("run", "--", sys.executable, "-c", code)
-        assert done.code == 0, done.complaint
+        assert done.code == 0, done.stderr
         assert f"term {term_of(leader)}" in done.output

@@ -179,7 +179,7 @@ except Refused as refused:
 def start_python(node: Node, *words: str) -> "subprocess.Popen[str]":
     """Start a Python program that uses this node's agent."""
     path = os.pathsep.join([str(PROJECT), os.environ.get("PYTHONPATH", "")])
-    environment = node.places() | {"PYTHONPATH": path}
+    environment = node.base_environment() | {"PYTHONPATH": path}
     return subprocess.Popen([sys.executable, *words], env=environment, stdout=subprocess.PIPE, text=True)
 
 

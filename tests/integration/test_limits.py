@@ -131,7 +131,7 @@ def assert_responsive(node: Node, term: int, for_s: float) -> None:
     while now_ns() < end:
         worked_s = cpu_s(node)
         ended = node.run("is-leader", "--timeout", "20s")
-        assert (ended.code, ended.complaint) == (0, ""), f"{ended}; the agent's log:\n{node.log()}"
+        assert (ended.code, ended.stderr) == (0, ""), f"{ended}; the agent's log:\n{node.log()}"
         assert cpu_s(node) - worked_s < 1
     assert term_of(node) == term
     assert resident_mb(node) < MAX_MB

@@ -129,8 +129,8 @@ def test_state_directory_controlled_by_other_users_exits_78(
         spoil(node.state)
         ended = node.run_agent()
     assert ended.code == ConfigurationError.exit_code
-    assert words in ended.complaint
-    assert "Traceback" not in ended.complaint
+    assert words in ended.stderr
+    assert "Traceback" not in ended.stderr
 
 
 @AS_ROOT

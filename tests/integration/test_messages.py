@@ -155,9 +155,9 @@ def test_hung_or_failing_receiver_is_retried_and_loses_no_alert(
     with alerting_cluster(quorum, [hang, POST_SUMMARY.format(chat.url)], "a", timeout_s=2) as (_, leader):
         term = term_of(leader)
         assert once([leader], "first", "false") == {1}
-        leader.tells("exited with 22: curl: (22) The requested URL returned error: 500")
+        leader.wait_for_log("exited with 22: curl: (22) The requested URL returned error: 500")
         until(lambda: "alerts cannot be delivered" in leader.run("health").output, "health warns")
-        leader.tells("was killed: it ran longer than 2s")
+        leader.wait_for_log("was killed: it ran longer than 2s")
         assert once([leader], "second", "false") == {1}
         until(lambda: chat.heard and received.read_text(), "both receivers are notified")
         assert chat.heard == ["jobs failing: first, second (start with: leader job logs first)"]

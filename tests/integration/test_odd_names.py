@@ -166,7 +166,7 @@ def test_command_rejects_invalid_name_with_printable_output(node: Node, command:
     for invalid in INVALID_NAMES[:1] + INVALID_NAMES[2:3]:
         ended = node.run(*(invalid if word == "ODD" else word for word in command))
         assert ended.code in EXIT_CODES | {ConfigurationError.exit_code}, ended
-        for line in (ended.output + ended.complaint).splitlines():
+        for line in (ended.output + ended.stderr).splitlines():
             assert line.isprintable(), ended
             assert "Traceback" not in line
     assert {path for path in node.directory.rglob("*") if path.name != "log"} == before

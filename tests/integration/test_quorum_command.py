@@ -54,8 +54,8 @@ def assert_refused(node: Node, message: str, *arguments: str) -> None:
     """Check that `leader quorum` fails with one sentence and leaves the file alone."""
     before = node.config.read_text()
     result = run(node, "quorum", *arguments)
-    assert (result.code > 0, result.complaint.count("\n")) == (True, 1), result
-    assert message in result.complaint
+    assert (result.code > 0, result.stderr.count("\n")) == (True, 1), result
+    assert message in result.stderr
     assert node.config.read_text() == before
 
 
@@ -64,9 +64,9 @@ def assert_reload_refused(node: Node, settings: Settings, message: str) -> None:
     starts = node.log().count("agent starts")
     node.configure(settings)
     result = run(node, "config", "check")
-    assert (result.code, message in result.complaint) == (78, True), result
+    assert (result.code, message in result.stderr) == (78, True), result
     node.signal(signal.SIGHUP)
-    node.tells(message)
+    node.wait_for_log(message)
     assert node.log().count("agent starts") == starts
 
 
@@ -98,8 +98,8 @@ def test_quorum_lease_command_on_each_node_changes_the_lease(cluster: Cluster) -
     """Each call names the nodes that are left. The last step cannot be undone."""
     a, b = cluster.nodes.values()
     a.config.chmod(0o640)
-    assert "run the same command on b" in run(a, "quorum", "--lease", "3s").complaint
-    assert "run the same command on a" in run(b, "quorum", "--lease", "3s").complaint
+    assert "run the same command on b" in run(a, "quorum", "--lease", "3s").stderr
+    assert "run the same command on a" in run(b, "quorum", "--lease", "3s").stderr
     assert_refused(a, "the last step has begun", "--abort")
     result = run(a, "quorum", "--lease", "3s")
     assert result.code == 0, result

@@ -194,7 +194,7 @@ def collect_output(
     said = {}
     for node in cluster.nodes.values():
         with monkeypatch.context() as patch:
-            for variable, value in (node.places() | node.environment).items():
+            for variable, value in (node.base_environment() | node.environment).items():
                 patch.setenv(variable, value)
             patch.setenv("LEADER_CONFIG", str(node.config))
             for words in commands:

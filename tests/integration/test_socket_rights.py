@@ -31,7 +31,7 @@ def run_as_nobody(node: Node, *words: str, groups: str = "") -> ProcessResult:
     who = [f"--reuid={NOBODY}", f"--regid={NOBODY}", f"--groups={groups}" if groups else "--clear-groups"]
     done = subprocess.run(
         ["setpriv", *who, f"--inh-caps={READS}", f"--ambient-caps={READS}", *node.command(*words)],
-        env=node.places(),
+        env=node.base_environment(),
         cwd=PROJECT,
         capture_output=True,
         text=True,
@@ -65,12 +65,12 @@ def test_any_user_may_read_and_only_the_group_may_write(node: Node) -> None:
     assert run_as_nobody(node, "is-leader") == ProcessResult(0, "")
     for words in ("status", "history"):
         ended = run_as_nobody(node, *words.split())
-        assert (ended.code, ended.complaint) == (0, ""), words
+        assert (ended.code, ended.stderr) == (0, ""), words
     for words in ("pause", "step-down", "once report -- /bin/true"):
         ended = run_as_nobody(node, *words.split())
         assert ended.code != 0
-        assert ended.complaint.count("\n") == 1, ended.complaint
-        assert f"put it in the group {GROUP.gr_name}: adduser nobody {GROUP.gr_name}" in ended.complaint
+        assert ended.stderr.count("\n") == 1, ended.stderr
+        assert f"put it in the group {GROUP.gr_name}: adduser nobody {GROUP.gr_name}" in ended.stderr
     assert node.leads()
     assert run_as_nobody(node, "pause", "--reason", "test", groups=GROUP.gr_name).code == 0
     assert run_as_nobody(node, "resume", groups=GROUP.gr_name).code == 0
@@ -85,8 +85,8 @@ def test_socket_mode_0660_restricts_reads_to_the_group(node: Node) -> None:
         assert socket_permissions(node) == (0o660, 0, GROUP.gr_gid)
         ended = run_as_nobody(node, "is-leader")
         assert ended.code == 3
-        assert "this user may not open" in ended.complaint
-        assert "[api] socket_mode" in ended.complaint
+        assert "this user may not open" in ended.stderr
+        assert "[api] socket_mode" in ended.stderr
         assert run_as_nobody(node, "is-leader", groups=GROUP.gr_name).code == 0
     finally:
         reload(node, before)

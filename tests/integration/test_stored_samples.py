@@ -49,7 +49,7 @@ def cluster(commit: str, age_ms: int, tmp_path: Path) -> Iterator[Cluster]:
         cluster = stack.enter_context(Cluster(stack.enter_context(short_directory()), settings, "", quorum))
         for name in "ad":
             # In `Node.environment` they would have no effect, because a forked process loads no library.
-            cluster.add(name).entrance = ("env", *map("=".join, clock.environment.items()))
+            cluster.add(name).command_prefix = ("env", *map("=".join, clock.environment.items()))
         yield cluster
 
 

@@ -108,7 +108,7 @@ def test_fault_on_all_nodes_stops_only_its_feature(cluster: Cluster, fault: str)
             with planted(trigger, *nodes):
                 wait_for_state(cluster, feature, is_down=True)
                 for node in nodes:
-                    node.tells(f"planted fault {fault}")
+                    node.wait_for_log(f"planted fault {fault}")
             assert feature not in ROUTES or leader.get(ROUTES[feature]) == 503
         else:
             wait_for_state(cluster, feature, is_down=True)

@@ -31,9 +31,9 @@ def full_pipe(tmp_path: Path) -> Iterator[Path]:
 
 def start_logging_to(pipe: Path, node: Node) -> None:
     """Start the agent with this as its standard error."""
-    node.entrance = ("sh", "-c", f'exec "$@" 2>{pipe}', "sh")
+    node.command_prefix = ("sh", "-c", f'exec "$@" 2>{pipe}', "sh")
     node.start(wait=False)
-    node.entrance = ()
+    node.command_prefix = ()
     until(node.answers, f"{node} answers")
 
 

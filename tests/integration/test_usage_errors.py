@@ -24,7 +24,7 @@ def run_leader(directory: Path, *arguments: str, **variables: str) -> ProcessRes
 
 def assert_one_line_error(result: ProcessResult, code: int, fact: str) -> None:
     """Check the exit code, and that stderr is one line that contains `fact`."""
-    assert (result.code, result.complaint.count("\n")) == (code, 1), result
+    assert (result.code, result.stderr.count("\n")) == (code, 1), result
     assert fact in only_error_line(result)
 
 
@@ -73,7 +73,7 @@ def test_config_check_reports_each_missing_key_on_its_own_line(tmp_path: Path) -
     file.write_text('[quorum]\nlease = "10s"\n')
     result = run_leader(tmp_path, "config", "check", "--config", str(file))
     assert result.code == BAD_CONFIGURATION
-    cluster, instances = result.complaint.splitlines()
+    cluster, instances = result.stderr.splitlines()
     assert "cluster: is missing" in cluster
     assert "LEADER_CLUSTER" in cluster
     assert "quorum.instances: is missing" in instances

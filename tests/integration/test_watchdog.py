@@ -89,7 +89,7 @@ def test_leader_feeds_the_watchdog_and_disarms_it_on_handover(servers: LocalRedi
         answer = node.leadership()
         assert answer is not None
         assert answer.remaining_ms <= TIMEOUT_S * 1000 - LEASE_S * 100
-        node.tells(f"the watchdog {device.path} (Stand-in) is armed")
+        node.wait_for_log(f"the watchdog {device.path} (Stand-in) is armed")
         node.run("pause")
         until(lambda: device.is_stopped, "the watchdog is disarmed")
         assert device.reset_at is None
@@ -134,7 +134,7 @@ def test_lost_majority_does_not_reset_the_machine(servers: LocalRedisServers) ->
         job = machine.node.begin("run", "--", "sh", "-c", STUBBORN.format(began))
         until(began.exists, "the job runs")
         with without_majority(servers):
-            until(machine.node.leads_no_more, "the node no longer leads")
+            until(machine.node.denies_leadership, "the node no longer leads")
             until(lambda: machine.device.is_stopped, "the watchdog is disarmed")
             assert job.wait(WAIT_TIMEOUT_S) == 75
         ensure_leading(machine)
@@ -154,7 +154,7 @@ def test_reload_keeps_the_watchdog_armed_unless_it_is_turned_off(
         term = term_of(node)
         count = len(device.written)
         node.signal(signal.SIGHUP)
-        node.tells("agent re-executes")
+        node.wait_for_log("agent re-executes")
         count_before_exec = len(device.written)
         until(node.leads, "the node leads after the reload")
         until(lambda: len(device.written) > count_before_exec, "the new process feeds the watchdog")
@@ -184,7 +184,7 @@ def test_nowayout_watchdog_is_fed_until_the_agent_exits(
         until(lambda: len(device.written) > count + 2, "the watchdog is fed")
         assert max(device.gaps_ns) < TIMEOUT_S * NS_PER_S
         assert node.stop() == 0
-        node.tells(f"keeps running, and resets this machine within {TIMEOUT_S} s")
+        node.wait_for_log(f"keeps running, and resets this machine within {TIMEOUT_S} s")
         until(lambda: device.reset_at, "the watchdog resets the machine")
         assert b"V" not in device.written
 
@@ -225,7 +225,7 @@ def test_missing_watchdog_prevents_leading_only_if_required(
         absent.unlink()
         machine.configure("automatic", device=str(absent))
         ensure_leading(machine)
-        node.tells(f"{why}; this node leads without a watchdog")
+        node.wait_for_log(f"{why}; this node leads without a watchdog")
 
 
 def test_failing_watchdog_is_detected_before_claiming_the_lease(

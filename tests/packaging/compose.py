@@ -66,7 +66,7 @@ class ComposeCluster:
 
     def passes_health_check(self, node: str) -> bool:
         """Run the image's health check now, and return whether it passes."""
-        return self.machine.says(f"podman healthcheck run {container_name(node)}")
+        return self.machine.succeeds(f"podman healthcheck run {container_name(node)}")
 
     def is_leader_code(self, node: str) -> int:
         """Return the exit code of `leader is-leader` on a node."""

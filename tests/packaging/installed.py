@@ -56,7 +56,7 @@ def lead(booted: Machine, more: str = "") -> None:
 
 def wait_until_leader(booted: Machine) -> None:
     """Wait until the machine leads."""
-    booted.wait_for("leader", lambda: booted.says("leader is-leader"), "the node leads")
+    booted.wait_for("leader", lambda: booted.succeeds("leader is-leader"), "the node leads")
 
 
 def election_status(booted: Machine) -> dict[str, Any]:

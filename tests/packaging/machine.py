@@ -165,7 +165,7 @@ class Machine:
     def do(self, line: str, user: str = "root", within_s: float = 60) -> str:
         """Run a shell command that must succeed, and return its output."""
         ended = self.run(line, user, within_s)
-        assert ended.code == 0, f"{line}\nended with {ended.code}: {ended.output}{ended.complaint}"
+        assert ended.code == 0, f"{line}\nended with {ended.code}: {ended.output}{ended.stderr}"
         return ended.output.strip()
 
     def write(self, path: str, text: str, mode: int = 0o644) -> None:
@@ -173,7 +173,7 @@ class Machine:
         file = shlex.quote(path)
         self.do(f"mkdir -p $(dirname {file}); printf %s {shlex.quote(text)} > {file}; chmod {mode:o} {file}")
 
-    def says(self, line: str, user: str = "root") -> bool:
+    def succeeds(self, line: str, user: str = "root") -> bool:
         """Return whether a shell command succeeds."""
         return self.run(line, user).code == 0
 

@@ -71,7 +71,10 @@ def test_role_installs_node_and_keeps_leadership_on_config_change(target: Target
     assert target.machine.do("leader is-leader --verbose").startswith(f"{HOST} leads")
     before = term(target.machine)
     assert target.play(leader_elections={"default": 50, "reports": 100}) == 2
-    until(lambda: target.machine.says("leader is-leader reports"), "the agent has reloaded its configuration")
+    until(
+        lambda: target.machine.succeeds("leader is-leader reports"),
+        "the agent has reloaded its configuration",
+    )
     assert term(target.machine) == before
     assert target.machine.do("systemctl is-enabled leader") == "enabled"
 

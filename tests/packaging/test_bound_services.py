@@ -62,7 +62,7 @@ def bound(node: Machine) -> Machine:
 
 def is_worker_running(node: Machine) -> bool:
     """Whether the worker runs."""
-    return node.says("systemctl is-active --quiet worker") and node.says("test -e /tmp/starts")
+    return node.succeeds("systemctl is-active --quiet worker") and node.succeeds("test -e /tmp/starts")
 
 
 def lead_again(node: Machine) -> None:
@@ -77,7 +77,7 @@ def lead_again(node: Machine) -> None:
 def test_bound_service_stops_before_handover_and_restarts_with_leadership(bound: Machine) -> None:
     """The lease is held until the service has stopped: its TERM trap sees that the rival does not lead."""
     bound.do("rm -f /tmp/ends; leader pause")
-    until(lambda: bound.says(f"{ASK_RIVAL} is-leader"), "the rival leads")
+    until(lambda: bound.succeeds(f"{ASK_RIVAL} is-leader"), "the rival leads")
     assert bound.do("cat /tmp/ends") == "1"
     assert not is_worker_running(bound)
     assert bound.shown("leader-held@default", "ActiveState") == "inactive"
@@ -89,7 +89,7 @@ def test_bound_service_stops_before_handover_and_restarts_with_leadership(bound:
 def test_bound_service_cannot_be_started_manually_on_follower(bound: Machine) -> None:
     """The unit that it is bound to fails to start."""
     bound.do("leader pause")
-    until(lambda: bound.says(f"{ASK_RIVAL} is-leader"), "the rival leads")
+    until(lambda: bound.succeeds(f"{ASK_RIVAL} is-leader"), "the rival leads")
     assert bound.run("systemctl start worker").code != 0
     assert not is_worker_running(bound)
     lead_again(bound)
@@ -106,9 +106,9 @@ def test_bound_service_restarts_when_contend_unit_is_killed(bound: Machine) -> N
 def test_timer_runs_its_service_only_on_the_leader(bound: Machine) -> None:
     """On a follower, or without an agent, ExecCondition skips the service without failing it."""
     bound.do("systemctl start health-check.timer")
-    until(lambda: bound.says("test -s /tmp/checks"), "the timer has started the service")
+    until(lambda: bound.succeeds("test -s /tmp/checks"), "the timer has started the service")
     bound.do("leader pause")
-    until(lambda: not bound.says("leader is-leader"), "the node stops leading")
+    until(lambda: not bound.succeeds("leader is-leader"), "the node stops leading")
     assert_skipped(bound)
     bound.do("systemctl stop leader")
     assert_skipped(bound)
@@ -124,4 +124,4 @@ def assert_skipped(bound: Machine) -> None:
         last = bound.shown("health-check.timer", "LastTriggerUSec")
         until(lambda: bound.shown("health-check.timer", "LastTriggerUSec") != last, "the timer fires")  # noqa: B023
     assert bound.do("wc -l < /tmp/checks") == checks
-    assert not bound.says("systemctl is-failed health-check")
+    assert not bound.succeeds("systemctl is-failed health-check")

@@ -77,16 +77,16 @@ def test_deb_installs_upgrades_while_leading_and_purges_cleanly(fresh: Machine) 
     assert "no longer leads" not in fresh.log("leader")  # the old version's lines precede the new one's
     assert fresh.shown("leader", "NRestarts") == "0"
     assert fresh.do(f"tail -1 {FILE}") == "# mine"
-    until(lambda: fresh.says("test -s /tmp/ran"), "cron has run the job", TWO_MINUTES_S, poll_s=0.5)
+    until(lambda: fresh.succeeds("test -s /tmp/ran"), "cron has run the job", TWO_MINUTES_S, poll_s=0.5)
 
     fresh.do("dpkg --remove leader")
     fresh.wait_for_log("leader", "cause=released")
     assert {FILE.rpartition("/")[0], "/var/lib/leader"} <= set(files_of(fresh))
-    assert not fresh.says("command -v leader")
+    assert not fresh.succeeds("command -v leader")
     fresh.do("dpkg --purge leader")
     assert files_of(fresh) == []
-    assert not fresh.says("getent passwd leader")
-    assert not fresh.says("getent group leader")
+    assert not fresh.succeeds("getent passwd leader")
+    assert not fresh.succeeds("getent group leader")
 
 
 @pytest.mark.slow
@@ -97,7 +97,7 @@ def test_upgrade_with_a_broken_configuration_leaves_the_old_agent_leading(fresh:
     fresh.do(f"echo nonsense = 1 >> {FILE}")
     result = fresh.run(f"dpkg --install {SHARED}/next.deb")
     assert result.code == 0
-    assert "then: systemctl reload leader" in result.complaint
+    assert "then: systemctl reload leader" in result.stderr
     assert term(fresh) == before
     fresh.do(f"sed -i '/nonsense/d' {FILE}; systemctl reload leader")
     fresh.wait_for_log("leader", f"version={NEXT}")
@@ -112,14 +112,14 @@ def test_upgrade_reloads_and_purge_stops_agent_without_systemd(fresh: Machine) -
     fresh.do("systemctl stop leader; mv /run/systemd/system /run/systemd/away")
     places = "LEADER_RUNTIME_DIR=/run/leader LEADER_STATE_DIR=/var/lib/leader"
     fresh.do(f"({places} runuser -u leader -- leader agent > /tmp/agent.log 2>&1 &)")
-    until(lambda: fresh.says("leader is-leader"), "the node leads")
+    until(lambda: fresh.succeeds("leader is-leader"), "the node leads")
     before = term(fresh)
     fresh.do(f"dpkg --install {SHARED}/next.deb")
-    until(lambda: fresh.says(f"grep -q version={NEXT} /tmp/agent.log"), "the new version runs")
-    until(lambda: fresh.says("leader is-leader"), "the reloaded agent leads")
+    until(lambda: fresh.succeeds(f"grep -q version={NEXT} /tmp/agent.log"), "the new version runs")
+    until(lambda: fresh.succeeds("leader is-leader"), "the reloaded agent leads")
     assert term(fresh) == before
     fresh.do("dpkg --purge leader")
-    assert fresh.says("grep -q cause=released /tmp/agent.log")
+    assert fresh.succeeds("grep -q cause=released /tmp/agent.log")
     assert "/usr/lib/leader" not in files_of(fresh)
 
 

@@ -99,7 +99,7 @@ def test_quick_start_cluster_starts_each_run_once_and_survives_a_stopped_cron(
         assert_failover_saves_next_run(nodes, variant)
         assert_runs_are_unique_and_recorded(nodes)
         # The real cron agrees with the inventory about the dialect.
-        assert any(node.says("test -e /var/tmp/dotted") for node in nodes) == loads_dotted_names
+        assert any(node.succeeds("test -e /var/tmp/dotted") for node in nodes) == loads_dotted_names
 
 
 @pytest.mark.parametrize("variant", VARIANTS)
@@ -114,21 +114,21 @@ def test_removal_keeps_the_configuration_and_purge_deletes_it(
         files_before = node.do(list_files)
         node.do(install, within_s=INSTALL_TIMEOUT_S)
         node.do(f"leader setup {ADDRESSES[0]}")
-        until(lambda: node.says("leader is-leader"), "the node leads", poll_s=POLL_S)
+        until(lambda: node.succeeds("leader is-leader"), "the node leads", poll_s=POLL_S)
         configuration = node.do("cat /etc/leader/leader.toml")
 
         node.do("apt-get remove leader")
-        assert not node.says("command -v leader")
-        assert not node.says("systemctl is-active leader leader-redis leader-scan.socket")
+        assert not node.succeeds("command -v leader")
+        assert not node.succeeds("systemctl is-active leader leader-redis leader-scan.socket")
         assert node.do("cat /etc/leader/leader.toml") == configuration
 
         node.do(install, within_s=INSTALL_TIMEOUT_S)
-        until(lambda: node.says("leader is-leader"), "the node leads again", poll_s=POLL_S)
+        until(lambda: node.succeeds("leader is-leader"), "the node leads again", poll_s=POLL_S)
 
         node.do("apt-get purge leader")
         assert node.do(list_files) == files_before
-        assert not node.says("getent passwd leader")
-        assert not node.says("getent group leader")
+        assert not node.succeeds("getent passwd leader")
+        assert not node.succeeds("getent group leader")
         assert node.shown(variant.cron, "ActiveState") == "active"
 
 
@@ -206,7 +206,7 @@ def assert_runs_are_unique_and_recorded(nodes: list[Machine]) -> None:
 
     def calls_have_ended() -> bool:
         # The brackets keep the pattern from matching this command's own shell.
-        return not any(node.says("pgrep --full '[l]eader[- ]once'") for node in nodes)
+        return not any(node.succeeds("pgrep --full '[l]eader[- ]once'") for node in nodes)
 
     def all_recorded() -> bool:
         started = started_runs(nodes)

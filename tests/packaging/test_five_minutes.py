@@ -86,7 +86,7 @@ def test_quick_start_ends_with_a_recorded_run_and_a_test_alert(deb: Path) -> Non
 
         # As at the next boot, both services read the edited file from the start.
         observer.do("systemctl restart leader-redis leader")
-        until(lambda: observer.says("leader health"), "the observer is healthy again")
+        until(lambda: observer.succeeds("leader health"), "the observer is healthy again")
         assert observer.shown("leader-redis", "ActiveState") == "active"
 
         observer.write("/run/receiver.py", RECEIVER)

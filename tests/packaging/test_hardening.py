@@ -73,7 +73,7 @@ def succeeded(node: Machine) -> set[str]:
     # The hook starts several interpreters, which can exceed the default timeout under load.
     configure(node, f'[elections.default]\nhook_timeout = "60s"\non_gained = ["sh {SCRIPT} > {RESULTS}"]\n')
     node.do("systemctl start leader")
-    node.wait_for("leader", lambda: node.says(f"grep -q ^end {RESULTS}"), "the hook has run", within_s=90)
+    node.wait_for("leader", lambda: node.succeeds(f"grep -q ^end {RESULTS}"), "the hook has run", within_s=90)
     return set(node.do(f"cat {RESULTS}").splitlines())
 
 

@@ -38,11 +38,11 @@ def test_job_burst_runs_each_job_once_and_keeps_leadership(
     node.do("systemctl start cron")
     wait = f"until [ $(wc -l < /run/ran) -ge {JOBS} ]; do sleep 1; done"
     assert node.run(f"timeout 150 sh -c '{wait}'", within_s=200).code == 0, node.log("leader")
-    until(lambda: not node.says("grep -qsx leader-once /proc/*/comm"), "all jobs have ended")
+    until(lambda: not node.succeeds("grep -qsx leader-once /proc/*/comm"), "all jobs have ended")
     assert sorted(map(int, node.do("cat /run/ran").split())) == list(range(JOBS))
     assert term(node) == before, node.log("leader")
-    assert node.says("leader is-leader")
-    is_weighted = node.says("test -e /sys/fs/cgroup/system.slice/leader.service/cpu.weight")
+    assert node.succeeds("leader is-leader")
+    is_weighted = node.succeeds("test -e /sys/fs/cgroup/system.slice/leader.service/cpu.weight")
     figures(
         f"the last of {JOBS} jobs ran at second {node.do('date -r /run/ran +%S')}; "
         f"CPU weight is {'in effect' if is_weighted else 'not in effect: cgroup v2 has no cpu controller'}"

@@ -46,16 +46,14 @@ def test_manual_job_run_matches_cron_run(node: Machine) -> None:
     node.write("/run/probe", CRONTAB)
     node.do("crontab -u daemon /run/probe; rm -f /run/crond.reboot; systemd-run --unit=test-cron cron -f")
     scheduled = until(lambda: node.run("leader job logs probe").output, "cron has run the line", 60)
-    until(
-        lambda: "crontabs/daemon" in node.run("leader job run probe").complaint, "the crontab is scanned", 60
-    )
+    until(lambda: "crontabs/daemon" in node.run("leader job run probe").stderr, "the crontab is scanned", 60)
     for user in ("root", "daemon"):
         manual = node.run("SECRET=1 leader job run probe", user)
-        assert (manual.code, comparable(manual.output)) == (3, comparable(scheduled)), manual.complaint
-        assert "crontabs/daemon:6 as daemon" in manual.complaint
+        assert (manual.code, comparable(manual.output)) == (3, comparable(scheduled)), manual.stderr
+        assert "crontabs/daemon:6 as daemon" in manual.stderr
     for action in ("run", "logs", "disable"):
         refused = node.run(f"leader job {action} probe", "nobody")
-        assert (refused.code, refused.output, refused.complaint.count("\n")) == (1, "", 1)
+        assert (refused.code, refused.output, refused.stderr.count("\n")) == (1, "", 1)
 
 
 @pytest.mark.needs("apprise")
@@ -66,6 +64,6 @@ def test_apprise_works_in_the_agents_sandbox(node: Machine) -> None:
     node.write("/run/receiver.py", RECEIVER)
     node.do("chgrp leader /etc/leader/apprise; systemd-run --unit=receiver python3 /run/receiver.py")
     lead(node, '[jobs]\non_trouble = ["/usr/local/bin/apprise.sh /etc/leader/apprise"]\n')
-    until(lambda: node.says("test -e /run/received"), "the receiver listens", 60)
+    until(lambda: node.succeeds("test -e /run/received"), "the receiver listens", 60)
     node.do("leader config test-alert")
     assert '"topic": "ops"' in node.do("cat /run/received")

@@ -64,7 +64,7 @@ def wait_for_active_units(host: Machine) -> None:
 def wait_for_leader(host: Machine, version: str = __version__) -> None:
     """Wait until an agent of that version leads."""
     running = f"grep version= /var/log/leader.log | tail -1 | grep -F version={version}"
-    until(lambda: host.says(f"{running} && leader is-leader"), f"version {version} leads")
+    until(lambda: host.succeeds(f"{running} && leader is-leader"), f"version {version} leads")
 
 
 def test_reinstallation_restores_enabled_services(host: Machine, package: Path) -> None:
@@ -116,8 +116,8 @@ def test_upgrade_from_version_0_1_and_back(host: Machine, deb: Path, tmp_path: P
 
     host.do(f"printf '[jobs]\\nkeep_output = true\\n' >> {FILE}")
     assert "run 'leader config check', remove any keys" in install(host, released)
-    assert host.says("leader is-leader --timeout 10s")
-    assert "keep_output" in host.run("leader config check").complaint
+    assert host.succeeds("leader is-leader --timeout 10s")
+    assert "keep_output" in host.run("leader config check").stderr
     host.do(f"sed -i /keep_output/d {FILE}; systemctl reload leader")
     wait_for_leader(host, old_version)
     assert term(host) == before[0]
@@ -166,4 +166,4 @@ def test_dpkg_enforces_the_dependencies(host: Machine, deb: Path, name: str, cha
     """The package is not configured without cron, procps and a recent server."""
     host.do(change)
     shutil.copy(deb, host.shared)
-    assert f"leader depends on {name}" in host.run(f"dpkg --install {SHARED}/{deb.name}").complaint
+    assert f"leader depends on {name}" in host.run(f"dpkg --install {SHARED}/{deb.name}").stderr

@@ -40,13 +40,11 @@ def test_packages_build_and_run_with_a_versioned_interpreter() -> None:
         assert node.do("python3 -V").startswith("Python 3.9.")
 
         node.do(f"{MAKE} deb rpm", within_s=700)
-        assert (
-            "python3 is Python 3.9, but leader needs 3.11" in node.run(f"{MAKE} deb PYTHON=python3").complaint
-        )
+        assert "python3 is Python 3.9, but leader needs 3.11" in node.run(f"{MAKE} deb PYTHON=python3").stderr
 
         for suffix, remove in ((".deb", "dpkg --purge"), (".rpm", "rpm --erase")):
             node.do(f"{INSTALLER[suffix]} {SHARED}/source/dist/*{suffix}")
             node.do("leader setup 10.0.0.11")
-            until(lambda: node.says("leader is-leader", user="nobody"), "the node leads")
+            until(lambda: node.succeeds("leader is-leader", user="nobody"), "the node leads")
             assert node.do("leader-once -c 'echo ran'") == "ran"
             node.do(f"{remove} leader")

@@ -55,8 +55,8 @@ def assert_refused(nodes: Sequence[Machine], command: str, message: str) -> None
     """Check that a command on the first node fails with one sentence and changes no file."""
     before = [node.run(f"cat {FILE}").output for node in nodes]
     result = nodes[0].run(command, within_s=TIMEOUT_S)
-    assert (result.code, result.complaint.count("\n")) == (1, 1), result
-    assert message in result.complaint
+    assert (result.code, result.stderr.count("\n")) == (1, 1), result
+    assert message in result.stderr
     assert [node.run(f"cat {FILE}").output for node in nodes] == before
 
 
@@ -82,7 +82,7 @@ def test_adding_servers_and_changing_lease_take_one_command_each(
             figures("lease: " + timed(first, "leader quorum --lease 6s" + ssh(1, 2, 3, 4, 5)))
             assert_state(nodes, generation=7, count=5, lease_ms=6000)
         figures(f"{len(minutes)} minutes with one run each")
-        assert not nodes[4].says("cat /etc/leader/password", user="nobody")
+        assert not nodes[4].succeeds("cat /etc/leader/password", user="nobody")
 
 
 def test_refused_and_killed_quorum_changes_leave_cluster_working(deb: Path) -> None:
@@ -96,14 +96,15 @@ def test_refused_and_killed_quorum_changes_leave_cluster_working(deb: Path) -> N
         second.do(f"echo '# a local comment' >> {FILE}")
         daily = "leader once daily --gap 23h -- echo ran"
         until(
-            lambda: first.says("leader step-down --to web3") or third.says("leader is-leader"), "web3 leads"
+            lambda: first.succeeds("leader step-down --to web3") or third.succeeds("leader is-leader"),
+            "web3 leads",
         )
         assert third.do(daily) == "ran"
         third.do("systemctl stop leader")
 
         with single_leader(nodes), minutely_job(nodes[:2]):
             first.do(f"sed -i.saved s/5s/15s/ {FILE}")
-            assert not first.says("systemctl reload leader")
+            assert not first.succeeds("systemctl reload leader")
             first.wait_for_log("leader", "leader quorum --lease")
             first.do(f"mv {FILE}.saved {FILE}")
 
@@ -114,7 +115,7 @@ def test_refused_and_killed_quorum_changes_leave_cluster_working(deb: Path) -> N
             first.do(f"ip rule add {firewall}")
             assert_refused(nodes, move, f"on web1, Redis server {ADDRESSES[1]}")
             first.do(f"ip rule delete {firewall}")
-            assert not second.says("systemctl is-active leader-redis")
+            assert not second.succeeds("systemctl is-active leader-redis")
 
             def kill_when(condition: str) -> None:
                 first.do(KILL_WHEN.format(command=move, condition=condition), within_s=TIMEOUT_S)
@@ -122,7 +123,7 @@ def test_refused_and_killed_quorum_changes_leave_cluster_working(deb: Path) -> N
             kill_when("grep -q '^Waiting' /run/output")
             first.do("leader quorum --abort" + ssh(2), within_s=TIMEOUT_S)
             assert_state(nodes[:2], generation=1, count=1)
-            assert not second.says("systemctl is-active leader-redis")
+            assert not second.succeeds("systemctl is-active leader-redis")
 
             for condition in (
                 "grep -q '^Starting' /run/output",
@@ -136,7 +137,7 @@ def test_refused_and_killed_quorum_changes_leave_cluster_working(deb: Path) -> N
                 kill_when(condition)
             second.do(servers(2) + ssh(1), within_s=TIMEOUT_S)
             assert_state(nodes[:2], generation=3, count=1)
-            assert not first.says("systemctl is-active leader-redis || systemctl is-enabled leader-redis")
+            assert not first.succeeds("systemctl is-active leader-redis || systemctl is-enabled leader-redis")
             assert [node.do(daily) for node in (first, second)] == ["", ""]
             assert "# a local comment" in second.do(f"cat {FILE}")
 
@@ -153,7 +154,7 @@ def test_quorum_grows_without_ssh_and_replaces_dead_server(deb: Path, figures: C
         assert_refused(nodes, grow, "--token")
         for node in nodes[1:]:
             join(node, nodes[0].do(f"{grow} --token"))
-        assert "run the same command on web2, web3" in nodes[0].run(grow, within_s=TIMEOUT_S).complaint
+        assert "run the same command on web2, web3" in nodes[0].run(grow, within_s=TIMEOUT_S).stderr
         join(nodes[1], token_of(nodes[0]))
         until(
             lambda: "node web2: runs generation 3" in nodes[2].run("leader quorum").output,
@@ -164,7 +165,7 @@ def test_quorum_grows_without_ssh_and_replaces_dead_server(deb: Path, figures: C
 
         nodes.pop().do("ip link set eth0 down")
         nodes.append(spare)
-        until(lambda: any(node.says("leader is-leader") for node in nodes), "a surviving node leads")
+        until(lambda: any(node.succeeds("leader is-leader") for node in nodes), "a surviving node leads")
         with single_leader(machines), minutely_job(nodes):
             figures("replace: " + timed(nodes[0], servers(1, 2, 4) + " --forget web3" + ssh(2, 4)))
             assert_state(nodes, generation=5, count=3)

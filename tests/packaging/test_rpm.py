@@ -54,4 +54,4 @@ def test_rpm_is_installed_upgraded_while_leading_and_erased(rpm: Path) -> None:
         booted.do("rpm --erase leader")
         booted.wait_for_log("leader", "cause=released")
         assert booted.do("ls /etc/leader") == "leader.toml"
-        assert not booted.says("test -e /usr/lib/leader -o -L /usr/bin/leader")
+        assert not booted.succeeds("test -e /usr/lib/leader -o -L /usr/bin/leader")

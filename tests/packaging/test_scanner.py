@@ -38,7 +38,7 @@ def test_scanner_reads_user_crontab_for_unprivileged_agent(node: Machine) -> Non
     assert (line["job"], line["file"], line["may_claim"]) == ("report", f"{SPOOL}/daemon", True)
     until(lambda: inventory(node)["cron_running"], "the agent sees that cron runs", 60)
     assert inventory(node)["findings"] == []
-    assert not node.says(f"cat {SPOOL}/daemon", "leader")
+    assert not node.succeeds(f"cat {SPOOL}/daemon", "leader")
     assert node.do("stat -c %U:%a /run/leader-scan.sock").strip() == "leader:600"
 
     node.do("systemctl stop leader-scan.socket && systemctl kill --kill-whom=main -s HUP leader")

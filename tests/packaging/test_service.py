@@ -37,7 +37,7 @@ def test_units_pass_systemd_analyze_verify(node: Machine) -> None:
     for name in ("health-check.py", "report.sh", "worker"):
         node.write(f"/usr/local/bin/{name}", "#!/bin/sh\nexec sleep infinity\n", 0o755)
     checked = node.run(f"systemd-analyze --man=no verify {units} {examples}")
-    assert (checked.code, checked.output, checked.complaint) == (0, "", "")
+    assert (checked.code, checked.output, checked.stderr) == (0, "", "")
 
 
 def test_service_exposure_score_matches_guide(node: Machine) -> None:
@@ -79,7 +79,7 @@ def test_failing_agent_does_not_block_cron(node: Machine) -> None:
     )
     try:
         assert "leader.service" in node.shown("cron", "After").split()
-        until(lambda: node.says("systemctl is-active cron"), "cron starts")
+        until(lambda: node.succeeds("systemctl is-active cron"), "cron starts")
     finally:
         node.do("systemctl stop leader cron")
         drop_in(node, "")
@@ -144,17 +144,17 @@ def test_runtime_directory_survives_service_stop(node: Machine) -> None:
     lead(node)
     node.do("systemctl stop leader")
     assert node.shown("leader", "ExecMainStatus") == "0"
-    assert node.says("test -d /run/leader -a -e /run/leader/lock")
+    assert node.succeeds("test -d /run/leader -a -e /run/leader/lock")
 
 
 def test_only_root_and_group_members_can_pause_node(node: Machine) -> None:
     """The agent checks the socket peer's user. Other users may still read the status."""
     lead(node)
     node.do("leader pause; leader resume")
-    assert node.says("leader status", user="nobody")
+    assert node.succeeds("leader status", user="nobody")
     refused = node.run("leader pause", user="nobody")
     assert refused.code == 1
-    assert "adduser nobody leader" in refused.complaint
+    assert "adduser nobody leader" in refused.stderr
     node.do("usermod --append --groups leader games")
     node.do("leader pause; leader resume", user="games")
 
@@ -165,7 +165,7 @@ def test_socket_group_requires_agent_membership(node: Machine) -> None:
     node.stop_and_clear_log("leader")
     node.do("systemctl start leader")
     node.wait_for_log("leader", "stays closed to the group news")
-    assert not node.says("leader status", user="news")
+    assert not node.succeeds("leader status", user="news")
     drop_in(node, "SupplementaryGroups=news")
     node.stop_and_clear_log("leader")
     node.do("systemctl start leader")
@@ -194,9 +194,9 @@ required_mounts = ["/mnt"]
     until(lambda: "/mnt" in node.do(status), "the status reports the missing mount")
     assert "redis-server" not in node.do(status)
     node.do("mount -t tmpfs tmpfs /mnt")
-    until(lambda: node.says("leader is-leader"), "the node is fit and leads")
+    until(lambda: node.succeeds("leader is-leader"), "the node is fit and leads")
     node.do("umount /mnt")
-    until(lambda: not node.says("leader is-leader"), "the node is unfit again")
+    until(lambda: not node.succeeds("leader is-leader"), "the node is unfit again")
 
 
 def test_password_comes_from_a_file_that_only_root_can_read(node: Machine) -> None:
@@ -212,7 +212,7 @@ def test_password_comes_from_a_file_that_only_root_can_read(node: Machine) -> No
     node.do(f"mkdir -p {drop_in_dir}; cp {DROP_INS}/password.conf {drop_in_dir}")
     try:
         lead(node)
-        assert not node.says(f"cat {PASSWORD}", user="leader")
+        assert not node.succeeds(f"cat {PASSWORD}", user="leader")
         node.do("systemctl stop leader")  # the log is complete only after the exit
         assert "open-sesame" not in node.log("leader")
     finally:

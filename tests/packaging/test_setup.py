@@ -31,7 +31,7 @@ TWO_YEARS_S = 2 * 365 * 24 * 3600
 
 def leader_of(nodes: list[Machine]) -> Machine | None:
     """Return the leading node, if any."""
-    return next((node for node in nodes if node.says("leader is-leader")), None)
+    return next((node for node in nodes if node.succeeds("leader is-leader")), None)
 
 
 def set_up(nodes: list[Machine], servers: int) -> str:
@@ -75,7 +75,7 @@ def test_fourth_machine_runs_only_an_agent_and_secrets_stay_private(deb: Path) -
         for node in nodes:
             password = node.do("cat /etc/leader/password")
             for file in FILES:
-                assert not node.says(f"cat /etc/leader/{file}", user="nobody")
+                assert not node.succeeds(f"cat /etc/leader/{file}", user="nobody")
             seen = node.do("cat /proc/[0-9]*/cmdline /var/log/*.log | tr '\\0' ' '")
             assert "leader-python agent" in seen
             assert password not in seen
@@ -104,7 +104,7 @@ def test_setup_uses_existing_redis_servers(deb: Path) -> None:
             server = f"--bind {address} --requirepass sesame --save '' --daemonize yes"
             node.do(f"ln -s /usr/bin/redis-check-rdb /run/redis-server; /run/redis-server {server}")
         first = nodes[0]
-        assert "password" in first.run(f"echo wrong | leader setup {urls}").complaint
+        assert "password" in first.run(f"echo wrong | leader setup {urls}").stderr
         assert first.do("ls /etc/leader") == ""
         assert "3 of 3 Redis servers answer." in first.do(f"echo sesame | leader setup {urls}")
         join(nodes[1], token_of(first))
@@ -148,8 +148,8 @@ def test_setup_rejects_outdated_or_foreign_token_and_duplicate_cluster(pair: lis
     def assert_refused(line: str, message: str) -> None:
         before = second.do("ls -l --time-style=full-iso /etc/leader; cat /etc/leader/* || true")
         answer = second.run(line)
-        assert (answer.code > 0, answer.complaint.count("\n")) == (True, 1), answer
-        assert message in answer.complaint
+        assert (answer.code > 0, answer.stderr.count("\n")) == (True, 1), answer
+        assert message in answer.stderr
         assert second.do("ls -l --time-style=full-iso /etc/leader; cat /etc/leader/* || true") == before
 
     first.do("ln -s true /usr/bin/ufw")
@@ -163,7 +163,7 @@ def test_setup_rejects_outdated_or_foreign_token_and_duplicate_cluster(pair: lis
     second.do(f"leader setup {other}")
     assert_refused(f"echo {token_of(first)} | leader setup --join", "of another cluster: to leave")
     second.do("systemctl stop leader; systemctl mask --runtime leader")
-    assert "is masked" in second.run("leader setup").complaint
+    assert "is masked" in second.run("leader setup").stderr
     second.do("systemctl unmask --runtime leader")
     for node in pair:
         reinstall(node)
@@ -188,7 +188,7 @@ def test_machine_with_clock_two_years_behind_joins_and_leads(pair: list[Machine]
     second.do(f"printf %s {token} | {clock_env} leader setup --join")
     until(lambda: leader_of(pair), "a node leads")
     first.do("systemctl stop leader")
-    until(lambda: second.says("leader is-leader"), "the node with the slow clock leads")
+    until(lambda: second.succeeds("leader is-leader"), "the node with the slow clock leads")
     second.do("rm /etc/systemd/system/service.d/late.conf")
     for node in pair:
         reinstall(node)
@@ -204,5 +204,5 @@ def test_purge_after_setup_leaves_nothing(pair: list[Machine]) -> None:
     before = node.run(listing).output
     node.do(f"{INSTALL}; leader setup {ADDRESSES[0]}; apt-get purge -q -y leader")
     assert node.run(listing).output == before
-    assert not node.says("getent passwd leader || getent group leader || pgrep redis")
+    assert not node.succeeds("getent passwd leader || getent group leader || pgrep redis")
     node.do(INSTALL)

@@ -30,7 +30,7 @@ def assert_refused(node: Machine, command: str, message: str) -> None:
     before = node.run("cat /etc/leader/*").output
     answer = node.run(command)
     assert answer.code > 0, answer
-    assert message in answer.complaint
+    assert message in answer.stderr
     assert node.run("cat /etc/leader/*").output == before
 
 
@@ -62,7 +62,7 @@ def test_setup_corrects_mistyped_server_list_and_revokes_leaked_token(deb: Path)
         assert_refused(first, "leader setup web1", "another node has joined")
 
         daily = "leader once daily --gap 20h --wait 1s -- sh -c 'echo ran >> /run/daily'"
-        until(lambda: any(node.says(daily) for node in (first, second)), "the job runs", 60)
+        until(lambda: any(node.succeeds(daily) for node in (first, second)), "the job runs", 60)
         secrets = "sha256sum /etc/leader/password /etc/leader/server.pem"
         old_secrets = set(first.do(secrets).splitlines())
         first.do("leader setup --rotate-secrets")
@@ -116,7 +116,7 @@ def test_rejoining_member_takes_only_quorum_step_from_token(deb: Path) -> None:
         final = edit_step(first, generation=3, previous=None)
         assert_refused(second, join_command(final), "web3 runs generation 1")
         third.do("systemctl stop leader")
-        until(lambda: second.says(join_command(final)), "web3 no longer counts as live", 60)
+        until(lambda: second.succeeds(join_command(final)), "web3 no longer counts as live", 60)
         first.do("leader setup")
         until(lambda: "keeps generation 3" in second.run("leader quorum").output, "step 2 is stored", 60)
         assert "moves to generation 3" in third.do(join_command(final))
@@ -139,4 +139,4 @@ def test_setup_fails_with_journal_excerpt_when_redis_service_fails(deb: Path) ->
         node.do(f"{INSTALL}; systemctl start systemd-journald")
         answer = node.run(f"leader setup {ADDRESSES[0]}")
         assert answer.code > 0
-        assert "its log ends with: " in answer.complaint, answer
+        assert "its log ends with: " in answer.stderr, answer

@@ -73,7 +73,7 @@ class Node:
         shutil.copy(SERVICE, booted.shared)
         booted.do("ip address add 169.254.169.254/32 dev lo")
         booted.do(f"systemd-run --unit metadata /usr/bin/python3 {SHARED}/{SERVICE.name} {SHARED}/facts")
-        until(lambda: booted.says("curl -s http://169.254.169.254/"), "the metadata service answers")
+        until(lambda: booted.succeeds("curl -s http://169.254.169.254/"), "the metadata service answers")
 
     def leads(self) -> bool:
         """Return whether the agent reports that it leads."""

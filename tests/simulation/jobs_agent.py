@@ -156,7 +156,7 @@ class JobAgent(Agent):
         tick = opened.tick
         if self.dead:
             return
-        context = self._surroundings(tick.request.election, may_claim=may_claim)
+        context = self._full_environment(tick.request.election, may_claim=may_claim)
         for ask in self._advance(opened, context):
             self._send_ask(nonce, tick.request.job, ask)
         if tick.decision is not None and self._lives():
@@ -190,7 +190,7 @@ class JobAgent(Agent):
         if report is not None:
             self._report(report)
 
-    def _surroundings(self, election: str, *, may_claim: bool) -> JobClaimClusterState:
+    def _full_environment(self, election: str, *, may_claim: bool) -> JobClaimClusterState:
         holder: LeaseHolder | None = None
         elector = self.electors[election]
         if may_claim and elector.leads(self.now) and elector.tenure is not None:

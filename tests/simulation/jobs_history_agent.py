@@ -265,7 +265,7 @@ class JobHistoryAgent(JobAgent):
             self._maintainer.maintain(tuple(self._connected.values()), self._liveness)
 
     def _liveness(self) -> JobRunLivenessEvidence:
-        context = self._surroundings(self.setup.elections[0], may_claim=False)
+        context = self._full_environment(self.setup.elections[0], may_claim=False)
         return JobRunLivenessEvidence(
             self._connected.keys() | self.opened.keys(),
             context.alive,

@@ -70,16 +70,16 @@ class CronNode(Node):
         self._init = spawn([*unshare, *init], {"PATH": SYSTEM_PATH}, self.log_file, group=group.id)
         until(lambda: (root / "ready").exists() or self._init.poll() is not None, f"{name} boots")
         assert self._init.poll() is None, self.log()
-        self.entrance = ("nsenter", "--mount", "--pid", f"--target={_child_pid(self._init)}")
+        self.command_prefix = ("nsenter", "--mount", "--pid", f"--target={_child_pid(self._init)}")
 
-    def places(self) -> dict[str, str]:
+    def base_environment(self) -> dict[str, str]:
         """Return the environment of the agent and of commands."""
         paths = {"PATH": SYSTEM_PATH, "LEADER_RUNTIME_DIR": "/run/leader", "LEADER_CONFIG": str(self.config)}
-        return {**super().places(), **paths, "LEADER_CRON_ROOT": "/", **self.clock.environment}
+        return {**super().base_environment(), **paths, "LEADER_CRON_ROOT": "/", **self.clock.environment}
 
     def shell(self, script: str) -> ProcessResult:
         """Run a shell script on this node as root."""
-        return run([*self.entrance, "sh", "-c", script], self._surroundings())
+        return run([*self.command_prefix, "sh", "-c", script], self._full_environment())
 
     def time(self) -> float:
         """Return this node's wall-clock time."""
@@ -130,7 +130,7 @@ class CronNode(Node):
         """Start the cron daemon. It starts jobs one to two seconds into each minute."""
         assert not self.cron_runs
         environment = {"PATH": SYSTEM_PATH, **self.clock.environment, **self.environment}
-        command = [*self.entrance, "cron", "-f", "-L", "0"]
+        command = [*self.command_prefix, "cron", "-f", "-L", "0"]
         self._cron = spawn(command, environment, self.machine.directory / "log", group=self._group.id)
         daemon = psutil.Process(_child_pid(self._cron))
         until(lambda: daemon.name() == "cron", f"cron starts on {self}")

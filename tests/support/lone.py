@@ -19,7 +19,7 @@ def standalone_node(settings: Settings) -> Iterator[Node]:
 
 def only_error_line(ended: ProcessResult) -> str:
     """Return a command's only error message, ignoring the agent's log lines."""
-    lines = [line for line in ended.complaint.splitlines() if line.startswith("leader")]
-    assert len(lines) == 1, ended.complaint
-    assert "Traceback" not in ended.complaint
+    lines = [line for line in ended.stderr.splitlines() if line.startswith("leader")]
+    assert len(lines) == 1, ended.stderr
+    assert "Traceback" not in ended.stderr
     return lines[0]

@@ -83,8 +83,8 @@ class Node:
         self.config = self.directory / "leader.toml"
         self.log_file = self.directory / "log"
         self.environment: dict[str, str] = {}
-        """Extra variables for every process, added to `places()`."""
-        self.entrance: tuple[str, ...] = ()
+        """Extra variables for every process, added to `base_environment()`."""
+        self.command_prefix: tuple[str, ...] = ()
         """A command prefix for the node's processes, such as one that enters a namespace."""
         self.program: tuple[str, ...] = (sys.executable, "-m", "leader")
         """The node's `leader` command: this checkout's or another version's."""
@@ -107,16 +107,16 @@ class Node:
         """Start the agent, and by default wait until it responds."""
         assert not self.runs, f"{self} runs already"
         command = self.command("agent", "--config", str(self.config), *options)
-        self.process = spawn(command, self._surroundings(), self.log_file, group=self._group.id)
+        self.process = spawn(command, self._full_environment(), self.log_file, group=self._group.id)
         give_service_priority(self.process.pid)
         if wait:
             until(self.answers, f"the agent of {self} answers")
 
     def command(self, *arguments: str) -> list[str]:
         """Return the node's command line for `leader` with these arguments."""
-        return [*self.entrance, *self.program, *arguments]
+        return [*self.command_prefix, *self.program, *arguments]
 
-    def places(self) -> dict[str, str]:
+    def base_environment(self) -> dict[str, str]:
         """Return a minimal environment with the node's paths."""
         return {
             "PATH": os.environ.get("PATH", ""),
@@ -125,9 +125,9 @@ class Node:
             "LEADER_STATE_DIR": str(self.state),
         }
 
-    def _surroundings(self) -> dict[str, str]:
+    def _full_environment(self) -> dict[str, str]:
         """Return the full environment of the node's processes."""
-        return self.places() | self.environment
+        return self.base_environment() | self.environment
 
     @property
     def runs(self) -> bool:
@@ -147,7 +147,9 @@ class Node:
 
     def reload(self) -> None:
         """Send SIGHUP, and wait until the agent has re-executed itself and responds."""
-        self.tells("agent starts")  # otherwise the late line of the first start would count as the reload
+        self.wait_for_log(
+            "agent starts"
+        )  # otherwise the late line of the first start would count as the reload
         starts = self.log().count("agent starts")
         self.signal(signal.SIGHUP)
         until(lambda: self.log().count("agent starts") > starts, f"{self} starts again")
@@ -205,7 +207,7 @@ class Node:
         answer = self.leadership(election)
         return answer is not None and answer.leader
 
-    def leads_no_more(self, election: str = "default") -> bool:
+    def denies_leadership(self, election: str = "default") -> bool:
         """Return whether the agent denies that this node leads. If unreachable, it may still lead."""
         answer = self.leadership(election)
         return answer is not None and not answer.leader
@@ -237,17 +239,17 @@ class Node:
         """Return the agent's log."""
         return self.log_file.read_text() if self.log_file.exists() else ""
 
-    def tells(self, words: str) -> None:
+    def wait_for_log(self, words: str) -> None:
         """Wait until the log contains this text, since a background thread writes it with a delay."""
         until(lambda: words in self.log(), f"{self} logs {words!r}")
 
     def run(self, *arguments: str, within_s: float = WAIT_TIMEOUT_S) -> ProcessResult:
         """Run `leader` with these arguments on this node, and return its result."""
-        return run(self.command(*arguments), self._surroundings(), within_s)
+        return run(self.command(*arguments), self._full_environment(), within_s)
 
     def begin(self, *arguments: str, output: Path = Path(os.devnull)) -> Process:
         """Start `leader` in the background, writing to `output`. It is killed when the cluster stops."""
-        return spawn(self.command(*arguments), self._surroundings(), output, group=self._group.id)
+        return spawn(self.command(*arguments), self._full_environment(), output, group=self._group.id)
 
     def run_agent(self, within_s: float = WAIT_TIMEOUT_S) -> ProcessResult:
         """Run `leader agent`, expecting it to exit by itself."""

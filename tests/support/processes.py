@@ -56,10 +56,10 @@ class ProcessResult:
 
     code: int
     output: str
-    complaint: str = ""
+    stderr: str = ""
 
 
-class Forked(ForkServerProcess):
+class ForkedCommand(ForkServerProcess):
     """A forked `leader` command with the interface of `subprocess.Popen`."""
 
     def __init__(
@@ -124,7 +124,7 @@ class Forked(ForkServerProcess):
             os.kill(self.pid, number)
 
 
-Process = subprocess.Popen[bytes] | Forked
+Process = subprocess.Popen[bytes] | ForkedCommand
 
 
 def give_service_priority(pid: int) -> None:
@@ -150,20 +150,20 @@ def spawn(
     command: Sequence[str],
     environment: Mapping[str, str],
     output: Path,
-    complaint: Path | None = None,
+    stderr: Path | None = None,
     group: int | None = None,
 ) -> Process:
     """Start a command, optionally in another process group, appending its stdout and stderr to files."""
     if may_fork(command, environment):
-        return Forked(command, environment, (output, complaint or output), group)
-    with output.open("ab") as said, (complaint or output).open("ab") as complained:
+        return ForkedCommand(command, environment, (output, stderr or output), group)
+    with output.open("ab") as output_file, (stderr or output).open("ab") as stderr_file:
         return subprocess.Popen(
             command,
             env=environment,
             cwd=PROJECT,
             stdin=subprocess.DEVNULL,
-            stdout=said,
-            stderr=complained,
+            stdout=output_file,
+            stderr=stderr_file,
             process_group=group,
         )
 
@@ -173,10 +173,10 @@ def run(
 ) -> ProcessResult:
     """Run a command to completion."""
     with TemporaryDirectory() as directory:
-        output, complaint = Path(directory, "output"), Path(directory, "complaint")
-        process = spawn(command, environment, output, complaint)
+        output, stderr = Path(directory, "output"), Path(directory, "stderr")
+        process = spawn(command, environment, output, stderr)
         try:
             code = process.wait(within_s)
         finally:
             process.kill()
-        return ProcessResult(code, output.read_text(), complaint.read_text())
+        return ProcessResult(code, output.read_text(), stderr.read_text())

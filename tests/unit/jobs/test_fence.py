@@ -39,9 +39,9 @@ def file(tmp_path: Path) -> Path:
 def refusal(done: ProcessResult, code: int = REFUSED) -> str:
     """Check that the fence ran no command, and return its one-line error."""
     assert (done.code, done.output) == (code, ""), done
-    assert done.complaint.startswith("leader fence: ")
-    assert done.complaint.count("\n") == 1
-    return done.complaint
+    assert done.stderr.startswith("leader fence: ")
+    assert done.stderr.count("\n") == 1
+    return done.stderr
 
 
 # Which terms are admitted.
@@ -173,8 +173,8 @@ def test_full_disk_starts_no_command_and_keeps_old_term(file: Path) -> None:
     command = ["unshare", "-m", "sh", "-c", script, "sh", str(disk), *fence_command(Path("term"), *ECHO)]
     done = run_with_term(command, 41)
     assert done.output == "ran with 41\nfull: 1\n41\nfiller\nterm\nran with 42\nroom: 0\n42\n"
-    assert "cannot be written: No space left on device; free some disk space; " in done.complaint
-    assert done.complaint.count("\n") == 1
+    assert "cannot be written: No space left on device; free some disk space; " in done.stderr
+    assert done.stderr.count("\n") == 1
 
 
 # The command behaves as if the shell had started it.
@@ -195,7 +195,7 @@ def test_fence_passes_through_exit_code_of_command(file: Path, command: list[str
     """Death by a signal gives the code that a shell reports."""
     done = run_with_term(["sh", "-c", '"$@"; exit $?', "sh", *fence_command(file, "--", *command)], 1)
     assert (done.code, done.output) == (code, "")
-    assert "leader" not in done.complaint
+    assert "leader" not in done.stderr
 
 
 @pytest.mark.parametrize(

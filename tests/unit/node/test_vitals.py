@@ -20,7 +20,7 @@ UNREADABLE_SAMPLE = ResourceUsageSample(
 
 
 @pytest.mark.parametrize(
-    ("limits", "complaint"),
+    ("limits", "message"),
     [
         (HealthCheckConfig(max_load_per_cpu=0.4), "the load per CPU is 0.5, more than max_load_per_cpu 0.4"),
         (HealthCheckConfig(max_memory_percent=50.0), "60% of the memory is in use, more than max_memory 50%"),
@@ -30,9 +30,9 @@ UNREADABLE_SAMPLE = ResourceUsageSample(
         ),
     ],
 )
-def test_exceeded_limit_is_reported_with_value_and_limit(limits: HealthCheckConfig, complaint: str) -> None:
+def test_exceeded_limit_is_reported_with_value_and_limit(limits: HealthCheckConfig, message: str) -> None:
     """The message tells the reader which key to change or what to fix."""
-    assert vitals.check_limits(limits, READABLE_SAMPLE) == [complaint]
+    assert vitals.check_limits(limits, READABLE_SAMPLE) == [message]
 
 
 def test_usage_within_limits_reports_no_problem() -> None:
@@ -44,7 +44,7 @@ def test_usage_within_limits_reports_no_problem() -> None:
 
 
 @pytest.mark.parametrize(
-    ("limits", "complaint"),
+    ("limits", "message"),
     [
         (
             HealthCheckConfig(max_load_per_cpu=9.0),
@@ -60,10 +60,10 @@ def test_usage_within_limits_reports_no_problem() -> None:
         ),
     ],
 )
-def test_unreadable_value_with_a_limit_is_reported(limits: HealthCheckConfig, complaint: str) -> None:
+def test_unreadable_value_with_a_limit_is_reported(limits: HealthCheckConfig, message: str) -> None:
     """It is unknown whether the value is within the limit."""
     (message,) = vitals.check_limits(limits, UNREADABLE_SAMPLE)
-    assert message.startswith(complaint)
+    assert message.startswith(message)
 
 
 def test_unreadable_value_without_a_limit_is_not_reported() -> None:

@@ -11,7 +11,7 @@ from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 
-class Objects(ThreadingHTTPServer):
+class ObjectStore(ThreadingHTTPServer):
     """The objects, by path."""
 
     def __init__(self) -> None:
@@ -46,7 +46,7 @@ class Objects(ThreadingHTTPServer):
 
 
 class _Handler(BaseHTTPRequestHandler):
-    server: Objects
+    server: ObjectStore
 
     def do_GET(self) -> None:
         with self.server.lock:
@@ -75,9 +75,9 @@ class _Handler(BaseHTTPRequestHandler):
 
 
 @contextmanager
-def objects() -> Iterator[Objects]:
+def object_store() -> Iterator[ObjectStore]:
     """Run an object store in a thread."""
-    with Objects() as server:
+    with ObjectStore() as server:
         thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01})
         thread.start()
         try:
