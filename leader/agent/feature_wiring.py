@@ -14,10 +14,12 @@ from leader.agent.features import CronFailoverComponents, InventoryComponents, L
 from leader.agent.runtime_files import AgentDirectories
 from leader.agent.supervisor import FeatureScope
 from leader.alerts.event_recorder import EventAlertRecorder
+from leader.alerts.follower_misses import DeferredFollowerMisses
 from leader.alerts.missed_runs import is_false_miss
 from leader.alerts.records import open_alert_tables
 from leader.alerts.service import AlertService
 from leader.base import clock
+from leader.claims.runs import RunState
 from leader.claims.tick_claim import JobClaimRequest
 from leader.config.model import Config
 from leader.cron_failover.blackout_monitor import HandoverBlackoutMonitor
@@ -51,6 +53,9 @@ def make_agent(
 class FeatureWiring:
     """Builds each feature's components from the agent's core."""
 
+    _deferred_misses: DeferredFollowerMisses
+    """Part of the feature `job_history`, since it must outlast a failure of `inventory`."""
+
     def __init__(
         self, agent: Agent, directories: AgentDirectories, socket: Path, environment: Mapping[str, str]
     ) -> None:
@@ -59,7 +64,8 @@ class FeatureWiring:
         Raises:
             ConfigurationError: `LEADER_CRON_ROOT` is not a directory.
         """
-        configured_cron_root()  # no restart could repair this setting, so it keeps the agent from starting
+        # No restart could repair an invalid setting, so it keeps the agent from starting.
+        self._scans_crontabs = configured_cron_root() is not None
         self._agent = agent
         self._config = agent.config
         self._features = agent.features
@@ -83,7 +89,7 @@ class FeatureWiring:
         features.metrics.start(self._start_metrics)
         features.page.start(lambda _scope: None)  # it consists of a route
         features.cluster_name_check.start(self._start_cluster_name_check)
-        self._agent.jobs.is_false_miss = self._is_false_miss
+        self._agent.jobs.is_false_miss = self._drop_or_defer_miss
 
     def _start_inventory(self, scope: FeatureScope) -> InventoryComponents:
         agent = self._agent
@@ -95,17 +101,29 @@ class FeatureWiring:
         scope.add_task(cluster.run)
         return InventoryComponents(local, cluster)
 
-    def _is_false_miss(self, request: JobClaimRequest) -> bool:
-        """Return whether the crontabs show that the leader was not expected to start this run."""
+    def _drop_or_defer_miss(self, request: JobClaimRequest) -> bool:
+        """Return whether a follower's miss must not be recorded now: it is false, or cannot be judged yet."""
+        leader = leadership(self._agent.driver.electors[request.election], clock.now_ns()).holder
+        check = partial(self._is_false_miss, request, leader)
+        if (is_false := check()) is not None:
+            return is_false
+        return self._features.job_history.call(
+            lambda _display: self._deferred_misses.add(request, check), default=False
+        )
 
-        def check(inventory: InventoryComponents) -> bool:
+    def _is_false_miss(self, request: JobClaimRequest, leader: str) -> bool | None:
+        """Return whether the crontabs show that `leader` was not expected to start a run; None if unknown."""
+
+        def check(inventory: InventoryComponents) -> bool | None:
             nodes = inventory.cluster.nodes()
-            leader = leadership(self._agent.driver.electors[request.election], clock.now_ns()).holder
-            return is_false_miss(
-                request.job_key, request.tick_ms, nodes[self._config.node.name], nodes.get(leader)
-            )
+            own = nodes[self._config.node.name]
+            if self._scans_crontabs and own.inventory is None:
+                return None  # the first scan has not finished
+            return is_false_miss(request.job_key, request.tick_ms, own, nodes.get(leader))
 
-        return self._features.inventory.call(check, default=False)
+        is_false = self._features.inventory.call(check, None)
+        # A restarted inventory lacks the other nodes' lines at first. It counts as up only after a lease.
+        return is_false if self._features.inventory.is_up else None
 
     def _start_leadership_history(self, scope: FeatureScope) -> LeadershipHistoryComponents:
         agent = self._agent
@@ -165,6 +183,18 @@ class FeatureWiring:
         agent = self._agent
         display = RecentRunDisplay(agent.jobs.runs.cache, agent.job_service.history, agent.cluster.alive)
         scope.listen(agent.jobs.runs.run_listeners, display.on_runs)
+
+        def record_miss(request: JobClaimRequest) -> None:
+            agent.job_service.history.record(request.run(RunState.MISSED), request.gap_ms)
+
+        misses = self._deferred_misses = DeferredFollowerMisses(record_miss, scope.timer)
+
+        async def close_before_history_is_saved() -> None:
+            await agent.shutdown_signal.wait()
+            misses.close()
+
+        scope.add_task(close_before_history_is_saved)
+        scope.on_close(misses.close)
         return display
 
     def _start_alerts(self, scope: FeatureScope) -> AlertService:
