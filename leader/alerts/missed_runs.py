@@ -55,6 +55,8 @@ def check_schedule(
     until_ms = state.now_ms - CALL_TIMEOUT_MS
     nodes = [node for node in state.candidates(election) if node.has_lines(election)]
     nodes = nodes or list(state.inventories.values())  # all nodes with the crontab may have died
+    if not any(node.are_lines_reliable for node in nodes):
+        return [], checkpoint  # advancing it during a rescan would skip runs for good
     due = _surely_due(nodes, election, checkpoint.checked_ms, until_ms)
     missed, deferred = [], list[DueRun]()
     for run in dict.fromkeys((*checkpoint.deferred, *due)):
@@ -178,7 +180,8 @@ def _has_other_version_run(state: ClusterState, run: DueRun, sources: Sources) -
     `sources` maps node names to the crontab lines that scheduled `run`.
     """
     name, line = next(iter(sources.items()))
-    others = {node for node in state.inventories if node not in sources and state.inventories[node].is_known}
+    # An incomplete scan is enough: the node's own call shows that it has another version of the line.
+    others = {node.node for node in state.inventories.values() if node.are_lines_reliable} - sources.keys()
     shared_jobs = {other.job for other in state.inventories[name].lines(line.election)} - {run.job}
     for job, election in state.jobs:
         if election != line.election or job in shared_jobs:
@@ -216,6 +219,7 @@ def is_false_miss(
     """
     job, election = key
     lines = [line for line in own.lines(election) if line.job == job]
+    # This needs a complete scan, because a line that was not understood may call the same job.
     if lines and own.is_known and all(_is_surely_not_due(own, line, called_ms) for line in lines):
         return True
     if leader is None or leader.node == own.node or not leader.has_lines(election):

@@ -9,8 +9,9 @@ import os
 import pwd
 import signal
 import stat
-from collections.abc import Callable, Collection, Iterable, Iterator
-from dataclasses import dataclass, field
+from collections import Counter
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePath
 
 from leader.base.clock import MILLISECOND_NS
@@ -31,6 +32,8 @@ from leader.inventory.model import (
 from leader.inventory.schedule import TimeZone
 
 MAX_CPU_S, MAX_UNPRIVILEGED_CPU_S = 15.0, 1.0
+EXTRA_CPU_LIMITS_S = (3.0, 3.0)
+"""After a file has used up the CPU time, the remaining files get the next of these limits."""
 MAX_UNPRIVILEGED_BYTES, MAX_UNPRIVILEGED_LINES = 65_536, 200
 SPOOL_MODE = 0o600
 USER_REFUSED = "crontab-user-refused"
@@ -63,11 +66,11 @@ class CrontabScanner:
     def scan(self) -> CrontabInventory:
         """Read all crontabs and return the leader-only jobs and the problems found in them."""
         names = list(self._crontab_names())
-        self._scan_files([name for name in names if self._is_privileged(name)], MAX_CPU_S)
-        for line in self._lines[MAX_LINES:][:1]:
-            self._add_error(IncompleteScanReason.TOO_LARGE, line.file, line.number)
+        privileged = [name for name in names if self._is_privileged(name)]
+        self._scan_files(privileged, (MAX_CPU_S, *EXTRA_CPU_LIMITS_S))
+        self._drop_excess_lines()
         max_lines = min(MAX_LINES, len(self._lines) + MAX_UNPRIVILEGED_LINES)
-        self._scan_files([name for name in names if not self._is_privileged(name)], MAX_UNPRIVILEGED_CPU_S)
+        self._scan_files([name for name in names if not self._is_privileged(name)], [MAX_UNPRIVILEGED_CPU_S])
         return CrontabInventory(
             tuple(self._lines[:max_lines]),
             self.zone,
@@ -92,14 +95,27 @@ class CrontabScanner:
             self.errors.append(CrontabIssue(IncompleteScanReason.UNREADABLE, directory))
             return []
 
-    def _scan_files(self, names: Iterable[str], max_cpu_s: float) -> None:
-        name = ""
-        try:
-            with _cpu_limit(max_cpu_s):
-                for name in names:
-                    self._try_file(name)
-        except _ScanCpuLimitError:
-            self._add_error(IncompleteScanReason.TOO_LARGE, name)
+    def _scan_files(self, names: Iterable[str], cpu_limits_s: Sequence[float]) -> None:
+        name, remaining = "", iter(names)
+        for limit_s in cpu_limits_s:
+            try:
+                with _cpu_limit(limit_s):
+                    for name in remaining:
+                        self._try_file(name)
+            except _ScanCpuLimitError:
+                self._add_error(IncompleteScanReason.TOO_LARGE, name)
+
+    def _drop_excess_lines(self) -> None:
+        """Keep `MAX_LINES` lines. The longest files are cut, so that they cannot displace the others."""
+        counts, positions = Counter[str](), []
+        for line in self._lines:
+            counts[line.file] += 1
+            positions.append(counts[line.file])
+        excess = set(sorted(range(len(positions)), key=positions.__getitem__)[MAX_LINES:])
+        if excess:
+            first = self._lines[min(excess)]
+            self._add_error(IncompleteScanReason.TOO_LARGE, first.file, first.number)
+            self._lines = [line for index, line in enumerate(self._lines) if index not in excess]
 
     def _try_file(self, name: str) -> None:
         try:
@@ -141,7 +157,7 @@ class CrontabScanner:
                 for number in numbers[:1]:
                     self._add_error(code, crontab.name, number)
             if not malformed or cron.ignored_on_error != DEBIAN.ignored_on_error:
-                self._lines += [line for line in lines if line.number not in malformed]
+                self._lines += _without_malformed(lines, malformed, crontab)
             if self._is_privileged(crontab.name):
                 changed_ns = max(status.st_ctime_ns, self._path(crontab.name).lstat().st_ctime_ns)
                 self.changed_ms = max(self.changed_ms, changed_ns // MILLISECOND_NS)
@@ -221,6 +237,19 @@ def _malformed_lines(crontab: ParsedCrontab, content: bytes) -> Iterator[int]:
         is_too_long = 0 < cron.max_command_bytes < len(os.fsencode(entry.line[entry.start :]))
         if is_too_long or (crontab.has_users and not crontab.host.is_user(entry.user)):
             yield entry.number
+
+
+def _without_malformed(
+    lines: Iterable[GuardedCrontabLine], malformed: Collection[int], crontab: ParsedCrontab
+) -> Iterator[GuardedCrontabLine]:
+    """Yield the well-formed lines. Those below a malformed variable setting are marked as unpredictable."""
+    texts, entries = crontab.text.split("\n"), {entry.number for entry in crontab.crontab.entries}
+    settings = (number for number in malformed if number not in entries and "=" in texts[number - 1])
+    first_setting = min(settings, default=len(texts))
+    for line in lines:
+        if line.number not in malformed:
+            # Cron may read another time zone, shell or election from the setting than the scanner does.
+            yield replace(line, is_predictable=False) if line.number > first_setting else line
 
 
 @contextlib.contextmanager

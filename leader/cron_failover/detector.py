@@ -92,7 +92,7 @@ class CronReadinessDetector:
         if state is not CronReadiness.READY or has_stepped or gap_ns > MAX_OBSERVATION_GAP_NS:
             self._expects_calls_after = max(self._expects_calls_after, now)
         self._observed_at, self._observed_wall_ms = now, wall_ms
-        if node.is_known:
+        if node.are_lines_reliable:
             self._check_last_minute(now, wall_ms)
         silent_at = self.evidence.silent_at
         is_silent = silent_at is not None and now - silent_at < MAX_SILENCE_NS

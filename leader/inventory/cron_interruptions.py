@@ -45,10 +45,10 @@ class CronInterruptionDetector:
 
     def observe(self, node: NodeCronSnapshot, cron: CronDaemonObservation | None) -> CronInterruption | None:
         """Return the interruption that has ended since the last call, if any."""
-        if node.inventory is None or not node.is_known:
+        if node.inventory is None or not node.are_lines_reliable:
             return None
         self._was_stopped |= node.status.cron_running is False
-        self._lacked_lines |= not node.has_lines(self._election)
+        self._lacked_lines |= node.has_lines(self._election) is False
         if cron is None or not (node.status.cron_running and node.has_lines(self._election)):
             return None
         last_ready, self._last_ready = self._last_ready, (node, cron)

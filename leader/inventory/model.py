@@ -1,7 +1,8 @@
 """The inventory: the guarded lines in a node's crontabs, and the runs that they make due.
 
-Unknown is never evidence: an incomplete or stale inventory, an unrecognised scheduler or an older agent
-causes no hand-over and no alert. An inventory holds no command text, because commands can contain secrets.
+Doubt is local: a line that was understood is usable, whatever else the scan could not read. Only conclusions
+from the absence of a line need a complete scan. A stale or failed scan, an unrecognised scheduler or an older
+agent causes no hand-over and no alert. An inventory holds no command text, because it can contain secrets.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -38,6 +39,15 @@ class IncompleteScanReason(StrEnum):
     UNRESOLVED = "unresolved"
     UNKNOWN_SCHEDULER = "unknown-scheduler"
     FAILED = "scan-failed"
+
+
+LOCAL_SCAN_ERRORS = (
+    IncompleteScanReason.UNREADABLE,
+    IncompleteScanReason.TOO_LARGE,
+    IncompleteScanReason.MALFORMED,
+    IncompleteScanReason.UNRESOLVED,
+)
+"""These affect one file or line. Any other error, even one from a later version, may affect all lines."""
 
 
 @immutable
@@ -125,6 +135,11 @@ class CrontabInventory:
         """Whether the crontabs were scanned without errors, so that no job can have been overlooked."""
         return not self.scan_errors
 
+    @cached_property
+    def are_lines_reliable(self) -> bool:
+        """Whether cron runs the listed lines as they are described. There may be further lines."""
+        return all(error.code in LOCAL_SCAN_ERRORS for error in self.scan_errors)
+
     @property
     def has_failed(self) -> bool:
         """Whether the last crontab scan failed. If so, the fields hold earlier results or default values."""
@@ -182,8 +197,13 @@ class NodeCronSnapshot:
 
     @property
     def is_known(self) -> bool:
-        """Whether the scan of this node's crontabs is complete and up to date, and so can be relied on."""
+        """Whether the scan of this node's crontabs is complete and up to date, so that it lacks no line."""
         return self.inventory is not None and self.inventory.is_complete and not self.status.is_stale
+
+    @property
+    def are_lines_reliable(self) -> bool:
+        """Whether the listed lines are up to date and correct, even if the scan is incomplete."""
+        return self.inventory is not None and self.inventory.are_lines_reliable and not self.status.is_stale
 
     def lines(self, election: str | None = None) -> list[GuardedCrontabLine]:
         """Return the crontab lines of users authorized to run cluster jobs, for one election or for all."""
@@ -216,7 +236,7 @@ class NodeCronSnapshot:
         Times that cron might skip are omitted, such as those near a clock change. `is_running` means that
         the job's previous run may still be active. Some cron daemons skip the line in that case.
         """
-        if self.inventory is None or not (self.is_known and line.may_claim and line.is_predictable):
+        if self.inventory is None or not (self.are_lines_reliable and line.may_claim and line.is_predictable):
             return
         if is_running and self.inventory.skips_running_lines:
             return

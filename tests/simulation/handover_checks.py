@@ -109,7 +109,9 @@ def check_outage() -> None:
     period = tracker.on_leading(2, DUE + MINUTE_MS + 20)
     assert is_reported(period)
     incomplete = CrontabInventory((LINE,), scan_errors=(CrontabIssue("unreadable"),))
-    assert not is_reported(period, replace(NODE, inventory=incomplete))
+    assert is_reported(period, replace(NODE, inventory=incomplete))
+    failed = CrontabInventory((LINE,), scan_errors=(CrontabIssue("scan-failed"),))
+    assert not is_reported(period, replace(NODE, inventory=failed))
 
 
 def check_restart() -> None:

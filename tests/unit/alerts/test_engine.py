@@ -107,7 +107,7 @@ def test_runs_that_were_due_while_all_machines_were_off_are_missed(cluster: Aler
     assert sent(cluster, 6) == ["missed", "missed recovered"]
 
 
-@pytest.mark.parametrize("excuse", ["", "disabled", "incomplete", "clock"])
+@pytest.mark.parametrize("excuse", ["", "disabled", "unknown scan error", "clock"])
 def test_uncalled_run_is_missed_only_if_it_was_surely_due(excuse: str) -> None:
     """Cron hangs on the only node."""
     cluster = AlertCluster([NIGHT], "a")
@@ -115,7 +115,7 @@ def test_uncalled_run_is_missed_only_if_it_was_surely_due(excuse: str) -> None:
     machine.is_cron_hung, node = True, machine.inventory
     if excuse == "disabled":
         cluster.overrides["disables"] = {("night", "default"): JobDisableRecord(0, None, "", "root", "a")}
-    elif excuse == "incomplete":
+    elif excuse == "unknown scan error":
         machine.inventory = replace(node, inventory=replace(node.inventory, scan_errors=(CrontabIssue("x"),)))
     elif excuse == "clock":
         machine.inventory = replace(node, status=replace(node.status, clock_stepped_ms=START_MS))

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from leader.cron import scanner
+from leader.cron.crontab_file import load_crontab
 from leader.cron.dialects import BUSYBOX, CRONIE, DEBIAN, CronDialect
 from leader.cron.host import local_host
 from leader.cron.time_zones import machine_zone, named_zone
@@ -138,18 +139,31 @@ def test_special_files_are_skipped_and_unreadable_ones_reported(tree: CrontabTre
 def test_exceeding_line_or_cpu_limit_makes_inventory_incomplete(
     tree: CrontabTree, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Either limit makes the inventory incomplete."""
+    """A file that uses up the CPU time does not hide later files."""
     tree.write(SHELL + "".join(f"@daily root j{n}\n" for n in range(MAX_LINES + 1)))
     assert scan(tree).scan_errors == (CrontabIssue("too-large", JOBS, MAX_LINES + 2),)
 
-    def parse_forever(*_: object) -> None:
-        while True:
+    def parse_forever(name: str, *arguments: object) -> object:
+        while name == JOBS:
             pass
+        return load_crontab(name, *arguments)
 
     # A real file could be parsed within any limit on a fast enough machine.
     monkeypatch.setattr(scanner, "load_crontab", parse_forever)
     monkeypatch.setattr(scanner, "MAX_CPU_S", 0.2)
-    assert scan(tree).scan_errors == (CrontabIssue("too-large", JOBS),)
+    tree.write(LINE, "/etc/cron.d/later")
+    inventory = scan(tree)
+    assert inventory.scan_errors == (CrontabIssue("too-large", JOBS),)
+    assert [line.file for line in inventory.lines] == ["/etc/cron.d/later"]
+
+
+def test_lines_below_malformed_setting_are_unpredictable(tree: CrontabTree) -> None:
+    """Cronie runs the rest of the file, but does not know a time zone that ends in a carriage return."""
+    tree.write(f"nonsense\n{LINE}CRON_TZ=JST-9\r\n{LINE}")
+    assert [(line.number, line.is_predictable) for line in scan(tree, CRONIE).lines] == [
+        (2, True),
+        (4, False),
+    ]
 
 
 @pytest.mark.parametrize("extra", ["", "nonsense\n", "@daily leader once $X -- y\n", "#" * 70_000], ids=len)

@@ -6,7 +6,14 @@ import pytest
 
 from leader.cron_failover.uncertain_runs import find_uncertain_runs
 from leader.inventory.cron_interruptions import CronDaemonObservation, CronInterruptionDetector
-from leader.inventory.model import CronGuardCommand, CrontabInventory, GuardedCrontabLine, NodeCronSnapshot
+from leader.inventory.model import (
+    CronGuardCommand,
+    CrontabInventory,
+    CrontabIssue,
+    GuardedCrontabLine,
+    NodeCronSnapshot,
+    NodeCronStatus,
+)
 
 LINE = GuardedCrontabLine("job", guard=CronGuardCommand.IS_LEADER)
 CRONTABS = {"install": (LINE,), "edit": (replace(LINE, job="other"),), "remove": ()}
@@ -53,3 +60,12 @@ def test_runs_due_during_cron_interruption_are_reported_once(actions, reports):
             runs = find_uncertain_runs(period.node, "default", period.since_ms, period.until_ms)
             found += [(period.cause, run.due_ms // 1000) for run in runs]
     assert found == reports
+
+
+def test_cron_restart_is_detected_with_incomplete_scan():
+    """Another crontab is unreadable."""
+    inventory = CrontabInventory((LINE,), scan_errors=(CrontabIssue("unreadable"),))
+    node = NodeCronSnapshot("a", NodeCronStatus(cron_running=True), inventory)
+    detector = CronInterruptionDetector("default")
+    assert detector.observe(node, CronDaemonObservation(1, 0, 118_000)) is None
+    assert detector.observe(node, CronDaemonObservation(2, 120_000, 121_000)).cause == "no-daemon"

@@ -70,7 +70,11 @@ def test_time_zones_are_compared_by_their_offsets() -> None:
         (replace(NODE, status=NodeCronStatus(clock_stepped_ms=SPRING + DAY_MS)), LINE, False),
         (replace(NODE, status=NodeCronStatus(is_stale=True)), LINE, False),
         (replace(NODE, inventory=None), LINE, False),
-        (replace(NODE, inventory=CrontabInventory(scan_errors=(CrontabIssue("unreadable"),))), LINE, False),
+        (replace(NODE, inventory=CrontabInventory(scan_errors=(CrontabIssue("unreadable"),))), LINE, True),
+        *(
+            (replace(NODE, inventory=CrontabInventory(scan_errors=(CrontabIssue(code),))), LINE, False)
+            for code in ("scan-failed", "unknown-scheduler", "from-a-later-version")
+        ),
         (replace(NODE, inventory=CrontabInventory(skips_running_lines=True)), LINE, False),
         (NODE, replace(LINE, zone=BERLIN), False),
         (NODE, replace(LINE, may_claim=False), False),
