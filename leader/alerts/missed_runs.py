@@ -11,11 +11,7 @@ from typing import NamedTuple
 from leader.alerts.cluster_state import ClusterState
 from leader.claims.gap import DEFAULT_GAP_MS
 from leader.claims.runs import MAX_STORED_RUNS, JobKey, RunState
-from leader.inventory.model import (
-    CLOCK_CHANGE_MARGIN_MS,
-    GuardedCrontabLine,
-    NodeCronSnapshot,
-)
+from leader.inventory.model import GuardedCrontabLine, NodeCronSnapshot
 from leader.inventory.schedule import DAY_MS, HOUR_MS, MINUTE_MS, YEAR_MS, Schedule, TimeZone
 from leader.job_history.history import JOB_EXPIRY_MS, SKIP_STATES, JobHistory, JobHistoryEntry
 
@@ -238,7 +234,7 @@ def is_false_miss(
 
 
 def _is_surely_not_due(node: NodeCronSnapshot, line: GuardedCrontabLine, called_ms: int) -> bool:
-    clock_changes = [node.status.clock_stepped_ms, *(at for at, _ in line.zone.changes)]
-    if any(at is not None and abs(called_ms - at) <= CLOCK_CHANGE_MARGIN_MS for at in clock_changes):
-        return False
+    is_near_step = not node.status.periods_without_clock_step(called_ms - 1, called_ms)
+    if is_near_step or line.is_near_offset_change(called_ms):
+        return False  # cron may be making up for a run
     return line.is_predictable and not any(line.due_times(called_ms - DEFAULT_GAP_MS, called_ms))

@@ -69,6 +69,7 @@ class LocalCrontabInventory:
         self._snapshot: CrontabChangeDetector | None = None
         self._rescan_at = 0
         self._clock_offset_ns = clock.wall_ns() - clock.monotonic_ns()
+        self._boot_offset_ns = clock.wall_ns() - clock.now_ns()
 
     @property
     def cron_daemon(self) -> CronDaemonObservation | None:
@@ -148,12 +149,15 @@ class LocalCrontabInventory:
 
         A system suspend counts as a jump, because it has the same effect on cron.
         """
-        before_ns, wall_ns = clock.monotonic_ns(), clock.wall_ns()
+        before_ns, wall_ns, boot_ns = clock.monotonic_ns(), clock.wall_ns(), clock.now_ns()
         if clock.monotonic_ns() - before_ns > SECOND_NS:
             return  # the process was paused between the readings
+        # The boot clock counts a suspend. That time has really passed, so the jump starts after it.
+        from_ns, self._boot_offset_ns = boot_ns + self._boot_offset_ns, wall_ns - boot_ns
         previous_ns, self._clock_offset_ns = self._clock_offset_ns, wall_ns - before_ns
         if abs(self._clock_offset_ns - previous_ns) >= MIN_CLOCK_STEP_NS:
-            self._set_status(replace(self.current.status, clock_stepped_ms=wall_ns // MILLISECOND_NS))
+            status = self.current.status.with_clock_step(from_ns // MILLISECOND_NS, wall_ns // MILLISECOND_NS)
+            self._set_status(status)
 
     def _mark_stale(self) -> None:
         self._set_status(replace(self.current.status, is_stale=True))

@@ -6,7 +6,7 @@ agent causes no hand-over and no alert. An inventory holds no command text, beca
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import field
+from dataclasses import field, replace
 from enum import StrEnum
 from functools import cached_property
 
@@ -15,6 +15,8 @@ from leader.inventory.schedule import EVERY_MINUTE, HOUR_MS, MAX_SEARCH_MS, MINU
 
 CLOCK_CHANGE_MARGIN_MS = 3 * HOUR_MS
 """Cron makes up for or omits runs after a clock change of up to three hours. Source: cron(8)."""
+BEFORE_CLOCK_STEP_MS = 5 * MINUTE_MS
+"""A step cannot affect earlier runs. This only covers calls that were still under way."""
 
 MAX_LINES, MAX_ISSUES = 2000, 50
 SCAN_TIMEOUT_S = 60
@@ -97,6 +99,10 @@ class GuardedCrontabLine:
     def due_times(self, after_ms: int, until_ms: int) -> Iterator[int]:
         """Yield the scheduled times in (`after_ms`, `until_ms`], in order."""
         return self.schedule.due_times(self.zone, after_ms, until_ms)
+
+    def is_near_offset_change(self, at_ms: int) -> bool:
+        """Return whether a change of the UTC offset may make cron add or omit a run at this time."""
+        return any(abs(at_ms - change_ms) <= CLOCK_CHANGE_MARGIN_MS for change_ms, _ in self.zone.changes)
 
     def next_run_ms(self, now_ms: int) -> int | None:
         """Return the next scheduled time, or None if the schedule has no fixed times."""
@@ -183,6 +189,24 @@ class NodeCronStatus:
     clock_stepped_ms: int | None = None
     settings_digest: str = ""
     """The digest of its `[jobs]` settings."""
+    clock_step_start_ms: int = 0
+    """The earliest time that the latest clock steps jumped from or to. Older agents omit it, so it is 0."""
+
+    def with_clock_step(self, from_ms: int, to_ms: int) -> "NodeCronStatus":
+        """Return a copy that records a step of the wall clock."""
+        start_ms = min(from_ms, to_ms)
+        if self.clock_stepped_ms is not None and start_ms <= self.clock_stepped_ms + CLOCK_CHANGE_MARGIN_MS:
+            start_ms = min(start_ms, self.clock_step_start_ms)  # the previous step still casts doubt
+        return replace(self, clock_stepped_ms=to_ms, clock_step_start_ms=start_ms)
+
+    def periods_without_clock_step(self, after_ms: int, until_ms: int) -> list[tuple[int, int]]:
+        """Return the parts of (`after_ms`, `until_ms`] in which no clock step may have disturbed cron."""
+        if self.clock_stepped_ms is None:
+            return [(after_ms, until_ms)]
+        # The time that a step jumped over is left out too: if the new time is wrong, it has not passed yet.
+        before = after_ms, min(until_ms, self.clock_step_start_ms - BEFORE_CLOCK_STEP_MS)
+        after = max(after_ms, self.clock_stepped_ms + CLOCK_CHANGE_MARGIN_MS), until_ms
+        return [(start_ms, end_ms) for start_ms, end_ms in (before, after) if start_ms < end_ms]
 
 
 @immutable
@@ -240,11 +264,11 @@ class NodeCronSnapshot:
             return
         if is_running and self.inventory.skips_running_lines:
             return
-        if self.status.clock_stepped_ms is not None:  # any earlier time may have been skipped
-            after_ms = max(after_ms, self.status.clock_stepped_ms + CLOCK_CHANGE_MARGIN_MS)
-        for due_ms in line.due_times(max(after_ms, self._installed_ms(line) + MINUTE_MS - 1), until_ms):
-            if all(abs(due_ms - at) > CLOCK_CHANGE_MARGIN_MS for at, _ in line.zone.changes):
-                yield due_ms
+        after_ms = max(after_ms, self._installed_ms(line) + MINUTE_MS - 1)
+        for period in self.status.periods_without_clock_step(after_ms, until_ms):
+            yield from (
+                due_ms for due_ms in line.due_times(*period) if not line.is_near_offset_change(due_ms)
+            )
 
     def updated(self, status: NodeCronStatus, inventory: CrontabInventory) -> "NodeCronSnapshot":
         """Return a copy with a new cron status and crontab scan; unchanged lines keep their install times."""

@@ -93,6 +93,7 @@ def read_cron_status(values: Mapping[str, Any] | None) -> NodeCronStatus | None:
             None if running is None else bool(running),
             None if stepped_ms is None else _integer(stepped_ms),
             _text(values["settings_digest"]),
+            _integer(values.get("clock_step_start_ms", 0)),
         )
     except (ValueError, LookupError, TypeError):
         return None

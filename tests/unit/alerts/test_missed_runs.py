@@ -2,12 +2,16 @@
 
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from leader.base import clock
+from leader.config.load import from_document
 from leader.cron.dialects import DEBIAN
 from leader.cron.host import local_host
 from leader.cron.scanner import CrontabScanner
+from leader.inventory.local_inventory import LocalCrontabInventory
 from leader.inventory.model import MAX_LINES, CrontabInventory, CrontabIssue
 from leader.inventory.schedule import HOUR_MS, MINUTE_MS, UTC
 from tests.simulation.alert_cluster import AlertCluster, CronEntry
@@ -85,3 +89,33 @@ def test_outage_is_reported_after_rescan_that_spans_first_check() -> None:
     assert notified_misses(cluster, 5) == []
     set_status(cluster, is_stale=False)
     assert notified_misses(cluster, 5) == ["pay"]
+
+
+@pytest.mark.parametrize(
+    ("outage_hours", "step_s", "suspend_s", "expected"),
+    [
+        pytest.param(10, 6, 0, ["pay"], id="small step after a long outage"),
+        pytest.param(2, -6, 0, ["pay"], id="small step after a short outage"),
+        pytest.param(0, 0, 36_000, ["pay"], id="suspend"),
+        pytest.param(0, 36_000, 0, [], id="step to a time that may be wrong"),
+    ],
+)
+def test_clock_step_hides_only_runs_that_it_jumped_over(
+    monkeypatch: pytest.MonkeyPatch, outage_hours: int, step_s: int, suspend_s: int, expected: list[str]
+) -> None:
+    """The real local inventory observes the step on injected clocks."""
+    cluster = AlertCluster([PAY])
+    outage(cluster, outage_hours)
+    config = from_document({"cluster": "prod", "quorum": {"instances": ["redis://127.0.0.1"]}}, "", node="a")
+    with monkeypatch.context() as patch:
+        patch.setattr(clock, "wall_ns", lambda: cluster.now_ms * clock.MILLISECOND_NS)
+        patch.setattr(clock, "monotonic_ns", lambda: 0)
+        patch.setattr(clock, "now_ns", lambda: 0)
+        local = LocalCrontabInventory(config, Path(HOST.socket), SimpleNamespace(interval_ns=clock.SECOND_NS))
+        cluster.now_ms += (step_s + suspend_s) * clock.SECOND_MS
+        patch.setattr(clock, "now_ns", lambda: suspend_s * clock.SECOND_NS)
+        local._check_clock()
+    status = local.current.status
+    assert status.clock_stepped_ms == cluster.now_ms
+    set_status(cluster, clock_stepped_ms=cluster.now_ms, clock_step_start_ms=status.clock_step_start_ms)
+    assert notified_misses(cluster, 5) == expected

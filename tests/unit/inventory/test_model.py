@@ -3,7 +3,7 @@
 import json
 import random
 import re
-from dataclasses import replace
+from dataclasses import asdict, replace
 from datetime import UTC, datetime
 from random import Random
 
@@ -86,6 +86,26 @@ def test_line_is_surely_due_only_if_no_condition_is_in_doubt(
 ) -> None:
     """Any single doubt is enough."""
     assert list(node.surely_due_times(line, SPRING - 1, SPRING, is_running=True)) == [SPRING] * is_due
+
+
+@pytest.mark.parametrize(
+    ("steps", "doubtful_hours"),
+    [
+        pytest.param([(10.5, 10.502)], [11, 12, 13], id="a few seconds"),
+        pytest.param([(4.5, 10.5)], range(5, 14), id="forward"),
+        pytest.param([(20.5, 10.5)], [11, 12, 13], id="backward"),
+        pytest.param([(4.5, 10.5), (11.5, 11.502)], range(5, 15), id="two in a row"),
+        pytest.param([(4.5, 20.5), (20.6, 4.6)], [5, 6, 7], id="forward and back"),
+    ],
+)
+def test_clock_step_excludes_only_nearby_runs(steps: list[tuple[float, float]], doubtful_hours) -> None:
+    """The line is due every hour. Each step is a pair of hours, and passes through the registry's format."""
+    status = NodeCronStatus()
+    for from_hour, to_hour in steps:
+        status = status.with_clock_step(int(from_hour * HOUR_MS), int(to_hour * HOUR_MS))
+    node = replace(NODE, status=read_cron_status(asdict(status)))
+    due = node.surely_due_times(replace(LINE, schedule=Schedule("0 * * * *", minutes=1)), 0, DAY_MS)
+    assert [at // HOUR_MS for at in due] == [hour for hour in range(1, 25) if hour not in doubtful_hours]
 
 
 def test_crontab_change_delays_surely_due_only_for_new_lines() -> None:
