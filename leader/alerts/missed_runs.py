@@ -5,7 +5,7 @@ leader ran its own version of the line, or if the line is gone by the end of the
 """
 
 from collections.abc import Sequence
-from functools import cache
+from functools import cache, partial
 from typing import NamedTuple
 
 from leader.alerts.cluster_state import ClusterState
@@ -81,22 +81,23 @@ Sources = dict[str, GuardedCrontabLine]
 """The line that makes a run due, by node."""
 
 
+def search_start_ms(schedule: Schedule, zone: TimeZone, after_ms: int, until_ms: int) -> int | None:
+    """Return the time from which to look for missed runs, or None if the schedule had no run due.
+
+    The search goes back only as many runs as a job's history can store.
+    """
+    times: list[int] = []
+    for span_ms in SEARCH_SPANS_MS:
+        times = list(schedule.due_times(zone, max(after_ms, until_ms - span_ms), until_ms))
+        if len(times) >= MAX_STORED_RUNS or until_ms - span_ms <= after_ms:
+            break
+    return times[-MAX_STORED_RUNS:][0] - 1 if times else None
+
+
 def _surely_due(
     nodes: Sequence[NodeCronSnapshot], election: str, after_ms: int, until_ms: int
 ) -> dict[DueRun, Sources]:
-    @cache
-    def search_start(schedule: Schedule, zone: TimeZone) -> int | None:
-        """Return the time from which to look for missed runs, or None if the schedule had no run due.
-
-        The search goes back only as many runs as a job's history can store.
-        """
-        times: list[int] = []
-        for span_ms in SEARCH_SPANS_MS:
-            times = list(schedule.due_times(zone, max(after_ms, until_ms - span_ms), until_ms))
-            if len(times) >= MAX_STORED_RUNS or until_ms - span_ms <= after_ms:
-                break
-        return times[-MAX_STORED_RUNS:][0] - 1 if times else None
-
+    search_start = cache(partial(search_start_ms, after_ms=after_ms, until_ms=until_ms))
     due: dict[DueRun, Sources] = {}
     due_lines: dict[int, list[tuple[GuardedCrontabLine, int]]] = {}
     for node in nodes:

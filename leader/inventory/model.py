@@ -264,7 +264,7 @@ class NodeCronSnapshot:
             return
         if is_running and self.inventory.skips_running_lines:
             return
-        after_ms = max(after_ms, self._installed_ms(line) + MINUTE_MS - 1)
+        after_ms = max(after_ms, self.line_installed_ms(line) + MINUTE_MS - 1)
         for period in self.status.periods_without_clock_step(after_ms, until_ms):
             yield from (
                 due_ms for due_ms in line.due_times(*period) if not line.is_near_offset_change(due_ms)
@@ -279,8 +279,9 @@ class NodeCronSnapshot:
             line for line in self.lines() if line.is_predictable and (line.key, line.zone.name) in current
         ]
         return NodeCronSnapshot(
-            self.node, status, inventory, {line.key: self._installed_ms(line) for line in kept}
+            self.node, status, inventory, {line.key: self.line_installed_ms(line) for line in kept}
         )
 
-    def _installed_ms(self, line: GuardedCrontabLine) -> int:
+    def line_installed_ms(self, line: GuardedCrontabLine) -> int:
+        """Return since when this node is known to have had the line."""
         return self.installed_ms.get(line.key, self.status.changed_ms)
