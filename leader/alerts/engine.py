@@ -13,6 +13,7 @@ from typing import NamedTuple, Protocol
 from leader.alerts import notification_policy
 from leader.alerts.cluster_state import ClusterState, DeliveryFailure
 from leader.alerts.job_problems import failure_problem
+from leader.alerts.line_history import LineHistory, update_line_history
 from leader.alerts.missed_runs import DRIFT_MINUTES, MissedRunCheckpoint, check_schedule
 from leader.alerts.notification_policy import (
     COMMAND_TIMEOUT_MS,
@@ -102,6 +103,7 @@ class AlertTables:
     baseline: ReplicatedTable[SharedAlertEngineState]
     delivery_failures: ReplicatedTable[tuple[DeliveryFailure, ...]]
     """By node. Each node writes only its own record."""
+    line_histories: ReplicatedTable[LineHistory]
 
 
 class AlertEngine:
@@ -306,7 +308,7 @@ class AlertEngine:
                     self._put(replace(alert, resolution=resolution, resolved_ms=state.now_ms))
 
     def _find_missed_runs(self, state: ClusterState) -> Iterator[tuple[JobKey, int]]:
-        if self._checked_minute == state.now_ms // MINUTE_MS or not _has_lines(state):
+        if self._checked_minute == state.now_ms // MINUTE_MS:
             return
         self._checked_minute = state.now_ms // MINUTE_MS
         nodes = [node for node in state.alive if node not in state.outdated_nodes]
@@ -314,6 +316,12 @@ class AlertEngine:
         for election in (entry.election for entry in state.view.elections):
             if choose_node(state, nodes, election) == state.view.node:
                 checkpoint = self._tables.checkpoints.get(election) or MissedRunCheckpoint(state.now_ms)
+                history = self._tables.line_histories.get(election)
+                history, checkpoint = update_line_history(state, election, history, checkpoint)
+                if history.updated_ms:  # an election that never had a line needs no record
+                    self._tables.line_histories.put(election, history)
+                if not _has_lines(state):
+                    continue
                 missed, checkpoint = check_schedule(state, election, checkpoint)
                 self._tables.checkpoints.put(election, checkpoint)
                 yield from (((run.job, election), run.due_ms) for run in missed)

@@ -49,9 +49,10 @@ def update_line_history(
     state: ClusterState, election: str, history: LineHistory | None, checkpoint: MissedRunCheckpoint
 ) -> tuple[LineHistory, MissedRunCheckpoint]:
     """Return the new history, and the checkpoint with the runs that only the history shows to be due."""
+    history = history or LineHistory({}, 0)
     # An older agent advances the checkpoint but not the history, so lines may have come and gone unrecorded.
-    if history is None or checkpoint.checked_ms > history.updated_ms + REFRESH_INTERVAL_MS:
-        history = LineHistory({}, 0)
+    if history.lines and checkpoint.checked_ms > history.updated_ms + REFRESH_INTERVAL_MS:
+        history = LineHistory({}, state.now_ms)
     nodes = [n for n in state.candidates(election) if n.are_lines_reliable and n.has_lines(election)]
     lines: dict[str, RememberedLine] = {}
     runs = list(checkpoint.deferred)

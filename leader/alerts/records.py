@@ -6,6 +6,7 @@ from typing import Any
 
 from leader.alerts.cluster_state import DeliveryFailure
 from leader.alerts.engine import AlertTables, SharedAlertEngineState
+from leader.alerts.line_history_records import LINE_HISTORY_SCHEMA
 from leader.alerts.missed_runs import DueRun, MissedRunCheckpoint
 from leader.alerts.notification_policy import MAX_DELIVERIES, Alert, AlertDeliveryRecord, AlertResolution
 from leader.alerts.problems import Problem
@@ -28,6 +29,7 @@ def open_alert_tables(records: SharedRecordStore) -> AlertTables:
         records.table(CHECKPOINT_SCHEMA),
         records.table(BASELINE_SCHEMA),
         records.table(DELIVERY_FAILURE_SCHEMA),
+        records.table(LINE_HISTORY_SCHEMA),
     )
 
 

@@ -6,18 +6,22 @@ from types import SimpleNamespace
 
 import pytest
 
+from leader.alerts.line_history import MAX_REMEMBERED_LINES, LineHistory, RememberedLine
+from leader.alerts.line_history_records import LINE_HISTORY_SCHEMA
+from leader.alerts.missed_runs import MissedRunCheckpoint
 from leader.base import clock
 from leader.config.load import from_document
 from leader.cron.dialects import DEBIAN
 from leader.cron.host import local_host
 from leader.cron.scanner import CrontabScanner
 from leader.inventory.local_inventory import LocalCrontabInventory
-from leader.inventory.model import MAX_LINES, CrontabInventory, CrontabIssue
+from leader.inventory.model import MAX_LINES, CrontabInventory, CrontabIssue, NodeCronSnapshot
 from leader.inventory.schedule import HOUR_MS, MINUTE_MS, UTC
+from leader.records.table import ReplicatedRecordTable
 from tests.simulation.alert_cluster import AlertCluster, CronEntry
 from tests.support.inventories import CrontabTree
 
-PAY = CronEntry("pay", daily_at=60)
+PAY, OTHER = CronEntry("pay", daily_at=60), CronEntry("other", daily_at=90)
 HOST = replace(local_host(), cron=DEBIAN, socket="/run/leader/leader.sock")
 ODD_CRONTABS = {
     "variable": "0 12 * * * root for DB in shop blog; do leader once backup-$DB -- true; done\n",
@@ -119,3 +123,75 @@ def test_clock_step_hides_only_runs_that_it_jumped_over(
     assert status.clock_stepped_ms == cluster.now_ms
     set_status(cluster, clock_stepped_ms=cluster.now_ms, clock_step_start_ms=status.clock_step_start_ms)
     assert notified_misses(cluster, 5) == expected
+
+
+def replace_machines(cluster: AlertCluster, crontab: list[CronEntry]) -> None:
+    """Give all machines a crontab without any memory of earlier ones, as on new machines."""
+    for name, machine in cluster.machines.items():
+        machine.inventory = NodeCronSnapshot(name)
+        cluster.install(name, crontab)
+
+
+@pytest.mark.parametrize(
+    ("first_crontab", "delay_minutes", "expected"),
+    [
+        pytest.param([PAY], 0, ["pay"], id="installed before the boot"),
+        pytest.param([], 4, ["pay"], id="installed after the first check"),
+        pytest.param([OTHER], 30, ["pay"], id="installed after another crontab"),
+        pytest.param([OTHER], 70, [], id="removed and added again later"),
+    ],
+)
+def test_run_due_while_scaled_to_zero_is_reported_by_new_machines(
+    first_crontab: list[CronEntry], delay_minutes: int, expected: list[str]
+) -> None:
+    """The other job is new, so its run during the outage was not due."""
+    cluster = AlertCluster([PAY])
+    outage(cluster, 3)
+    replace_machines(cluster, first_crontab)
+    cluster.run(delay_minutes)
+    cluster.install("abc", [PAY, OTHER])
+    assert notified_misses(cluster, 15) == expected
+
+
+@pytest.mark.parametrize("remaining", [[], [OTHER]], ids=len)
+@pytest.mark.parametrize("absence_minutes", [3, 30, 300])
+def test_run_due_while_line_was_removed_is_not_missed(
+    remaining: list[CronEntry], absence_minutes: int
+) -> None:
+    """The line is removed just before its time."""
+    cluster = AlertCluster([PAY, *remaining])
+    cluster.run(56)
+    cluster.install("abc", remaining)
+    cluster.run(absence_minutes)
+    cluster.install("abc", [PAY, *remaining])
+    assert notified_misses(cluster, 15) == []
+
+
+def test_rescheduled_line_on_new_machines_is_new() -> None:
+    """Neither its old nor its new time during the outage is reported."""
+    cluster = AlertCluster([PAY])
+    outage(cluster, 3)
+    replace_machines(cluster, [CronEntry("pay", daily_at=90)])
+    assert notified_misses(cluster, 15) == []
+
+
+def test_line_history_is_ignored_after_older_agent_checked_schedule() -> None:
+    """That agent may have seen the line's removal, without recording it."""
+    cluster = AlertCluster([CronEntry("pay", daily_at=150)])
+    outage(cluster, 3)
+    cluster.tables.checkpoints.put("default", MissedRunCheckpoint(cluster.now_ms - HOUR_MS))
+    replace_machines(cluster, [CronEntry("pay", daily_at=150)])
+    assert notified_misses(cluster, 15) == []
+
+
+def test_line_history_record_holds_max_lines_and_ignores_unknown_data() -> None:
+    """A later version may add keys, items and kinds of entries."""
+    line = RememberedLine(clock.MAX_WALL_MS, clock.MAX_WALL_MS, clock.MAX_WALL_MS)
+    history = LineHistory({f"{number:016x}": line for number in range(MAX_REMEMBERED_LINES)}, 1)
+    writer, reader = ReplicatedRecordTable(LINE_HISTORY_SCHEMA), ReplicatedRecordTable(LINE_HISTORY_SCHEMA)
+    writer.put("default", history)
+    reader.receive(writer.records["default"])
+    assert reader["default"] == history
+    lines = {"a" * 16: [1, None, 0, "new"], "b" * 16: {"new": 1}, "new": [1, None, 0]}
+    decoded = LINE_HISTORY_SCHEMA.decode({"updated_ms": 2, "lines": lines, "new": 1})
+    assert decoded == LineHistory({"a" * 16: RememberedLine(1)}, 2)
