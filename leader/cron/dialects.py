@@ -69,6 +69,8 @@ class CronDialect:
     """Whether fixed-time runs in the hour that summer time skips are all started after the change."""
     spool_mode: int = 0
     """The permissions that a user's crontab must have; 0 if they are not checked."""
+    supports_mail_option: bool = False
+    """Whether `-n` before the command means that output is mailed only after a failure."""
 
 
 DEBIAN = CronDialect(
@@ -96,6 +98,8 @@ CRONIE = CronDialect(
     files=re.compile(r"(?![.#]).*(?<!~)(?<!\.rpmsave)(?<!\.rpmorig)(?<!\.rpmnew)"),
     forbidden_mode=0o7133,
     supports_random=True,
+    # New in 1.7, but distributions backport features. Without it, such a line fails and is rightly missed.
+    supports_mail_option=True,
     catches_up_summer_time=True,
 )
 BUSYBOX = CronDialect(

@@ -283,6 +283,9 @@ class ParsedCrontab:
     def _is_command(self, entry: CronEntry) -> bool:
         """Return whether a system crontab entry omits the user name, so its command starts in that column."""
         after = entry.line[entry.start :].split(maxsplit=1)
+        if after and after[0].startswith("-") and self.host.is_user(entry.user):
+            # This is an option meant for cron, unless the user is also a program, as in `mail -s`.
+            return entry.user == "leader" or self.host.has_program(entry.user, self.path(entry))
         if after and ARGUMENT_START.match(after[0]):
             return True
         if entry.user in HARMLESS or (entry.user == "leader" and after and after[0] in COMMANDS):

@@ -22,6 +22,9 @@ SETTING = re.compile(
 PLAIN_SETTING = re.compile(r"(?P<name3>[^ \t=#]+)=(?P<value3>[^ \t#]*).*")
 """BusyBox's syntax, which allows neither spaces before the = nor quotes."""
 WORD = re.compile(r"[^ \t]+[ \t]*")
+MAIL_OPTION = re.compile(r"-n[ \t]+")
+"""cronie's only command option."""
+BAD_OPTION = "an unknown or repeated option precedes the command"
 
 
 @immutable
@@ -50,6 +53,8 @@ class CronEntry:
     start: int
     end: int
     settings: Mapping[str, str]
+    mails_only_failures: bool = False
+    """Whether cronie's `-n` precedes the command."""
 
 
 @immutable
@@ -146,12 +151,17 @@ def _entry(
     user_at = start
     user = WORD.match(line, start) if has_user else None
     start = user.end() if user else start
+    mail_option = MAIL_OPTION.match(line, start) if cron.supports_mail_option else None
+    start = mail_option.end() if mail_option else start
+    if cron.supports_mail_option and line.startswith("-", start):
+        raise CronSyntaxError(BAD_OPTION)
     end = len(line) if cron.percent_ends_command or "#" not in line[start:] else line.index("#", start)
     allows_empty = line[-1] in " \t" if user else cron.allows_empty_commands and not has_user
-    if start >= end and not allows_empty:
+    if start >= end and (mail_option or not allows_empty):
         raise CronSyntaxError("the command is missing")
     if line[user_at : user_at + 1] == "*":
         raise CronSyntaxError("a sixth * follows the schedule")
+    user_name = user[0].rstrip(" \t") if user else ""
     return CronEntry(
-        number, line, schedule, user[0].rstrip(" \t") if user else "", user_at, start, end, settings
+        number, line, schedule, user_name, user_at, start, end, settings, mail_option is not None
     )

@@ -9,8 +9,10 @@ from leader.base.sanitize import NAME_CHARACTERS
 from leader.cron.dialects import ANACRON, FIELDS, SYSTEMD, WHITESPACE
 from leader.cron.parser import PASTED_CHARACTER, PASTED_CHARACTERS, ParsedCrontab
 from leader.cron.shell_parser import TextEdit
+from leader.cron.syntax import BAD_OPTION, InvalidCrontabLine
 from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem
 
+COMMAND_OPTION = re.compile(r"(-\S*)[ \t]+")
 PORTABLE_FIELD = re.compile(r"[\w*,/-]*")
 """The schedule field syntax that every cron supports."""
 
@@ -122,13 +124,15 @@ def check_invalid_lines(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             invalid.number,
             summary,
             crontab.error_impact,
-            "" if pasted else _syntax_hint(invalid.line),
+            "" if pasted else _syntax_hint(invalid),
             pasted,
         )
 
 
-def _syntax_hint(line: str) -> str:
-    text = line.strip()
+def _syntax_hint(invalid: InvalidCrontabLine) -> str:
+    text = invalid.line.strip()
+    if invalid.reason == BAD_OPTION:
+        return "write at most one -n before the command; a system crontab needs a user name before both"
     if re.match(r"export\s+\w+=", text):
         return "leave out the word export"
     if re.fullmatch(r"""["']?\w+["']?\s*=\s*""", text):
@@ -181,6 +185,21 @@ def check_sixth_field(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             summary = f"the command begins with {first!r}, as if a schedule had six fields"
             impact, remedy = "the shell looks for a program of that name", "leave out the seconds or the year"
             yield CrontabProblem(CRITICAL, "crontab-schedule", line.entry.number, summary, impact, remedy)
+
+
+def check_command_option(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report an option before the command, such as cronie's `-n`, that this cron passes to the shell."""
+    cron = crontab.host.cron
+    for line in crontab.guarded if cron.ignored_on_error else ():
+        option = COMMAND_OPTION.match(line.entry.line, line.entry.start)
+        # Without a user, the option may be valid once the user is added.
+        if option and not line.lacks_user:
+            summary = f"{cron.name} has no option {option[1]}"
+            impact = "it passes the option to the shell, so the job does not run"
+            edit = TextEdit(*option.span(), "")
+            yield CrontabProblem(
+                CRITICAL, "crontab-syntax", line.entry.number, summary, impact, edits=(edit,)
+            )
 
 
 def check_characters(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
@@ -239,6 +258,7 @@ RULES = (
     check_invalid_lines,
     check_schedule,
     check_sixth_field,
+    check_command_option,
     check_characters,
     check_user,
     check_extra_user,

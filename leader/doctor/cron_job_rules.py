@@ -142,6 +142,7 @@ def check_mailed_output(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         if (line.calls or line.job)
         and line.script
         and line.entry.settings.get("MAILTO") != ""
+        and not line.entry.mails_only_failures
         and _has_output(line.script, line.script.tree)
     ]
     if mailing:
