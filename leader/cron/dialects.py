@@ -1,7 +1,6 @@
-"""Detect the installed cron daemon and parse schedules by its rules.
+"""The rules of each cron implementation, and the parsing of schedules by those rules.
 
-The daemon is identified by the contents of its binary, because a distribution may ship any of them. Sources:
-the code of Debian's cron 3.0pl1-162, cronie 1.7 and BusyBox 1.35.
+Sources: the code of Debian's cron 3.0pl1-162, cronie 1.7 and BusyBox 1.35.
 """
 
 import re
@@ -14,15 +13,7 @@ from pathlib import Path
 from leader.base.files import read_limited
 from leader.base.immutable import immutable
 
-PROGRAMS = ("/usr/sbin/cron", "/usr/sbin/crond", "/sbin/crond", "/usr/bin/crond", "/bin/busybox")
-GENERATOR = "systemd-crontab-generator"
-GENERATORS = ("/usr/lib/systemd/system-generators", "/lib/systemd/system-generators")
-BUSYBOX_VERSION = re.compile(rb"BusyBox v(\d+)\.(\d+)")
-FIRST_WITH_SHELL = (1, 23)
-MAX_PROGRAM_BYTES = 20_000_000
-"""In bytes: ten times the size of a full BusyBox build."""
 ANY_FILE_NAME = re.compile(r".+", re.DOTALL)
-DEBIAN_OPTIONS = Path("/etc/default/cron")
 MAX_OPTIONS_BYTES = 100_000
 """The size limit for cron's options file."""
 LSB_OPTION = re.compile(rb"""^[ \t]*EXTRA_OPTS=(?:.*[ \t"'])?-[a-z]*l""", re.MULTILINE)
@@ -119,30 +110,6 @@ ANACRON = CronDialect("anacron", ignored_on_error="", needs_final_newline=False,
 """Anacron reads /etc/anacrontab, which shares only its variable syntax with crontabs."""
 
 OTHER = CronDialect("this machine's cron", ignored_on_error="", needs_final_newline=False)
-
-
-def detect_cron() -> CronDialect:
-    """Detect this machine's cron; default to Debian's, the strictest."""
-    for program in PROGRAMS:
-        if dialect := _identify(Path(program)):
-            return dialect
-    is_generated = any((Path(folder) / GENERATOR).exists() for folder in GENERATORS)
-    return SYSTEMD if is_generated else DEBIAN
-
-
-def _identify(program: Path) -> CronDialect | None:
-    """Identify a cron binary; return None if it is missing or not a cron."""
-    try:
-        content = read_limited(program, MAX_PROGRAM_BYTES)
-    except OSError:
-        return None
-    if version := BUSYBOX_VERSION.search(content):
-        if b"crond" not in content:
-            return None
-        return BUSYBOX if (int(version[1]), int(version[2])) >= FIRST_WITH_SHELL else OLD_BUSYBOX
-    if b"this crontab file will be ignored" in content:
-        return LSB_DEBIAN if uses_lsb_names(DEBIAN_OPTIONS) else DEBIAN
-    return CRONIE if b"cronie" in content else OTHER
 
 
 def uses_lsb_names(options: Path) -> bool:

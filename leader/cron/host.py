@@ -12,7 +12,7 @@ from functools import lru_cache
 from pathlib import Path
 
 from leader.base.paths import CRON_D, CRON_SPOOLS
-from leader.cron.dialects import detect_cron
+from leader.cron.detection import detect_cron
 from leader.cron.parser import CronHostEnvironment
 from leader.cron.resolve import (
     resolve_call,

@@ -1,0 +1,76 @@
+"""Detect the installed cron daemon.
+
+It is identified by the contents of its binary, because a distribution may ship any of them.
+"""
+
+import re
+from dataclasses import replace
+from pathlib import Path
+
+from leader.base.files import read_limited
+from leader.cron.dialects import (
+    BUSYBOX,
+    CRONIE,
+    DEBIAN,
+    LSB_DEBIAN,
+    OLD_BUSYBOX,
+    OTHER,
+    SYSTEMD,
+    CronDialect,
+    uses_lsb_names,
+)
+
+PROGRAMS = ("usr/sbin/cron", "usr/sbin/crond", "sbin/crond", "usr/bin/crond", "bin/busybox")
+GENERATOR = "systemd-crontab-generator"
+GENERATORS = ("usr/lib/systemd/system-generators", "lib/systemd/system-generators")
+MAX_PROGRAM_BYTES = 20_000_000
+"""Ten times the size of a full BusyBox build."""
+
+BUSYBOX_VERSION = re.compile(rb"BusyBox v(\d+)\.(\d+)")
+FIRST_WITH_SHELL = (1, 23)
+
+DPKG_STATUS = "var/lib/dpkg/status"
+MAX_DPKG_STATUS_BYTES = 50_000_000
+DEBIAN_REVISION = re.compile(rb"Package: cron\n(?:.+\n)*?Version: 3\.0pl1-(\d+)")
+FIRST_WITH_EMPTY_VALUES = 187
+"""The revision of Debian's cron that first accepts `MAILTO=` without quotes. Source: its changelog."""
+
+
+def detect_cron(root: Path = Path("/")) -> CronDialect:
+    """Detect the cron that is installed below `root`; default to Debian's, the strictest."""
+    for program in PROGRAMS:
+        if dialect := _identify(root, program):
+            return dialect
+    is_generated = any((root / folder / GENERATOR).exists() for folder in GENERATORS)
+    return SYSTEMD if is_generated else DEBIAN
+
+
+def _identify(root: Path, program: str) -> CronDialect | None:
+    """Identify a cron binary; return None if it is missing or not a cron."""
+    try:
+        content = read_limited(root / program, MAX_PROGRAM_BYTES)
+    except OSError:
+        return None
+    if version := BUSYBOX_VERSION.search(content):
+        if b"crond" not in content:
+            return None
+        return BUSYBOX if (int(version[1]), int(version[2])) >= FIRST_WITH_SHELL else OLD_BUSYBOX
+    if b"this crontab file will be ignored" in content:
+        return _debian_dialect(root)
+    return CRONIE if b"cronie" in content else OTHER
+
+
+def _debian_dialect(root: Path) -> CronDialect:
+    dialect = LSB_DEBIAN if uses_lsb_names(root / "etc/default/cron") else DEBIAN
+    if _debian_revision(root) >= FIRST_WITH_EMPTY_VALUES:
+        return replace(dialect, allows_empty_values=True)
+    return dialect
+
+
+def _debian_revision(root: Path) -> int:
+    """Return the revision of the cron package, which its binary does not contain; 0 if it is unknown."""
+    try:
+        package = DEBIAN_REVISION.search(read_limited(root / DPKG_STATUS, MAX_DPKG_STATUS_BYTES))
+    except OSError:
+        return 0
+    return int(package[1]) if package else 0

@@ -1,0 +1,33 @@
+"""Detection of the installed cron's version and service settings."""
+
+from collections.abc import Mapping
+from pathlib import Path
+
+import pytest
+
+from leader.cron.detection import detect_cron
+from leader.cron.syntax import parse_crontab
+
+DEBIAN_BINARY = {"usr/sbin/cron": "\0this crontab file will be ignored\0"}
+
+
+def install(root: Path, files: Mapping[str, str]) -> Path:
+    """Write files below `root`, and return it."""
+    for name, text in files.items():
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_text(text)
+    return root
+
+
+@pytest.mark.parametrize(
+    ("version", "is_valid"),
+    [("3.0pl1-162", False), ("3.0pl1-184ubuntu2", False), ("3.0pl1-187", True), ("unknown", False)],
+)
+def test_unquoted_empty_value_depends_on_debian_revision(
+    tmp_path: Path, version: str, *, is_valid: bool
+) -> None:
+    """The versions of packages with similar names do not count."""
+    other = "Package: cron-daemon-common\nVersion: 3.0pl1-197\n\n"
+    status = f"{other}Package: cron\nStatus: install ok installed\nVersion: {version}\n\n{other}"
+    cron = detect_cron(install(tmp_path, DEBIAN_BINARY | {"var/lib/dpkg/status": status}))
+    assert bool(parse_crontab("MAILTO=\n", cron, has_users=True).settings) == is_valid
