@@ -4,7 +4,6 @@ The C library reads the zone from the process environment, so only the scanner p
 """
 
 import calendar
-import contextlib
 import os
 import re
 import time
@@ -13,12 +12,10 @@ from functools import cache
 from pathlib import Path
 
 from leader.base import clock
-from leader.base.files import read_limited
-from leader.cron.dialects import MAX_OPTIONS_BYTES
+from leader.cron.service import read_cron_service
 from leader.inventory.schedule import TimeZone
 
 DAY_S = 24 * 3600
-TZ_OPTION = re.compile(rb"""^[ \t]*TZ=["']?([^\s"']+)""", re.MULTILINE)
 ZONE_NAME = re.compile(r"[\w<][\w+,:<>/-]*(?:\.\d[\w+,:/-]*)*", re.ASCII)
 """A zone name or POSIX rule, but no path outside the time zone database."""
 
@@ -26,11 +23,9 @@ ZONE_NAME = re.compile(r"[\w<][\w+,:<>/-]*(?:\.\d[\w+,:/-]*)*", re.ASCII)
 def machine_zone(root: Path, variable: str) -> TimeZone:
     """Return the time zone in which cron evaluates schedules.
 
-    `variable` is the cron daemon's `TZ`. If it is empty, use /etc/default/cron, then /etc/localtime.
+    `variable` is the cron daemon's `TZ`. If it is empty, use the `TZ` of cron's service, then /etc/localtime.
     """
-    with contextlib.suppress(OSError):
-        if option := TZ_OPTION.search(read_limited(root / "etc/default/cron", MAX_OPTIONS_BYTES)):
-            variable = variable or os.fsdecode(option[1])
+    variable = variable or read_cron_service(root).environment.get("TZ", "")
     if variable:
         return _expand(variable, variable)
     file = os.path.realpath(root / "etc/localtime")

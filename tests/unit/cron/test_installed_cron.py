@@ -1,5 +1,6 @@
 """Detection of the installed cron's version and service settings."""
 
+import time
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -7,6 +8,7 @@ import pytest
 
 from leader.cron.detection import detect_cron
 from leader.cron.syntax import parse_crontab
+from leader.cron.time_zones import machine_zone
 
 DEBIAN_BINARY = {"usr/sbin/cron": "\0this crontab file will be ignored\0"}
 
@@ -31,3 +33,30 @@ def test_unquoted_empty_value_depends_on_debian_revision(
     status = f"{other}Package: cron\nStatus: install ok installed\nVersion: {version}\n\n{other}"
     cron = detect_cron(install(tmp_path, DEBIAN_BINARY | {"var/lib/dpkg/status": status}))
     assert bool(parse_crontab("MAILTO=\n", cron, has_users=True).settings) == is_valid
+
+
+CROND_UNIT = {"usr/lib/systemd/system/crond.service": "[Service]\nEnvironmentFile=-/etc/sysconfig/crond\n"}
+DROP_IN = "etc/systemd/system/crond.service.d/zone.conf"
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"etc/default/cron": "TZ=EST5\nexport TZ='JST-9' # Tokyo\n"},
+        {"etc/default/cronie": "TZ=JST-9\n"},
+        CROND_UNIT | {"etc/sysconfig/crond": 'TZ="JST-9"\n', DROP_IN: "Environment=TZ=EST5\n"},
+        CROND_UNIT | {DROP_IN: 'Environment=A=1 \\\n "TZ=JST-9"\n', "etc/default/cron": "TZ=EST5\n"},
+        CROND_UNIT
+        | {"etc/sysconfig/crond": "TZ=EST5\n", DROP_IN: "EnvironmentFile=\nEnvironment=TZ=JST-9\n"},
+        CROND_UNIT
+        | {DROP_IN: "Environment=TZ=JST-9\n", DROP_IN.replace("etc", "run"): "Environment=TZ=EST5\n"},
+    ],
+    ids=["last-value", "no-unit", "file-wins", "unused-file", "reset", "overridden-drop-in"],
+)
+def test_time_zone_is_read_from_cron_service(tmp_path: Path, files: dict[str, str]) -> None:
+    """The precedence is that of systemd."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("TZ", "UTC")
+        zone = machine_zone(install(tmp_path, files), "")
+    time.tzset()
+    assert zone.name == "JST-9"
