@@ -19,6 +19,7 @@ from leader.cron.dialects import (
     CronDialect,
     uses_lsb_names,
 )
+from leader.cron.service import default_path
 
 PROGRAMS = ("usr/sbin/cron", "usr/sbin/crond", "sbin/crond", "usr/bin/crond", "bin/busybox")
 GENERATOR = "systemd-crontab-generator"
@@ -40,7 +41,8 @@ def detect_cron(root: Path = Path("/")) -> CronDialect:
     """Detect the cron that is installed below `root`; default to Debian's, the strictest."""
     for program in PROGRAMS:
         if dialect := _identify(root, program):
-            return dialect
+            path = default_path(root, dialect)
+            return dialect if path == dialect.path else replace(dialect, path=path)
     is_generated = any((root / folder / GENERATOR).exists() for folder in GENERATORS)
     return SYSTEMD if is_generated else DEBIAN
 

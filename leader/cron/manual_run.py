@@ -8,15 +8,14 @@ import codecs
 import contextlib
 import os
 import pwd
-import re
 import signal
 import subprocess
 from collections.abc import Iterator
-from pathlib import Path
 
 from leader.cron.dialects import DEBIAN
 from leader.cron.job_lines import LocalJobCrontabLine, cron_root
 from leader.cron.parser import PERCENT
+from leader.cron.service import default_path, pam_environment
 from leader.errors import Refused
 from leader.job_history.status import escape_output
 from leader.jobs.output_relay import JobOutputRelay
@@ -24,13 +23,6 @@ from leader.jobs.start import SHELL
 from leader.jobs.supervisor import SIGNALLED, TERMINATING_SIGNALS
 
 CRON_UMASK = 0o022
-CRON_OPTION_FILES = ("lib/systemd/system/cron.service", "etc/default/cron", "etc/sysconfig/crond")
-INHERITS_PATH = re.compile(r"""^(?:ExecStart|EXTRA_OPTS|CRONDARGS)=(?:.*[ "'])?-P\b""", re.MULTILINE)
-"""With -P, as on Ubuntu, cron sets no PATH, so that of pam_env or of its service applies."""
-SERVICE_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-PAM_FILES = ("etc/pam.d/cron", "etc/pam.d/crond")
-PAM_ENV_FILE = re.compile(r"^[^#\n]*\bpam_env\.so\b.*\benvfile=(\S+)", re.MULTILINE)
-PAM_VARIABLE = re.compile(r"""^[ \t]*(?:export )?(\w+)=(["']?)([^#\n]*?)\2(?:#.*)?$""", re.MULTILINE)
 
 
 def run_line(local: LocalJobCrontabLine) -> int:
@@ -108,24 +100,8 @@ def cron_environment(local: LocalJobCrontabLine, account: pwd.struct_passwd) -> 
     if not cron.supports_variables:
         return defaults | {"SHELL": settings.get("SHELL", account.pw_shell or SHELL)} | identity
     root = cron_root()
-    inherited = _pam_environment(root)
-    if any(INHERITS_PATH.search(_read_text(root / file)) for file in CRON_OPTION_FILES):
-        defaults["PATH"] = inherited.get("PATH", SERVICE_PATH)
-    return {**inherited, **defaults, **settings, **identity}
-
-
-def _pam_environment(root: Path) -> dict[str, str]:
-    """Return the variables in the files that pam_env(8) reads for cron."""
-    configuration = "\n".join(_read_text(root / file) for file in PAM_FILES).strip()
-    files = ["/etc/environment", *PAM_ENV_FILE.findall(configuration)] if configuration else []
-    text = "\n".join(_read_text(root / file.lstrip("/")) for file in files)
-    return {name: value for name, _, value in PAM_VARIABLE.findall(text)}
-
-
-def _read_text(path: Path) -> str:
-    with contextlib.suppress(OSError):
-        return path.read_text("utf-8", "surrogateescape")
-    return ""
+    defaults["PATH"] = default_path(root, cron)
+    return {**pam_environment(root), **defaults, **settings, **identity}
 
 
 def _translate(text: str, replacements: dict[str, str]) -> str:

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from leader.base.files import read_limited
 from leader.base.immutable import immutable
-from leader.cron.dialects import MAX_OPTIONS_BYTES
+from leader.cron.dialects import CRONIE, DEBIAN, MAX_OPTIONS_BYTES, CronDialect
 
 UNITS = ("cron.service", "cronie.service", "crond.service")
 UNIT_DIRECTORIES = (
@@ -25,6 +25,15 @@ UNIT_DIRECTORIES = (
 INIT_SCRIPT_FILES = ("/etc/default/cron", "/etc/default/cronie", "/etc/sysconfig/crond")
 """The environment files that apply if there is no unit."""
 ASSIGNMENT = re.compile(r"^[ \t]*(?:export[ \t]+)?(\w+)[ \t]*=[ \t]*(.*)$", re.MULTILINE)
+INIT_SCRIPT_OPTIONS = "$EXTRA_OPTS $DAEMON_ARGS $CRONDARGS"
+"""The variables in which those files set the daemon's options."""
+VARIABLE = re.compile(r"\$\{?(\w+)\}?")
+INHERIT_PATH_OPTION = re.compile(r"-[cfilnps]*P[cfilnps]*")
+"""With -P, as on Ubuntu, cron sets no PATH, so that of pam_env or of its service applies."""
+SERVICE_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+PAM_FILES = ("etc/pam.d/cron", "etc/pam.d/crond")
+PAM_ENV_FILE = re.compile(r"^[^#\n]*\bpam_env\.so\b.*\benvfile=(\S+)", re.MULTILINE)
+PAM_VARIABLE = re.compile(r"""^[ \t]*(?:export )?(\w+)=(["']?)([^#\n]*?)\2(?:#.*)?$""", re.MULTILINE)
 
 
 @immutable
@@ -32,6 +41,7 @@ class CronService:
     """The settings of the cron daemon's service."""
 
     environment: dict[str, str]
+    arguments: tuple[str, ...]
 
 
 def read_cron_service(root: Path) -> CronService:
@@ -43,13 +53,35 @@ def read_cron_service(root: Path) -> CronService:
     for file in _values(unit, "EnvironmentFile") if unit else INIT_SCRIPT_FILES:
         text = read_settings(root / file.removeprefix("-").lstrip("/"))
         environment |= {name: " ".join(_split(value)) for name, value in ASSIGNMENT.findall(text)}
-    return CronService(environment)
+    command = " ".join(_values(unit, "ExecStart")) if unit else INIT_SCRIPT_OPTIONS
+    expanded = VARIABLE.sub(lambda match: environment.get(match[1], ""), command)
+    return CronService(environment, tuple(_split(expanded)))
+
+
+def default_path(root: Path, cron: CronDialect) -> str:
+    """Return the PATH of jobs whose crontab sets none."""
+    if cron.name not in (DEBIAN.name, CRONIE.name):
+        return cron.path
+    service = read_cron_service(root)
+    if not any(map(INHERIT_PATH_OPTION.fullmatch, service.arguments)):
+        return cron.path
+    inherited = service.environment.get("PATH", SERVICE_PATH)
+    # cronie copies its own PATH into each entry, where it overrides that of pam_env.
+    return inherited if cron.name == CRONIE.name else pam_environment(root).get("PATH", inherited)
+
+
+def pam_environment(root: Path) -> dict[str, str]:
+    """Return the variables in the files that pam_env(8) reads for cron."""
+    configuration = "\n".join(read_settings(root / file) for file in PAM_FILES).strip()
+    files = ["/etc/environment", *PAM_ENV_FILE.findall(configuration)] if configuration else []
+    text = "\n".join(read_settings(root / file.lstrip("/")) for file in files)
+    return {name: value for name, _, value in PAM_VARIABLE.findall(text)}
 
 
 def read_settings(path: Path) -> str:
     """Return the text of a configuration file, or "" if it is missing or unreadable."""
     with contextlib.suppress(OSError, ValueError):
-        return os.fsdecode(read_limited(path, MAX_OPTIONS_BYTES))
+        return read_limited(path, MAX_OPTIONS_BYTES).decode(errors="surrogateescape")
     return ""
 
 

@@ -60,3 +60,24 @@ def test_time_zone_is_read_from_cron_service(tmp_path: Path, files: dict[str, st
         zone = machine_zone(install(tmp_path, files), "")
     time.tzset()
     assert zone.name == "JST-9"
+
+
+CRON_UNIT = "lib/systemd/system/cron.service"
+PAM_PATH = {"etc/pam.d/cron": "session required pam_env.so\n", "etc/environment": 'PATH="/opt/bin"\n'}
+
+
+@pytest.mark.parametrize(
+    ("files", "first_directory"),
+    [
+        ({CRON_UNIT: "ExecStart=/usr/sbin/cron -f $EXTRA_OPTS\n"} | PAM_PATH, "/usr/bin"),
+        ({CRON_UNIT: "ExecStart=/usr/sbin/cron -f -P $EXTRA_OPTS\n"} | PAM_PATH, "/opt/bin"),
+        ({CRON_UNIT: "ExecStart=/usr/sbin/cron -fP\n"}, "/usr/local/sbin"),
+        ({CRON_UNIT: "Environment=PATH=/srv/bin A=-P\nExecStart=/usr/sbin/cron ${A}\n"}, "/srv/bin"),
+        ({"etc/default/cron": 'EXTRA_OPTS="-L 5 -P"\n'}, "/usr/local/sbin"),
+    ],
+)
+def test_default_path_is_inherited_with_option_p(
+    tmp_path: Path, files: dict[str, str], first_directory: str
+) -> None:
+    """The doctor searches this PATH for `leader`."""
+    assert detect_cron(install(tmp_path, DEBIAN_BINARY | files)).path.split(":")[0] == first_directory
