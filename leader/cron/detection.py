@@ -30,6 +30,9 @@ MAX_PROGRAM_BYTES = 20_000_000
 BUSYBOX_VERSION = re.compile(rb"BusyBox v(\d+)\.(\d+)")
 FIRST_WITH_SHELL = (1, 23)
 
+COMPILED_PATH = re.compile(rb"\0((?:/[a-z/]*bin:)+/[a-z/]*bin)\0")
+"""The default PATH in cronie's binary. It depends on the version and on build options."""
+
 DPKG_STATUS = "var/lib/dpkg/status"
 MAX_DPKG_STATUS_BYTES = 50_000_000
 DEBIAN_REVISION = re.compile(rb"Package: cron\n(?:.+\n)*?Version: 3\.0pl1-(\d+)")
@@ -59,7 +62,10 @@ def _identify(root: Path, program: str) -> CronDialect | None:
         return BUSYBOX if (int(version[1]), int(version[2])) >= FIRST_WITH_SHELL else OLD_BUSYBOX
     if b"this crontab file will be ignored" in content:
         return _debian_dialect(root)
-    return CRONIE if b"cronie" in content else OTHER
+    if b"cronie" not in content:
+        return OTHER
+    path = COMPILED_PATH.search(content)
+    return replace(CRONIE, path=path[1].decode()) if path else CRONIE
 
 
 def _debian_dialect(root: Path) -> CronDialect:

@@ -81,3 +81,10 @@ def test_default_path_is_inherited_with_option_p(
 ) -> None:
     """The doctor searches this PATH for `leader`."""
     assert detect_cron(install(tmp_path, DEBIAN_BINARY | files)).path.split(":")[0] == first_directory
+
+
+@pytest.mark.parametrize("path", ["/usr/bin:/bin", "/usr/bin:/bin:/usr/sbin:/sbin"])
+def test_cronie_default_path_is_read_from_its_binary(tmp_path: Path, path: str) -> None:
+    """Version 1.7 added the sbin directories."""
+    binary = f"\0/usr/sbin/sendmail\0/bin/sh\0{path}\0cronie\0"
+    assert detect_cron(install(tmp_path, {"usr/sbin/crond": binary})).path == path
