@@ -62,6 +62,10 @@ class CronDialect:
     """The permissions that a user's crontab must have; 0 if they are not checked."""
     supports_mail_option: bool = False
     """Whether `-n` before the command means that output is mailed only after a failure."""
+    pam_services: tuple[str, ...] = ("cron", "crond")
+    """The names that this cron's file in /etc/pam.d can have."""
+    skips_pam_for_root: bool = False
+    """Whether root's lines in system crontabs run without PAM, and so without /etc/environment."""
 
 
 DEBIAN = CronDialect(
@@ -91,6 +95,8 @@ CRONIE = CronDialect(
     supports_random=True,
     # New in 1.7, but distributions backport features. Without it, such a line fails and is rightly missed.
     supports_mail_option=True,
+    pam_services=("crond", "cronie"),
+    skips_pam_for_root=True,
     catches_up_summer_time=True,
 )
 BUSYBOX = CronDialect(

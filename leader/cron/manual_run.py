@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from leader.cron.dialects import DEBIAN
 from leader.cron.job_lines import LocalJobCrontabLine, cron_root
 from leader.cron.parser import PERCENT
+from leader.cron.scanner import spool_owner
 from leader.cron.service import default_path, pam_environment
 from leader.errors import Refused
 from leader.job_history.status import escape_output
@@ -101,7 +102,10 @@ def cron_environment(local: LocalJobCrontabLine, account: pwd.struct_passwd) -> 
         return defaults | {"SHELL": settings.get("SHELL", account.pw_shell or SHELL)} | identity
     root = cron_root()
     defaults["PATH"] = default_path(root, cron)
-    return {**pam_environment(root), **defaults, **settings, **identity}
+    is_system_line = not spool_owner(local.guard.file)
+    skips_pam = cron.skips_pam_for_root and is_system_line and account.pw_uid == 0
+    inherited = {} if skips_pam else pam_environment(root, cron)
+    return {**inherited, **defaults, **settings, **identity}
 
 
 def _translate(text: str, replacements: dict[str, str]) -> str:

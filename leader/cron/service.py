@@ -31,7 +31,6 @@ VARIABLE = re.compile(r"\$\{?(\w+)\}?")
 INHERIT_PATH_OPTION = re.compile(r"-[cfilnps]*P[cfilnps]*")
 """With -P, as on Ubuntu, cron sets no PATH, so that of pam_env or of its service applies."""
 SERVICE_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-PAM_FILES = ("etc/pam.d/cron", "etc/pam.d/crond")
 PAM_ENV_FILE = re.compile(r"^[^#\n]*\bpam_env\.so\b.*\benvfile=(\S+)", re.MULTILINE)
 PAM_VARIABLE = re.compile(r"""^[ \t]*(?:export )?(\w+)=(["']?)([^#\n]*?)\2(?:#.*)?$""", re.MULTILINE)
 
@@ -67,12 +66,12 @@ def default_path(root: Path, cron: CronDialect) -> str:
         return cron.path
     inherited = service.environment.get("PATH", SERVICE_PATH)
     # cronie copies its own PATH into each entry, where it overrides that of pam_env.
-    return inherited if cron.name == CRONIE.name else pam_environment(root).get("PATH", inherited)
+    return inherited if cron.name == CRONIE.name else pam_environment(root, cron).get("PATH", inherited)
 
 
-def pam_environment(root: Path) -> dict[str, str]:
+def pam_environment(root: Path, cron: CronDialect) -> dict[str, str]:
     """Return the variables in the files that pam_env(8) reads for cron."""
-    configuration = "\n".join(read_settings(root / file) for file in PAM_FILES).strip()
+    configuration = "\n".join(read_settings(root / "etc/pam.d" / name) for name in cron.pam_services).strip()
     files = ["/etc/environment", *PAM_ENV_FILE.findall(configuration)] if configuration else []
     text = "\n".join(read_settings(root / file.lstrip("/")) for file in files)
     return {name: value for name, _, value in PAM_VARIABLE.findall(text)}

@@ -1,14 +1,21 @@
 """Detection of the installed cron's version and service settings."""
 
+import pwd
 import time
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from leader.cron.detection import detect_cron
+from leader.cron.dialects import CRONIE, DEBIAN, CronDialect
+from leader.cron.job_lines import read_job_lines
+from leader.cron.manual_run import cron_environment
 from leader.cron.syntax import parse_crontab
 from leader.cron.time_zones import machine_zone
+from leader.job_history.status import JobStatus
+from tests.support.inventories import CrontabTree
 
 DEBIAN_BINARY = {"usr/sbin/cron": "\0this crontab file will be ignored\0"}
 
@@ -88,3 +95,27 @@ def test_cronie_default_path_is_read_from_its_binary(tmp_path: Path, path: str) 
     """Version 1.7 added the sbin directories."""
     binary = f"\0/usr/sbin/sendmail\0/bin/sh\0{path}\0cronie\0"
     assert detect_cron(install(tmp_path, {"usr/sbin/crond": binary})).path == path
+
+
+@pytest.mark.parametrize(
+    ("cron", "file", "user", "uses_pam"),
+    [
+        (DEBIAN, "/etc/cron.d/jobs", "root", True),
+        (CRONIE, "/etc/cron.d/jobs", "root", False),
+        (CRONIE, "/etc/cron.d/jobs", "nobody", True),
+        (CRONIE, "/var/spool/cron/crontabs/root", "root", True),
+    ],
+)
+def test_manual_run_gets_pam_variables_only_where_cron_uses_pam(
+    tmp_path: Path, cron: CronDialect, file: str, user: str, *, uses_pam: bool
+) -> None:
+    """Root's lines in cronie's system crontabs are the exception."""
+    user_field = user if "cron.d" in file else ""
+    CrontabTree(tmp_path).write(f"@daily {user_field} leader once report -- true\n", file)
+    pam_file = "etc/pam.d/cronie" if cron is CRONIE else "etc/pam.d/cron"
+    install(tmp_path, {pam_file: "session required pam_env.so\n", "etc/environment": "PROXY=on\n"})
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("LEADER_CRON_ROOT", str(tmp_path))
+        (line,) = read_job_lines(file, JobStatus("report"))
+        environment = cron_environment(replace(line, cron=cron), pwd.getpwnam(user))
+    assert ("PROXY" in environment) == uses_pam
