@@ -56,6 +56,10 @@ class CronEntry:
     mails_only_failures: bool = False
     """Whether cronie's `-n` precedes the command."""
 
+    def zone_name(self, cron: CronDialect) -> str:
+        """Return the entry's CRON_TZ, or "" if cron uses the machine's time zone for it."""
+        return self.settings.get("CRON_TZ", "") if cron.supports_time_zone else ""
+
 
 @immutable
 class InvalidCrontabLine:

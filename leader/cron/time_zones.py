@@ -1,13 +1,15 @@
 """Expand a time zone to its UTC offsets, using the C library as cron does.
 
-The C library reads the zone from the process environment, so only the scanner process uses this module.
+The C library reads the zone from the process environment, so this module is not safe to use with threads.
 """
 
 import calendar
+import contextlib
 import os
 import re
 import time
 from bisect import bisect_left
+from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 
@@ -45,11 +47,26 @@ def _expand(variable: str, name: str) -> TimeZone:
     """
     year = time.gmtime(clock.wall_ms() // 1000).tm_year
     start, end = (calendar.timegm((each, 1, 1, 0, 0, 0)) for each in (year - 1, year + 3))
+    with _process_zone(variable):
+        days = [day for day in range(start, end, DAY_S) if _offset_ms(day) != _offset_ms(day + DAY_S)]
+        changes = tuple((at * 1000, _offset_ms(at)) for at in map(_next_change, days))
+        return TimeZone(name or time.localtime(start).tm_zone or "UTC", _offset_ms(start), changes)
+
+
+@contextlib.contextmanager
+def _process_zone(variable: str) -> Iterator[None]:
+    """Set the time zone of this process within the `with` block."""
+    previous = os.environ.get("TZ")
     os.environ["TZ"] = variable
     time.tzset()
-    days = [day for day in range(start, end, DAY_S) if _offset_ms(day) != _offset_ms(day + DAY_S)]
-    changes = tuple((at * 1000, _offset_ms(at)) for at in map(_next_change, days))
-    return TimeZone(name or time.localtime(start).tm_zone or "UTC", _offset_ms(start), changes)
+    try:
+        yield
+    finally:
+        if previous is None:
+            del os.environ["TZ"]
+        else:
+            os.environ["TZ"] = previous
+        time.tzset()
 
 
 def _next_change(day: int) -> int:

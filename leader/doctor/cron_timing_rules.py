@@ -4,11 +4,13 @@ import re
 from collections.abc import Iterator
 
 from leader.base.durations import format_duration
-from leader.cron.dialects import shortest_period_ms
+from leader.cron.dialects import NAMED, shortest_period_ms
 from leader.cron.guarded_lines import (
     GUARDS,
 )
+from leader.cron.inventory_lines import to_schedule
 from leader.cron.parser import ParsedCrontab
+from leader.cron.time_zones import named_zone
 from leader.doctor.cron_problem import (
     CRITICAL,
     INFO,
@@ -16,6 +18,7 @@ from leader.doctor.cron_problem import (
     CrontabProblem,
     format_line_numbers,
 )
+from leader.inventory.schedule import UTC, Schedule, TimeZone
 
 RANDOM_SOURCE = re.compile(r"\b(?:S?RANDOM|u?random|s?rand|randint|shuf|jot)\b|\$\$")
 
@@ -80,12 +83,46 @@ def check_summer_time(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         is_fixed_time = not any(field.startswith(("*", "@")) for field in line.entry.line.split()[:2])
         if not (line.once_jobs and line.entry.schedule and is_fixed_time):
             continue
+        if line.entry.zone_name(crontab.host.cron):
+            continue  # cron does not catch up on these lines
         count = sum(skipped.start <= minute <= skipped.stop for minute in line.entry.schedule.minutes)
         if count > 1:
             summary = f"cron starts {count} runs of this job together if it is due when summer time begins"
             impact = "calls within the gap count as one run"
             remedy = "if every run is needed, give each its own line and job name, or run the nodes in UTC"
             yield CrontabProblem(INFO, "crontab-summer-time", line.entry.number, summary, impact, remedy)
+
+
+def check_zone_changes(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report fixed-time jobs that are due in an hour that their CRON_TZ skips or repeats.
+
+    cronie adjusts schedules only for the clock changes of the machine's own zone.
+    """
+    cron = crontab.host.cron
+    for line in crontab.guarded if cron.catches_up_summer_time else ():
+        zone_name = line.entry.zone_name(cron)
+        if (zone := named_zone(zone_name)) is None:
+            continue
+        schedule = to_schedule(line.entry, cron)
+        # Like cron, treat a wildcard in the minute or hour as an interval, which a clock change keeps.
+        has_wildcard = any(
+            field.startswith("*") for field in NAMED.get(schedule.text, schedule.text).split()[:2]
+        )
+        if not has_wildcard and _is_due_in_clock_change(schedule, zone):
+            summary = f"the job is due in an hour that summer time skips or repeats in {zone_name}"
+            impact = f"{cron.name} does not adjust CRON_TZ lines, so that run can be lost or start twice"
+            remedy = "schedule it outside that hour, or use CRON_TZ=UTC"
+            yield CrontabProblem(WARNING, "crontab-summer-time", line.entry.number, summary, impact, remedy)
+
+
+def _is_due_in_clock_change(schedule: Schedule, zone: TimeZone) -> bool:
+    """Return whether the schedule matches a local time that the zone skips or repeats."""
+    for at_ms, offset_ms in zone.changes:
+        first_ms, end_ms = sorted((at_ms + zone.offset_at(at_ms - 1), at_ms + offset_ms))
+        # These are local times already, so no further offset applies.
+        if any(schedule.due_times(UTC, first_ms - 1, end_ms - 1)):
+            return True
+    return False
 
 
 def check_overlap(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
@@ -137,5 +174,6 @@ RULES = (
     check_random_minutes,
     check_random_sleep,
     check_summer_time,
+    check_zone_changes,
     check_overlap,
 )

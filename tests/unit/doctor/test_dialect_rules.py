@@ -1,5 +1,6 @@
 """Crontab rules that depend on the cron implementation."""
 
+import time
 from dataclasses import replace
 
 import pytest
@@ -43,3 +44,22 @@ def test_mail_option_on_debian_cron_is_reported_with_its_removal() -> None:
     """The user name is not mistaken for a command."""
     (finding,) = findings(f"* * * * * root -n {GUARDED}\n", DEBIAN)
     assert finding.remedy.endswith(f"* * * * * root {GUARDED}")
+
+
+@pytest.mark.parametrize(
+    ("zone", "schedule", "is_reported"),
+    [
+        ("CET-1CEST,M3.5.0,M10.5.0/3", "0 2 * * *", True),
+        ("CET-1CEST,M3.5.0,M10.5.0/3", "59 2 * 10 *", True),
+        ("CET-1CEST,M3.5.0,M10.5.0/3", "0 1,3 * * *", False),
+        ("CET-1CEST,M3.5.0,M10.5.0/3", "30 2 * * mon", False),
+        ("CET-1CEST,M3.5.0,M10.5.0/3", "@hourly", False),
+        ("JST-9", "30 2 * * *", False),
+    ],
+)
+def test_cron_tz_job_in_changing_hour_is_reported(zone: str, schedule: str, *, is_reported: bool) -> None:
+    """The zone of the doctor's own process stays unchanged."""
+    own_zone = time.tzname
+    found = findings(f"CRON_TZ={zone}\n{schedule} root {GUARDED}\n", CRONIE)
+    assert [finding.code for finding in found] == ["crontab-summer-time"] * is_reported
+    assert time.tzname == own_zone
