@@ -13,6 +13,7 @@ from version import PROJECT, build_version
 
 COMMANDS = ("leader", "leader-once")
 UNIT_SUFFIXES = (".service", ".socket")
+SHADOW_SETTING = "InaccessiblePaths=-/etc/shadow -/etc/gshadow\n"
 ZSH_DIRECTORIES = {"deb": "vendor-completions", "rpm": "site-functions"}
 GUIDE = (
     *("README.md", "leader/*.md", "leader/manual/**/*.md", "leader/manual/pictures/*.svg"),
@@ -41,6 +42,8 @@ def add_files(root: Path, packages: Path, kind: str) -> None:
     for unit in (PACKAGING / "systemd").iterdir():
         if unit.suffix in UNIT_SUFFIXES:
             copy(unit, root / "usr/lib/systemd/system")
+    if kind == "rpm":
+        adapt_scanner_to_selinux(root / "usr/lib/systemd/system/leader-scan@.service")
     documents = root / "usr/share/doc/leader"
     add_guide(documents)
     for file in (PACKAGING / "systemd/drop-ins").iterdir():
@@ -55,6 +58,14 @@ def add_files(root: Path, packages: Path, kind: str) -> None:
         copy(PACKAGING / "package/deb/lintian-overrides", root / "usr/share/lintian/overrides", "leader")
     else:
         copy(PROJECT / "CHANGELOG.md", documents)
+
+
+def adapt_scanner_to_selinux(unit: Path) -> None:
+    """Remove the shadow files from the scanner's inaccessible paths.
+
+    SELinux's policy does not let systemd mount over them, so the unit would fail to start.
+    """
+    unit.write_text(unit.read_text().replace(SHADOW_SETTING, ""))
 
 
 def add_guide(documents: Path) -> None:
