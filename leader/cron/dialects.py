@@ -66,6 +66,13 @@ class CronDialect:
     """The names that this cron's file in /etc/pam.d can have."""
     skips_pam_for_root: bool = False
     """Whether root's lines in system crontabs run without PAM, and so without /etc/environment."""
+    checks_system_links: bool = False
+    """Whether a system crontab must have one hard link, and a symbolic link to it must belong to root."""
+    checks_spool_hard_links: bool = False
+    """Whether a user's crontab must have one hard link."""
+    follows_spool_symlinks: bool = True
+    caches_unknown_users: bool = False
+    """Whether a line that was rejected for its unknown user stays rejected until the file changes."""
 
 
 DEBIAN = CronDialect(
@@ -82,6 +89,10 @@ DEBIAN = CronDialect(
     escaped_characters="%\\",
     catches_up_summer_time=True,
     spool_mode=0o600,
+    checks_system_links=True,
+    checks_spool_hard_links=True,
+    follows_spool_symlinks=False,
+    caches_unknown_users=True,
 )
 LSB_DEBIAN = replace(
     DEBIAN,
@@ -97,6 +108,7 @@ CRONIE = CronDialect(
     supports_mail_option=True,
     pam_services=("crond", "cronie"),
     skips_pam_for_root=True,
+    checks_spool_hard_links=True,
     catches_up_summer_time=True,
 )
 BUSYBOX = CronDialect(

@@ -13,11 +13,13 @@ from pathlib import Path
 
 from leader.base.paths import CRON_D, CRON_SPOOLS
 from leader.cron.detection import detect_cron
+from leader.cron.late_users import last_absence_ms, loaded_by_ms
 from leader.cron.parser import CronHostEnvironment
 from leader.cron.resolve import (
     resolve_call,
     resolve_line,
 )
+from leader.inventory.cron_daemon import CronDaemonMonitor
 
 MAX_CRONTAB_BYTES = 2_000_000
 """About 20,000 lines, twice the limit of Debian's cron."""
@@ -31,8 +33,24 @@ def local_host() -> CronHostEnvironment:
     program = shutil.which("leader") or (str(sibling) if sibling.exists() else "")
     sh_is_dash = Path("/bin/sh").resolve().name == "dash"
     return CronHostEnvironment(
-        _has_program, _is_user, program, detect_cron(), resolve_call, resolve_line, sh_is_dash=sh_is_dash
+        _has_program,
+        _is_user,
+        program,
+        detect_cron(),
+        resolve_call,
+        resolve_line,
+        sh_is_dash=sh_is_dash,
+        is_late_user=_is_late_user,
     )
+
+
+def _is_late_user(user: str, crontab: os.stat_result) -> bool:
+    absent_ms = last_absence_ms(Path("/"), user)
+    if not absent_ms:
+        return False
+    monitor = CronDaemonMonitor()
+    monitor.is_running()
+    return monitor.daemon is not None and loaded_by_ms(crontab, monitor.daemon.started_ms) < absent_ms
 
 
 def may_claim_jobs(user: str, users: Collection[str], group: str, agent_uid: int) -> bool:

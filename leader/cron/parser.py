@@ -8,8 +8,10 @@ import re
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import replace
 from functools import cached_property
+from pathlib import Path, PurePath
 
 from leader.base.immutable import immutable
+from leader.base.paths import CRON_D, SYSTEM_CRONTAB
 from leader.cron.dialects import CronDialect
 from leader.cron.guard_coverage import HARMLESS, IncompleteCrontabGuard, find_incomplete_guards
 from leader.cron.guarded_lines import (
@@ -97,6 +99,10 @@ class CronHostEnvironment:
     """Whether the crontabs are installed, and no cron daemon is running."""
     skipped_minutes: range = range(0)
     """The minutes of the day that the next change to summer time skips."""
+    root: Path = Path("/")
+    """The directory below which the crontabs are installed."""
+    is_late_user: Callable[[str, os.stat_result], bool] = lambda _user, _crontab: False
+    """Whether the user was created after the running cron had read a crontab with that `stat` result."""
 
     def is_dash(self, shell: str) -> bool:
         """Return whether the shell with this name is dash."""
@@ -230,6 +236,16 @@ class ParsedCrontab:
     def guarded(self) -> list[CrontabLine]:
         """The entries that try to restrict their command to the leader, even if they do so incorrectly."""
         return [line for line in self.lines if line.is_guarded]
+
+    @cached_property
+    def late_user_entries(self) -> list[CronEntry]:
+        """The entries that cron still rejects, because their user did not exist when it read the file."""
+        is_installed = self.name == SYSTEM_CRONTAB or PurePath(self.name).parent == PurePath(CRON_D)
+        if self.file is None or not (is_installed and self.host.cron.caches_unknown_users):
+            return []
+        users = {entry.user for entry in self.crontab.entries}
+        late_users = {user for user in users if self.host.is_late_user(user, self.file)}
+        return [entry for entry in self.crontab.entries if entry.user in late_users]
 
     def path(self, entry: CronEntry) -> str:
         """Return the PATH on which cron looks for the programs of a crontab entry.

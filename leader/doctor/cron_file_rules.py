@@ -7,6 +7,7 @@ from pathlib import PurePath
 
 from leader.base.sanitize import NAME_CHARACTERS
 from leader.cron.dialects import ANACRON, FIELDS, SYSTEMD, WHITESPACE
+from leader.cron.links import link_problem
 from leader.cron.parser import PASTED_CHARACTER, PASTED_CHARACTERS, ParsedCrontab
 from leader.cron.shell_parser import TextEdit
 from leader.cron.syntax import BAD_OPTION, InvalidCrontabLine
@@ -67,6 +68,15 @@ def check_spool_permissions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         impact = f"{cron.name} ignores a user's crontab unless its mode is {cron.spool_mode:o}"
         remedy = f"install it with crontab(1): crontab -u {PurePath(crontab.name).name} {crontab.name}"
         yield CrontabProblem(CRITICAL, "crontab-permissions", 0, f"its mode is {mode:o}", impact, remedy)
+
+
+def check_links(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report an installed crontab that cron ignores because of a symbolic or hard link."""
+    cron = crontab.host.cron
+    if crontab.file and (summary := link_problem(crontab.name, crontab.file, cron, crontab.host.root)):
+        impact = f"{cron.name} ignores such a crontab"
+        remedy = "replace it with a copy that has the same owner and mode"
+        yield CrontabProblem(CRITICAL, "crontab-permissions", 0, summary, impact, remedy)
 
 
 def check_final_newline(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
@@ -230,9 +240,20 @@ def check_user(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         elif not crontab.host.is_user(entry.user):
             summary, impact = f"this machine has no user {entry.user!r}", crontab.error_impact
             edit = TextEdit(entry.user_at, entry.user_at + len(entry.user), "root")
+            reload = f" and then run touch {crontab.name}" if crontab.host.cron.caches_unknown_users else ""
+            remedy = f"add the user{reload}, or "
             yield CrontabProblem(
-                CRITICAL, "crontab-user-unknown", entry.number, summary, impact, "add the user, or ", (edit,)
+                CRITICAL, "crontab-user-unknown", entry.number, summary, impact, remedy, (edit,)
             )
+
+
+def check_late_user(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report users who were created after cron had rejected their lines."""
+    for entry in crontab.late_user_entries:
+        summary = f"the user {entry.user!r} was created after cron had read this file"
+        impact = f"{crontab.error_impact} until the file changes"
+        remedy = f"touch {crontab.name}"
+        yield CrontabProblem(CRITICAL, "crontab-user-unknown", entry.number, summary, impact, remedy)
 
 
 def check_extra_user(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
@@ -253,6 +274,7 @@ RULES = (
     check_file_name,
     check_permissions,
     check_spool_permissions,
+    check_links,
     check_final_newline,
     check_length,
     check_invalid_lines,
@@ -261,5 +283,6 @@ RULES = (
     check_command_option,
     check_characters,
     check_user,
+    check_late_user,
     check_extra_user,
 )
