@@ -30,6 +30,8 @@ MAX_PROGRAM_BYTES = 20_000_000
 BUSYBOX_VERSION = re.compile(rb"BusyBox v(\d+)\.(\d+)")
 FIRST_WITH_SHELL = (1, 23)
 
+CRONIE_VERSION = re.compile(rb"cronie (\d+)\.(\d+)")
+FIRST_WITH_STRICT_FIELDS = (1, 6)
 COMPILED_PATH = re.compile(rb"\0((?:/[a-z/]*bin:)+/[a-z/]*bin)\0")
 """The default PATH in cronie's binary. It depends on the version and on build options."""
 
@@ -62,10 +64,17 @@ def _identify(root: Path, program: str) -> CronDialect | None:
         return BUSYBOX if (int(version[1]), int(version[2])) >= FIRST_WITH_SHELL else OLD_BUSYBOX
     if b"this crontab file will be ignored" in content:
         return _debian_dialect(root)
-    if b"cronie" not in content:
-        return OTHER
-    path = COMPILED_PATH.search(content)
-    return replace(CRONIE, path=path[1].decode()) if path else CRONIE
+    return _cronie_dialect(content) if b"cronie" in content else OTHER
+
+
+def _cronie_dialect(binary: bytes) -> CronDialect:
+    path, version = COMPILED_PATH.search(binary), CRONIE_VERSION.search(binary)
+    return replace(
+        CRONIE,
+        path=path[1].decode() if path else CRONIE.path,
+        has_strict_fields=version is not None
+        and (int(version[1]), int(version[2])) >= FIRST_WITH_STRICT_FIELDS,
+    )
 
 
 def _debian_dialect(root: Path) -> CronDialect:

@@ -52,6 +52,11 @@ class CronDialect:
     """Whether text after a number in a field is ignored, so that `5#3` means 5."""
     wraps_ranges: bool = False
     """Whether ranges such as `fri-mon` wrap around, and a single number may have a step."""
+    has_strict_fields: bool = False
+    """Whether fields follow the grammar of cronie 1.6 and later.
+
+    It rejects text after `*`, and accepts a reversed range: `sat-sun` ends on day 7, and others are empty.
+    """
     supports_shell: bool = True
     """Whether each line is started by the program that SHELL= names above it."""
     starts_overlapping_runs: bool = True
@@ -181,6 +186,7 @@ PART = re.compile(
     r"(?:(?P<all>\*)|(?P<first>[0-9A-Za-z]+)(?:(?P<dash>-)(?P<last>[0-9A-Za-z]*))?)"
     r"(?:(?P<slash>/)(?P<step>[0-9A-Za-z]*))?"
 )
+RANDOM_PART = re.compile(r"([0-9A-Za-z]*)~([0-9A-Za-z]*)")
 WHITESPACE = re.compile(r"[ \t]+")
 MAX_DIGITS = 9
 """No schedule needs more digits, and long numbers are slow to convert."""
@@ -293,6 +299,10 @@ def _values(word: str, field: CronScheduleField, cron: CronDialect) -> frozenset
         CronSyntaxError: this cron does not support the field's syntax.
     """
     if cron.supports_random and "~" in word:
+        if cron.has_strict_fields and not all(
+            _is_random_range(part, field) for part in word.split(",") if "~" in part
+        ):
+            raise CronSyntaxError(f"{word!r} is not a valid {field.name}")
         return frozenset(range(field.low, field.high + 1))
     selected: set[int] = set()
     offset = 0
@@ -303,11 +313,21 @@ def _values(word: str, field: CronScheduleField, cron: CronDialect) -> frozenset
         selected.update(values)
         offset = part.end() + 1
         if word[offset - 1 : offset] != ",":
-            after_star = part["all"] and not part["slash"]
+            after_star = part["all"] and not part["slash"] and not cron.has_strict_fields
             if offset > len(word) or cron.ignores_field_suffix or (after_star and not cron.wraps_ranges):
                 return frozenset(selected)
             break
     raise CronSyntaxError(f"{word!r} is not a valid {field.name}" if word else f"the {field.name} is missing")
+
+
+def _is_random_range(text: str, field: CronScheduleField) -> bool:
+    """Return whether the text is a range such as `0~30` or `~`, from which every choice is valid."""
+    match = RANDOM_PART.fullmatch(text)
+    if match is None:
+        return False
+    first = _number(match[1], field) if match[1] else field.low
+    last = _number(match[2], field) if match[2] else field.high
+    return first is not None and last is not None and field.low <= first <= last <= field.high
 
 
 def _part(part: re.Match[str], field: CronScheduleField, cron: CronDialect) -> Iterable[int] | None:
@@ -327,11 +347,10 @@ def _part(part: re.Match[str], field: CronScheduleField, cron: CronDialect) -> I
         return None
     if cron.wraps_ranges:
         return _wrapped_range(first, last, step, field)
-    return (
-        None
-        if step == 0 or (first > last and not cron.ignores_field_suffix)
-        else range(first, last + 1, step)
-    )
+    if cron.has_strict_fields and first > last == 0 and not part["slash"]:
+        last = WEEK_DAYS  # meant for Sunday, but applied to every field
+    allows_reversed = cron.ignores_field_suffix or cron.has_strict_fields
+    return None if step == 0 or (first > last and not allows_reversed) else range(first, last + 1, step)
 
 
 def _wrapped_range(first: int, last: int, step: int, field: CronScheduleField) -> Iterable[int]:

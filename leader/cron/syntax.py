@@ -160,8 +160,8 @@ def _entry(
     if cron.supports_mail_option and line.startswith("-", start):
         raise CronSyntaxError(BAD_OPTION)
     end = len(line) if cron.percent_ends_command or "#" not in line[start:] else line.index("#", start)
-    allows_empty = line[-1] in " \t" if user else cron.allows_empty_commands and not has_user
-    if start >= end and (mail_option or not allows_empty):
+    allows_empty = cron.allows_empty_commands and (line[-1] in " \t" if user else not has_user)
+    if start >= end and not allows_empty:
         raise CronSyntaxError("the command is missing")
     if line[user_at : user_at + 1] == "*":
         raise CronSyntaxError("a sixth * follows the schedule")
