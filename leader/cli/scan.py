@@ -51,6 +51,7 @@ def scan(root: Path, request: CrontabScanSettings) -> str:
         check_syntax=shell_syntax_error,
         may_claim=cache(lambda user: may_claim_jobs(user, request.users, request.group, request.agent_uid)),
         socket=request.socket,
+        root=root,
     )
     zone = machine_zone(root, cron_time_zone())
     scanner = CrontabScanner(root, host, request.elections, zone, critical_problems)

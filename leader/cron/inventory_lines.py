@@ -46,7 +46,7 @@ def inventory_lines(
         UnresolvableCronLineError: a check needs shell expansion or unsupported syntax, or CRON_TZ is invalid.
     """
     entry, cron, user = line.entry, crontab.host.cron, line.entry.user or crontab.owner
-    zone_name = entry.settings.get("CRON_TZ") if cron.supports_time_zone else None
+    zone_name = entry.zone_name(cron)
     zone = named_zone(zone_name) if zone_name else machine_zone
     is_delayed = cron.supports_random and entry.settings.get("RANDOM_DELAY", "0") != "0"
     is_exact = not (is_delayed or line.stray_percents or line.character_fixes)
@@ -94,7 +94,8 @@ def to_schedule(entry: CronEntry, cron: CronDialect) -> Schedule:
         _mask(parsed.months),
         days_of_week,
         matches_either_day,
-        adjusts_for_dst=not (has_wildcard or cron.wraps_ranges),
+        # cronie does not adjust a CRON_TZ line for the clock changes of that zone.
+        adjusts_for_dst=not (has_wildcard or cron.wraps_ranges or entry.zone_name(cron)),
     )
 
 

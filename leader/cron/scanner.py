@@ -20,6 +20,7 @@ from leader.cron.crontab_file import decode_crontab, load_crontab
 from leader.cron.dialects import DEBIAN, CronDialect
 from leader.cron.host import MAX_CRONTAB_BYTES
 from leader.cron.inventory_lines import UnresolvableCronLineError, inventory_lines
+from leader.cron.links import link_problem
 from leader.cron.parser import CronHostEnvironment, ParsedCrontab
 from leader.inventory.model import (
     MAX_ISSUES,
@@ -210,7 +211,9 @@ def has_valid_name(name: str, cron: CronDialect) -> bool:
 
 
 def has_valid_permissions(name: str, status: os.stat_result, cron: CronDialect, root: Path) -> bool:
-    """Return whether cron accepts the owner and mode of a file below `root`."""
+    """Return whether cron accepts the owner, mode and links of a file below `root`."""
+    if link_problem(name, status, cron, root):
+        return False
     owners = {0, root.stat().st_uid}
     if user := spool_owner(name):
         if cron.name == DEBIAN.name and stat.S_IMODE(status.st_mode) != SPOOL_MODE:
@@ -229,6 +232,7 @@ def _malformed_lines(crontab: ParsedCrontab, content: bytes) -> Iterator[int]:
         if (text != raw or "\0" in raw) and not raw.startswith("#"):
             yield number
     yield from (line.number for line in crontab.crontab.invalid)
+    yield from (entry.number for entry in crontab.late_user_entries)
     if cron.needs_final_newline and texts[-1].strip(" \t")[:1] not in ("", "#"):
         yield len(texts)
     if 0 < cron.max_lines < len(texts) - 1:

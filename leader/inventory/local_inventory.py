@@ -81,7 +81,10 @@ class LocalCrontabInventory:
 
         Return None if that cannot be determined, or if no crontab line uses `leader`.
         """
+        previous = self._cron.daemon
         running = self._is_cron_running(self.current.inventory)
+        if previous and self._cron.daemon and previous.pid != self._cron.daemon.pid:
+            self._rescan_at = 0  # cron restarted between two checks, perhaps with another time zone
         if running != self.current.status.cron_running:
             if running:
                 self._rescan_at = 0  # the new daemon may have another time zone

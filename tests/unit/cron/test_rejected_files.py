@@ -9,7 +9,10 @@ import pytest
 from leader.base.clock import MILLISECOND_NS
 from leader.cron.dialects import CRONIE, DEBIAN, CronDialect
 from leader.cron.late_users import last_absence_ms, loaded_by_ms
-from leader.doctor.crontab import check_text
+from leader.cron.scanner import CrontabScanner
+from leader.doctor.crontab import check_text, critical_problems
+from leader.inventory.model import CrontabInventory
+from leader.inventory.schedule import UTC
 from tests.support.inventories import CrontabTree
 from tests.unit.doctor.crontab_cases import HOST
 
@@ -64,3 +67,27 @@ def test_late_user_is_reported_with_advice_to_touch_the_file(tmp_path: Path) -> 
     text = f"@daily root {COMMAND}@daily www-data job\n"
     found = check_text(SYSTEM, text, (), host, tmp_path.stat())
     assert [each.remedy for each in found if each.code == "crontab-user-unknown"] == [f"touch {SYSTEM}"]
+
+
+def scan(root: Path, **host_facts: object) -> CrontabInventory:
+    """Scan the crontabs below `root` as for Debian's cron."""
+    host = replace(HOST, socket="/run/leader/leader.sock", root=root, **host_facts)
+    return CrontabScanner(root, host, ("default",), UTC, critical_problems).scan()
+
+
+def test_scanner_omits_hard_linked_crontab(tmp_path: Path) -> None:
+    """Its finding is published instead."""
+    file = CrontabTree(tmp_path).write(f"@daily root {COMMAND}")
+    assert scan(tmp_path).lines
+    os.link(file, tmp_path / "second")
+    inventory = scan(tmp_path)
+    assert not inventory.lines
+    assert "crontab-permissions" in [issue.code for issue in inventory.findings]
+
+
+def test_scanner_omits_crontab_with_late_user(tmp_path: Path) -> None:
+    """Debian's cron rejects the lines of other users too."""
+    CrontabTree(tmp_path).write(f"@daily root {COMMAND}@daily www-data job\n")
+    inventory = scan(tmp_path, is_late_user=lambda user, _: user == "www-data")
+    assert not inventory.lines
+    assert not inventory.is_complete

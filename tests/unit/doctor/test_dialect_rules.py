@@ -7,6 +7,7 @@ import pytest
 
 from leader.cron.crontab_file import load_crontab
 from leader.cron.dialects import CRONIE, DEBIAN, CronDialect
+from leader.cron.inventory_lines import to_schedule
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.doctor.crontab import check_text
 from tests.unit.doctor.crontab_cases import HOST, ONCE
@@ -63,3 +64,10 @@ def test_cron_tz_job_in_changing_hour_is_reported(zone: str, schedule: str, *, i
     found = findings(f"CRON_TZ={zone}\n{schedule} root {GUARDED}\n", CRONIE)
     assert [finding.code for finding in found] == ["crontab-summer-time"] * is_reported
     assert time.tzname == own_zone
+
+
+def test_cron_tz_schedule_is_not_adjusted_for_summer_time() -> None:
+    """The next run is then shown as cronie starts it."""
+    text = f"30 2 * * * root {GUARDED}\nCRON_TZ=Europe/Paris\n30 2 * * * root {GUARDED}\n"
+    lines = load_crontab(SYSTEM, text, replace(HOST, cron=CRONIE)).lines
+    assert [to_schedule(line.entry, CRONIE).adjusts_for_dst for line in lines] == [True, False]
