@@ -12,7 +12,7 @@ PYTEST := $(BIN)/python -m pytest -n 7 --dist loadgroup --no-loadscope-reorder \
   $(if $(SHUFFLE),--random-order-seed $(SHUFFLE) --random-order-bucket module) $(if $(FIGURES),--figures)
 SLOW := -m "slow and not saturating"
 # These need the root directories that .ci/debian13 and .ci/podman create.
-DEBIAN13_TESTS := tests/packaging/test_debian13.py tests/packaging/test_container_cluster.py
+DEBIAN13_TESTS := tests/packaging/test_debian13.py tests/packaging/test_cron_dialects.py tests/packaging/test_container_cluster.py
 PACKAGE_OPTIONS = $(if $(ARCH),--arch $(ARCH)) $(if $(PYTHON),--python $(PYTHON))
 # Resolves for the oldest supported Python, which needs the most backports. The header would record local options.
 LOCK = uv pip compile --quiet --generate-hashes --no-header --no-annotate --python-version 3.11.0 --python-platform linux \

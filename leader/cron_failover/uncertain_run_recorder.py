@@ -112,7 +112,7 @@ class PossiblyMissedRunRecorder:
                 for election in self._trackers:
                     self._observe(election)
                     self._observe_cron(election)
-            if node.is_known:
+            if node.are_lines_reliable:
                 is_dirty |= self._report_pending() | self._report_interruptions() | self._is_file_outdated()
             if is_dirty and (saving is None or saving.done()):  # a slow disk must not pause the observation
                 saving, is_dirty = run_in_thread(partial(self._save, self._encode())), False

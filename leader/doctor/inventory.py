@@ -4,7 +4,13 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from leader.doctor import DoctorFinding, FindingSeverity
-from leader.inventory.model import MAX_LINES, CronGuardCommand, CrontabIssue, IncompleteScanReason
+from leader.inventory.model import (
+    LOCAL_SCAN_ERRORS,
+    MAX_LINES,
+    CronGuardCommand,
+    CrontabIssue,
+    IncompleteScanReason,
+)
 
 SCAN_ERRORS: Mapping[str, tuple[str, str]] = {
     IncompleteScanReason.UNREADABLE: (
@@ -58,7 +64,9 @@ def _incomplete(nodes: str, issue: CrontabIssue, *, uses_cron: bool) -> DoctorFi
         FindingSeverity.WARNING if uses_cron or issue.number else FindingSeverity.INFO,
         "crontab-inventory-incomplete",
         f"the list of guarded lines is incomplete on {nodes}: {cause.format(location=issue.location)}",
-        "missing lines and missed runs there cause no hand-over and no alert",
+        "missed runs of the unlisted lines cause no hand-over and no alert"
+        if issue.code in LOCAL_SCAN_ERRORS
+        else "missing lines and missed runs there cause no hand-over and no alert",
         remedy.format(file=issue.file),
     )
 

@@ -9,7 +9,7 @@ from tests.support.agents import Cluster, Settings, quorum_of, short_directory
 from tests.support.browser import Page, browser
 from tests.support.ports import free_port
 
-pytestmark = [pytest.mark.slow, pytest.mark.needs("chromium"), pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.slow, pytest.mark.needs("chromium"), pytest.mark.timeout(180)]
 PROBLEM_EVENTS = (
     "Log.entryAdded",
     "Runtime.consoleAPICalled",

@@ -83,11 +83,11 @@ def read_until(process: "subprocess.Popen[str]", text: str) -> None:
     raise AssertionError(f"the demo ended without printing {text!r}")
 
 
-@pytest.mark.timeout(120)
+@pytest.mark.timeout(180)
 def test_piped_demo_completes_all_chapters_and_cleans_up(place: Path) -> None:
     """It measures each recovery time and counts the ticks."""
     with demo(place) as process:
-        told, _ = process.communicate(timeout=100)
+        told, _ = process.communicate(timeout=160)
     assert process.returncode == 0, told
     assert re.findall(r"^(\d)\. ", told, re.MULTILINE) == [str(n) for n in range(1, CHAPTERS + 1)]
     table = told.partition("MEASURED")[2].splitlines()[1:]

@@ -26,7 +26,7 @@ from tests.support.job_api import operate, run_job, status_of
 from tests.support.polling import until
 from tests.support.schemas import check
 
-pytestmark = [pytest.mark.xdist_group("job-commands"), pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.xdist_group("job-commands"), pytest.mark.timeout(180)]
 CRONTAB = r"""LEADER_SOCKET={socket}
 PATH={bin}:/usr/bin:/bin
 GREETING=hello

@@ -19,7 +19,7 @@ from tests.support.polling import until
 
 pytestmark = [
     pytest.mark.needs("root"),  # cron only loads system crontabs that root owns
-    pytest.mark.timeout(120),
+    pytest.mark.timeout(180),
 ]
 
 

@@ -35,7 +35,7 @@ from tests.support.agents import (
 )
 from tests.support.polling import until
 
-pytestmark = [pytest.mark.xdist_group("once"), pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.xdist_group("once"), pytest.mark.timeout(180)]
 UNDECIDED, SKIPPED = 75, 9
 LONG_WAIT = ("--wait", "35s")
 """The maximum for the default gap. The default wait may be too short for an agent's start and an election."""

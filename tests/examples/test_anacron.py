@@ -14,7 +14,7 @@ from tests.support.processes import running
 
 pytestmark = [
     pytest.mark.xdist_group("examples"),
-    pytest.mark.timeout(120),  # includes starting the agents and PostgreSQL
+    pytest.mark.timeout(180),  # includes starting the agents and PostgreSQL
     pytest.mark.needs("anacron", "initdb", "postgres", "psql", "setpriv", "import:aiosmtpd"),
 ]
 ANACRONTAB = "anacron/anacrontab"

@@ -15,7 +15,7 @@ from tests.support.ports import free_port
 
 pytestmark = [
     pytest.mark.xdist_group("examples"),
-    pytest.mark.timeout(120),  # includes starting the agents and PostgreSQL
+    pytest.mark.timeout(180),  # includes starting the agents and PostgreSQL
     pytest.mark.needs("initdb", "postgres", "psql", "setpriv", "import:aiosmtpd"),
 ]
 

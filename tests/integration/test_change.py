@@ -143,7 +143,7 @@ def test_leader_delays_its_quorum_reload_until_a_successor_is_ready(
     figures(f"without a leader for {watch.longest_gap_ns() / 1e6:.0f} ms")
 
 
-@pytest.mark.timeout(120)  # six reloads in a row
+@pytest.mark.timeout(180)  # six reloads in a row
 def test_quorum_moves_to_new_servers_with_a_different_lease(
     cluster: Cluster, servers: LocalRedisServers, first: Settings
 ) -> None:

@@ -232,5 +232,5 @@ def test_line_of_a_late_user_is_reported_if_cron_keeps_rejecting_it(cron: RealCr
         assert cron.output("untouched") == "ran\n"
         return
     daemon = cron.node.shown(cron.unit, "MainPID")
-    until(lambda: not cron.node.says(f"pgrep --parent {daemon}"), "all jobs of the minute end", TIMEOUT_S)
+    until(lambda: not cron.node.succeeds(f"pgrep --parent {daemon}"), "all jobs of the minute end", TIMEOUT_S)
     assert not (cron.node.shared / "untouched").exists()

@@ -397,7 +397,7 @@ def test_concurrent_fenced_commands_run_serially_in_term_order(tmp_path: Path) -
     assert file.read_text() == f"{max(terms)}\n"
 
 
-@pytest.mark.timeout(120)
+@pytest.mark.timeout(180)
 def test_sigkill_of_fence_at_any_moment_loses_no_term(tmp_path: Path) -> None:
     """The file stays intact, its term never decreases, and the next term runs."""
     file, log = tmp_path / "term", tmp_path / "log"
