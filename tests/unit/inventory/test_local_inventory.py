@@ -1,0 +1,47 @@
+"""When the local inventory scans the crontabs again."""
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from leader.base import clock
+from leader.base.scheduling import RedisHeartbeatSchedule
+from leader.config.load import from_document
+from leader.inventory import local_inventory
+from leader.inventory.cron_daemon import CronDaemonMonitor, CronDaemonObservation
+from leader.inventory.scan_client import scan
+from tests.support.inventories import CrontabTree
+from tests.support.polling import eventually
+
+
+async def test_cron_restart_between_two_checks_causes_a_rescan(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The new daemon may have another time zone, although no check saw cron stopped."""
+    cron_pid, scans = 100, []
+
+    def observe_cron(monitor):
+        monitor.daemon = CronDaemonObservation(cron_pid, 0, clock.wall_ms())
+        return True
+
+    async def counted_scan(root, request):
+        scans.append(await scan(root, request))
+        return scans[-1]
+
+    socket = tmp_path / "leader.sock"
+    CrontabTree(tmp_path).write(f"@daily root LEADER_SOCKET={socket} leader is-leader && true\n")
+    monkeypatch.setenv("LEADER_CRON_ROOT", str(tmp_path))
+    monkeypatch.setattr(CronDaemonMonitor, "is_running", observe_cron)
+    monkeypatch.setattr(local_inventory, "scan", counted_scan)
+    config = from_document({"cluster": "prod", "quorum": {"instances": ["redis://127.0.0.1"]}}, "", node="a")
+    heartbeats = RedisHeartbeatSchedule(clock.now_ns(), clock.SECOND_NS)
+    inventory = local_inventory.LocalCrontabInventory(config, socket, heartbeats)
+    task = asyncio.create_task(inventory.run())
+    try:
+        await eventually(lambda: bool(inventory.current.status.cron_running))
+        cron_pid = 101
+        await eventually(lambda: len(scans) == 2)
+    finally:
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
