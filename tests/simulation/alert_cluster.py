@@ -5,7 +5,7 @@ once. The cron model shares no code with the schedules under test.
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, fields, replace
 from functools import cache
 from typing import Any, NamedTuple
 
@@ -80,7 +80,7 @@ class AlertCluster:
 
     def __init__(self, crontab: Iterable[CronEntry], names: str = "abc", zone: TimeZone = UTC) -> None:
         self.now_ms, self.zone = START_MS - HOUR_MS, zone
-        self.tables = AlertTables(MemoryTable(), MemoryTable(), MemoryTable(), MemoryTable())
+        self.tables = AlertTables(*(MemoryTable() for _ in fields(AlertTables)))
         self.machines = {name: SimulatedMachine(NodeCronSnapshot(name)) for name in names}
         self.jobs: dict[tuple[str, str], JobHistory] = {}
         self.results: dict[str, str] = {}
