@@ -310,7 +310,9 @@ class AlertEngine:
     def _find_missed_runs(self, state: ClusterState) -> Iterator[tuple[JobKey, int]]:
         if self._checked_minute == state.now_ms // MINUTE_MS:
             return
-        self._checked_minute = state.now_ms // MINUTE_MS
+        # Without lines the check is repeated, or a first scan that ends now would start it a minute late.
+        if _has_lines(state):
+            self._checked_minute = state.now_ms // MINUTE_MS
         nodes = [node for node in state.alive if node not in state.outdated_nodes]
         nodes = [node for node in nodes if node not in state.nodes_unable_to_check] or nodes
         for election in (entry.election for entry in state.view.elections):

@@ -2,6 +2,7 @@
 
 import json
 import signal
+import time
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import replace
@@ -133,8 +134,12 @@ def test_stopped_interrupted_and_stuck_runs_raise_and_resolve_alerts(
 ) -> None:
     """The stopped run was overtaken by a success."""
     leader = start(cluster)
+    began = time.monotonic()
     _, run = claim(leader, "slow")
     run_job(leader, "slow")
+    # The recorded end is the call's time plus the duration, without the claim's.
+    # It must be later than the successful run's call.
+    time.sleep(time.monotonic() - began)
     report_end(run, "stopped", 75)
     claim(leader, "abandoned")
     expect(pager, "slow was stopped", "abandoned was interrupted")

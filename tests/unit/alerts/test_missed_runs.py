@@ -95,6 +95,19 @@ def test_outage_is_reported_after_rescan_that_spans_first_check() -> None:
     assert notified_misses(cluster, 5) == ["pay"]
 
 
+def test_schedule_check_starts_in_the_minute_of_the_first_scan() -> None:
+    """A check before the scan must not postpone it past the next minute's runs."""
+    cluster = AlertCluster([PAY], "a")
+    cluster.tables.checkpoints.clear()
+    cluster.now_ms += MINUTE_MS
+    engine, state = cluster.machines["a"].engine, cluster.state("a")
+    uptime_ms = state.now_ms - cluster.machines["a"].booted_ms
+    engine.update(replace(state, inventories={}), uptime_ms)
+    assert not cluster.tables.checkpoints
+    engine.update(state, uptime_ms)
+    assert cluster.tables.checkpoints
+
+
 @pytest.mark.parametrize(
     ("outage_hours", "step_s", "suspend_s", "expected"),
     [
