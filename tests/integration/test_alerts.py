@@ -19,7 +19,7 @@ from tests.support.agents import Cluster, Node, Settings, quorum_of, short_direc
 from tests.support.cron_cluster import CronCluster, cron_cluster, needs_cron_cluster
 from tests.support.inventories import inventory_of
 from tests.support.job_api import claim, operate, request, run_job
-from tests.support.polling import always, until
+from tests.support.polling import NS_PER_S, always, until
 from tests.support.receivers import Receiver, receiver, start_with_short_minutes
 from tests.support.schemas import check
 
@@ -134,12 +134,12 @@ def test_stopped_interrupted_and_stuck_runs_raise_and_resolve_alerts(
 ) -> None:
     """The stopped run was overtaken by a success."""
     leader = start(cluster)
-    began = time.monotonic()
+    began_ns = now_ns()
     _, run = claim(leader, "slow")
     run_job(leader, "slow")
     # The recorded end is the call's time plus the duration, without the claim's.
     # It must be later than the successful run's call.
-    time.sleep(time.monotonic() - began)
+    time.sleep((now_ns() - began_ns) / NS_PER_S)
     report_end(run, "stopped", 75)
     claim(leader, "abandoned")
     expect(pager, "slow was stopped", "abandoned was interrupted")
