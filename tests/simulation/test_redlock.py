@@ -250,6 +250,7 @@ def test_guide_lists_every_row() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(900)  # it needs two to three minutes of CPU time
 def test_guide_figures_match_the_simulation() -> None:
     """They are the output of `make compare`."""
     assert list(table(SEEDS)) == table_of_guide()
