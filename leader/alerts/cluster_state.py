@@ -52,6 +52,8 @@ class ClusterState:
     limit_warning: str = ""
     outdated_nodes: Collection[str] = ()
     """The nodes of a release without the problem list."""
+    nodes_without_line_history: Collection[str] = ()
+    """The nodes of a release that does not remember the cluster's lines."""
     notifiers: Collection[str] = ()
     """The nodes that have `on_trouble` commands."""
     delivery_failures: Sequence[DeliveryFailure] = ()

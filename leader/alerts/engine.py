@@ -255,7 +255,9 @@ class AlertEngine:
     def _may_take_over(self, state: ClusterState, alert: Alert, receiver: str) -> bool:
         """Return whether a missing delivery to `receiver` means that the first sender has failed."""
         is_failing = any(failure.receiver == receiver for failure in state.delivery_failures)
-        if is_failing or receiver in alert.deliveries:
+        last = alert.deliveries.get(receiver)
+        # A final delivery belongs to an earlier episode, whose sender may have had other commands.
+        if is_failing or (last is not None and not last.is_final):
             return True
         # The sender may have other commands, as during a deploy. Every variant would repeat the alert.
         unknown = (name for name in alert.deliveries if name not in self._receivers)

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from leader.alerts.cluster_state import ClusterState
 from leader.alerts.missed_runs import CALL_TIMEOUT_MS, DueRun, MissedRunCheckpoint, search_start_ms
-from leader.inventory.model import MAX_LINES, GuardedCrontabLine, NodeCronSnapshot
+from leader.inventory.model import MAX_LINES, CronGuardCommand, GuardedCrontabLine, NodeCronSnapshot
 from leader.inventory.schedule import HOUR_MS, MINUTE_MS
 
 REFRESH_INTERVAL_MS = HOUR_MS
@@ -50,6 +50,9 @@ def update_line_history(
 ) -> tuple[LineHistory, MissedRunCheckpoint]:
     """Return the new history, and the checkpoint with the runs that only the history shows to be due."""
     history = history or LineHistory({}, 0)
+    # An older agent may take over the check at any time, and would not record the removal of a line.
+    if any(node in state.alive for node in state.nodes_without_line_history):
+        return (LineHistory({}, state.now_ms) if history.lines else history), checkpoint
     # An older agent advances the checkpoint but not the history, so lines may have come and gone unrecorded.
     if history.lines and checkpoint.checked_ms > history.updated_ms + REFRESH_INTERVAL_MS:
         history = LineHistory({}, state.now_ms)
@@ -75,9 +78,14 @@ def update_line_history(
 
 
 def _common_lines(nodes: Sequence[NodeCronSnapshot], election: str) -> dict[str, GuardedCrontabLine]:
-    """Return the predictable lines that all these nodes have, by fingerprint."""
+    """Return the predictable `once` lines that all these nodes have, by fingerprint."""
     versions = [
-        {_fingerprint(line): line for line in node.lines(election) if line.is_predictable}
+        {
+            _fingerprint(line): line
+            for line in node.lines(election)
+            # An `is-leader` line never calls the agent, so all its runs would look missed.
+            if line.is_predictable and line.guard != CronGuardCommand.IS_LEADER
+        }
         for node in {id(node.inventory): node for node in nodes}.values()
     ]
     if not versions:

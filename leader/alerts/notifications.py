@@ -1,7 +1,6 @@
 """Execution of `[jobs] on_trouble` commands."""
 
 import hashlib
-import re
 from collections.abc import Mapping
 
 from leader.alerts.delivery import DeliveryAttempts
@@ -11,22 +10,14 @@ from leader.base import clock, subprocesses
 from leader.base.logs import log
 
 NOTIFICATION_TIMEOUT_S = COMMAND_TIMEOUT_MS // clock.SECOND_MS
-URL = re.compile(r"\w+://\S+")
-POSSIBLE_SECRET = re.compile(r"[\w+~-]{8,}")
-HIDDEN = "***"
+OUTPUT_SEPARATOR = ": "
+NOT_FOUND_ERROR = "exited with 127"
 
 
-def hide_secrets(output: str, command: str) -> str:
-    """Hide URLs, and long words of the command's arguments, in an alert command's output.
-
-    Programs often quote their arguments in an error message, and those may hold a token.
-    """
-    first_word, _, rest = command.strip().partition(" ")
-    arguments = command if "=" in first_word else rest  # the command may start by setting a variable
-    output = URL.sub(HIDDEN, output)
-    for word in sorted(POSSIBLE_SECRET.findall(arguments), key=len, reverse=True):
-        output = output.replace(word, HIDDEN)
-    return output
+def without_output(error: str) -> str:
+    """Return an error of `AlertCommandRunner.send` without the command's output, which may quote a token."""
+    error = error.partition(OUTPUT_SEPARATOR)[0]
+    return f"{error}, so a program is missing" if error == NOT_FOUND_ERROR else error
 
 
 class AlertCommandRunner:
@@ -37,7 +28,7 @@ class AlertCommandRunner:
         """The receiver's name in shared records; too short to confirm a guess of a token in the command."""
         self.attempts = DeliveryAttempts()
         self.is_busy = False
-        self.command = command
+        self._command = command
         self._environment = environment
 
     async def send(self, message: AlertMessage) -> str:
@@ -45,7 +36,7 @@ class AlertCommandRunner:
         environment = {**self._environment, **message.environment()}
         try:
             result = await subprocesses.run(
-                ("/bin/sh", "-c", self.command), NOTIFICATION_TIMEOUT_S, environment, contained=True
+                ("/bin/sh", "-c", self._command), NOTIFICATION_TIMEOUT_S, environment, contained=True
             )
         except OSError as cause:
             error, write = f"cannot be started ({cause.strerror})", log.error
@@ -53,9 +44,12 @@ class AlertCommandRunner:
             if result.code == 0:
                 return ""
             if result.code is None:
-                error, write = f"was killed: it ran longer than {NOTIFICATION_TIMEOUT_S}s", log.error
+                error, write = f"timed out after {NOTIFICATION_TIMEOUT_S}s", log.error
             else:
-                error, write = ": ".join(filter(None, (result.outcome, result.last_line))), log.warning
+                error, write = (
+                    OUTPUT_SEPARATOR.join(filter(None, (result.outcome, result.last_line))),
+                    log.warning,
+                )
         fields = {"jobs": len(message.jobs), "bytes": len(message.text.encode())}
-        write("the hook %s %s", self.command, error, extra={"fields": fields})
+        write("the hook %s %s", self._command, error, extra={"fields": fields})
         return error

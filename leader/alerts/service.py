@@ -10,7 +10,7 @@ from leader.alerts.cluster_state import ClusterState, DeliveryFailure
 from leader.alerts.engine import SETTLE_MINUTES, AlertEngine, AlertTables
 from leader.alerts.messages import AlertMessage
 from leader.alerts.notification_policy import CHECKS_PER_MINUTE, Notification, waiting_since_ms
-from leader.alerts.notifications import AlertCommandRunner, hide_secrets
+from leader.alerts.notifications import AlertCommandRunner, without_output
 from leader.alerts.problem_rules import describe_delivery_failure
 from leader.alerts.problems import ProblemReport
 from leader.alerts.records import MAX_FAILURES_PER_NODE
@@ -32,6 +32,7 @@ from leader.node.registry_entry import (
     FAILED_PREFIX,
     INVENTORY,
     JOB_CONTROL,
+    LINE_HISTORY,
     NOTIFICATIONS,
 )
 from leader.records.store import SharedRecordStore
@@ -154,7 +155,7 @@ class AlertService:
                 break
         else:
             due = messages[0].notifications
-            error = hide_secrets(error, receiver.command)  # every user of every node can read it
+            error = without_output(error)  # every user of every node can read it
             receiver.attempts.record_failure(due, error, clock.wall_ms(), is_first_sender=is_first_sender)
         receiver.is_busy = False
         self._publish_failures()
@@ -198,6 +199,9 @@ class AlertService:
             due=clock.utc_iso(due_ms),
         )
 
+    def _nodes_without(self, feature: str) -> set[str]:
+        return self._registry.nodes().keys() - self._nodes_with(feature) - {self._node}
+
     def _nodes_with(self, feature: str) -> set[str]:
         nodes = self._registry.nodes()
         return {node for node, (_, entry) in nodes.items() if feature in entry.features}
@@ -231,7 +235,8 @@ class AlertService:
             cron_faults=self._cron_faults(),
             storage_problem=self._records.problem,
             limit_warning=self._jobs.limit_warning(),
-            outdated_nodes=self._registry.nodes().keys() - self._nodes_with(JOB_CONTROL) - {self._node},
+            outdated_nodes=self._nodes_without(JOB_CONTROL),
+            nodes_without_line_history=self._nodes_without(LINE_HISTORY),
             notifiers=self._notifiers(),
             delivery_failures=self._delivery_failures(),
             is_synced=self._records.has_synced,

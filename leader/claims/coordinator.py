@@ -197,6 +197,9 @@ class JobCoordinator:
         # A partly loaded history may lack a veto, or hold one that a later line of the file lifts.
         if not self._history.is_loaded:
             return waiting
+        # A veto from the disk may have been lifted while this agent was down.
+        if not self._history.is_first_sync_over and now < tick.deadline:
+            return waiting
         with self._veto_faults.contain(tick.request.job):
             checked = check_claim(tick, state, self._history, self.runs.cache, now)
             # The job may have been disabled or started while this agent was down.

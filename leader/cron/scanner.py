@@ -232,7 +232,6 @@ def _malformed_lines(crontab: ParsedCrontab, content: bytes) -> Iterator[int]:
         if (text != raw or "\0" in raw) and not raw.startswith("#"):
             yield number
     yield from (line.number for line in crontab.crontab.invalid)
-    yield from (entry.number for entry in crontab.late_user_entries)
     if cron.needs_final_newline and texts[-1].strip(" \t")[:1] not in ("", "#"):
         yield len(texts)
     if 0 < cron.max_lines < len(texts) - 1:

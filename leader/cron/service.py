@@ -25,6 +25,7 @@ UNIT_DIRECTORIES = (
 INIT_SCRIPT_FILES = ("/etc/default/cron", "/etc/default/cronie", "/etc/sysconfig/crond")
 """The environment files that apply if there is no unit."""
 ASSIGNMENT = re.compile(r"^[ \t]*(?:export[ \t]+)?(\w+)[ \t]*=[ \t]*(.*)$", re.MULTILINE)
+EXPORT_LINE = re.compile(r"^[ \t]*export[ \t].*$", re.MULTILINE)
 INIT_SCRIPT_OPTIONS = "$EXTRA_OPTS $DAEMON_ARGS $CRONDARGS"
 """The variables in which those files set the daemon's options."""
 VARIABLE = re.compile(r"\$\{?(\w+)\}?")
@@ -51,6 +52,8 @@ def read_cron_service(root: Path) -> CronService:
     # As in systemd, the files override Environment=, wherever it is in the unit.
     for file in _values(unit, "EnvironmentFile") if unit else INIT_SCRIPT_FILES:
         text = read_settings(root / file.removeprefix("-").lstrip("/"))
+        if unit:
+            text = EXPORT_LINE.sub("", text)  # only an init script applies these; systemd ignores them
         environment |= {name: " ".join(_split(value)) for name, value in ASSIGNMENT.findall(text)}
     command = " ".join(_values(unit, "ExecStart")) if unit else INIT_SCRIPT_OPTIONS
     expanded = VARIABLE.sub(lambda match: environment.get(match[1], ""), command)

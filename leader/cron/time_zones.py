@@ -22,12 +22,14 @@ ZONE_NAME = re.compile(r"[\w<][\w+,:<>/-]*(?:\.\d[\w+,:/-]*)*", re.ASCII)
 """A zone name or POSIX rule, but no path outside the time zone database."""
 
 
-def machine_zone(root: Path, variable: str) -> TimeZone:
+def machine_zone(root: Path, variable: str | None) -> TimeZone:
     """Return the time zone in which cron evaluates schedules.
 
-    `variable` is the cron daemon's `TZ`. If it is empty, use the `TZ` of cron's service, then /etc/localtime.
+    `variable` is the cron daemon's `TZ`. It is None if unknown, and empty if cron uses /etc/localtime.
     """
-    variable = variable or read_cron_service(root).environment.get("TZ", "")
+    if variable is None:
+        # Cron's own unit overrides a `TZ` that it inherits as this process does.
+        variable = read_cron_service(root).environment.get("TZ", os.environ.get("TZ", ""))
     if variable:
         return _expand(variable, variable)
     file = os.path.realpath(root / "etc/localtime")

@@ -251,9 +251,10 @@ def check_late_user(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report users who were created after cron had rejected their lines."""
     for entry in crontab.late_user_entries:
         summary = f"the user {entry.user!r} was created after cron had read this file"
-        impact = f"{crontab.error_impact} until the file changes"
+        # Only a warning: if the user was deleted and created again, cron still runs the file.
+        impact = f"unless the user existed before, {crontab.error_impact} until the file changes"
         remedy = f"touch {crontab.name}"
-        yield CrontabProblem(CRITICAL, "crontab-user-unknown", entry.number, summary, impact, remedy)
+        yield CrontabProblem(WARNING, "crontab-user-unknown", entry.number, summary, impact, remedy)
 
 
 def check_extra_user(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:

@@ -52,15 +52,12 @@ def has_unknown_scheduler() -> bool:
     return bool(directories - set(CRON_SPOOLS)) or any(_processes(OTHER_SCHEDULERS))
 
 
-def cron_time_zone() -> str:
-    """Return the cron daemon's `TZ` environment variable.
-
-    If no daemon's environment is readable, return the `TZ` variable of this process.
-    """
+def cron_time_zone() -> str | None:
+    """Return the cron daemon's `TZ` variable, or None if no daemon's environment is readable."""
     for process, _ in _cron_daemons():
         with contextlib.suppress(psutil.Error, OSError):
             return str(process.environ().get("TZ", ""))
-    return os.environ.get("TZ", "")
+    return None
 
 
 def _cron_daemons() -> Iterator[tuple[psutil.Process, list[str]]]:

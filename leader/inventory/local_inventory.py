@@ -83,13 +83,16 @@ class LocalCrontabInventory:
         """
         previous = self._cron.daemon
         running = self._is_cron_running(self.current.inventory)
-        if previous and self._cron.daemon and previous.pid != self._cron.daemon.pid:
-            self._rescan_at = 0  # cron restarted between two checks, perhaps with another time zone
+        self._rescan_if_cron_restarted(previous)
         if running != self.current.status.cron_running:
             if running:
                 self._rescan_at = 0  # the new daemon may have another time zone
             self._set_status(replace(self.current.status, cron_running=running))
         return running
+
+    def _rescan_if_cron_restarted(self, previous: CronDaemonObservation | None) -> None:
+        if previous and self._cron.daemon and previous.pid != self._cron.daemon.pid:
+            self._rescan_at = 0  # the new daemon may have another time zone
 
     async def run(self) -> None:
         """Poll the crontabs, the cron daemon and the clock until cancelled. Scans run in the background."""
@@ -112,6 +115,7 @@ class LocalCrontabInventory:
 
     async def _refresh(self, root: Path) -> None:
         """Scan the crontabs below `root` if a watched file has changed or a rescan is due."""
+        daemon = self._cron.daemon
         try:
             if self._snapshot is not None and not await run_in_thread(self._snapshot.is_current):
                 self._mark_stale()
@@ -127,6 +131,7 @@ class LocalCrontabInventory:
         should_retry = result.inventory.findings or result.inventory.has_failed
         self._rescan_at = clock.now_ns() + (RETRY_INTERVAL_NS if should_retry else RESCAN_INTERVAL_NS)
         self._apply(result)
+        self._rescan_if_cron_restarted(daemon)  # during this scan
 
     def _apply(self, result: CrontabScanResult) -> None:
         running = self._is_cron_running(result.inventory)

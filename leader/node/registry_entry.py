@@ -67,7 +67,8 @@ MAX_PATH_CHARS = 4096
 NOTIFICATIONS = "notifications"
 """The feature of a node that has `on_trouble` commands."""
 JOB_CONTROL = "job-control"
-FEATURES = (JOB_CONTROL,)
+LINE_HISTORY = "line-history"
+FEATURES = (JOB_CONTROL, LINE_HISTORY)
 """The features of this version that other nodes must check for, because older agents lack them."""
 
 FAILED_PREFIX = "failed:"

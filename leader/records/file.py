@@ -84,11 +84,16 @@ class ReplicatedRecordDiskCopy:
         """Yield the intact records of each chunk of the file, and report any damage."""
         try:
             with os.fdopen(open_regular_file(self._path, os.O_RDONLY), "rb") as file:
-                if os.fstat(file.fileno()).st_size > MAX_FILE_BYTES:
+                size = os.fstat(file.fileno()).st_size
+                if size > MAX_FILE_BYTES:
                     self._report_damage("is too large")
                     return
                 has_records = False
-                while chunk := file.read(READ_CHUNK_BYTES) + file.readline(MAX_LINE_BYTES):
+                while (left := size - file.tell()) > 0:
+                    # Later appends are in memory already, and would make a torn last line look corrupt.
+                    chunk = (file.read(READ_CHUNK_BYTES) + file.readline(MAX_LINE_BYTES))[:left]
+                    if not chunk:
+                        break  # the file was truncated
                     lines = chunk.decode(errors="replace").removesuffix("\n").split("\n")
                     records = _intact_records(lines)
                     has_records = has_records or bool(records)

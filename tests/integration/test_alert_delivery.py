@@ -109,7 +109,7 @@ def test_health_and_test_alert_name_the_oldest_undelivered_alert() -> None:
         (follower,) = cluster.others(leader)
         run_job(leader, "pay", 1)
         until(lambda: delivery_warnings(follower), "the follower lists the failure")
-        expected = rf"by {leader.name}: .* exited with 9: refused \(the oldest undelivered alert is \w+ old"
+        expected = rf"by {leader.name}: .* exited with 9 \(the oldest undelivered alert is \w+ old"
         for node in (leader, follower):
             assert re.search(expected, node.run("health").output)
             test = node.run("config", "test-alert")

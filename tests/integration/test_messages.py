@@ -157,7 +157,7 @@ def test_hung_or_failing_receiver_is_retried_and_loses_no_alert(
         assert once([leader], "first", "false") == {1}
         leader.wait_for_log("exited with 22: curl: (22) The requested URL returned error: 500")
         until(lambda: "alerts cannot be delivered" in leader.run("health").output, "health warns")
-        leader.wait_for_log("was killed: it ran longer than 2s")
+        leader.wait_for_log("timed out after 2s")
         assert once([leader], "second", "false") == {1}
         until(lambda: chat.heard and received.read_text(), "both receivers are notified")
         assert chat.heard == ["jobs failing: first, second (start with: leader job logs first)"]

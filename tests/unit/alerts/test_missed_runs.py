@@ -15,7 +15,13 @@ from leader.cron.dialects import DEBIAN
 from leader.cron.host import local_host
 from leader.cron.scanner import CrontabScanner
 from leader.inventory.local_inventory import LocalCrontabInventory
-from leader.inventory.model import MAX_LINES, CrontabInventory, CrontabIssue, NodeCronSnapshot
+from leader.inventory.model import (
+    MAX_LINES,
+    CronGuardCommand,
+    CrontabInventory,
+    CrontabIssue,
+    NodeCronSnapshot,
+)
 from leader.inventory.schedule import HOUR_MS, MINUTE_MS, UTC
 from leader.records.table import ReplicatedRecordTable
 from tests.simulation.alert_cluster import AlertCluster, CronEntry
@@ -194,6 +200,32 @@ def test_line_history_is_ignored_after_older_agent_checked_schedule() -> None:
     outage(cluster, 3)
     cluster.tables.checkpoints.put("default", MissedRunCheckpoint(cluster.now_ms - HOUR_MS))
     replace_machines(cluster, [CronEntry("pay", daily_at=150)])
+    assert notified_misses(cluster, 15) == []
+
+
+def test_line_history_is_not_used_while_an_older_agent_runs() -> None:
+    """That agent may have checked the schedule for a few minutes, during which the line was absent."""
+    cluster = AlertCluster([PAY])
+    cluster.overrides["nodes_without_line_history"] = {"c"}
+    cluster.run(1)
+    assert not cluster.tables.line_histories["default"].lines
+
+
+def test_is_leader_line_on_new_machines_is_not_missed() -> None:
+    """Its runs are in no job history, so the line history must not expect them."""
+
+    def guard_with_is_leader() -> None:
+        inventory = cluster.machines["a"].inventory.inventory
+        lines = tuple(replace(line, guard=CronGuardCommand.IS_LEADER) for line in inventory.lines)
+        set_inventory(cluster, "abc", replace(inventory, lines=lines))
+
+    cluster = AlertCluster([PAY])
+    guard_with_is_leader()
+    cluster.tables.line_histories.clear()
+    cluster.run(1)
+    outage(cluster, 3)
+    replace_machines(cluster, [PAY])
+    guard_with_is_leader()
     assert notified_misses(cluster, 15) == []
 
 

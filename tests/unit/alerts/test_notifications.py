@@ -8,6 +8,7 @@ import pytest
 
 from leader.alerts.cluster_state import DeliveryFailure
 from leader.alerts.messages import (
+    AlertMessage,
     build_message,
     build_short_message,
     format_line,
@@ -15,6 +16,7 @@ from leader.alerts.messages import (
     format_text,
 )
 from leader.alerts.notification_policy import Alert, AlertDeliveryRecord, AlertResolution, Notification
+from leader.alerts.notifications import AlertCommandRunner, without_output
 from leader.alerts.problems import Problem
 from leader.alerts.records import ALERT_SCHEMA, DELIVERY_FAILURE_SCHEMA
 from leader.records.model import SharedRecord
@@ -96,3 +98,16 @@ def test_malformed_alert_is_rejected(field: str, value: object) -> None:
     text = json.dumps({**ALERT_SCHEMA.encode(Alert(FAILED, 0)), field: value})
     with pytest.raises(ValueError, match="valid"):
         ReplicatedRecordTable(ALERT_SCHEMA).receive(SharedRecord.create("alerts/a", 1, text, pinned=False))
+
+
+@pytest.mark.parametrize(
+    ("command", "shared"),
+    [
+        ("echo 'no route to /services/token' >&2; exit 9", "exited with 9"),
+        ("no-such-program --key token", "exited with 127, so a program is missing"),
+    ],
+)
+async def test_shared_error_omits_the_commands_output(command: str, shared: str) -> None:
+    """Every user of every node can read that error, and the output may quote a token."""
+    error = await AlertCommandRunner(command, {}).send(AlertMessage("summary", "text"))
+    assert without_output(error) == shared

@@ -57,14 +57,15 @@ DROP_IN = "etc/systemd/system/crond.service.d/zone.conf"
         | {"etc/sysconfig/crond": "TZ=EST5\n", DROP_IN: "EnvironmentFile=\nEnvironment=TZ=JST-9\n"},
         CROND_UNIT
         | {DROP_IN: "Environment=TZ=JST-9\n", DROP_IN.replace("etc", "run"): "Environment=TZ=EST5\n"},
+        CROND_UNIT | {"etc/sysconfig/crond": "export TZ=EST5\n", DROP_IN: "Environment=TZ=JST-9\n"},
     ],
-    ids=["last-value", "no-unit", "file-wins", "unused-file", "reset", "overridden-drop-in"],
+    ids=["last-value", "no-unit", "file-wins", "unused-file", "reset", "overridden-drop-in", "export"],
 )
 def test_time_zone_is_read_from_cron_service(tmp_path: Path, files: dict[str, str]) -> None:
     """The precedence is that of systemd."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("TZ", "UTC")
-        zone = machine_zone(install(tmp_path, files), "")
+        zone = machine_zone(install(tmp_path, files), None)
     time.tzset()
     assert zone.name == "JST-9"
 

@@ -85,9 +85,9 @@ def test_scanner_omits_hard_linked_crontab(tmp_path: Path) -> None:
     assert "crontab-permissions" in [issue.code for issue in inventory.findings]
 
 
-def test_scanner_omits_crontab_with_late_user(tmp_path: Path) -> None:
-    """Debian's cron rejects the lines of other users too."""
+def test_scanner_keeps_crontab_with_late_user(tmp_path: Path) -> None:
+    """The user may only have been created again. If cron rejects the file, its runs are reported missed."""
     CrontabTree(tmp_path).write(f"@daily root {COMMAND}@daily www-data job\n")
     inventory = scan(tmp_path, is_late_user=lambda user, _: user == "www-data")
-    assert not inventory.lines
-    assert not inventory.is_complete
+    assert inventory.lines
+    assert not inventory.findings
