@@ -31,10 +31,10 @@ venv: $(STAMP) ## set up .venv with the development dependencies
 demo: $(DEMO) ## three agents on an embedded quorum, with jobs, crashes and fail-overs
 	@$(BIN)/leader demo
 
-test: $(STAMP) ## all tests except the slow ones (SEEDS=n for each simulation; SHUFFLE=seed; FIGURES=1 prints statistics)
+test: $(STAMP) ## the everyday tests (ALL=1 adds the extended ones; SEEDS=n for each simulation; SHUFFLE=seed; FIGURES=1 prints statistics)
 	@# Caches the bytecode, which every worker would otherwise compile for itself. The real run reports any error.
 	@$(BIN)/python -m pytest --collect-only >/dev/null || true
-	@$(PYTEST) $(if $(SEEDS),--seeds $(SEEDS))
+	@$(PYTEST) $(if $(ALL),,-m "not slow and not extended") $(if $(SEEDS),--seeds $(SEEDS))
 
 cron-test: $(STAMP) ## the slow tests of failover, hand-overs and alerts under real cron; as root
 	@$(PYTEST) -n 8 $(SLOW) tests/e2e tests/integration --ignore tests/e2e/test_browser.py

@@ -14,7 +14,7 @@ from tests.support.agents import Cluster, log_tails
 from tests.support.reporting import FIGURES_PROPERTY, FiguresReport, ProgressReport, SkipReport
 from tests.support.requirements import IN_CI, is_available, skip_for
 
-DEFAULT_SEEDS = 100 if IN_CI else 20
+DEFAULT_SEEDS = 100 if IN_CI else 10
 """With 100 seeds, each simulation also checks that every kind of fault occurred."""
 CPU_BOUND_TIMEOUT_S = 300
 CPU_BOUND = {"simulation", "scenarios", "rules", "fuzz"}

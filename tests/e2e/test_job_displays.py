@@ -18,6 +18,7 @@ from tests.support.job_api import run_job, status_of
 from tests.support.polling import until
 
 pytestmark = [
+    pytest.mark.extended,
     pytest.mark.needs("root"),  # cron only loads system crontabs that root owns
     pytest.mark.timeout(180),
 ]

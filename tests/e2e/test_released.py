@@ -24,7 +24,12 @@ from tests.support.agents import PROJECT, Cluster, Node, Settings, quorum_of, sh
 from tests.support.polling import WAIT_TIMEOUT_S, until
 from tests.support.watch import LeaderMonitor
 
-pytestmark = [pytest.mark.xdist_group("released"), pytest.mark.needs("git"), pytest.mark.timeout(180)]
+pytestmark = [
+    pytest.mark.extended,
+    pytest.mark.xdist_group("released"),
+    pytest.mark.needs("git"),
+    pytest.mark.timeout(180),
+]
 CURRENT = (sys.executable, "-m", "leader")
 SURFACE = PROJECT / "tests/e2e/surface.py"
 SKIPPED = 9

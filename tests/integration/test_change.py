@@ -13,7 +13,7 @@ from tests.support.agents import LEASE_S, Cluster, Node, Settings, quorum_of, sh
 from tests.support.polling import until
 from tests.support.watch import LeaderMonitor
 
-pytestmark = pytest.mark.xdist_group("change")
+pytestmark = [pytest.mark.extended, pytest.mark.xdist_group("change")]
 LEASE = "1s"
 
 

@@ -18,7 +18,7 @@ from tests.support.mail import mail_server
 from tests.support.polling import always, until
 from tests.support.receivers import Receiver, receiver, short_alert_delays
 
-pytestmark = [pytest.mark.xdist_group("messages"), pytest.mark.needs("curl")]
+pytestmark = [pytest.mark.extended, pytest.mark.xdist_group("messages"), pytest.mark.needs("curl")]
 POST_SUMMARY = 'curl -fsS -d "$LEADER_SUMMARY" {}'
 LEASE = "6s"
 """A claim without a wait has one attempt, which times out after a tenth of the lease."""

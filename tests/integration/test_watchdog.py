@@ -21,7 +21,11 @@ from tests.support.agents import Cluster, Node, Settings, short_directory, term_
 from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, always, until
 from tests.support.watchdogs import FakeWatchdog, fake_watchdog
 
-pytestmark = [pytest.mark.xdist_group("watchdog"), pytest.mark.skipif(os.name != "posix", reason="FIFOs")]
+pytestmark = [
+    pytest.mark.extended,
+    pytest.mark.xdist_group("watchdog"),
+    pytest.mark.skipif(os.name != "posix", reason="FIFOs"),
+]
 LEASE_S = 4
 TIMEOUT_S = 3
 STUBBORN = 'trap "" TERM; touch {}; while :; do sleep 9; done'

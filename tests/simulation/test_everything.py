@@ -26,6 +26,7 @@ def test_invariants_hold_with_all_features_combined(seeds: int, figures: Callabl
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.extended
 def test_combined_simulation_is_deterministic() -> None:
     """Two runs of one seed have the same transcript."""
     assert_deterministic(EVERYTHING)
