@@ -280,12 +280,13 @@ def test_election_removed_by_reload_runs_on_lost_and_is_released(
     with cluster_with_hooks(quorum, [hook_log.hook()], [hook_log.hook(save_mask)], names="a") as cluster:
         node = cluster.nodes["a"]
         until(lambda: hook_log.events() == ["gained a"], "on_gained has run")
-        term = str(term_of(node, ELECTION))
+        term = term_of(node, ELECTION)
 
         def all_records_are(state: str) -> bool:
-            # The term matters, since a server can still hold the lease of an earlier test's agent.
+            # A server can still hold the lease of an earlier test's agent. Only the holder tells them apart,
+            # since every request raises the record's own term.
             records = [record_of(quorum, index, ELECTION) for index in range(3)]
-            return all((record["state"], record["term"]) == (state, term) for record in records)
+            return all(one["state"] == state and one["holder"].endswith(f":{term}") for one in records)
 
         until(lambda: all_records_are("held"), "all servers vote for it")
         node.configure(replace(cluster.settings, elections={"other": 100}, more=""))
