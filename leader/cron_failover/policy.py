@@ -13,7 +13,12 @@ back. An older agent does not know rule 1, which is why it blocks rule 2.
 from dataclasses import dataclass
 
 from leader.base.immutable import immutable
-from leader.cron_failover.readiness import CronHandoverBlockReason, CronReadiness, CronReadinessReport
+from leader.cron_failover.readiness import (
+    CronHandoverBlock,
+    CronHandoverBlockReason,
+    CronReadiness,
+    CronReadinessReport,
+)
 from leader.election.rules.calls import LeaseHolder
 from leader.election.rules.elector import Elector
 from leader.election.rules.events import NS_PER_MS, CandidateNode, HandoverPolicyEvent, Instant
@@ -232,6 +237,11 @@ class CronHandoverPolicy:
             self._blocker(term, led_since, now) if term and self._is_due(led_since, now) else None,
             self._own_silent_term if now < self.memory.silent_limit_until else 0,
         )
+
+    def handover_block(self, term: int, led_since: Instant, now: Instant) -> CronHandoverBlock | None:
+        """Return the reason why the leader of `term` would not hand over if its cron failed now, or None."""
+        reason = self._blocker(term, led_since, now)
+        return CronHandoverBlock(reason) if reason else None
 
     def _is_due(self, led_since: Instant, now: Instant) -> bool:
         due_at = self.handover_at(led_since)

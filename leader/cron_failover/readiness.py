@@ -9,6 +9,7 @@ from enum import StrEnum
 from leader.base.immutable import immutable
 
 MAX_DESCRIBED_FAULTS = 3
+MAX_NAMED_JOBS = 3
 
 
 class CronReadiness(StrEnum):
@@ -65,6 +66,22 @@ _BLOCKERS = {
     CronHandoverBlockReason.RATE_LIMIT: "leadership already moved for this reason in the last 10 minutes",
     CronHandoverBlockReason.NO_SUCCESSOR: "no other node is ready to take over the jobs",
 }
+
+
+@immutable
+class CronHandoverBlock:
+    """The reason why a leader would not hand over if its cron failed, and the jobs that cause it."""
+
+    reason: CronHandoverBlockReason
+    jobs: tuple[str, ...] = ()
+    """Sorted job names. Only `EXTERNAL_JOBS` has any."""
+
+    @property
+    def message(self) -> str:
+        """A clause that can follow "web1 still leads because"."""
+        names = ", ".join(self.jobs[:MAX_NAMED_JOBS])
+        more = ", ..." if len(self.jobs) > MAX_NAMED_JOBS else ""
+        return _BLOCKERS[self.reason] + (f" ({names}{more})" if names else "")
 
 
 @immutable

@@ -22,7 +22,7 @@ from leader.cron_failover.policy import (
     cron_handover_at,
     cron_report,
 )
-from leader.cron_failover.readiness import CronReadiness, NodeCronReadinessFault, cron_faults
+from leader.cron_failover.readiness import CronHandoverBlock, CronReadiness, NodeCronReadinessFault, cron_faults
 from leader.cron_failover.state_file import CronFailoverStateFile, SavedCronFailoverState
 from leader.election.driver import ElectionDriver
 from leader.election.notifications import publish_announcement
@@ -106,6 +106,16 @@ class CronReadinessMonitor:
             if node != self._node and now - seen_at < self._lease_ns:
                 faults += cron_faults(node, entry.readiness or {})
         return faults
+
+    def handover_block(self, election: str) -> CronHandoverBlock | None:
+        """Return the reason why this leader would not hand over if its cron failed now.
+
+        Return None if nothing blocks it, if this node does not lead, or if `follow_cron` is off.
+        """
+        elector, now = self._electors[election], clock.now_ns()
+        if election not in self._detectors or elector.tenure is None or not elector.leads(now):
+            return None
+        return self._policies[election].handover_block(elector.tenure.holder.term, elector.role_since, now)
 
     def _own_faults(self, now: Instant) -> list[NodeCronReadinessFault]:
         return cron_faults(
