@@ -14,6 +14,8 @@ NO_LEADER_YET = "nobody leads yet: "
 """Prefix of the reason while a first election is under way."""
 NO_MAJORITY_SEEN = "this node sees no majority"
 """The reason given when the leader is unknown."""
+REJECTED_REASON = "the Redis servers reject it"
+"""Prefix of the reason of a node that may not claim. The released status has no field for that."""
 
 
 MAX_CLOCK_SKEW_S = 10

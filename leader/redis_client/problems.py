@@ -319,7 +319,7 @@ _TIMEOUTS = {
         (
             "Redis server {name} did not let this node connect to {place} within {timeout} ms; "
             "check that it runs, and the network and firewalls in between; if they are only slow, "
-            "raise quorum.lease (the timeout is a tenth of it)"
+            "raise quorum.lease (the timeout is a tenth of it; above 20s, a crash can lose runs)"
         ),
     ),
     "handshaking": (
@@ -334,7 +334,8 @@ _TIMEOUTS = {
         (
             "Redis server {name} did not answer within {timeout} ms; "
             "check its load with redis-cli --latency, "
-            "and the network, or raise quorum.lease (the timeout is a tenth of it)"
+            "and the network, or raise quorum.lease (the timeout is a tenth of it; above 20s, a crash can "
+            "lose runs)"
         ),
     ),
 }
