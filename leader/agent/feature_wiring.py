@@ -16,7 +16,7 @@ from leader.agent.supervisor import FeatureScope
 from leader.alerts.event_recorder import EventAlertRecorder
 from leader.alerts.follower_misses import DeferredFollowerMisses
 from leader.alerts.missed_runs import is_false_miss
-from leader.alerts.records import open_alert_tables
+from leader.alerts.records import SCAN_HISTORY_SCHEMA, open_alert_tables
 from leader.alerts.service import AlertService
 from leader.base import clock
 from leader.claims.runs import RunState
@@ -35,8 +35,9 @@ from leader.job_history.recent_runs import RecentRunDisplay
 from leader.node.history import LeadershipHistory
 from leader.node.history_file import LeadershipHistoryFile
 from leader.node.history_recorder import LeadershipHistoryRecorder
-from leader.node.membership import ClusterNameTypoDetector
+from leader.node.membership import ClusterNameTypoDetector, claim_rejection
 from leader.redis_client.client import RedisServerClient
+from leader.safeguards.service import CRON_FAILOVER_CHECK_SCHEMA, SafeguardService
 
 
 def make_agent(
@@ -74,6 +75,8 @@ class FeatureWiring:
         self._environment = environment
         # Tables belong to the shared records: they are loaded once, and replicate while alerts are down.
         self._alert_tables = open_alert_tables(agent.records)
+        self._scan_histories = agent.records.table(SCAN_HISTORY_SCHEMA)
+        self._cron_failover_checks = agent.records.table(CRON_FAILOVER_CHECK_SCHEMA)
         has_receivers = bool(self._config.jobs.on_trouble)
         recorder = EventAlertRecorder(self._alert_tables.alerts, agent.registry, has_receivers=has_receivers)
         agent.event_bus.subscribe(recorder.on_event)
@@ -86,6 +89,7 @@ class FeatureWiring:
         features.cron_failover.start(self._start_cron_failover)
         features.job_history.start(self._start_job_history)
         features.alerts.start(self._start_alerts)
+        features.safeguards.start(self._start_safeguards)
         features.metrics.start(self._start_metrics)
         features.page.start(lambda _scope: None)  # it consists of a route
         features.cluster_name_check.start(self._start_cluster_name_check)
@@ -203,6 +207,7 @@ class FeatureWiring:
             self._config,
             self._environment,
             tables=self._alert_tables,
+            scan_histories=self._scan_histories,
             records=agent.records,
             jobs=agent.job_service,
             registry=agent.registry,
@@ -214,6 +219,7 @@ class FeatureWiring:
             incidents=lambda: history.call(lambda parts: parts.history.incidents(), ()),
             leaderships=lambda: history.call(lambda parts: parts.history.leaderships(clock.now_ns()), ()),
             failed_features=features.failed,
+            rejection=lambda: claim_rejection(agent.driver.electors.values(), clock.now_ns()),
         )
 
         async def run_when_loaded() -> None:
@@ -223,6 +229,31 @@ class FeatureWiring:
 
         scope.add_task(run_when_loaded)
         return alerts
+
+    def _start_safeguards(self, scope: FeatureScope) -> SafeguardService:
+        agent, features = self._agent, self._features
+
+        def has_jobs(election: str) -> bool:
+            has_lines = any(node.has_lines(election) for node in features.inventories().values())
+            return has_lines or any(key[1] == election for key in agent.job_service.history.jobs())
+
+        safeguards = SafeguardService(
+            self._config,
+            checks=self._cron_failover_checks,
+            electors=agent.driver.electors,
+            cluster_state=lambda: features.alerts.call(lambda alerts: alerts.state(), None),
+            handover_block=lambda election: features.cron_failover.call(
+                lambda cron: cron.readiness.handover_block(election), None
+            ),
+            has_jobs=has_jobs,
+        )
+
+        async def run_when_loaded() -> None:
+            await agent.records.loaded.wait()
+            await safeguards.run(agent.heartbeats)
+
+        scope.add_task(run_when_loaded)
+        return safeguards
 
     def _start_metrics(self, scope: FeatureScope) -> AgentEventCounters:
         counters = AgentEventCounters()

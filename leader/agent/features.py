@@ -33,6 +33,7 @@ from leader.node.history import LeadershipHistory
 from leader.node.history_recorder import LeadershipHistoryRecorder
 from leader.node.membership import ClusterNameTypoDetector, NodeRegistry
 from leader.node.registry_entry import ALERTS, CRON_FAILOVER, INVENTORY, PublishedLeadershipEndCause
+from leader.safeguards.service import SafeguardService
 
 
 @immutable
@@ -101,6 +102,7 @@ class AgentFeatures:
         self.leadership_history = SupervisedFeature[LeadershipHistoryComponents]("leadership_history")
         self.job_history = SupervisedFeature[RecentRunDisplay]("job_history")
         self.alerts = SupervisedFeature[AlertService](ALERTS, full_check_interval_s())
+        self.safeguards = SupervisedFeature[SafeguardService]("safeguards")
         self.metrics = SupervisedFeature[AgentEventCounters]("metrics")
         self.page = SupervisedFeature[None]("page")
         self.cluster_name_check = SupervisedFeature[ClusterNameTypoDetector](
@@ -112,6 +114,7 @@ class AgentFeatures:
             self.leadership_history,
             self.job_history,
             self.alerts,
+            self.safeguards,
             self.metrics,
             self.page,
             self.cluster_name_check,

@@ -5,7 +5,6 @@ because a restart replaces them.
 """
 
 from contextlib import nullcontext
-from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -19,7 +18,6 @@ from leader.agent.status_routes import StatusRoutes, register_feature_state_rout
 from leader.agent.supervisor import SupervisedFeature
 from leader.agent.view import explain_not_leader
 from leader.alerts.problem_rules import report_from_status
-from leader.alerts.problems import failed_feature_problems
 from leader.alerts.routes import AlertRoutes
 from leader.base import clock
 from leader.base.scheduling import wait_for_event
@@ -35,6 +33,7 @@ from leader.job_history.routes import JobControlRoutes, JobListRoutes
 from leader.job_history.status import JobStatusReport
 from leader.node.routes import OperatorRoutes, history_view, register_history_routes
 from leader.records.store import LOADING_MESSAGE
+from leader.safeguards.service import register_safeguard_route
 from leader.server.peers import PeerCredentials
 from leader.server.permissions import ApiPermissions
 from leader.server.router import FeatureRoutes, Router
@@ -92,6 +91,7 @@ def _register_features(router: Router, agent: Agent, permissions: ApiPermissions
     job_list.register(job_routes)
     alerts = AlertRoutes(features.alerts.require, partial(_refresh_runs, agent), permissions)
     alerts.register(routes_of(features.alerts))
+    register_safeguard_route(routes_of(features.safeguards), lambda: features.safeguards.require().report())
     register_inventory_routes(routes_of(features.inventory), agent.config.node.name, features.inventories)
     register_uncertain_run_routes(
         routes_of(features.cron_failover), lambda: features.cron_failover.require().uncertain_runs
@@ -182,6 +182,6 @@ def _render_page(agent: Agent) -> str:
     jobs = _job_report(agent)
     report = features.alerts.call(lambda alerts: alerts.problems(), None)
     if report is None:
-        report = report_from_status(view, view.jobs, history.incidents, clock.wall_ms())
-    problems = (*report.problems, *failed_feature_problems(features.failed()))
-    return write_page(view, history, jobs, replace(report, problems=problems))
+        report = report_from_status(view, view.jobs, history.incidents, clock.wall_ms(), features.failed())
+    safeguards = features.safeguards.call(lambda service: service.report(), None)
+    return write_page(view, history, jobs, report, safeguards)

@@ -53,6 +53,7 @@ class AgentStatus:
         quorum, pause = self._config.quorum, self._controller.current_pause
         spare = self._spare_instances(now)
         elections = tuple(view.election_view(elector, now) for elector in self._driver.electors.values())
+        accepted_generation = None if any(entry.barred for entry in elections) else quorum.generation
         return ClusterStatusView(
             cluster=self._config.cluster,
             node=self._config.node.name,
@@ -67,7 +68,7 @@ class AgentStatus:
             unfit=self._eligibility.unhealthy_reason,
             elections=elections,
             instances=tuple(view.instance_view(worker, now) for worker in self._workers.values()),
-            nodes=view.with_current_roles(self._registry.views(now), elections),
+            nodes=view.with_current_roles(self._registry.views(now, accepted_generation), elections),
             jobs=self._features.job_views(limit=1) if with_jobs else (),
             other_clusters=self._features.other_clusters(),
             untold=self._features.delivery_problem(),

@@ -30,6 +30,24 @@ class DeliveryFailure(NamedTuple):
     """Since when the oldest undelivered alert has waited; None if other nodes delivered all."""
 
 
+class NodeConditions(NamedTuple):
+    """The facts about a node that its entry in the status lacks."""
+
+    rejection: str = ""
+    """The `LeaseClaimBlockReason` for which the Redis servers reject it, or empty."""
+    is_changing_quorum: bool = False
+    failed_features: tuple[str, ...] = ()
+    contends: bool = True
+    """Whether it would claim a free lease."""
+
+
+class ScanHistory(NamedTuple):
+    """The version with which a node's crontab scan was last complete, and since when it no longer is."""
+
+    version: str
+    incomplete_since_ms: int | None = None
+
+
 @immutable
 class ClusterState:
     """A snapshot of the cluster's nodes, jobs and crontabs as one node sees them.
@@ -58,6 +76,10 @@ class ClusterState:
     """The nodes that have `on_trouble` commands."""
     delivery_failures: Sequence[DeliveryFailure] = ()
     """The failing alert commands of the live nodes."""
+    conditions: Mapping[str, NodeConditions] = field(default_factory=dict)
+    scan_histories: Mapping[str, ScanHistory] = field(default_factory=dict)
+    nodes_without_safeguards: Collection[str] = ()
+    """The nodes of a release that neither reports its safeguards nor alerts about `NODE_FAULT_KINDS`."""
     is_synced: bool = True
     """Whether the shared records have been read from a majority since the agent started."""
     nodes_unable_to_check: Collection[str] = ()
@@ -93,6 +115,16 @@ class ClusterState:
     def live_inventories(self) -> list[NodeCronSnapshot]:
         """The crontab scan results of the live nodes, sorted by node name."""
         return [self.inventories[name] for name in sorted(self.inventories) if name in self.alive]
+
+    @cached_property
+    def live_candidates(self) -> list[str]:
+        """The sorted names of the live nodes that are a candidate in any election."""
+        nodes = self.view.nodes
+        return sorted(node.name for node in nodes if node.name in self.alive and any(node.priority.values()))
+
+    def conditions_of(self, node: str) -> NodeConditions:
+        """Return a node's conditions; those of a healthy node if they are unknown."""
+        return self.conditions.get(node) or NodeConditions()
 
     @cached_property
     def are_inventories_known(self) -> bool:

@@ -5,17 +5,17 @@ They are stateless: `engine.py` measures how long a problem has lasted.
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from leader.alerts.cluster_state import ClusterState, DeliveryFailure
+from leader.alerts.cluster_state import ClusterState, NodeConditions
 from leader.alerts.job_problems import WARNING_WINDOW_MS, job_problems
+from leader.alerts.node_problems import DOCTOR, node_problems
 from leader.alerts.problems import CRITICAL, FAILURE_KINDS, Problem, ProblemKind, ProblemReport, list_names
-from leader.base.durations import format_duration
 from leader.base.snapshot import ClusterStatusView, JobView, StallOrClockJumpView
+from leader.election.rules.events import LeaseClaimBlockReason
 from leader.inventory.model import CrontabIssue, NodeCronSnapshot
 from leader.job_history.history import JobHistory, JobHistoryEntry
 
 MAX_SUBJECT_CHARS = 200
-STATUS, DOCTOR = "leader status", "leader doctor"
-TEST_ALERT = "leader config test-alert"
+STATUS = "leader status"
 
 
 def find_problems(state: ClusterState) -> list[Problem]:
@@ -24,7 +24,7 @@ def find_problems(state: ClusterState) -> list[Problem]:
         _leadership,
         _servers,
         _this_node,
-        _delivery,
+        node_problems,
         job_problems,
         _crontabs,
         _drift,
@@ -35,9 +35,13 @@ def find_problems(state: ClusterState) -> list[Problem]:
 
 
 def report_from_status(
-    view: ClusterStatusView, jobs: Iterable[JobView], incidents: Sequence[StallOrClockJumpView], now_ms: int
+    view: ClusterStatusView,
+    jobs: Iterable[JobView],
+    incidents: Sequence[StallOrClockJumpView],
+    now_ms: int,
+    failed_features: Sequence[str] = (),
 ) -> ProblemReport:
-    """Derive a problem report from the status of an agent whose version cannot list problems itself."""
+    """Derive the problems from an agent's status, if it is too old to list them or its alerts are down."""
     histories, unexplained = {}, []
     for job in jobs:
         times = ((run, now_ms - run.ms_ago) for run in job.runs)
@@ -49,7 +53,11 @@ def report_from_status(
             message = f"{job.job} is failing"
             unexplained.append(Problem(ProblemKind.FAILED, message, election=job.election, job=job.job))
     alive = {run.node for history in histories.values() for run in history.running}
-    state = ClusterState(view, now_ms, alive, histories, incidents)
+    # The status does not give the reason for a rejection as a value, so the usual one is assumed.
+    is_rejected = any(entry.barred for entry in view.elections)
+    rejection = LeaseClaimBlockReason.OTHER_CONFIGURATION if is_rejected else ""
+    own = NodeConditions(rejection, bool(view.changes), tuple(failed_features))
+    state = ClusterState(view, now_ms, {view.node, *alive}, histories, incidents, conditions={view.node: own})
     return ProblemReport(view.node, now_ms, (*find_problems(state), *unexplained))
 
 
@@ -88,36 +96,6 @@ def _this_node(state: ClusterState) -> Iterator[Problem]:
         yield Problem(ProblemKind.PAUSED, f"this node is paused: {reason}", node=view.node)
     if view.unfit:
         yield Problem(ProblemKind.UNFIT, f"this node fails its health check: {view.unfit}", node=view.node)
-    for entry in view.elections:
-        if entry.barred:
-            message = f"this node cannot become leader: {entry.barred}"
-            yield Problem(ProblemKind.BARRED, message, election=entry.election, node=view.node)
-
-
-def _delivery(state: ClusterState) -> Iterator[Problem]:
-    for failure in state.delivery_failures:
-        message = describe_delivery_failure(failure, state.now_ms)
-        yield Problem(
-            ProblemKind.UNDELIVERED,
-            message,
-            node=failure.node,
-            subject=str(failure.number),
-            command=TEST_ALERT,
-        )
-    # A report that is derived from an agent's status has only this sentence.
-    if state.view.untold and not state.delivery_failures:
-        yield Problem(ProblemKind.UNDELIVERED, state.view.untold, node=state.view.node, command=TEST_ALERT)
-
-
-def describe_delivery_failure(failure: DeliveryFailure, now_ms: int) -> str:
-    """Name the node, the command's error and the age of the oldest undelivered alert."""
-    if failure.oldest_ms is None:
-        note = f"no alert is waiting; after a repair, run {TEST_ALERT} on {failure.node}"
-    else:
-        age_ms = max(0, now_ms - failure.oldest_ms)
-        note = f"the oldest undelivered alert is {format_duration(age_ms - age_ms % 1000)} old"
-    error = f"on_trouble command {failure.number} {failure.error}"
-    return f"alerts cannot be delivered by {failure.node}: {error} ({note})"
 
 
 def _crontabs(state: ClusterState) -> Iterator[Problem]:

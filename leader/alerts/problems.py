@@ -3,7 +3,7 @@
 These classes are the JSON of `/v1/problems`. `problem_rules.py` computes the list.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import fields, replace
 from enum import StrEnum
 from typing import Any
@@ -40,11 +40,22 @@ class ProblemKind(StrEnum):
     INCIDENT = "incident"
     UNCERTAIN_RUNS = "uncertain-runs"
     NO_JOBS = "no-jobs"
+    QUORUM_CHANGE = "quorum-change"
+    FEATURE_DOWN = "feature-down"
+    SCAN_INCOMPLETE = "scan-incomplete"
 
 
 FAILURE_KINDS = (ProblemKind.FAILED, ProblemKind.STOPPED, ProblemKind.INTERRUPTED, ProblemKind.MISSED)
 EVENT_KINDS = (ProblemKind.UNCERTAIN_RUNS, ProblemKind.NO_JOBS)
 """Events cause one notification. They are never listed and have no recovery."""
+NODE_FAULT_KINDS = (
+    ProblemKind.BARRED,
+    ProblemKind.QUORUM_CHANGE,
+    ProblemKind.UNDELIVERED,
+    ProblemKind.FEATURE_DOWN,
+    ProblemKind.SCAN_INCOMPLETE,
+)
+"""The problems of `node_problems.py`. Agents of version 0.2 raise no alerts for them."""
 
 
 @immutable
@@ -101,15 +112,6 @@ class ProblemReport:
     def from_json(cls, document: Mapping[str, Any]) -> "ProblemReport":
         """Decode a report; raise KeyError or TypeError if it is invalid."""
         return cls(document["node"], document["now_ms"], tuple(map(Problem.from_json, document["problems"])))
-
-
-def failed_feature_problems(names: Sequence[str]) -> tuple[Problem, ...]:
-    """Return one warning that names the supervised features which are down, or none if there are none.
-
-    It is only displayed. Its kind is no `ProblemKind`, because released formats do not allow a new one.
-    """
-    message = f"features are down on this node: {', '.join(names)} (see the agent's log)"
-    return (Problem("feature-down", message),) if names else ()
 
 
 def list_names(names: list[str]) -> str:

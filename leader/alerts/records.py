@@ -1,15 +1,17 @@
 """The stored formats of alerts, as tables of shared records. Decoders get untrusted data."""
 
 import json
+from collections.abc import Iterable
 from dataclasses import asdict, replace
+from itertools import chain
 from typing import Any
 
-from leader.alerts.cluster_state import DeliveryFailure
-from leader.alerts.engine import AlertTables, SharedAlertEngineState
+from leader.alerts.cluster_state import DeliveryFailure, ScanHistory
+from leader.alerts.engine import AlertTables, ReplicatedTable, SharedAlertEngineState
 from leader.alerts.line_history_records import LINE_HISTORY_SCHEMA
 from leader.alerts.missed_runs import DueRun, MissedRunCheckpoint
 from leader.alerts.notification_policy import MAX_DELIVERIES, Alert, AlertDeliveryRecord, AlertResolution
-from leader.alerts.problems import Problem
+from leader.alerts.problems import NODE_FAULT_KINDS, Problem
 from leader.base import clock
 from leader.base.sanitize import printable
 from leader.base.validators import require_name
@@ -22,10 +24,32 @@ MAX_ALERT_CHARS, MAX_CHECKPOINT_CHARS = 72_000, 400_000
 MAX_FAILURES_PER_NODE, MAX_ERROR_CHARS, MAX_FAILURES_CHARS = 10, 300, 50_000
 
 
+class SplitAlertTable:
+    """All alerts as one table. Those of `NODE_FAULT_KINDS` are stored where version 0.2 cannot see them.
+
+    It does not detect these problems, so it would report each as resolved as soon as it became the sender.
+    """
+
+    def __init__(self, common: ReplicatedTable[Alert], node_faults: ReplicatedTable[Alert]) -> None:
+        self._common, self._node_faults = common, node_faults
+
+    def get(self, key: str, /) -> Alert | None:
+        """Return the alert stored under `key`, or None."""
+        return self._common.get(key) or self._node_faults.get(key)
+
+    def values(self) -> Iterable[Alert]:
+        """Return all alerts."""
+        return chain(self._common.values(), self._node_faults.values())
+
+    def put(self, key: str, value: Alert) -> None:
+        """Store an alert in the table of its kind."""
+        (self._node_faults if value.problem.kind in NODE_FAULT_KINDS else self._common).put(key, value)
+
+
 def open_alert_tables(records: SharedRecordStore) -> AlertTables:
     """Create the replicated tables that hold the alerting state, and load their saved records."""
     return AlertTables(
-        records.table(ALERT_SCHEMA),
+        SplitAlertTable(records.table(ALERT_SCHEMA), records.table(NODE_ALERT_SCHEMA)),
         records.table(CHECKPOINT_SCHEMA),
         records.table(BASELINE_SCHEMA),
         records.table(DELIVERY_FAILURE_SCHEMA),
@@ -97,6 +121,11 @@ def _decode_failures(document: dict[str, Any]) -> tuple[DeliveryFailure, ...]:
     )
 
 
+def _decode_scan_history(document: dict[str, Any]) -> ScanHistory:
+    since_ms = document["incomplete_since_ms"]
+    return ScanHistory(str(document["version"]), None if since_ms is None else _number(since_ms))
+
+
 ALERT_SCHEMA = ReplicatedTableSchema(
     "alerts",
     3 * MAX_JOB_HISTORIES,
@@ -105,6 +134,11 @@ ALERT_SCHEMA = ReplicatedTableSchema(
     _decode_alert,
     is_pinned=lambda alert: not alert.is_closed,
 )
+NODE_ALERT_SCHEMA = replace(ALERT_SCHEMA, name="node-alerts", max_records=1000)
+SCAN_HISTORY_SCHEMA: ReplicatedTableSchema[ScanHistory] = ReplicatedTableSchema(
+    "scan-histories", 1000, 1000, ScanHistory._asdict, _decode_scan_history
+)
+"""By node. Each node writes only its own record."""
 CHECKPOINT_SCHEMA: ReplicatedTableSchema[MissedRunCheckpoint] = ReplicatedTableSchema(
     "schedule-checks", 1000, MAX_CHECKPOINT_CHARS, list, _decode_checkpoint
 )

@@ -6,18 +6,19 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import cache
 
 from leader.alerts import notification_policy, notifications
-from leader.alerts.cluster_state import ClusterState, DeliveryFailure
+from leader.alerts.cluster_state import ClusterState, DeliveryFailure, NodeConditions, ScanHistory
 from leader.alerts.engine import SETTLE_MINUTES, AlertEngine, AlertTables
 from leader.alerts.messages import AlertMessage
+from leader.alerts.node_problems import describe_delivery_failure, update_scan_history
 from leader.alerts.notification_policy import CHECKS_PER_MINUTE, Notification, waiting_since_ms
 from leader.alerts.notifications import AlertCommandRunner, without_output
-from leader.alerts.problem_rules import describe_delivery_failure
 from leader.alerts.problems import ProblemReport
+from leader.alerts.programs import missing_program_error
 from leader.alerts.records import MAX_FAILURES_PER_NODE
 from leader.base import clock
 from leader.base.event_bus import AgentEventBus
 from leader.base.fault_log import FaultLog
-from leader.base.scheduling import RedisHeartbeatSchedule
+from leader.base.scheduling import RedisHeartbeatSchedule, run_in_thread
 from leader.base.snapshot import ClusterStatusView, LeadershipPeriodView, StallOrClockJumpView
 from leader.claims.runs import JobKey
 from leader.config.model import Config
@@ -34,8 +35,11 @@ from leader.node.registry_entry import (
     JOB_CONTROL,
     LINE_HISTORY,
     NOTIFICATIONS,
+    QUORUM_CHANGE,
+    SAFEGUARDS,
 )
 from leader.records.store import SharedRecordStore
+from leader.records.table import ReplicatedRecordTable
 
 
 def full_check_interval_s() -> float:
@@ -52,6 +56,7 @@ class AlertService:
         environment: Mapping[str, str],
         *,
         tables: AlertTables,
+        scan_histories: ReplicatedRecordTable[ScanHistory],
         records: SharedRecordStore,
         jobs: JobManagementService,
         registry: NodeRegistry,
@@ -63,8 +68,13 @@ class AlertService:
         incidents: Callable[[], Sequence[StallOrClockJumpView]],
         leaderships: Callable[[], Sequence[LeadershipPeriodView]],
         failed_features: Callable[[], Collection[str]],
+        rejection: Callable[[], str],
     ) -> None:
-        """`failed_features` returns the names of this node's supervised features that are down."""
+        """Set up the service.
+
+        `failed_features` returns the names of this node's supervised features that are down, and `rejection`
+        the reason why the Redis servers reject this node, if they do.
+        """
         self._node, self._cluster = config.node.name, config.cluster
         self._records = records
         self._jobs = jobs
@@ -77,6 +87,10 @@ class AlertService:
         self._incidents = incidents
         self._leaderships = leaderships
         self._failed_features = failed_features
+        self._rejection = rejection
+        self._scan_histories = scan_histories
+        self._commands = config.jobs.on_trouble
+        self._program_errors = [""] * len(self._commands)
         self._receivers = [AlertCommandRunner(text, environment) for text in config.jobs.on_trouble]
         self._failure_table = tables.delivery_failures
         self._due: dict[str, Sequence[Notification]] = {}
@@ -93,7 +107,7 @@ class AlertService:
 
     def problems(self) -> ProblemReport:
         """Return the current problems. This uses no I/O."""
-        return self._engine.report(self._state(), _uptime_ms())
+        return self._engine.report(self.state(), _uptime_ms())
 
     async def send_test(self) -> list[str]:
         """Send a test alert through each alert command; return their errors, with "" for a success.
@@ -109,7 +123,7 @@ class AlertService:
         for receiver, error in zip(self._receivers, errors, strict=True):
             if not error:
                 receiver.attempts.record_test_success()
-        self._publish_failures()
+        await self._check_programs()
         return errors
 
     async def run(self, heartbeats: RedisHeartbeatSchedule) -> None:
@@ -119,9 +133,12 @@ class AlertService:
         """
         interval_ns = notification_policy.MINUTE_MS * clock.MILLISECOND_NS // CHECKS_PER_MINUTE
         async with asyncio.TaskGroup() as group:
+            if self._commands:
+                group.create_task(self._watch_programs(heartbeats), name="alert programs")
             while True:
                 await heartbeats.sleep(interval_ns)
-                state = self._state()
+                state = self.state()
+                self._update_scan_history(state)
                 missed = self._engine.update(state, _uptime_ms())
                 for receiver in self._receivers:
                     self._start_delivery(group, state, receiver)
@@ -130,6 +147,25 @@ class AlertService:
                     with state.isolate_job(key):
                         self._record_missed(state, key, due_ms)
                     await asyncio.sleep(0)  # there may be thousands after an outage
+
+    async def _watch_programs(self, heartbeats: RedisHeartbeatSchedule) -> None:
+        while True:
+            await self._check_programs()
+            await heartbeats.sleep(notification_policy.MINUTE_MS * clock.MILLISECOND_NS)
+
+    async def _check_programs(self) -> None:
+        """Look for missing programs, so that they are noticed before an alert needs them."""
+        # A directory of the search path may be on a network file system that hangs.
+        self._program_errors = await run_in_thread(lambda: list(map(missing_program_error, self._commands)))
+        self._publish_failures()
+
+    def _update_scan_history(self, state: ClusterState) -> None:
+        own = state.inventories.get(self._node)
+        if own is None or not state.is_synced:  # the servers may have a history that this node lacks
+            return
+        previous = self._scan_histories.get(self._node)
+        if history := update_scan_history(previous, own.inventory, state.view.version, state.now_ms):
+            self._scan_histories.put(self._node, history)
 
     def _start_delivery(
         self, group: asyncio.TaskGroup, state: ClusterState, receiver: AlertCommandRunner
@@ -164,8 +200,9 @@ class AlertService:
         """Share the errors of this node's alert commands, so that every node can display them."""
         failures = []
         for number, receiver in enumerate(self._receivers, 1):
-            if error := receiver.attempts.error:
-                times = (waiting_since_ms(entry, receiver.name) for entry in self._due[receiver.name])
+            if error := self._program_errors[number - 1] or receiver.attempts.error:
+                due = self._due.get(receiver.name, ())
+                times = (waiting_since_ms(entry, receiver.name) for entry in due)
                 oldest_ms = min(times, default=None)
                 version = self._view().version
                 failures.append(DeliveryFailure(self._node, version, receiver.name, number, error, oldest_ms))
@@ -220,11 +257,32 @@ class AlertService:
             nodes.add(self._node)
         return nodes.intersection(self._alive())
 
-    def _state(self) -> ClusterState:
-        history = self._jobs.history
+    def _conditions(self, view: ClusterStatusView) -> dict[str, NodeConditions]:
+        rejection = self._rejection()
+        accepted_generation = None if rejection else view.generation
+        conditions = {
+            node: NodeConditions(
+                entry.rejection(accepted_generation),
+                QUORUM_CHANGE in entry.features,
+                entry.marked(FAILED_PREFIX),
+                entry.contends,
+            )
+            for node, (_, entry) in self._registry.nodes().items()
+        }
+        # This node's own entry may be out of date or missing.
+        conditions[self._node] = conditions.get(self._node, NodeConditions())._replace(
+            rejection=rejection,
+            is_changing_quorum=bool(view.changes),
+            failed_features=tuple(self._failed_features()),
+        )
+        return conditions
+
+    def state(self) -> ClusterState:
+        """Return the cluster's current state as this node sees it. This uses no I/O."""
+        history, view = self._jobs.history, self._view()
         disables = ((name.partition(":"), disable) for name, disable in history.disables.items())
         return ClusterState(
-            view=self._view(),
+            view=view,
             now_ms=clock.wall_ms(),
             alive=self._alive(),
             jobs=history.histories(),
@@ -239,6 +297,9 @@ class AlertService:
             nodes_without_line_history=self._nodes_without(LINE_HISTORY),
             notifiers=self._notifiers(),
             delivery_failures=self._delivery_failures(),
+            conditions=self._conditions(view),
+            scan_histories=self._scan_histories,
+            nodes_without_safeguards=self._nodes_without(SAFEGUARDS),
             is_synced=self._records.has_synced,
             nodes_unable_to_check=self._nodes_with_failed(ALERTS, INVENTORY),
             is_cron_state_complete=not self._nodes_with_failed(INVENTORY, CRON_FAILOVER),

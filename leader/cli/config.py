@@ -18,6 +18,7 @@ from leader.config.model import Config
 from leader.config.show import example, render
 from leader.errors import AgentUnreachable, ConfigurationError, Refused, UsageError
 from leader.reconfigure.local_agent import fetch_running_quorum, is_agents_file
+from leader.safeguards.configuration import check_configured_safeguards
 
 config = typer.Typer(rich_markup_mode=None)
 
@@ -56,6 +57,8 @@ def check(config: ConfigOption = None) -> None:
         print(f"warning: {warning}")
     for note in loaded.notes:
         print(f"note: {note}")
+    for safeguard in check_configured_safeguards(loaded):
+        print(f"warning: {safeguard.describe_with_remedy()}")
 
 
 @config.command(short_help="Print the configuration in effect.")

@@ -9,12 +9,14 @@ import math
 import os
 import sys
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import asdict
 from typing import Annotated
 
 import typer
 
 from leader import __version__
+from leader.alerts.problems import Problem
 from leader.api.transport import parse_json_object, send_request
 from leader.base.clock import MILLISECOND_NS, now_ns, wall_ms
 from leader.base.paths import choose_client_socket, may_exist
@@ -23,6 +25,7 @@ from leader.cli.control import SocketOption, make_client, parse_duration_option
 from leader.cli.crontabs import check_crontabs, check_installed_crontabs
 from leader.cli.host_facts import collect_agent_facts, collect_host_facts, listener_credentials
 from leader.cli.output import show, show_json
+from leader.cli.problems import fetch_problems, fetch_safeguards
 from leader.config.keys import VARIABLES
 from leader.config.load import configuration_path, load
 from leader.config.model import Config, WatchdogMode
@@ -32,17 +35,22 @@ from leader.doctor import DoctorFinding, FindingSeverity, instances, needs_atten
 from leader.doctor.inventory import check_inventories
 from leader.doctor.probe import WATCHED_LEASES, RedisProbeResult
 from leader.doctor.probe_factory import make_probes
+from leader.doctor.safeguards import SAFEGUARD_OFF, check_safeguards, check_without_agent
 from leader.election.rules.calls import RawNodeRegistryEntry
-from leader.errors import ConfigurationError, UsageError
+from leader.errors import AgentUnreachable, ConfigurationError, UsageError
 from leader.node.registry_entry import decode
 from leader.redis_client.error_replies import RedisProblemKind
+from leader.safeguards.configuration import check_configured_safeguards
+from leader.safeguards.model import SafeguardState
 from leader.tui.formatting import cell
+from leader.tui.safeguards import summarize_states
 from leader.tui.table import OutputPart, StyledText
 
 GROUPS = {
     "configuration": "Configuration",
     "instance": "Redis servers",
     "node": "Nodes",
+    "safeguard": "Safeguards",
     "agent": "Agent of this node",
     "host": "This machine",
 }
@@ -84,7 +92,10 @@ def _format_summary(found: Sequence[DoctorFinding], checked: list[str]) -> Itera
     summary = ", ".join(f"{count} {NUMBERED[severity][count > 1]}" for count, severity in counts if count)
     wrong = any(severity is not FindingSeverity.INFO for count, severity in counts if count)
     head = "Found: " + summary if wrong else "Nothing is wrong" + (f" ({summary})" if summary else "")
-    yield cell(f"{head}. Checked: {'; '.join(checked)}.", "bold" if wrong else "green")
+    off = sum(finding.code == SAFEGUARD_OFF for finding in found)
+    if off and not wrong:
+        head += f", but {off} {'safeguard is' if off == 1 else 'safeguards are'} off"
+    yield cell(f"{head}. Checked: {'; '.join(checked)}.", "bold" if wrong or off else "green")
 
 
 AsJson = Annotated[bool, typer.Option("--json", help="Print the findings as JSON.")]
@@ -136,6 +147,9 @@ def doctor(
         checked = [*cluster_facts, *checked]
     found += check_local_node(loaded, socket, timeout)
     found += check_published_inventories(socket, timeout_ms)
+    findings, safeguard_facts = check_cluster_safeguards(loaded, socket, timeout)
+    found += findings
+    checked += safeguard_facts
     print_findings(found, checked, as_json=as_json)
     raise typer.Exit(ConfigurationError.exit_code if loaded is None else int(needs_attention(found)))
 
@@ -249,6 +263,24 @@ def check_published_inventories(socket: str, timeout_ms: int) -> list[DoctorFind
     except (OSError, ValueError):
         return []
     return check_inventories(document) if "inventories" in document else []
+
+
+def check_cluster_safeguards(
+    config: Config | None, socket: str, timeout: str
+) -> tuple[list[DoctorFinding], list[str]]:
+    """Return the findings about the safeguards, and a summary of those that are not off.
+
+    Without the agent's report, only those that depend on this machine's configuration are checked.
+    """
+    agent = make_client(socket, timeout)
+    report = fetch_safeguards(agent)
+    if report is None:
+        return list(check_without_agent(check_configured_safeguards(config) if config else ())), []
+    problems: Sequence[Problem] = ()
+    with suppress(AgentUnreachable):  # it may have stopped since the last request
+        problems = fetch_problems(agent).problems
+    summary = summarize_states(report, (SafeguardState.ON, SafeguardState.UNKNOWN, SafeguardState.UNUSED))
+    return list(check_safeguards(report.safeguards, problems)), [summary] if summary else []
 
 
 def check_local_node(config: Config | None, socket: str, timeout: str) -> list[DoctorFinding]:

@@ -3,6 +3,7 @@
 import sys
 from collections.abc import Iterator, Sequence
 
+from leader.alerts.problems import Problem
 from leader.api.job_control import OutdatedAgentError, UnknownJobError, fetch_job_status
 from leader.api.queries import ReadOnlyAgentClient
 from leader.base.clock import wall_ms
@@ -53,7 +54,9 @@ def show_jobs(agent: ReadOnlyAgentClient, name: str, *, as_json: bool) -> None:
     show(*warnings, *([BLANK] if warnings else []), *parts)
 
 
-def job_section(agent: ReadOnlyAgentClient, view: ClusterStatusView) -> list[OutputPart]:
+def job_section(
+    agent: ReadOnlyAgentClient, view: ClusterStatusView, problems: Sequence[Problem]
+) -> list[OutputPart]:
     """Build the jobs section of `leader status`.
 
     If the request for the job status fails, use the runs in `view`, the cluster status fetched earlier.
@@ -64,7 +67,7 @@ def job_section(agent: ReadOnlyAgentClient, view: ClusterStatusView) -> list[Out
         report = report_from_views(view.node, view.jobs, wall_ms())
     if not report.jobs:
         return []
-    jobs = summarize_jobs(report, fetch_problems(agent, view).problems)
+    jobs = summarize_jobs(report, problems)
     return [BLANK, *(_listing(jobs, {}) if sys.stdout.isatty() else [piped_job_table(jobs)])]
 
 

@@ -1,14 +1,15 @@
-"""Requests for an agent's list of problems, and for a test notification."""
+"""Requests for an agent's problems and safeguards, and for a test notification."""
 
 from contextlib import suppress
 
-from leader.alerts.problems import Problem, ProblemKind, ProblemReport, failed_feature_problems
+from leader.alerts.problems import ProblemKind, ProblemReport
 from leader.api.queries import ReadOnlyAgentClient, fetch_document
 from leader.api.transport import parse_json_object, send_request, unreachable_error
 from leader.base import clock
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView, StallOrClockJumpView
 from leader.errors import AgentUnreachable, Refused
+from leader.safeguards.model import SafeguardReport
 from leader.tui.decode import read_agent, read_history, read_job
 
 TEST_TIMEOUT_NS = 40 * clock.SECOND_NS
@@ -36,18 +37,24 @@ def fetch_problems(
         jobs = tuple(map(read_job, agent.jobs()))
     with suppress(AgentUnreachable, ValueError):
         incidents = read_history(agent.history()).incidents
-    return report_from_status(view, jobs, incidents, clock.wall_ms())
+    return report_from_status(view, jobs, incidents, clock.wall_ms(), _fetch_failed_features(agent))
 
 
-def fetch_failed_features(agent: ReadOnlyAgentClient) -> tuple[Problem, ...]:
-    """Fetch a warning about the agent's features that are down. An older agent reports none."""
+def _fetch_failed_features(agent: ReadOnlyAgentClient) -> list[str]:
+    """Fetch the names of the agent's features that are down. An older agent reports none."""
     try:
         features = fetch_document(agent, "/v1/features")["features"]
-        return failed_feature_problems(
-            [printable(str(entry["name"])) for entry in features if not entry["up"]]
-        )
+        return [printable(str(entry["name"])) for entry in features if not entry["up"]]
     except (AgentUnreachable, KeyError, TypeError):
-        return ()
+        return []
+
+
+def fetch_safeguards(agent: ReadOnlyAgentClient) -> SafeguardReport | None:
+    """Fetch the state of the safeguards; return None if the agent cannot report it."""
+    try:
+        return SafeguardReport.from_json(fetch_document(agent, "/v1/safeguards"))
+    except (AgentUnreachable, ValueError):
+        return None
 
 
 def send_test_alert(socket: str) -> bool:

@@ -163,11 +163,12 @@ def status(
         metavar="ELECTION",
         show_default=False,
     ),
+    safeguards: bool = typer.Option(False, "--safeguards", help="Only the safeguards, with all reasons."),
     as_json: AsJson = False,
     socket: SocketOption = "",
     timeout: TimeoutOption = TIMEOUT,
 ) -> None:
-    """Show the leaders and the state of the Redis servers and nodes; for one election, show details."""
+    """Show the leaders, Redis servers, nodes and safeguards; for one election, show details."""
     raise NotImplementedError
 
 
@@ -176,8 +177,9 @@ def health(election: OneOrAll = "", socket: SocketOption = "", timeout: TimeoutO
 
     CRITICAL: there is no leader or no majority of the Redis servers, or the leader cannot run the jobs.
     WARNING: a Redis server or cron is down; this node is paused or unhealthy; a job is failing or stuck;
-    crontabs are broken or differ between nodes; alerts cannot be delivered; or the job history is nearly
-    full or cannot be saved. A missed or interrupted run, a process freeze or a clock jump also causes a
-    WARNING for one hour. Otherwise the status is OK.
+    crontabs are broken, differ between nodes or can no longer be scanned; a node is rejected, has a failed
+    feature or cannot deliver alerts; a quorum change is unfinished; or the job history is nearly full or
+    cannot be saved. A missed or interrupted run, a process freeze or a clock jump also causes a WARNING for
+    one hour. Otherwise the status is OK.
     """
     raise NotImplementedError

@@ -17,6 +17,7 @@ from leader.election.store import TermStore
 from leader.errors import ConfigurationError, Refused, UsageError
 from leader.inventory.cron_daemon import CronDaemonMonitor, has_unknown_scheduler
 from leader.redis_client.problems import RedisProblem
+from leader.safeguards.configuration import check_configured_safeguards
 from leader.setup import files, services
 from leader.setup.cluster import PORT, create_cluster, generate_new_secrets, load_local_config, shared_files
 from leader.setup.join import join_cluster
@@ -204,6 +205,8 @@ def print_next_steps(config: Config) -> None:
     # Observers send alerts too: one may be the only node left to report a lost majority.
     if not config.jobs.on_trouble:
         print(f"This node sends no alerts until on_trouble is set under [jobs] in {config.source}.")
+    for safeguard in check_configured_safeguards(config):
+        print(f"Warning: {safeguard.describe_with_remedy()}")
     if config.node.observer:
         print("This node is an observer: it never leads, and needs no crontab.")
         return

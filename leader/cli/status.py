@@ -12,8 +12,9 @@ from leader.cli.output import show, show_json
 from leader.errors import AgentUnreachable, UnknownElection, UsageError
 from leader.jobs.options import parse_arguments
 from leader.tui.decode import read_agent, read_history
+from leader.tui.formatting import cell
 from leader.tui.status import status_report
-from leader.tui.table import StyledText
+from leader.tui.table import OutputPart, StyledText
 
 TIMEOUT = "1s"
 LONG_TIMEOUT = "5s"
@@ -31,7 +32,7 @@ def main(arguments: list[str]) -> int | None:
     """
     command = arguments[0]
     options = ("--socket", "--timeout", *(["--limit"] if command == "history" else []))
-    flags = () if command == "health" else ("--json",)
+    flags = {"health": (), "status": ("--json", "--safeguards")}.get(command, ("--json",))
     parsed = parse_arguments(arguments[1:], options, flags, f"`leader {command} --help`")
     if parsed is None:
         return None
@@ -54,6 +55,8 @@ def main(arguments: list[str]) -> int | None:
             return show_health(agent, name)
         case "history":
             show_history(agent, name, parsed.values.get("--limit", DEFAULT_LIMIT), as_json=as_json)
+        case _ if "--safeguards" in parsed.values:
+            show_safeguards(agent, name, as_json=as_json)
         case _:
             show_status(agent, name, as_json=as_json)
     return 0
@@ -70,11 +73,41 @@ def show_status(agent: ReadOnlyAgentClient, election: str, *, as_json: bool) -> 
 
         show(*election_report(view, find_election(view, election), fetch_history(agent).leaderships))
     else:
-        from leader.cli.job_list import job_section  # noqa: PLC0415 - would slow down health
-        from leader.cli.problems import fetch_failed_features  # noqa: PLC0415 - only needed here
+        show(*_overview(agent, view))
 
-        warnings = [StyledText(problem.message) for problem in fetch_failed_features(agent)]
-        show(*status_report(view), *warnings, *job_section(agent, view))
+
+def _overview(agent: ReadOnlyAgentClient, view: ClusterStatusView) -> list[OutputPart]:
+    from leader.cli.job_list import job_section  # noqa: PLC0415 - would slow down health
+    from leader.cli.problems import fetch_problems, fetch_safeguards  # noqa: PLC0415 - only needed here
+    from leader.tui.safeguards import cluster_warning_lines, safeguard_lines  # noqa: PLC0415 - likewise
+
+    report, safeguards = fetch_problems(agent, view), fetch_safeguards(agent)
+    lines = list(cluster_warning_lines(report.problems, report.now_ms))
+    if safeguards is not None:
+        lines += safeguard_lines(safeguards)
+    elif view.untold:  # an older agent reports only this
+        lines.append(cell(view.untold, "bold yellow"))
+    section = [StyledText(""), *lines] if lines else []
+    return [*status_report(view), *section, *job_section(agent, view, report.problems)]
+
+
+def show_safeguards(agent: ReadOnlyAgentClient, election: str, *, as_json: bool) -> None:
+    """Show each safeguard with all its reasons.
+
+    Raises:
+        UsageError: An election is named.
+        AgentUnreachable: The agent does not respond, or cannot report its safeguards.
+    """
+    from leader.safeguards.model import SafeguardReport  # noqa: PLC0415 - only needed here
+    from leader.tui.safeguards import safeguard_table  # noqa: PLC0415 - only needed here
+
+    if election:
+        raise UsageError(f"--safeguards covers the whole cluster: leave out {election!r}")
+    document = fetch_document(agent, "/v1/safeguards")
+    if as_json:
+        show_json(document)
+    else:
+        show(safeguard_table(decode_response(agent, document, SafeguardReport.from_json)))
 
 
 def show_history(agent: ReadOnlyAgentClient, election: str, limit: str, *, as_json: bool) -> None:
@@ -105,14 +138,13 @@ def show_history(agent: ReadOnlyAgentClient, election: str, limit: str, *, as_js
 
 def show_health(agent: ReadOnlyAgentClient, election: str) -> int:
     """Print the health of one election, or of all, and return the exit code."""
-    from leader.cli.problems import fetch_failed_features, fetch_problems  # noqa: PLC0415 - only needed here
+    from leader.cli.problems import fetch_problems  # noqa: PLC0415 - only needed here
     from leader.tui.health import evaluate_health  # noqa: PLC0415 - only needed here
 
     view = wait_for_leaders(agent, fetch_status(agent), election)
     report = fetch_problems(agent, view, refresh=True).for_election(election)
     led = {entry.election for entry in view.elections if entry.leader}  # a hand-over may have begun since
     problems = tuple(p for p in report.problems if p.kind != "no-leader" or p.election not in led)
-    problems += fetch_failed_features(agent)
     selected = replace(view, elections=select_elections(view, election))
     severity, output = evaluate_health(selected, replace(report, problems=problems))
     print(output)

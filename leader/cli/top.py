@@ -88,9 +88,15 @@ class DashboardSocketClient:
         return None
 
     async def problems(self) -> Mapping[str, Any] | None:
-        """Fetch the cluster's current problems; return None if the agent is too old to report them."""
-        with suppress(UnsupportedApiRouteError):
+        """Fetch the current problems; return None if the agent is too old or its alerts are down."""
+        with suppress(AgentRejectedRequestError):
             return await self._request("/v1/problems")
+        return None
+
+    async def safeguards(self) -> Mapping[str, Any] | None:
+        """Fetch the state of the safeguards; return None if the agent is too old or that feature is down."""
+        with suppress(AgentRejectedRequestError):
+            return await self._request("/v1/safeguards")
         return None
 
     async def job_action(self, job: str, election: str, action: str) -> Mapping[str, Any]:

@@ -21,6 +21,7 @@ from leader.election.rules.events import NS_PER_MS
 from leader.election.rules.quorum import JointQuorum
 from leader.redis_client.error_replies import RedisProblemKind
 from leader.redis_client.executable import MIN_VERSION
+from leader.safeguards.rules import MAX_SAFE_LEASE_MS
 
 MAX_SKEW_MS = 1_000
 JUMP_MS = 250
@@ -191,6 +192,7 @@ def _configuration(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Itera
 def _speed(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Iterator[DoctorFinding]:
     needed, lease = min_lease_ms(probe), quorum.configuration.held_lease_ms
     if needed > lease:
+        risk = " (a leader's crash can then lose runs)" if needed > MAX_SAFE_LEASE_MS else ""
         yield DoctorFinding(
             FindingSeverity.WARNING,
             "instance-slow",
@@ -198,7 +200,7 @@ def _speed(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Iterator[Doct
             "connection took "
             f"{_ms(probe.connect_ns)} ms, the slowest answer {_ms(max(probe.heartbeats_ns, default=0))} ms",
             "requests time out after a tenth of the lease, so votes are missed, and the leader may change",
-            f"raise the lease to {format_duration(needed)} or more with `leader quorum --lease`, "
+            f"raise the lease to {format_duration(needed)} or more with `leader quorum --lease`{risk}, "
             "or find the cause with: redis-cli --latency",
         )
 

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from leader.alerts.node_problems import describe_scan_error
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.inventory.model import (
     LOCAL_SCAN_ERRORS,
@@ -12,30 +13,23 @@ from leader.inventory.model import (
     IncompleteScanReason,
 )
 
-SCAN_ERRORS: Mapping[str, tuple[str, str]] = {
+SCAN_REMEDIES: Mapping[str, str] = {
     IncompleteScanReason.UNREADABLE: (
-        "the agent cannot read {location}",
-        (
-            "with the package, run systemctl start leader-scan.socket && systemctl reload leader; "
-            "otherwise give the agent's user read access, or run the agent as root"
-        ),
+        "with the package, run systemctl start leader-scan.socket && systemctl reload leader; "
+        "otherwise give the agent's user read access, or run the agent as root"
     ),
     IncompleteScanReason.TOO_LARGE: (
-        "the scan reached a size limit at {location}",
-        f"keep each crontab below 2 MB, and all together within {MAX_LINES} guarded lines",
+        f"keep each crontab below 2 MB, and all together within {MAX_LINES} guarded lines"
     ),
-    IncompleteScanReason.MALFORMED: ("{location} is malformed", "correct it: leader doctor --crontab {file}"),
+    IncompleteScanReason.MALFORMED: "correct it: leader doctor --crontab {file}",
     IncompleteScanReason.UNRESOLVED: (
-        "the guard at {location} cannot be resolved without running the line",
-        "write the job, election and socket without variables or substitutions, in sh or bash syntax",
+        "write the job, election and socket without variables or substitutions, in sh or bash syntax"
     ),
     IncompleteScanReason.UNKNOWN_SCHEDULER: (
-        "its scheduler is not recognised",
-        "use Debian's cron, cronie or BusyBox's crond with their default directories, or monitor it yourself",
+        "use Debian's cron, cronie or BusyBox's crond with their default directories, or monitor it yourself"
     ),
-    IncompleteScanReason.FAILED: ("the last scan failed", "see the agent's log; a reload scans again"),
+    IncompleteScanReason.FAILED: "see the agent's log; a reload scans again",
 }
-"""The description and remedy of each scan error."""
 
 
 def check_inventories(document: Mapping[str, Any]) -> list[DoctorFinding]:
@@ -59,11 +53,11 @@ def _incomplete(nodes: str, issue: CrontabIssue, *, uses_cron: bool) -> DoctorFi
     The finding is a warning if `issue` has a line number or the cluster has leader-only cron jobs
     (`uses_cron`). Otherwise it is informational.
     """
-    cause, remedy = SCAN_ERRORS.get(issue.code, (issue.code + " at {location}", "run leader doctor there"))
+    remedy = SCAN_REMEDIES.get(issue.code, "run leader doctor there")
     return DoctorFinding(
         FindingSeverity.WARNING if uses_cron or issue.number else FindingSeverity.INFO,
         "crontab-inventory-incomplete",
-        f"the list of guarded lines is incomplete on {nodes}: {cause.format(location=issue.location)}",
+        f"the list of guarded lines is incomplete on {nodes}: {describe_scan_error(issue)}",
         "missed runs of the unlisted lines cause no hand-over and no alert"
         if issue.code in LOCAL_SCAN_ERRORS
         else "missing lines and missed runs there cause no hand-over and no alert",

@@ -217,20 +217,25 @@ def _other_generation(entry: NodeRegistryEntry, facts: ClusterDiagnosticData) ->
     summary = (
         f"node {entry.node} runs generation {entry.generation} of the quorum, and this node's file says "
     )
+    # `leader quorum` brings the other nodes to the step of the node on which it runs.
+    ahead, behind = (
+        (entry.node, facts.node) if entry.generation > facts.generation else (facts.node, entry.node)
+    )
+    remedy = f"on {ahead}, run `leader quorum --ssh USER@{behind}`"
     if abs(entry.generation - facts.generation) == 1:
         return DoctorFinding(
             FindingSeverity.INFO,
             "node-step",
             f"{summary}{facts.generation}",
             "the quorum is being changed, and the next step may not begin before every node runs this one",
-            "update the file on the node that is behind, then run `systemctl reload leader`",
+            f"unless that command is still running: {remedy}",
         )
     return DoctorFinding(
         FindingSeverity.CRITICAL,
         "node-other-generation",
         f"{summary}{facts.generation}",
         "two steps of a change need not share a Redis server, so both could have a leader",
-        f"stop the agent of {entry.node} or this one, whichever is wrong, and give it the file of the others",
+        f"{remedy}; if the file of {ahead} was edited by mistake, restore it and reload instead",
     )
 
 

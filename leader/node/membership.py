@@ -13,7 +13,7 @@ from leader.base import clock
 from leader.base.clock import SECOND_NS
 from leader.base.logs import log
 from leader.base.scheduling import RedisHeartbeatSchedule
-from leader.base.snapshot import HostResourceUsage, NodeView
+from leader.base.snapshot import REJECTED_REASON, HostResourceUsage, NodeView
 from leader.config.model import Config
 from leader.cron_failover.readiness import CronReadinessReport, describe_cron_faults
 from leader.election.eligibility import EligibilityTracker
@@ -134,8 +134,8 @@ class NodeRegistry:
             if node != this_node and election in entry.priorities
         )
 
-    def views(self, now: Instant) -> tuple[NodeView, ...]:
-        """Return the nodes for display, sorted by name."""
+    def views(self, now: Instant, accepted_generation: int | None = None) -> tuple[NodeView, ...]:
+        """Return the nodes for display, sorted by name. The generation reveals rejected older agents."""
         return tuple(
             NodeView(
                 name=node,
@@ -146,13 +146,25 @@ class NodeRegistry:
                 priority=dict(entry.priorities),
                 paused=entry.paused,
                 fit=entry.fit,
-                reason=entry.reason or describe_cron_faults(node, entry.readiness or {}),
+                reason=_describe_obstacles(entry, accepted_generation),
                 sees_majority=entry.sees_majority,
                 vitals=entry.vitals,
                 ahead_s=entry.ahead_s,
             )
             for node, (seen_at, entry) in sorted(self.nodes().items())
         )
+
+
+def _describe_obstacles(entry: NodeRegistryEntry, accepted_generation: int | None) -> str:
+    rejection = REJECTED_REASON if entry.rejection(accepted_generation) else ""
+    other = entry.reason or describe_cron_faults(entry.node, entry.readiness or {})
+    return "; ".join(filter(None, (rejection, other)))
+
+
+def claim_rejection(electors: Iterable[Elector], now: Instant) -> str:
+    """Return the `LeaseClaimBlockReason` that keeps this node from claiming in any election, or ""."""
+    blocks = (elector.election_state.claim_block(now) for elector in electors)
+    return next((block.reason for block in blocks if block), "")
 
 
 SUCCESSOR_TIMEOUT_LEASES = 4
@@ -307,7 +319,10 @@ class NodeRegistryEntryBuilder:
             leaves=self.successor_waiter.is_waiting,
             cron=self.features.cron_status(),
             features=published_features(
-                self.features.failed(), has_receivers=bool(self.config.jobs.on_trouble)
+                self.features.failed(),
+                has_receivers=bool(self.config.jobs.on_trouble),
+                rejection=claim_rejection(self.electors.values(), now),
+                is_changing_quorum=self.config.quorum.previous is not None,
             ),
         )
 

@@ -12,6 +12,7 @@ from leader.base.sanitize import is_valid_name, printable
 from leader.base.snapshot import HostResourceUsage
 from leader.cron_failover.readiness import CronReadinessReport
 from leader.cron_failover.wire import decode_readiness, encode_readiness
+from leader.election.rules.events import LeaseClaimBlockReason
 from leader.inventory.model import NodeCronStatus
 from leader.inventory.wire import read_cron_status
 
@@ -71,17 +72,30 @@ LINE_HISTORY = "line-history"
 FEATURES = (JOB_CONTROL, LINE_HISTORY)
 """The features of this version that other nodes must check for, because older agents lack them."""
 
+SAFEGUARDS = "safeguards"
+"""The feature of a node that publishes the following conditions, and sends alerts about them."""
+QUORUM_CHANGE = "quorum-change"
+"""Marks a node that runs the joint step of a quorum change."""
+REJECTED_PREFIX = "rejected:"
+"""Marks the item that gives the `LeaseClaimBlockReason` of a node which may not claim."""
 FAILED_PREFIX = "failed:"
 """Marks the items of an entry's `features` that name a supervised feature which is down."""
 ALERTS, INVENTORY, CRON_FAILOVER = "alerts", "inventory", "cron_failover"
 """The supervised features whose failure matters to other nodes."""
 
 
-def published_features(failed: Collection[str], *, has_receivers: bool) -> tuple[str, ...]:
+def published_features(
+    failed: Collection[str], *, has_receivers: bool, rejection: str = "", is_changing_quorum: bool = False
+) -> tuple[str, ...]:
     """Return the `features` of a node's entry. `failed` names its supervised features that are down."""
     # Without NOTIFICATIONS, older nodes also choose another sender.
     notifies = (NOTIFICATIONS,) if has_receivers and ALERTS not in failed else ()
-    return *FEATURES, *notifies, *(FAILED_PREFIX + name for name in failed)
+    conditions = [FAILED_PREFIX + name for name in failed]
+    if rejection:
+        conditions.append(REJECTED_PREFIX + rejection)
+    if is_changing_quorum:
+        conditions.append(QUORUM_CHANGE)
+    return *FEATURES, SAFEGUARDS, *notifies, *conditions
 
 
 @immutable
@@ -118,6 +132,25 @@ class NodeRegistryEntry:
     """Its cron readiness by election; None for an older agent."""
     cron: NodeCronStatus | None = None
     features: tuple[str, ...] = ()
+
+    def marked(self, prefix: str) -> tuple[str, ...]:
+        """Return the items of `features` that have this prefix, without it."""
+        return tuple(item.removeprefix(prefix) for item in self.features if item.startswith(prefix))
+
+    def rejection(self, accepted_generation: int | None) -> str:
+        """Return the `LeaseClaimBlockReason` for which the Redis servers reject the node, or "".
+
+        `accepted_generation` is a generation that they are known to accept, if any.
+        """
+        if published := self.marked(REJECTED_PREFIX):
+            return published[0]
+        # An older agent publishes no rejection, but servers accept only adjacent generations (rule R10).
+        is_distant = accepted_generation is not None and abs(self.generation - accepted_generation) > 1
+        return (
+            LeaseClaimBlockReason.OTHER_CONFIGURATION
+            if is_distant and SAFEGUARDS not in self.features
+            else ""
+        )
 
 
 def encode(entry: NodeRegistryEntry) -> str:

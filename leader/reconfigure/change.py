@@ -30,6 +30,7 @@ from leader.reconfigure.plan import ParsedConfigFile, QuorumChangePlan
 from leader.reconfigure.preflight import HostWithPreflightReport
 from leader.redis_client.client import RedisServerClient
 from leader.redis_client.fanout import REQUEST_TIMEOUT_NS, request_all
+from leader.safeguards.rules import crash_survival
 
 POLL_INTERVAL_S = 0.5
 START_TIMEOUT_MS = 30_000
@@ -75,6 +76,7 @@ class QuorumChangeExecutor:
             LeaderError: the change is not complete; the cluster keeps working in the meantime.
         """
         plan = self._plan
+        self._warn_about_lease()
         machines = self._inspect(self._machines, plan.joint)
         preflight.check_local_file(plan, machines[0])
         state = read_cluster_state(plan.joint.config)
@@ -163,6 +165,15 @@ class QuorumChangeExecutor:
         asyncio.run(request_all(config, remove))
         return read_cluster_state(config)
 
+    def _warn_about_lease(self) -> None:
+        old_ms, new_ms = (file.config.quorum.lease_ms for file in (self._plan.old, self._plan.new))
+        safeguard = crash_survival(new_ms)
+        if safeguard.reasons and new_ms != old_ms:
+            self._progress.announce(
+                f"Warning: with this change, {safeguard.describe()}. "
+                "To keep the old lease, interrupt this command and repeat it with --abort instead of --lease."
+            )
+
     def _announce_plan(self, machines: Sequence[HostWithPreflightReport]) -> None:
         nodes = dict.fromkeys(m.node if m.configuration else f"{m.node} (will be started)" for m in machines)
         if self._plan.has_joint_step:
@@ -172,6 +183,8 @@ class QuorumChangeExecutor:
         for note in self._plan.new.config.notes:
             if note not in self._plan.old.config.notes:
                 self._progress.announce(f"Note: {note}")
+        for warning in dict.fromkeys(text for m in machines for text in m.report.get("warnings", ())):
+            self._progress.announce(f"Warning: {warning}")
 
     # Stages.
 

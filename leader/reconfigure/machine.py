@@ -8,7 +8,7 @@ import os
 import subprocess
 from dataclasses import asdict
 from pathlib import Path
-from typing import Any, Protocol, TypedDict
+from typing import Any, NotRequired, Protocol, TypedDict
 
 from leader.agent.reload_check import check_reload
 from leader.base.paths import may_exist
@@ -18,6 +18,7 @@ from leader.errors import Refused
 from leader.reconfigure.local_agent import fetch_running_quorum, is_agents_file, reload_agent
 from leader.reconfigure.plan import ParsedConfigFile
 from leader.redis_client.problems import RedisProblem
+from leader.safeguards.configuration import check_alert_programs
 from leader.setup import files
 from leader.setup.cluster import CONFIG_PATH
 from leader.setup.quorum_edit import QuorumStep
@@ -31,6 +32,7 @@ class MachinePreflightReport(TypedDict):
 
     `configuration` has the fields of the agent's `QuorumCompatibilityKey`, and is None if no agent runs.
     `server` names the Redis server hosted on this machine, if any. `problems` maps server names to errors.
+    `warnings` lists faults that do not prevent the change; older versions omit it.
     """
 
     cluster: str
@@ -38,6 +40,7 @@ class MachinePreflightReport(TypedDict):
     configuration: dict[str, Any] | None
     server: str
     problems: dict[str, str]
+    warnings: NotRequired[list[str]]
 
 
 class QuorumChangeHost(Protocol):
@@ -167,13 +170,14 @@ def _report(config: Config) -> MachinePreflightReport:
     running = fetch_running_quorum()
     if running and not is_agents_file(running, config):
         raise Refused(f"the agent reads {running.source}: run this command on its machine with that --config")
-    replies = query_servers(config)
+    replies, delivery = query_servers(config), check_alert_programs(config)
     return MachinePreflightReport(
         cluster=config.cluster,
         node=config.node.name,
         configuration=asdict(running.configuration) if running else None,
         server=_managed_server(config),
         problems={name: str(reply) for name, reply in replies.items() if isinstance(reply, RedisProblem)},
+        warnings=[delivery.describe_with_remedy()] if delivery.reasons else [],
     )
 
 

@@ -81,7 +81,11 @@ def check_no_other_change(
     plan: QuorumChangePlan, machines: Sequence[HostWithPreflightReport], state: NodeAndRedisSnapshot
 ) -> None:
     """Check that no node or Redis server is in the middle of a quorum change other than `plan`."""
-    configurations = {f"node {machine.node}": machine.configuration for machine in machines}
+    configurations = {
+        f"node {machine.node}": machine.configuration
+        for machine in machines
+        if not _is_repaired(plan, machine, state)
+    }
     configurations |= {f"Redis server {name}": reply.configuration for name, reply in state.replies.items()}
     added = {f"Redis server {server.name}" for server in plan.added_servers}
     for subject, found in configurations.items():
@@ -99,6 +103,17 @@ def check_no_other_change(
             raise Refused(
                 f"node {node} is behind an earlier change: run `leader quorum --ssh USER@{node}` first"
             )
+
+
+def _is_repaired(
+    plan: QuorumChangePlan, machine: HostWithPreflightReport, state: NodeAndRedisSnapshot
+) -> bool:
+    """Return whether `plan` only overwrites a manual edit on `machine` that the Redis servers reject."""
+    # A real change raises the generation. An edit without that differs from the servers at the same one.
+    if plan.has_joint_step or machine.generation != plan.old.generation:
+        return False
+    agreeing = [name for name, reply in state.replies.items() if reply.configuration in plan.configurations]
+    return plan.old.config.quorum.voters().spare_votes(agreeing) >= 0
 
 
 def check_new_servers(

@@ -175,10 +175,10 @@ def _ineligibility_reason(view: ClusterStatusView, election: ElectionView, node:
         return "it only observes: its priority is 0"
     suffix = f": {node.reason}" if node.reason else ""
     match node_state(node, view.lease_ms):
-        case NodeEligibilityState.PAUSED:
-            return f"paused{suffix}"
-        case NodeEligibilityState.UNFIT:
-            return f"unfit{suffix}"
+        case NodeEligibilityState.REJECTED:
+            return node.reason
+        case NodeEligibilityState.PAUSED | NodeEligibilityState.UNFIT as state:
+            return f"{state}{suffix}"
         case NodeEligibilityState.CUT_OFF:
             return "it cannot reach a majority of the Redis servers"
         case NodeEligibilityState.SILENT:

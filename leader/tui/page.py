@@ -12,6 +12,7 @@ from leader.alerts.problems import ProblemReport
 from leader.base.clock import utc_iso
 from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView
 from leader.job_history.status import JobStatusReport
+from leader.safeguards.model import SafeguardReport
 from leader.tui.formatting import cell, short_duration
 from leader.tui.history import incident_table, leadership_table
 from leader.tui.job_list import (
@@ -23,6 +24,7 @@ from leader.tui.job_list import (
     summarize_jobs,
 )
 from leader.tui.jobs import cluster_warnings, job_notes
+from leader.tui.safeguards import safeguard_table
 from leader.tui.status import election_table, headline, instance_table, node_table, summary_lines
 from leader.tui.table import EMPTY_VALUE, StyledText, TableData
 from leader.tui.verdict import NagiosCheckSeverity, verdict
@@ -63,7 +65,11 @@ POLICY = (
 
 
 def write_page(
-    view: ClusterStatusView, history: LeadershipHistoryView, jobs: JobStatusReport, problems: ProblemReport
+    view: ClusterStatusView,
+    history: LeadershipHistoryView,
+    jobs: JobStatusReport,
+    problems: ProblemReport,
+    safeguards: SafeguardReport | None = None,
 ) -> str:
     """Render the complete HTML page."""
     state, sentences = verdict(view, problems)
@@ -89,6 +95,7 @@ def write_page(
             _element("p", cell(f"as of {utc_iso(problems.now_ms)} on {view.node}", "dim")),
             "</header>",
             *(_job_section(summarize_jobs(jobs, problems.problems)) if jobs.jobs else ()),
+            *(_section("Safeguards", safeguard_table(safeguards)) if safeguards else ()),
             "<h2>Cluster</h2>",
             *(_element("p", line) for line in lines if isinstance(line, StyledText)),
             *(part for title, table in tables.items() if table.rows for part in _section(title, table)),

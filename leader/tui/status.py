@@ -8,6 +8,7 @@ from enum import StrEnum
 
 from leader.base.durations import format_duration
 from leader.base.snapshot import (
+    REJECTED_REASON,
     ClusterStatusView,
     ElectionRole,
     ElectionView,
@@ -41,16 +42,14 @@ def status_report(view: ClusterStatusView) -> list[OutputPart]:
 def summary_lines(view: ClusterStatusView) -> list[OutputPart]:
     """Return the summary of the cluster's health, followed by any warnings.
 
-    A warning appears if this node is paused, fails its health check or cannot deliver alerts. Clock skew
-    between nodes and a possibly mistyped cluster name also cause warnings.
+    A warning appears if this node is paused or fails its health check. Clock skew between nodes
+    and a possibly mistyped cluster name also cause warnings.
     """
     lines: list[OutputPart] = [verdict_line(view)]
     if view.pause:
         lines.append(cell(describe_pause(view.node, view.pause), "bold yellow"))
     if view.unfit:
         lines.append(cell(f"this node, {view.node}, fails its health check: {view.unfit}", "bold yellow"))
-    if view.untold:
-        lines.append(cell(view.untold, "bold yellow"))
     if skew := describe_clock_skew({n.name: n.ahead_s for n in view.nodes if n.seen_ms_ago < view.lease_ms}):
         lines.append(
             cell(f"{skew}: their crontabs start jobs at different times, so synchronise them", "bold yellow")
@@ -171,6 +170,7 @@ class NodeEligibilityState(StrEnum):
     If several reasons apply, the one listed first is shown.
     """
 
+    REJECTED = "rejected"
     PAUSED = "paused"
     UNFIT = "unfit"
     CUT_OFF = "cut off"
@@ -213,6 +213,8 @@ def node_table(view: ClusterStatusView) -> TableData:
 
 def node_state(node: NodeView, lease_ms: int) -> NodeEligibilityState:
     """Return the most significant reason why a node cannot lead, or READY."""
+    if node.reason.startswith(REJECTED_REASON) and node.seen_ms_ago < lease_ms:
+        return NodeEligibilityState.REJECTED
     if node.paused:
         return NodeEligibilityState.PAUSED
     if not node.fit:

@@ -7,6 +7,14 @@ from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView
 from leader.tui.formatting import format_age
 
+KINDS_WITH_COMMAND = (
+    ProblemKind.BARRED,
+    ProblemKind.QUORUM_CHANGE,
+    ProblemKind.FEATURE_DOWN,
+    ProblemKind.SCAN_INCOMPLETE,
+)
+"""The problems whose next step a reader would not guess."""
+
 
 class NagiosCheckSeverity(IntEnum):
     """The severity of a health check result; each value is the matching Nagios plugin exit code."""
@@ -43,10 +51,11 @@ def severity_of(problem: Problem) -> NagiosCheckSeverity:
 
 
 def describe_problem(problem: Problem, now_ms: int) -> str:
-    """Describe a problem in one printable line, with its age and crontab line."""
+    """Describe a problem in one printable line, with its age and its crontab line or command."""
     age = f", {format_age(max(0, now_ms - problem.at_ms))}" if problem.at_ms else ""
     location = f" ({problem.location})" if problem.location else ""
-    return printable(f"{'job ' if problem.job else ''}{problem.message}{age}{location}")
+    command = f" ({problem.command})" if problem.command and problem.kind in KINDS_WITH_COMMAND else ""
+    return printable(f"{'job ' if problem.job else ''}{problem.message}{age}{location}{command}")
 
 
 def _healthy_summary(view: ClusterStatusView) -> list[str]:

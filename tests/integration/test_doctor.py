@@ -43,7 +43,9 @@ def findings_by_code(output: str) -> Findings:
     """Parse the doctor's JSON output, leaving out the findings about the host."""
     found: Findings = {}
     for finding in json.loads(output)["findings"]:
-        if not finding["code"].startswith(HOST_FINDINGS):
+        # These clusters have no alert command, and often no spare.
+        is_off_by_choice = (finding["code"], finding["severity"]) == ("safeguard-off", "info")
+        if not (finding["code"].startswith(HOST_FINDINGS) or is_off_by_choice):
             found.setdefault(finding["code"], []).append(finding)
     return found
 
@@ -63,9 +65,10 @@ def test_healthy_cluster_has_no_findings_and_lists_the_checks() -> None:
             (other,) = cluster.others(node)
             asked = node.run("doctor", "--json", "--config", str(node.config))
             assert findings_by_code(asked.output) == {}
-            instances, nodes, *others = json.loads(asked.output)["checked"]
+            instances, nodes, *others, safeguards = json.loads(asked.output)["checked"]
             assert instances.startswith("3 Redis servers (slowest answer ")
             assert (nodes, others) == (f"other nodes: {other}", ["the agent", "this machine"])
+            assert "spare leader" in safeguards
 
 
 def test_doctor_shows_progress_on_a_terminal() -> None:

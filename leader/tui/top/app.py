@@ -83,6 +83,7 @@ ModalScreen { align: center middle; background: ansi_default; }
         ("u", "resume"),
         ("x", "toggle_job"),
         ("c", "clear_job"),
+        ("g", "safeguards"),
         ("question_mark", "help"),
     ]
 
@@ -202,6 +203,7 @@ ModalScreen { align: center middle; background: ansi_default; }
             self.state.problems_at(view, now, self._wall_ms()),
             self._wall_ms(),
             "" if self.state.is_online else OFFLINE_MESSAGE,
+            self.state.safeguards,
         )
         return lambda size: render_overview(data, size, self._selected_block)
 
@@ -317,6 +319,10 @@ ModalScreen { align: center middle; background: ansi_default; }
         column, reverse = self._sorts[self._pane]
         self._sorts[self._pane] = (column or 0, not reverse)
         self.draw()
+
+    def action_safeguards(self) -> None:
+        """Show each safeguard with all its reasons."""
+        self.push_screen(TextDialog(lambda: dialogs.safeguard_details(self.state.safeguards)))
 
     def action_help(self) -> None:
         """Show the key bindings."""

@@ -14,7 +14,10 @@ from textual.widgets import Static
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView, ElectionRole, ElectionView
 from leader.job_history.status import JobStatus
+from leader.safeguards.model import SafeguardReport
 from leader.tui.job_list import RUN_MARKS_LEGEND
+from leader.tui.safeguards import safeguard_table
+from leader.tui.terminal import TerminalReportRenderer
 
 
 def step_down_error(view: ClusterStatusView, election: ElectionView) -> str:
@@ -63,6 +66,13 @@ def job_prompt(job: JobStatus, action: str) -> str:
     return printable(prompts[action])
 
 
+def safeguard_details(report: SafeguardReport | None) -> RenderableType:
+    """Return the table of the safeguards."""
+    if report is None:
+        return Text("the agent does not report its safeguards: see leader doctor")
+    return TerminalReportRenderer([safeguard_table(report)])
+
+
 JOB_KEYS = "? help enter open x disable/enable c clear / filter q quit"
 KEYS = "? help / filter s sort d step-down p pause u resume q quit"
 OVERVIEW_KEYS = "? help 1-5 open d step-down p pause u resume q quit"
@@ -76,6 +86,7 @@ x, c                  disable or enable, clear a job (asks)
 s, r                  sort by the next column; reverse
 d                     step down from the election (asks)
 p, u                  pause, resume this node (asks)
+g                     the safeguards, and why any is off
 ?                     help;  q, ctrl+c: quit
 {RUN_MARKS_LEGEND}"""
 

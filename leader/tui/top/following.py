@@ -15,7 +15,7 @@ from leader.tui.top.model import DashboardStateCache
 
 REFRESH_S = 1.0
 HISTORY_REFRESH_S = 5.0
-"""The polling interval for history and jobs, which other nodes update without a local event."""
+"""The polling interval for history, jobs and safeguards, which other nodes update without a local event."""
 INTERVAL_TO_COST_RATIO = 100
 """The minimum ratio of refresh interval to refresh cost, so that large clusters are polled less often."""
 RETRY_S = 0.25
@@ -51,7 +51,10 @@ class DashboardAgentClient(Protocol):
         """
 
     async def problems(self) -> Mapping[str, Any] | None:
-        """Request the cluster's current problems; return None if the agent is too old to report them."""
+        """Request the cluster's current problems; return None if the agent cannot report them."""
+
+    async def safeguards(self) -> Mapping[str, Any] | None:
+        """Request the state of the safeguards; return None if the agent cannot report it."""
 
     async def job_action(self, job: str, election: str, action: str) -> Mapping[str, Any]:
         """Ask the agent to perform an action on a job.
@@ -112,6 +115,7 @@ class DashboardAgentPoller:
             requests = [
                 (self._agent.history, self._state.update_history),
                 (self._agent.jobs, self._state.update_jobs),
+                (self._agent.safeguards, self._state.update_safeguards),
             ]
             tasks.create_task(self._refresh(history, HISTORY_REFRESH_S, requests))
 

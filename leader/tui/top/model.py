@@ -21,6 +21,7 @@ from leader.base.snapshot import (
     RunView,
 )
 from leader.job_history.status import JobStatusReport, decode_job_document
+from leader.safeguards.model import SafeguardReport
 from leader.tui.decode import read_agent, read_history, read_job, read_problems
 from leader.tui.job_list import JobStatusPresenter, report_from_views, summarize_jobs
 from leader.tui.top.past import StreamEvent, past_events
@@ -51,6 +52,7 @@ class DashboardStateCache:
     job_status: JobStatusReport | None = None
     problems: ProblemReport | None = None
     """Like `job_status`, None for an older agent: both are then derived from its other documents."""
+    safeguards: SafeguardReport | None = None
 
     def update_status(self, document: Mapping[str, Any], now: int) -> None:
         """Store a status response.
@@ -90,6 +92,10 @@ class DashboardStateCache:
     def update_problems(self, document: Mapping[str, Any] | None, _now: int) -> None:
         """Store a problems response; raise ValueError if it is incompatible."""
         self.problems = None if document is None else read_problems(document)
+
+    def update_safeguards(self, document: Mapping[str, Any] | None, _now: int) -> None:
+        """Store a safeguards response; raise ValueError if it is incompatible."""
+        self.safeguards = None if document is None else SafeguardReport.from_json(document)
 
     def problems_at(self, view: ClusterStatusView, now: int, wall_ms: int) -> ProblemReport:
         """Return the cluster's current problems, such as failed jobs.

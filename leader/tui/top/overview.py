@@ -16,7 +16,9 @@ from leader.base.clock import utc_iso
 from leader.base.immutable import immutable
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView
+from leader.safeguards.model import SafeguardReport, SafeguardState
 from leader.tui.job_list import JobStatusPresenter
+from leader.tui.safeguards import STATE_STYLES, safeguard_lines, summarize_states
 from leader.tui.table import StyledText, TableColumn, TableData, TableRow
 from leader.tui.terminal import truncate
 from leader.tui.top import rows
@@ -34,6 +36,7 @@ HEADING_HEIGHT_DIVISOR = 7
 MIN_WIDTH_FOR_CLUSTER = 80
 """On narrower screens the heading omits the cluster name."""
 MIN_HEIGHT_FOR_SPACING = 30
+MIN_HEIGHT_FOR_SAFEGUARDS = 12
 MIN_TIMELINE_HEIGHT = 3
 """The timeline gets more lines than this only if the other blocks do not need them."""
 GAP = 3
@@ -56,6 +59,7 @@ class DashboardOverviewData:
     problems: ProblemReport
     wall_ms: int
     offline_message: str = ""
+    safeguards: SafeguardReport | None = None
 
 
 @immutable
@@ -117,7 +121,11 @@ def render_overview(data: DashboardOverviewData, size: tuple[int, int], selected
     blocks = _blocks(data)
     spacing: list[ScreenLine] = [()] if height >= MIN_HEIGHT_FOR_SPACING else []
     spare = height - len(spacing) - sum(_requested_heights(blocks))
-    heading = _heading(data, width, max(1, height // HEADING_HEIGHT_DIVISOR, spare)) + spacing
+    share = max(1, height // HEADING_HEIGHT_DIVISOR)
+    heading = _heading(data, width, max(share, spare - bool(data.safeguards)))
+    if data.safeguards and height >= MIN_HEIGHT_FOR_SAFEGUARDS:
+        heading += _safeguards(data.safeguards, width, max(share, spare - len(heading)))
+    heading += spacing
     return [*heading, *_stack(blocks, height - len(heading), width, selected)]
 
 
@@ -219,6 +227,20 @@ def _heading(data: DashboardOverviewData, width: int, max_lines: int) -> list[Sc
         if len(lines) >= max_lines:
             break
     return lines
+
+
+def _safeguards(report: SafeguardReport, width: int, max_lines: int) -> list[ScreenLine]:
+    """Render the safeguards with their reasons, or only their states if that exceeds `max_lines`."""
+    lines: list[ScreenLine] = [
+        (StyledText(part, line.style),) for line in safeguard_lines(report) for part in wrap(line.text, width)
+    ]
+    if len(lines) <= max_lines:
+        return lines
+    key = "  press g"
+    states = SafeguardState.OFF, SafeguardState.UNKNOWN, SafeguardState.ON
+    summary = truncate(summarize_states(report, states), max(1, width - len(key)))
+    style = STATE_STYLES[SafeguardState.OFF] if report.with_state(SafeguardState.OFF) else ""
+    return [(StyledText(summary, style), StyledText(key, "dim"))]
 
 
 def verdict_text(view: ClusterStatusView, report: ProblemReport) -> Text:

@@ -1,0 +1,55 @@
+"""Findings for the safeguards that are off, and for the node faults that `leader health` warns about."""
+
+from collections.abc import Iterable, Iterator, Sequence
+
+from leader.alerts.problems import Problem, ProblemKind
+from leader.doctor import DoctorFinding, FindingSeverity
+from leader.safeguards.model import Safeguard, SafeguardName, SafeguardState
+
+SAFEGUARD_OFF = "safeguard-off"
+IMPACTS: dict[str, str] = {
+    SafeguardName.MISSED_RUNS: "if no node starts a run of the lines there, nobody is told",
+    SafeguardName.CRON_FAILOVER: "if the leader's cron fails, runs are missed until someone steps in",
+    SafeguardName.SPARE_LEADER: "if the leader fails, no node runs the jobs",
+    SafeguardName.CRASH_SURVIVAL: "the other nodes stop waiting for a run before the next leader is elected",
+    SafeguardName.ALERT_DELIVERY: "alerts are late, or nobody is told about failed and missed runs",
+}
+PROBLEM_IMPACTS: dict[str, str] = {
+    ProblemKind.BARRED: "it cannot take over",
+    ProblemKind.QUORUM_CHANGE: "elections may need both server lists, and no other change can begin",
+    ProblemKind.FEATURE_DOWN: "elections and jobs continue without these features",
+}
+SAFEGUARD_OF_PROBLEM: dict[str, str] = {
+    ProblemKind.UNDELIVERED: SafeguardName.ALERT_DELIVERY,
+    ProblemKind.SCAN_INCOMPLETE: SafeguardName.MISSED_RUNS,
+}
+
+
+def check_safeguards(safeguards: Iterable[Safeguard], problems: Sequence[Problem]) -> Iterator[DoctorFinding]:
+    """Report the agent's view. A safeguard that is off is only a note, unless `leader health` warns too."""
+    broken = {SAFEGUARD_OF_PROBLEM.get(problem.kind) for problem in problems}
+    for safeguard in safeguards:
+        if safeguard.state == SafeguardState.OFF:
+            yield _safeguard_finding(safeguard, is_fault=safeguard.name in broken)
+    for problem in problems:
+        if impact := PROBLEM_IMPACTS.get(problem.kind):
+            remedy = problem.command or "repeat the command that began it"
+            yield DoctorFinding(
+                FindingSeverity.WARNING, "safeguard-weakened", problem.message, impact, remedy
+            )
+
+
+def check_without_agent(safeguards: Iterable[Safeguard]) -> Iterator[DoctorFinding]:
+    """Report the safeguards that the configuration switches off. A missing alert program is a fault."""
+    for safeguard in safeguards:
+        yield _safeguard_finding(safeguard, is_fault=safeguard.name == SafeguardName.ALERT_DELIVERY)
+
+
+def _safeguard_finding(safeguard: Safeguard, *, is_fault: bool) -> DoctorFinding:
+    return DoctorFinding(
+        FindingSeverity.WARNING if is_fault else FindingSeverity.INFO,
+        "safeguard-off",
+        safeguard.describe(),
+        IMPACTS.get(safeguard.name, "it does not protect the jobs"),
+        safeguard.remedy or "see: leader status --safeguards",
+    )

@@ -1,0 +1,207 @@
+"""The rules that turn the cluster's state into the state of each safeguard."""
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from typing import NamedTuple
+
+from leader.alerts.cluster_state import ClusterState
+from leader.alerts.node_problems import DOCTOR, TEST_ALERT, describe_scan_error, rejection_remedy
+from leader.base.durations import format_duration
+from leader.base.snapshot import NodeView
+from leader.cron_failover.readiness import CronHandoverBlock, CronHandoverBlockReason, CronReadiness
+from leader.inventory.model import CrontabIssue
+from leader.safeguards.model import (
+    Safeguard,
+    SafeguardName,
+    SafeguardReason,
+    SafeguardReport,
+    SafeguardState,
+    reason_on,
+)
+
+MAX_SAFE_LEASE_MS = 20_000
+"""After a crash, the followers' calls must still be waiting when the next leader is elected."""
+MAX_REASONS = 50
+READ_LOG = "read the agent's log there: journalctl -u leader"
+HANDOVER_REMEDIES = {
+    CronHandoverBlockReason.OPERATOR: "repair cron on {leader}, or run there: leader step-down {election}",
+    CronHandoverBlockReason.HOOKS: "give the cron jobs an election without hooks",
+    CronHandoverBlockReason.GUARD: "give that work an election of its own",
+    CronHandoverBlockReason.EXTERNAL_JOBS: "schedule those jobs on the other nodes too",
+    CronHandoverBlockReason.OLDER_NODE: "finish the upgrade",
+    CronHandoverBlockReason.RATE_LIMIT: "this ends by itself; for the cause, run: leader history",
+    CronHandoverBlockReason.NO_SUCCESSOR: "start cron and the agent on another node with the same crontab",
+}
+CRON_REMEDIES = {
+    CronReadiness.NO_LINES: "install the crontab there",
+    CronReadiness.NO_DAEMON: "run there: systemctl start cron",
+    CronReadiness.SILENT: "run there: systemctl restart cron",
+}
+
+
+class CronFailoverCheck(NamedTuple):
+    """A leader's answer to whether it would hand over if its cron failed now. Only it can know that."""
+
+    term: int
+    follows_cron: bool = True
+    block: CronHandoverBlock | None = None
+
+
+CronFailoverChecks = Mapping[str, CronFailoverCheck]
+"""By election."""
+
+
+def evaluate_safeguards(state: ClusterState, checks: CronFailoverChecks) -> SafeguardReport:
+    """Return the state of all safeguards."""
+    safeguards = (
+        _missed_run_detection(state),
+        _cron_failover(state, checks),
+        _spare_leader(state),
+        crash_survival(state.view.lease_ms),
+        _alert_delivery(state),
+    )
+    return SafeguardReport(state.view.node, state.now_ms, safeguards)
+
+
+def unknown_safeguards(node: str, now_ms: int, feature: str) -> SafeguardReport:
+    """Return the report of a node that cannot evaluate the safeguards, because `feature` is down."""
+    reasons = (_feature_reason([node], feature),)
+    safeguards = (Safeguard(name, SafeguardState.UNKNOWN, reasons) for name in SafeguardName)
+    return SafeguardReport(node, now_ms, tuple(safeguards))
+
+
+def _conclude(
+    name: SafeguardName, faults: Iterable[SafeguardReason], doubts: Iterable[SafeguardReason] = ()
+) -> Safeguard:
+    """Return a safeguard that is off if it has faults, else unknown if there are doubts, else on."""
+    for state, found in ((SafeguardState.OFF, faults), (SafeguardState.UNKNOWN, doubts)):
+        if reasons := tuple(dict.fromkeys(found))[:MAX_REASONS]:
+            return Safeguard(name, state, reasons)
+    return Safeguard(name)
+
+
+def _unused(name: SafeguardName, message: str) -> Safeguard:
+    return Safeguard(name, SafeguardState.UNUSED, (SafeguardReason(message),))
+
+
+def _feature_reason(nodes: list[str], feature: str) -> SafeguardReason:
+    return reason_on(nodes, f"the feature {feature} is down", READ_LOG)
+
+
+def _failed_feature(state: ClusterState, feature: str, among: Collection[str]) -> Iterator[SafeguardReason]:
+    if nodes := [node for node in sorted(among) if feature in state.conditions_of(node).failed_features]:
+        yield _feature_reason(nodes, feature)
+
+
+def _missed_run_detection(state: ClusterState) -> Safeguard:
+    # An observer's crontab starts no run, so none can be missed there.
+    nodes = state.live_candidates
+    scans = {node.node: node.inventory for node in state.live_inventories if node.inventory is not None}
+    nodes_by_error: dict[CrontabIssue, list[str]] = {}
+    for node in nodes:
+        for error in scans[node].scan_errors if node in scans else ():
+            nodes_by_error.setdefault(error, []).append(node)
+    faults = [
+        *_failed_feature(state, "inventory", nodes),
+        *(
+            reason_on(names, describe_scan_error(error), f"run there: {DOCTOR}")
+            for error, names in nodes_by_error.items()
+        ),
+    ]
+    unscanned = [node for node in nodes if node not in scans]
+    doubts = [reason_on(unscanned, "the crontabs have not been scanned")] if unscanned else []
+    if not (faults or doubts or state.lines):
+        return _unused(SafeguardName.MISSED_RUNS, "no crontab has a guarded line")
+    return _conclude(SafeguardName.MISSED_RUNS, faults, doubts)
+
+
+def _cron_failover(state: ClusterState, checks: CronFailoverChecks) -> Safeguard:
+    used = {election for _, election in (*state.lines, *state.jobs)}
+    elections = [entry for entry in state.view.elections if entry.election in used]
+    if not elections:
+        return _unused(SafeguardName.CRON_FAILOVER, "no job is known")
+    faults, doubts = [], []
+    for entry in elections:
+        election, leader, check = entry.election, entry.leader, checks.get(entry.election)
+        if not leader:
+            doubts.append(SafeguardReason(f"no leader of {election} is known"))
+        elif failed := list(_failed_feature(state, "cron_failover", [leader])):
+            faults += failed
+        elif leader in state.nodes_without_safeguards:
+            doubts.append(SafeguardReason(f"{leader} runs an older version", (leader,), "finish the upgrade"))
+        elif check is None or check.term != entry.term:  # an earlier leader's answer says nothing
+            doubts.append(SafeguardReason(f"{leader} has not reported it for {election} yet", (leader,)))
+        elif not check.follows_cron:
+            remedy = "remove that setting, then run: systemctl reload leader"
+            faults.append(reason_on([leader], f"{election} has follow_cron = false", remedy))
+        elif check.block is not None:
+            message = f"{leader} would keep leading {election} because {check.block.message}"
+            remedy = HANDOVER_REMEDIES[check.block.reason].format(leader=leader, election=election)
+            faults.append(SafeguardReason(message, (leader,), remedy))
+    return _conclude(SafeguardName.CRON_FAILOVER, faults, doubts)
+
+
+def _spare_leader(state: ClusterState) -> Safeguard:
+    if state.view.tolerates < 0:  # the other nodes look dead, but this one may only be cut off
+        return _conclude(SafeguardName.SPARE_LEADER, (), [SafeguardReason("this node sees no majority")])
+    faults: list[SafeguardReason] = []
+    for entry in state.view.elections:
+        election = entry.election
+        others = [n for n in state.view.nodes if n.priority.get(election) and n.name != entry.leader]
+        obstacles = [obstacle for node in others if (obstacle := _obstacle(state, node, election))]
+        # During an election, one of the able nodes is about to become the leader.
+        if len(others) - len(obstacles) < (1 if entry.leader else 2):
+            remedy = "add one with: leader setup --join"
+            faults += obstacles or [SafeguardReason(f"{election} has no second candidate", (), remedy)]
+    return _conclude(SafeguardName.SPARE_LEADER, faults)
+
+
+def _obstacle(state: ClusterState, node: NodeView, election: str) -> SafeguardReason | None:
+    """Return why a candidate could not take over an election's jobs, or None if it could."""
+    name, conditions = node.name, state.conditions_of(node.name)
+    cron = next((f for f in state.cron_faults if (f.node, f.election) == (name, election)), None)
+    if name not in state.alive:
+        message, remedy = f"{name} is down", "run there: systemctl start leader"
+    elif conditions.rejection:
+        message, remedy = f"the Redis servers reject {name}", rejection_remedy(name, conditions.rejection)
+    elif node.paused:
+        message, remedy = f"{name} is paused", "run there: leader resume"
+    elif not node.fit:
+        message, remedy = f"{name} fails its health check", f"run there: {DOCTOR}"
+    elif not node.sees_majority:
+        message, remedy = f"{name} reaches no majority of the Redis servers", f"run there: {DOCTOR}"
+    elif not conditions.contends:
+        message, remedy = f"{name} cannot become leader", "run there: leader status"
+    elif cron is not None:
+        message, remedy = cron.state.describe(name, election), CRON_REMEDIES[cron.state]
+    else:
+        return None
+    return SafeguardReason(message, (name,), remedy)
+
+
+def crash_survival(lease_ms: int) -> Safeguard:
+    """Return whether a run that is due as its leader crashes still starts, with the default wait."""
+    if lease_ms <= MAX_SAFE_LEASE_MS:
+        return Safeguard(SafeguardName.CRASH_SURVIVAL)
+    limit = format_duration(MAX_SAFE_LEASE_MS)
+    reason = SafeguardReason(
+        f"the lease of {format_duration(lease_ms)} exceeds {limit}, so a leader's crash can lose runs",
+        remedy=f"run: leader quorum --lease {limit} --ssh USER@HOST",
+    )
+    return _conclude(SafeguardName.CRASH_SURVIVAL, [reason])
+
+
+def _alert_delivery(state: ClusterState) -> Safeguard:
+    remedy = f"repair it, then run there: {TEST_ALERT}"
+    faults = [
+        *(
+            reason_on([f.node], f"on_trouble command {f.number} {f.error}", remedy)
+            for f in state.delivery_failures
+        ),
+        *_failed_feature(state, "alerts", state.alive),
+    ]
+    # A node whose alerts are down does not publish whether it has a command.
+    if not faults and set(state.alive).isdisjoint(state.notifiers):
+        remedy = "set it under [jobs], then run: systemctl reload leader"
+        nodes = sorted(set(state.alive).difference(state.outdated_nodes))  # those do not publish it either
+        faults.append(reason_on(nodes, "on_trouble is not set", remedy))
+    return _conclude(SafeguardName.ALERT_DELIVERY, faults)
