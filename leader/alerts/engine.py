@@ -25,7 +25,14 @@ from leader.alerts.notification_policy import (
     sort_notifications,
 )
 from leader.alerts.problem_rules import find_problems
-from leader.alerts.problems import EVENT_KINDS, FAILURE_KINDS, Problem, ProblemKind, ProblemReport
+from leader.alerts.problems import (
+    EVENT_KINDS,
+    FAILURE_KINDS,
+    NODE_FAULT_KINDS,
+    Problem,
+    ProblemKind,
+    ProblemReport,
+)
 from leader.alerts.resolution import find_resolution
 from leader.alerts.senders import (
     TakeoverTimer,
@@ -57,6 +64,7 @@ ALERT_DELAY_MINUTES: dict[str, int] = {
     ProblemKind.CRON_DOWN: 5,
     ProblemKind.CRONTAB: 5,
     ProblemKind.DRIFT: DRIFT_MINUTES,
+    **dict.fromkeys(NODE_FAULT_KINDS, 10),
 }
 """How long a problem must last to raise an alert. Other kinds raise none."""
 LISTED_AFTER_DELAY = (ProblemKind.LEADER_NOT_READY, ProblemKind.CRON_DOWN, ProblemKind.DRIFT)
@@ -164,6 +172,8 @@ class AlertEngine:
         alert = self._tables.alerts.get(alert_key(problem))
         if alert is not None and problem.run == alert.problem.run and problem.kind == ProblemKind.MISSED:
             problem = alert.problem  # keep the cause, which may have been repaired since
+        if alert is not None and not alert.resolution and problem.kind == ProblemKind.UNDELIVERED:
+            return  # its message has an age, and a write at each check could undo another node's delivery
         self._put(alert.reopened(problem, now_ms) if alert else Alert(problem, now_ms - age_ms))
 
     def due(self, state: ClusterState, receiver: str, uptime_ms: int) -> list[Notification]:
@@ -243,7 +253,9 @@ class AlertEngine:
         is_called_run = problem.kind in FAILURE_KINDS and not problem.run.startswith(UNCALLED_NONCE_PREFIX)
         if is_called_run and state.leader_of(problem.election) in state.outdated_nodes:
             return []  # an older leader sends these itself
-        return rank_nodes(state, state.notifiers, problem.election) if self._may_send else []
+        unable = state.nodes_without_safeguards if problem.kind in NODE_FAULT_KINDS else ()
+        senders = [node for node in state.notifiers if node not in unable]
+        return rank_nodes(state, senders, problem.election) if self._may_send else []
 
     def _senders_before(self, state: ClusterState, problem: Problem) -> tuple[str, ...]:
         """Return the nodes that try to send an alert before this one, or none if this one must not try."""

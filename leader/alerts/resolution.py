@@ -1,6 +1,7 @@
 """The rule that decides whether, and how, an alert's problem has ended."""
 
 from leader.alerts.cluster_state import ClusterState
+from leader.alerts.node_problems import find_scan_resolution
 from leader.alerts.notification_policy import AlertResolution
 from leader.alerts.problems import Problem, ProblemKind
 
@@ -25,6 +26,8 @@ def find_resolution(state: ClusterState, problem: Problem) -> AlertResolution | 
         return AlertResolution.CLEARED if job.cleared_ms >= problem.at_ms else AlertResolution.RECOVERED
     if problem.node and problem.node not in state.alive:
         return None if problem.node in state.inventories else AlertResolution.REMOVED
+    if problem.kind == ProblemKind.SCAN_INCOMPLETE:
+        return find_scan_resolution(state, problem.node)
     if problem.kind not in (ProblemKind.NO_LEADER, ProblemKind.LEADER_NOT_READY):
         return AlertResolution.RECOVERED
     if not any(problem.election in node.roles for node in state.view.nodes):
