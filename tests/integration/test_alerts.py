@@ -72,7 +72,8 @@ def expect(pager: Receiver, *texts: str) -> None:
     """Wait for exactly one line with each text and no others, and consume them."""
 
     def lines() -> list[str]:
-        return "\n".join(pager.heard).splitlines()
+        # Whether a refusing receiver lasts long enough for this alert depends on the machine's load.
+        return [line for line in "\n".join(pager.heard).splitlines() if "cannot be delivered" not in line]
 
     until(lambda: len(lines()) >= len(texts), f"{texts} arrive", 90)
 

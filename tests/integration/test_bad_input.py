@@ -119,7 +119,7 @@ def test_node_with_different_quorum_settings_cannot_lead_and_says_why(
         until(
             lambda: (
                 (checked := odd.run("health")).code == 1
-                and "this node cannot become leader: Redis server" in checked.output
+                and "odd cannot become leader: Redis server" in checked.output
             ),
             "the health check warns",
         )

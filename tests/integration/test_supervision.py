@@ -26,6 +26,7 @@ ROUTES = {
     "cron_failover": "/v1/uncertain-runs",
     "leadership_history": "/v1/history",
     "job_history": "/v1/jobs",
+    "safeguards": "/v1/safeguards",
     "metrics": "/metrics",
     "page": "/",
 }
@@ -117,7 +118,7 @@ def test_fault_on_all_nodes_stops_only_its_feature(cluster: Cluster, fault: str)
         assert run_job(leader, DISABLED_JOB, gap_ms=0) != "yours"
         health = leader.run("health").output
         assert health.startswith("LEADER WARNING")
-        assert feature in health.partition("features are down on this node: ")[2]
+        assert feature in health.partition(f"features are down on {leader}: ")[2]
         assert feature == "metrics" or f'leader_feature_up{{feature="{feature}"}} 0' in scrape(leader)
         assert f"{feature} has recovered" not in leader.log()[log_start:]
     wait_for_state(cluster, feature, is_down=False)

@@ -34,6 +34,7 @@ FAULTS = {
     "job_history.start": "leader.job_history.run_ledger:RecentJobRunStats.__init__",
     "job_history.callback": "leader.job_history.run_ledger:RecentJobRunStats.count",
     "job_history.route": "leader.job_history.run_ledger:RecentJobRunStats.views",
+    "safeguards.route": "leader.safeguards.service:SafeguardService.report",
     "metrics.start": "leader.agent.counters:AgentEventCounters.__init__",
     "metrics.callback": "leader.agent.counters:AgentEventCounters.on_event",
     "metrics.route": "leader.agent.metrics:AgentMetricsCollector.collect",

@@ -90,7 +90,7 @@ VALUES = {
     AlertResolution: "recovered cleared removed",
     ProblemKind: "no-majority no-leader leader-not-ready server-down paused unfit barred undelivered "
     "failed stopped interrupted missed stuck lost-runs cron-down drift crontab user-refused "
-    "storage job-limit incident uncertain-runs no-jobs",
+    "storage job-limit incident uncertain-runs no-jobs quorum-change feature-down scan-incomplete",
     LeaseClaimBlockReason: "other-configuration two-servers",
     RedisProblemKind: "not-authenticated wrong-password no-password-set no-permission protected "
     "replica loading busy out-of-memory cannot-save too-few-replicas cluster "

@@ -156,13 +156,16 @@ def test_alert_arrives_once_and_at_most_three_minutes_late(
 
 
 def test_takeover_follows_two_attempts_and_repeats_nothing_for_other_receivers() -> None:
-    """Only the pager hangs on the leader. The leader's error stays visible."""
+    """Only the pager hangs on the leader. Its error stays visible, and raises an alert of its own."""
     others = {"pager": working, "mail": working}
     cluster = DeliveryCluster({"a": {"pager": hanging, "mail": working}, "b": others, "c": others})
     cluster.fail_jobs("pay")
-    cluster.run(900)
+    cluster.run(600)
     assert cluster.deliveries() == [("a", "mail"), ("b", "pager")]
     assert (cluster.senders[0].calls, cluster.senders[0].attempts.error) == (2, "was killed")
+    cluster.run(300)
+    assert cluster.deliveries() == [("a", "mail"), ("b", "pager")] * 2
+    assert "alerts cannot be delivered by a" in cluster.received[-1][2].text
 
 
 def test_differing_commands_cause_no_takeover() -> None:
@@ -200,7 +203,7 @@ def test_refused_message_does_not_block_a_later_one() -> None:
     cluster.run(1200)
     cluster.fail_jobs("pay")
     cluster.run(2 * CHECK_INTERVAL_S)
-    assert [message.jobs for _, _, message in cluster.received] == [["pay"]]
+    assert [message.jobs for _, _, message in cluster.received if message.jobs] == [["pay"]]
     assert cluster.senders[0].attempts.error
 
 

@@ -31,6 +31,8 @@ from leader.job_history.status import JobStatusReport
 from leader.node.operator_commands import HandoverResult, NodePauseResult
 from leader.node.routes import OperatorRoutes, register_history_routes
 from leader.node.step_down import RunningJobsSummary, StepDownRequest
+from leader.safeguards.model import Safeguard, SafeguardName, SafeguardReport
+from leader.safeguards.service import register_safeguard_route
 from leader.server.http import HttpRequest, HttpResponse, error_response
 from leader.server.peers import PeerCredentials
 from leader.server.router import Router
@@ -223,6 +225,8 @@ def fake_router(source: "FakeSource") -> Router:
     JobListRoutes(lambda: jobs, source.jobs).register(router.feature("job_history"))
     JobControlRoutes(lambda: jobs, permissions).register(router.feature("job_control"))
     AlertRoutes(lambda: alerts, source.jobs, permissions).register(router.feature("alerts"))
+    safeguards = SafeguardReport(source.node, NOW_MS, tuple(map(Safeguard, SafeguardName)))
+    register_safeguard_route(router.feature("safeguards"), lambda: safeguards)
     inventories = {source.node: NodeCronSnapshot(source.node)}
     register_inventory_routes(router.feature("inventory"), source.node, lambda: inventories)
     register_uncertain_run_routes(router.feature("cron_failover"), lambda: SimpleNamespace(reports=tuple))

@@ -10,7 +10,7 @@ from leader.redis_client.error_replies import RedisProblemKind
 
 PROJECT = Path(__file__).parents[3]
 SOURCES = (*sorted((PROJECT / "leader" / "doctor").glob("*.py")), PROJECT / "leader" / "cli" / "doctor.py")
-CODE = re.compile(r"(?:agent|configuration|crontab|host|instance|leader-cron|node)-[a-z-]*[a-z]")
+CODE = re.compile(r"(?:agent|configuration|crontab|host|instance|leader-cron|node|safeguard)-[a-z-]*[a-z]")
 INCIDENTS = {"agent-frozen", "agent-suspended", "agent-clock-jumped"}
 
 

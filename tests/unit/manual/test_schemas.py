@@ -66,6 +66,7 @@ def test_schemas_match_commands_with_json_option() -> None:
         "problems",
         "inventory",
         "job-status",
+        "safeguards",
     }  # these describe routes
 
 

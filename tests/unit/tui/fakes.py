@@ -10,6 +10,7 @@ from textual.pilot import Pilot
 
 from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView
 from leader.job_history.status import JobStatusReport
+from leader.safeguards.model import SafeguardReport
 from leader.server.http import json_line
 from leader.tui.top.app import TopApp
 from leader.tui.top.following import AgentOfflineError, AgentRejectedRequestError
@@ -41,6 +42,7 @@ class FakeAgent:
         self.is_offline = False
         self.refusal = ""
         self.job_report: JobStatusReport | None = None
+        self.safeguard_report: SafeguardReport | None = None
         self.calls: list[str] = []
         self.past = LeadershipHistoryView((), ())
         self._queue: asyncio.Queue[Mapping[str, Any] | None] = asyncio.Queue()
@@ -68,6 +70,9 @@ class FakeAgent:
 
     async def problems(self) -> None:
         """Let top derive the problems from `view`."""
+
+    async def safeguards(self) -> Mapping[str, Any] | None:
+        return self.safeguard_report and asdict(self.safeguard_report)
 
     async def job_action(self, job: str, election: str, action: str) -> Mapping[str, Any]:
         return self._done(f"{action} {job} {election}", {"changed": True, "warning": ""})

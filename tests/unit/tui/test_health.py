@@ -120,7 +120,7 @@ def test_no_leader_and_no_majority_are_critical(changed: HealthInputs, said: str
         ),
         (
             health_inputs(elections=(replace(DEFAULT, barred="instance a keeps another list"),) * 2),
-            "this node cannot become leader: instance a keeps another list",
+            "web-2 cannot become leader: instance a keeps another list (leader quorum --ssh USER@web-2)",
         ),
         (
             health_inputs(jobs=(recovered(job("missed", MINUTE_MS)),)),

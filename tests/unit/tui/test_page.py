@@ -10,6 +10,7 @@ import pytest
 from leader.alerts.problems import Problem
 from leader.base.snapshot import LeadershipHistoryView, NodePauseView, StallOrClockJumpView
 from leader.job_history.status import JobDisableRecord, JobStatus
+from leader.safeguards.model import Safeguard, SafeguardReason, SafeguardReport
 from leader.tui.health import evaluate_health
 from leader.tui.page import POLICY, write_page
 from tests.unit.tui.examples import DEFAULT, HEALTHY, PAST, instance, node
@@ -62,7 +63,6 @@ def test_status_page_escapes_html_in_names_and_reasons() -> None:
     view = replace(
         HEALTHY,
         cluster=HOSTILE,
-        untold=HOSTILE,
         pause=NodePauseView(HOSTILE, HOSTILE, AT, None),
         elections=(replace(DEFAULT, election=HOSTILE, leader=HOSTILE, reason=HOSTILE),),
         instances=(replace(instance("a"), name=HOSTILE, server=HOSTILE, problem=HOSTILE),),
@@ -75,6 +75,7 @@ def test_status_page_escapes_html_in_names_and_reasons() -> None:
             LeadershipHistoryView((past,), (StallOrClockJumpView(HOSTILE, AT, 5, 5, HOSTILE),)),
             jobs,
             problems,
+            SafeguardReport("a", 0, (Safeguard(HOSTILE, HOSTILE, (SafeguardReason(HOSTILE),)),)),
         )
     )
     assert page.elements == {
@@ -94,9 +95,9 @@ def test_status_page_escapes_html_in_names_and_reasons() -> None:
         "td",
     }
     assert page.addresses == []
-    assert [sum(cell == HOSTILE for cell in table[1]) for table in page.tables] == [4, 3, 3, 3, 3, 2]
+    assert [sum(cell == HOSTILE for cell in table[1]) for table in page.tables] == [4, 3, 3, 3, 3, 3, 2]
     assert {len(row) == len(table[0]) for table in page.tables for row in table} == {True}
-    assert sum(HOSTILE in text for text in page.texts) == 7
+    assert sum(HOSTILE in text for text in page.texts) == 6
 
 
 def test_status_page_has_tables_of_jobs_elections_servers_nodes_and_history() -> None:
