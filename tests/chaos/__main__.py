@@ -37,12 +37,16 @@ def main() -> int:
     )
     parser.add_argument("--only", metavar="KIND", action="append", choices=sorted(KINDS), default=[])
     parser.add_argument("--changes", action="store_true", help="change the quorum meanwhile, again and again")
+    parser.add_argument(
+        "--no-alert-wait", action="store_true", help="do not wait minutes for the alerts of the last runs"
+    )
     parser.add_argument("--keep", action="store_true", help="keep the files of a good run, too")
     options = parser.parse_args()
     enter_mount_namespace()
     directory = Path(tempfile.mkdtemp(prefix="chaos-"))
     system = SystemUnderTest.with_mutant(options.mutant) if options.mutant else LEADER
-    plan = RunPlan(options.seed, for_minutes(options.minutes), options.only, options.changes)
+    rounds = for_minutes(options.minutes)
+    plan = RunPlan(options.seed, rounds, options.only, options.changes, not options.no_alert_wait)
     outcome = run(plan, directory, system)
     print(f"seed {options.seed}, {options.minutes:g} minutes")  # noqa: T201 - report output
     print(report(outcome))  # noqa: T201 - likewise
@@ -54,7 +58,7 @@ def main() -> int:
     if is_good and is_proof and not options.keep:
         shutil.rmtree(directory)
     else:
-        print(f"kept in {directory}: timeline, picture.svg, prober, listener, each node's log")  # noqa: T201
+        print(f"kept in {directory}: timeline, picture.svg, prober, listener, alerts, each node's log")  # noqa: T201
     print(VERDICTS[is_good, is_proof])  # noqa: T201
     return 1 if not is_good else 0 if is_proof else EXIT_LOW_COVERAGE
 

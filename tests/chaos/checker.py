@@ -42,6 +42,12 @@ TO_CLAIM_NS = 2 * NS_PER_S
 """Time that a leader needs to claim a tick before the tick's wait ends."""
 PROBE_GRACE_NS = 2 * NS_PER_S
 """Grace period for probes after a recovery period; the lab injects no faults for this long."""
+ALERT_WITHIN_NS = 360 * NS_PER_S
+"""Max time from a tick to its alert.
+
+An interrupted run is alerted after a minute, a new alert waits a minute for others, and another node takes
+over a failed delivery within three. The last minute is for the tick's wait and the intervals between checks.
+"""
 MILD = frozenset({"agent killed", "agent ended", "agent reloaded", "stepped down", CHANGED})
 """Faults under which a tick must still start, because the claiming agent returns within the wait."""
 
@@ -187,6 +193,27 @@ def ticks_start_where_promised(history: History) -> Iterator[Violation]:
             yield Violation(tick.at, "missed", f"{tick.job} was started by nobody, though a majority was up")
 
 
+def unsuccessful_runs_are_alerted(history: History) -> Iterator[Violation]:
+    """Check that an alert names the job of each lost or failed run in time."""
+    for tick in unalerted(history):
+        # The recording may have ended before the alert was due.
+        if tick.at + ALERT_WITHIN_NS <= history.alerts_until:
+            outcome = "failed" if starts_of(history)[tick.number] else "was lost"
+            what = f"{tick.job} {outcome} at tick {tick.number}, and no alert named it in time"
+            yield Violation(tick.at, "unreported", what)
+
+
+def successful_runs_are_not_alerted(history: History) -> Iterator[Violation]:
+    """Check that an alert names only jobs that have had a lost or failed run.
+
+    The lab never calls a job again after such a run, so the job's name identifies the run.
+    """
+    ticks = unsuccessful(history)
+    for alert in history.alerts:
+        for job in sorted(set(alert.jobs) - {tick.job for tick in ticks if tick.at < alert.at}):
+            yield Violation(alert.at, "false alert", f"all runs of {job} had succeeded: {alert.text}")
+
+
 def a_leader_is_found(history: History) -> Iterator[Violation]:
     """Check that all agents respond and then agree on a leader soon after the faults end."""
     for period in history.recoveries:
@@ -264,6 +291,8 @@ RULES: tuple[Callable[[History], Iterator[Violation]], ...] = (
     small_clock_steps_are_ignored,
     ticks_start_once_at_most,
     ticks_start_where_promised,
+    unsuccessful_runs_are_alerted,
+    successful_runs_are_not_alerted,
     a_leader_is_found,
     all_nodes_are_probed,
     nothing_leaks,
@@ -277,6 +306,34 @@ def starts_of(history: History) -> dict[int, list[str]]:
     for start in history.starts:
         starts[start.number].append(start.node)
     return starts
+
+
+def unsuccessful(history: History) -> list[Tick]:
+    """Return the ticks whose job failed or never started."""
+    starts = starts_of(history)
+    return [tick for tick in history.ticks if tick.fails or not starts[tick.number]]
+
+
+def is_alerted(history: History, tick: Tick) -> bool:
+    """Return whether an alert named the tick's job in time."""
+    return any(
+        tick.job in alert.jobs and 0 < alert.at - tick.at <= ALERT_WITHIN_NS for alert in history.alerts
+    )
+
+
+def unalerted(history: History) -> list[Tick]:
+    """Return the unsuccessful ticks that must be alerted, and have not been."""
+    starts = starts_of(history)
+    # Under overload all calls may give up before they reach an agent, and the lab has no crontab to compare.
+    known = (
+        tick for tick in unsuccessful(history) if starts[tick.number] or not is_overloaded(history, tick)
+    )
+    return [tick for tick in known if not is_alerted(history, tick)]
+
+
+def is_overloaded(history: History, tick: Tick) -> bool:
+    """Return whether overload may have taken the time that a claim of the tick needs."""
+    return overloaded_ns(history, tick.at, tick.at + tick.wait) >= TO_CLAIM_NS
 
 
 def during(history: History, tick: Tick, long_ns: int) -> list[FaultInterval]:
@@ -301,7 +358,7 @@ def promised(history: History) -> list[Tick]:
     return [
         tick
         for tick in history.ticks
-        if overloaded_ns(history, tick.at, tick.at + tick.wait) < TO_CLAIM_NS
+        if not is_overloaded(history, tick)
         and (
             (not during(history, tick, TO_CLAIM_NS) and has_leader(asked, tick.at, BEFORE_NS))
             or (faults_are_tolerable(history, tick) and has_leader(asked, tick.at, tick.wait - TO_CLAIM_NS))

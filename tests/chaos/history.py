@@ -1,4 +1,4 @@
-"""The record of a run: probe responses, releases, job starts and faults.
+"""The record of a run: probe responses, releases, job starts, alerts and faults.
 
 All timestamps are nanoseconds on the host's boot clock. The files are JSON Lines, so a run can be checked
 again later. This module depends only on the user-visible behavior of `leader`.
@@ -61,6 +61,8 @@ class Tick:
     at: int
     wait: int
     """Max wait in nanoseconds."""
+    fails: bool = False
+    """Whether the job exits with an error."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +71,16 @@ class JobStart:
 
     number: int
     node: str
+
+
+@dataclass(frozen=True, slots=True)
+class AlertMessage:
+    """A message that an agent passed to its alert command."""
+
+    at: int
+    """When the lab read it, which is up to a tick period after it was sent."""
+    jobs: tuple[str, ...]
+    text: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,6 +146,9 @@ class History:
     """Number of completed two-step quorum changes."""
     crashes: list[str] = field(default_factory=list)
     """One message per unexpected agent exit or log with a traceback."""
+    alerts: list[AlertMessage] = field(default_factory=list)
+    alerts_until: int = 0
+    """The time up to which alerts were recorded."""
 
     @property
     def majority(self) -> int:

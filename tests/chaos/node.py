@@ -14,6 +14,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from leader.base.process_group import KillOnExitProcessGroup
+from tests.chaos.alerts import jobs_section
 from tests.chaos.clocks import WallClock
 from tests.chaos.descriptors import count_descriptors
 from tests.chaos.disk import fill
@@ -117,6 +118,11 @@ class LabNode(Node):
         """Give the node's future processes a private wall clock, if the shim is available."""
         self.clock = WallClock(self.directory / "clock", shim)
         self.environment.update(self.clock.environment)
+
+    def configure(self, settings: Settings) -> None:
+        """Write the configuration, with the alert command that all nodes share."""
+        self.settings = settings
+        self.config.write_text(settings.text(self.name) + jobs_section(self.directory.parent))
 
     def start(self, *options: str, wait: bool = True) -> None:
         """Start the agent and, if `wait` is set, wait until it responds."""

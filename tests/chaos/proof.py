@@ -6,7 +6,7 @@ Like the checker, this module is independent of the code under test.
 from collections.abc import Collection, Iterator
 from itertools import pairwise
 
-from tests.chaos.checker import counts, promised
+from tests.chaos.checker import counts, is_alerted, promised, unsuccessful
 from tests.chaos.history import CHANGED, History
 
 LONG_MINUTES = 8.0
@@ -21,6 +21,8 @@ def coverage_gaps(history: History, kinds: Collection[str]) -> Iterator[str]:
         yield "no change of the quorum came to its end"
     if not promised(history):
         yield "no tick was promised to start exactly once"
+    if not any(is_alerted(history, tick) for tick in unsuccessful(history)):
+        yield "no lost or failed run was alerted"
     if not changes_of_leader(history):
         yield "the leadership never passed from one node to another"
 

@@ -13,8 +13,19 @@ from pathlib import Path
 from random import Random
 
 from leader.base.clock import now_ns
+from tests.chaos.alerts import AlertReader
 from tests.chaos.changes import LONGER_LEASE_FACTOR, QuorumChanger
-from tests.chaos.checker import Violation, check, counts, promised, recovery_ns
+from tests.chaos.checker import (
+    ALERT_WITHIN_NS,
+    Violation,
+    check,
+    counts,
+    is_alerted,
+    promised,
+    recovery_ns,
+    unalerted,
+    unsuccessful,
+)
 from tests.chaos.history import (
     NS_PER_S,
     History,
@@ -34,6 +45,7 @@ from tests.chaos.timeline import Timeline
 LEASE_MS = 1000
 REST_S = 2.0
 """Fault-free time after all nodes agree on a leader."""
+ALERT_POLL_S = 1.0
 HERE = Path(__file__).parent
 
 
@@ -48,6 +60,8 @@ class RunPlan:
     """The fault kinds to inject; empty means all."""
     changes: bool = False
     """Whether to change the quorum. This reloads every agent, so resource usage is not compared."""
+    waits_for_alerts: bool = True
+    """Whether to wait for the alerts of the last runs. Otherwise, runs of the last minutes need no alert."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,7 +102,8 @@ def run(
     with Lab(directory, shape, timeline, system) as lab:
         operator = QuorumChanger(lab) if plan.changes else None
         nemesis = Nemesis(lab, plan.seed, plan.only, operator)
-        ticks = TickGenerator(lab, directory)
+        alerts = AlertReader(directory)
+        ticks = TickGenerator(lab, directory, alerts.poll)
         sizes: Callable[[], UsageByNode] = dict if compares or plan.changes else lab.sizes
         before = sizes()
         with observed(lab, directory), nullcontext() if compares else ticks:
@@ -97,6 +112,9 @@ def run(
                 played += play(nemesis, lab, plan, system, may_flush=compares)
                 nemesis.finish()
         after = sizes()
+        if plan.waits_for_alerts and not system.is_mutant:
+            wait_for_alerts(lab, ticks, alerts)
+        alerts.poll()
         history = History(
             shape.servers,
             int(shape.lease_ms * (LONGER_LEASE_FACTOR if plan.changes else 1)),
@@ -118,12 +136,26 @@ def run(
             {node.name: node.jumps_told for node in lab.nodes.values()},
             operator.completed if operator else 0,
             [*lab.crashes, *lab.tracebacks()],
+            alerts.messages,
+            alerts.polled_at,
         )
     violations = check(history)
     for violation in violations:
         timeline.log(f"broken at {(violation.at - timeline.begin) / NS_PER_S:.3f}: {violation}")
     draw(history, violations, directory / "picture.svg")
     return RunResult(shape, history, violations, nemesis.troubles, played)
+
+
+def wait_for_alerts(lab: Lab, ticks: TickGenerator, alerts: AlertReader) -> None:
+    """Wait until the alert of each lost or failed run has arrived or is overdue."""
+    history = History(0, LEASE_MS, ticks=ticks.ticks, starts=ticks.starts)
+    history.overloads, history.alerts = lab.load.overloads, alerts.messages  # both keep growing
+    lab.timeline.log("no more faults or ticks; waiting for alerts")
+    pause = threading.Event()
+    while any(tick.at + ALERT_WITHIN_NS > alerts.polled_at for tick in unalerted(history)):
+        pause.wait(ALERT_POLL_S)
+        alerts.poll()
+        lab.look_for_crashes()
 
 
 @contextmanager
@@ -189,10 +221,13 @@ def report(outcome: RunResult) -> str:
     ) or [0.0]
     longest_s = max((recovery_ns(history, period) for period in history.recoveries), default=0) / NS_PER_S
     overloaded_s = sum(overload.end - overload.begin for overload in history.overloads) / NS_PER_S
+    unsuccessful_ticks = unsuccessful(history)
+    alerted = sum(is_alerted(history, tick) for tick in unsuccessful_ticks)
     lines = [
         f"{history.servers} servers, a lease of {history.lease_ms} ms",
         f"{len(history.answers)} answers, {len(heard)} of them yes, with {len(terms)} terms",
         f"{len(history.ticks)} ticks, {len(promised(history))} promised, {len(history.starts)} starts",
+        f"{len(unsuccessful_ticks)} runs lost or failed, {alerted} alerted, {len(history.alerts)} messages",
         f"{len(took)} recoveries, leader after {took[len(took) // 2]:.2f} s (median), {took[-1]:.2f} s (max)",
         f"at most {longest_s:.2f} s of that while all answer, on a machine that is not overloaded",
         f"(overloaded for {overloaded_s:.1f} s in all)",

@@ -39,7 +39,7 @@ def run_chaos(*options: str, keeps_in: str = "/tmp") -> "subprocess.CompletedPro
 @pytest.mark.extended
 def test_chaos_run_violates_no_guarantee(figures: Callable[[str], None]) -> None:
     """Half a minute of faults on five agents and real servers causes no second leader, crash or leak."""
-    done = run_chaos("--minutes", "0.5", "--seed", "587")
+    done = run_chaos("--minutes", "0.5", "--seed", "587", "--no-alert-wait")
     figures(done.stdout)
     assert done.returncode == 0, done.stdout + done.stderr
     assert re.search(r"\b[1-9]\d* starts", done.stdout), "jobs ran meanwhile"

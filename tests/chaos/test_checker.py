@@ -7,11 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.chaos.checker import RULES, check, promised
+from tests.chaos.checker import ALERT_WITHIN_NS, RULES, check, promised
 from tests.chaos.history import (
     NS_PER_MS,
     NS_PER_S,
     SET_CLOCK,
+    AlertMessage,
     FaultInterval,
     History,
     JobStart,
@@ -28,6 +29,9 @@ INDEPENDENT = ("checker.py", "proof.py", "history.py", "prober.py", "listener.py
 LEASE_MS = 1000
 VALIDITY_MS = 900
 A_TICK = Tick(0, "job", 5_000 * NS_PER_MS, 8_000 * NS_PER_MS)
+LATER_TICK = Tick(1, "other", 100 * NS_PER_S, 8 * NS_PER_S)
+"""No probe has found a leader around it, so it need not start."""
+ALERT_WITHIN_S = ALERT_WITHIN_NS // NS_PER_S
 
 
 def yes(
@@ -111,6 +115,29 @@ def with_yes(*answers: ProbeResponse) -> Callable[[History], None]:
     return lambda history: history.answers.extend(answers)
 
 
+def with_later_run(
+    outcome: str, *alerts: tuple[int, str], recorded_s: int = ALERT_WITHIN_S, is_overloaded: bool = False
+) -> Callable[[History], None]:
+    """Return a change that adds a "done", "failed" or "lost" run of the job `other`.
+
+    Each alert has the seconds since that tick, and the jobs that it names.
+    """
+
+    def change(history: History) -> None:
+        history.ticks.append(replace(LATER_TICK, fails=outcome == "failed"))
+        if outcome != "lost":
+            history.starts.append(JobStart(LATER_TICK.number, "c"))
+        if is_overloaded:
+            history.overloads.append(Overload(LATER_TICK.at, LATER_TICK.at + LATER_TICK.wait))
+        for after_s, jobs in alerts:
+            history.alerts.append(
+                AlertMessage(LATER_TICK.at + after_s * NS_PER_S, tuple(jobs.split()), "text")
+            )
+        history.alerts_until = LATER_TICK.at + recorded_s * NS_PER_S
+
+    return change
+
+
 def without_release(history: History) -> None:
     """Remove the release of the second leadership."""
     history.releases.clear()
@@ -160,6 +187,14 @@ def with_clock_set(one: FaultInterval) -> Callable[[History], None]:
 
 
 VIOLATIONS: dict[str, tuple[str, Callable[[History], None]]] = {
+    "an unreported failure": ("unreported", with_later_run("failed")),
+    "an unreported failure under overload": ("unreported", with_later_run("failed", is_overloaded=True)),
+    "an unreported lost run": ("unreported", with_later_run("lost")),
+    "an alert that names no job": ("unreported", with_later_run("lost", (70, ""))),
+    "a late alert": ("unreported", with_later_run("failed", (ALERT_WITHIN_S + 1, "other"), recorded_s=999)),
+    "an alert about a success": ("false alert", with_later_run("done", (70, "other"))),
+    "an alert that also names a healthy job": ("false alert", with_later_run("failed", (70, "job other"))),
+    "an alert before the failure": ("false alert", with_later_run("failed", (-1, "other"), (70, "other"))),
     "one term on two nodes": ("one node", with_yes(yes("d", 3, 7000))),
     "a lower term later": ("order", with_yes(yes("b", 2, 4150, 0))),
     "a lower term much later": ("order", with_yes(yes("a", 1, 9000))),
@@ -257,6 +292,11 @@ ALLOWED: dict[str, Callable[[History], None]] = {
     "an agent that starts slowly": with_recovery(recovery(0, 14_000, 14_100), Overload(0, 0)),
     "a leader whose clock was set before": with_clock_set(fault_interval(SET_CLOCK, 4050, 4090, "agent:c")),
     "a yes while the clock is set": with_clock_set(fault_interval(SET_CLOCK, 4200, 5200, "agent:c")),
+    "an alerted failure": with_later_run("failed", (70, "other")),
+    "a lost run that is alerted twice": with_later_run("lost", (70, "other"), (ALERT_WITHIN_S, "other")),
+    "an alert that is not due yet": with_later_run("failed", recorded_s=ALERT_WITHIN_S - 1),
+    "an unreported run that was lost to overload": with_later_run("lost", is_overloaded=True),
+    "an alert about the cluster": with_later_run("done", (70, "")),
     "memory grew a little": lambda history: history.sizes.append(
         ResourceUsage("e", (20, 20), (0, 5_000_000))
     ),

@@ -6,27 +6,39 @@ import pytest
 
 from tests.chaos.history import CHANGED, History
 from tests.chaos.proof import changes_of_leader, coverage_gaps
-from tests.chaos.test_checker import fault_interval, valid_history, yes
+from tests.chaos.test_checker import fault_interval, valid_history, with_later_run, yes
+
+
+def complete_history() -> History:
+    """Build a valid history that also has an alerted failure."""
+    history = valid_history()
+    with_later_run("failed", (70, "other"))(history)
+    return history
 
 
 def test_complete_run_has_no_coverage_gaps() -> None:
-    """Every fault kind ran, the leader changed, and a tick was guaranteed."""
-    assert list(coverage_gaps(valid_history(), {"agent killed"})) == []
-    assert changes_of_leader(valid_history()) == 2
+    """Every fault kind ran, the leader changed, a tick was guaranteed, and a failure was alerted."""
+    assert list(coverage_gaps(complete_history(), {"agent killed"})) == []
+    assert changes_of_leader(complete_history()) == 2
 
 
 @pytest.mark.parametrize(
     ("history", "kinds", "sentence"),
     [
-        (valid_history(), {"agent killed", "jitter", "cut off"}, "never ran: cut off, jitter"),
+        (complete_history(), {"agent killed", "jitter", "cut off"}, "never ran: cut off, jitter"),
         (
-            replace(valid_history(), faults=[fault_interval(CHANGED, 110, 900, "agent:a")]),
+            replace(complete_history(), faults=[fault_interval(CHANGED, 110, 900, "agent:a")]),
             {CHANGED},
             "no change of the quorum came to its end",
         ),
-        (replace(valid_history(), ticks=[]), {"agent killed"}, "no tick was promised to start exactly once"),
         (
-            replace(valid_history(), answers=[yes("c", 3, 4100), yes("c", 4, 5100)]),
+            replace(complete_history(), ticks=complete_history().ticks[1:]),
+            {"agent killed"},
+            "no tick was promised to start exactly once",
+        ),
+        (valid_history(), {"agent killed"}, "no lost or failed run was alerted"),
+        (
+            replace(complete_history(), answers=[yes("c", 3, 4100), yes("c", 4, 5100)]),
             {"agent killed"},
             "the leadership never passed from one node to another",
         ),
