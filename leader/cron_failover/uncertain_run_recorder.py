@@ -2,13 +2,17 @@
 
 Every node that observed the period keeps a report for `leader history`. Only the new leader publishes the
 event, so that the cluster sends one notification. A leader also reports interruptions of its own cron.
+
+Where the election has a shared checkpoint (`uncertain_run_checkpoint.py`), the leader takes the period from
+that instead of its own observations of the lease, which have a hole wherever this node was down.
 """
 
 import asyncio
+import dataclasses
 import json
 import logging
 from collections import deque
-from dataclasses import asdict
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -21,13 +25,20 @@ from leader.base.scheduling import RedisHeartbeatSchedule, run_in_thread
 from leader.config.model import Config
 from leader.cron_failover.handover import is_leader_lines
 from leader.cron_failover.readiness import CronReadiness
-from leader.cron_failover.uncertain_run_reports import build_report, describe_change, describe_interruption
+from leader.cron_failover.uncertain_run_checkpointer import IsLeaderCheckpointer
+from leader.cron_failover.uncertain_run_reports import (
+    build_report,
+    describe_change,
+    describe_interruption,
+    describe_unconfirmed,
+)
 from leader.cron_failover.uncertain_runs import (
     MAX_CALL_DELAY_MS,
     LastKnownLeader,
     LeaderCronOutageTracker,
     LeaderlessPeriod,
     LeaderlessPeriodTracker,
+    PossiblyMissedRun,
     PossiblyMissedRunsReport,
     find_uncertain_runs,
 )
@@ -46,6 +57,8 @@ FILE = "uncertain-runs.json"
 MAX_REPORTS = 100
 MAX_FILE_BYTES = 2_000_000
 """More than all reports need, and too little to delay the agent's start."""
+STALL_RECOVERY_NS = 500 * NS_PER_MS
+"""The time after a stall in which a frozen cron makes its late calls, and the agent steps down if it must."""
 
 
 class PossiblyMissedRunRecorder:
@@ -63,6 +76,7 @@ class PossiblyMissedRunRecorder:
         inventory: LocalCrontabInventory,
         event_bus: AgentEventBus,
         registry: NodeRegistry,
+        checkpointer: IsLeaderCheckpointer,
         is_restart: bool,
     ) -> None:
         """Load the saved reports. `is_restart` means that a recorder in this process has failed."""
@@ -72,6 +86,9 @@ class PossiblyMissedRunRecorder:
         self._inventory = inventory
         self._event_bus = event_bus
         self._registry = registry
+        self._checkpointer = checkpointer
+        # A stall that ends the leadership lasts 5/12 of a lease, of which a sleep may hide a third.
+        self._min_stall_ns = config.quorum.held_lease_ms * NS_PER_MS // 12
         leaders, reports = _load(self._path, self._cluster)
         if is_restart:
             # The agent kept running, so the time that was not observed is no sign of a missing leader.
@@ -90,8 +107,9 @@ class PossiblyMissedRunRecorder:
         self._checked: dict[str, LastKnownLeader] = {}
         self._checked_inventory: NodeCronSnapshot | None = None
         self._is_reloaded = False
+        self._is_dirty = False
         self._save_fails = False
-        self._inventory_changed = asyncio.Event()
+        self._wakeup = asyncio.Event()
 
     def reports(self) -> tuple[PossiblyMissedRunsReport, ...]:
         """Return the reports of cron jobs that may have been skipped for lack of a leader, newest first."""
@@ -104,7 +122,7 @@ class PossiblyMissedRunRecorder:
         """
         self._is_reloaded = is_reloaded
         await self._observe_earlier_releases()
-        saving, is_dirty = None, False
+        saving, has_stalled = None, False
         while True:
             node = self._inventory.current
             is_needed = node.inventory is None or node.inventory.uses_is_leader or not node.is_known
@@ -112,15 +130,32 @@ class PossiblyMissedRunRecorder:
                 for election in self._trackers:
                     self._observe(election)
                     self._observe_cron(election)
-            if node.are_lines_reliable:
-                is_dirty |= self._report_pending() | self._report_interruptions() | self._is_file_outdated()
-            if is_dirty and (saving is None or saving.done()):  # a slow disk must not pause the observation
-                saving, is_dirty = run_in_thread(partial(self._save, self._encode())), False
-            if is_needed or is_dirty:
-                await heartbeats.sleep(min(heartbeats.interval_ns, POLL_INTERVAL_NS))
+            # After a stall the whole machine may have been frozen. Cron then calls late, perhaps too late.
+            self._report_all(may_confirm=not has_stalled)
+            # A slow disk must not pause the observation.
+            if self._is_dirty and (saving is None or saving.done()):
+                saving, self._is_dirty = run_in_thread(partial(self._save, self._encode())), False
+            if is_needed or self._is_dirty or self._checkpointer.needs_updates:
+                has_stalled = await self._sleep(heartbeats, has_stalled=has_stalled)
             else:
-                self._inventory_changed.clear()
-                await self._inventory_changed.wait()
+                self._wakeup.clear()
+                await self._wakeup.wait()
+                has_stalled = False
+
+    async def _sleep(self, heartbeats: RedisHeartbeatSchedule, *, has_stalled: bool) -> bool:
+        """Sleep until the next heartbeat or confirmation; return whether this process stalled meanwhile."""
+        started_at, interval_ns = clock.now_ns(), min(heartbeats.interval_ns, POLL_INTERVAL_NS)
+        sleep_ns = STALL_RECOVERY_NS if has_stalled else self._checkpointer.next_confirmation_ns()
+        if sleep_ns is not None and sleep_ns < interval_ns:
+            # A confirmation must precede a planned hand-over, which may come before the next heartbeat.
+            await asyncio.sleep(sleep_ns / clock.SECOND_NS)
+        else:
+            sleep_ns = await heartbeats.sleep(interval_ns)
+        return clock.now_ns() - started_at - sleep_ns > self._min_stall_ns
+
+    def on_shutdown(self) -> None:
+        """Write the checkpoints a last time, while shared records are still saved and replicated."""
+        self._report_all(may_confirm=True, is_final=True)
 
     def close(self) -> None:
         """Save the reports and last known leaders to disk, if a local cron job uses `leader is-leader`."""
@@ -140,7 +175,7 @@ class PossiblyMissedRunRecorder:
 
     def on_inventory_change(self) -> None:
         """Resume the observation, because a new crontab line may use `leader is-leader`."""
-        self._inventory_changed.set()
+        self._wakeup.set()
 
     def on_event(self, event: AgentEvent) -> None:
         """Note changes of leader, and stalls of this process."""
@@ -148,6 +183,7 @@ class PossiblyMissedRunRecorder:
             case {"event": "gained", "election": str(election), "term": int(term), "resumed": bool(resumed)}:
                 tracker, was_down = self._trackers[election], resumed and not self._is_reloaded
                 self._add(election, tracker.on_leading(term, clock.wall_ms(), was_down=was_down))
+                self._wakeup.set()  # a leader without `is-leader` lines must remove the checkpoint
             case {"event": "lost", "election": str(election), "term": int(term)}:
                 self._trackers[election].on_end(term, clock.wall_ms())
             case {"event": "leader-changed", "election": str(election)}:
@@ -211,17 +247,33 @@ class PossiblyMissedRunRecorder:
 
     # Reports.
 
-    def _report_pending(self) -> bool:
-        """Report the jobs scheduled during the queued leaderless periods; return whether there were any."""
-        node, has_reported = self._inventory.current, False
-        while self._pending:
-            election, period = self._pending.popleft()
-            has_reported |= self._report(node, election, period, describe_change(election, period))
-        return has_reported
+    def _report_all(self, *, may_confirm: bool, is_final: bool = False) -> None:
+        """Report the periods with a known cause, and then the remaining runs that nobody confirmed."""
+        now_ms = clock.wall_ms()
+        self._checkpointer.refresh_cron_status(now_ms)
+        if self._inventory.current.are_lines_reliable:
+            self._report_pending()
+            self._report_interruptions()
+            self._is_dirty |= self._is_file_outdated()
+        if may_confirm:
+            self._checkpointer.update(
+                self._report_unconfirmed, now_ms, is_reloaded=self._is_reloaded, is_final=is_final
+            )
 
-    def _report_interruptions(self) -> bool:
-        """Report the jobs due while this leader's cron was interrupted; return whether there were any."""
-        has_reported = False
+    def _report_pending(self) -> None:
+        """Report the jobs scheduled during the queued leaderless periods."""
+        for _ in range(len(self._pending)):
+            election, period = self._pending.popleft()
+            if period.successor == self._node and period.cron_fault is None:
+                if self._checkpointer.will_check(election, period):
+                    self._pending.append((election, period))  # in case the checkpoint is removed first
+                    continue
+                if self._checkpointer.has_checked(election, period):
+                    continue
+            self._report(self._inventory.current, election, period, describe_change(election, period))
+
+    def _report_interruptions(self) -> None:
+        """Report the jobs due while this leader's cron was interrupted."""
         for election, detector in self._interruptions.items():
             found = detector.observe(self._inventory.current, self._inventory.cron_daemon)
             elector, now = self._driver.electors[election], clock.now_ns()
@@ -231,16 +283,26 @@ class PossiblyMissedRunRecorder:
             term = elector.tenure.holder.term
             period = LeaderlessPeriod(since_ms, found.until_ms, self._node, self._node, term, found.cause)
             if since_ms < found.until_ms:
-                has_reported |= self._report(found.node, election, period, describe_interruption(period))
-        return has_reported
+                self._report(found.node, election, period, describe_interruption(period))
 
-    def _report(self, node: NodeCronSnapshot, election: str, period: LeaderlessPeriod, cause: str) -> bool:
-        """Report the period's runs that have not been reported yet; return whether there were any."""
+    def _report_unconfirmed(self, election: str, period: LeaderlessPeriod) -> None:
+        """Report all runs of a period. This node may have listed them as a follower, but sent no alert."""
+        runs = find_uncertain_runs(self._inventory.current, election, period.since_ms, period.until_ms)
+        self._add_report(election, period, runs, describe_unconfirmed(election, period))
+
+    def _report(self, node: NodeCronSnapshot, election: str, period: LeaderlessPeriod, cause: str) -> None:
+        """Report the period's runs that have not been reported yet."""
         since_ms = max(period.since_ms, self._reported_until_ms.get(election, 0) + MAX_CALL_DELAY_MS)
-        runs = find_uncertain_runs(node, election, since_ms, period.until_ms)
-        if not runs:
-            return False
+        if runs := find_uncertain_runs(node, election, since_ms, period.until_ms):
+            self._add_report(election, period, runs, cause)
+            if period.successor == self._node:
+                self._checkpointer.on_reported(election, dataclasses.replace(period, since_ms=since_ms), node)
+
+    def _add_report(
+        self, election: str, period: LeaderlessPeriod, runs: Sequence[PossiblyMissedRun], cause: str
+    ) -> None:
         self._reported_until_ms[election] = period.until_ms
+        self._is_dirty = True
         report = build_report(election, period, runs, cause)
         self._reports.append(report)
         if report.successor == self._node:
@@ -256,7 +318,6 @@ class PossiblyMissedRunRecorder:
                 jobs=",".join(report.jobs),
                 reason=report.message,
             )
-        return True
 
     # The state file.
 
@@ -282,8 +343,10 @@ class PossiblyMissedRunRecorder:
         return is_outdated
 
     def _encode(self) -> str:
-        leaders = {name: asdict(tracker.last) for name, tracker in self._trackers.items() if tracker.last}
-        reports = [asdict(report) for report in self._reports]
+        leaders = {
+            name: dataclasses.asdict(tracker.last) for name, tracker in self._trackers.items() if tracker.last
+        }
+        reports = [dataclasses.asdict(report) for report in self._reports]
         return json.dumps({"cluster": self._cluster, "leaders": leaders, "reports": reports})
 
     def _save(self, text: str) -> None:

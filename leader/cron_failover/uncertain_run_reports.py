@@ -26,6 +26,15 @@ def describe_interruption(period: LeaderlessPeriod) -> str:
     return f"cron on the leader {period.previous} {fault} at some time between {since} and {until}"
 
 
+def describe_unconfirmed(election: str, period: LeaderlessPeriod) -> str:
+    """Describe a period whose runs no leader has confirmed."""
+    since, until = clock.utc_iso(period.since_ms), clock.utc_iso(period.until_ms)
+    return (
+        f"no node is known to have led {election} with a running cron "
+        f"between {since} ({period.previous}) and {until} ({period.successor})"
+    )
+
+
 def build_report(
     election: str, period: LeaderlessPeriod, runs: Sequence[PossiblyMissedRun], cause: str
 ) -> PossiblyMissedRunsReport:

@@ -1,0 +1,115 @@
+"""The shared checkpoint up to which each `is-leader` run was either confirmed or reported.
+
+A node that was down cannot tell from the lease whether another node led meanwhile. So the leader confirms
+each minute in which it led with a running cron, and the next leader reports whatever nobody confirmed. A
+fault therefore need not be observed: it only has to prevent the confirmation.
+
+All times are by the leader's wall clock. No election decision depends on this module.
+"""
+
+from dataclasses import asdict
+from typing import Any
+
+from leader.base.immutable import immutable
+from leader.base.validators import MAX_EXACT_INTEGER, require_name
+from leader.cron_failover.uncertain_runs import MAX_CALL_DELAY_MS, LeaderlessPeriod, find_uncertain_runs
+from leader.inventory.model import NodeCronSnapshot
+from leader.inventory.schedule import MINUTE_MS
+from leader.records.model import ReplicatedTableSchema
+
+MAX_ELECTIONS, MAX_RECORD_CHARS = 1000, 1000
+
+
+@immutable
+class IsLeaderCheckpoint:
+    """The leader `node` of `term` has confirmed or reported all runs that were due up to `checked_ms`."""
+
+    term: int
+    node: str
+    checked_ms: int
+
+    def is_current(self, term: int, now_ms: int) -> bool:
+        """Return whether the leader of `term` has no further minute to confirm yet."""
+        return term == self.term and self.checked_ms // MINUTE_MS >= (now_ms - MAX_CALL_DELAY_MS) // MINUTE_MS
+
+
+@immutable
+class LocalLeadership:
+    """The local node's current leadership of one election."""
+
+    election: str
+    term: int
+    lease_ms: int
+    since_ms: int
+    """When this agent process won or resumed the term."""
+    cron_since_ms: int | None
+    """Since when this node's cron has been able to start jobs, or None while it is down."""
+    is_reloaded: bool = False
+    """Whether this process was started by a reload, during which `leader is-leader` keeps answering."""
+
+
+def advance_checkpoint(
+    checkpoint: IsLeaderCheckpoint | None, leadership: LocalLeadership, node: NodeCronSnapshot, now_ms: int
+) -> tuple[IsLeaderCheckpoint | None, LeaderlessPeriod | None]:
+    """Return the leader's next checkpoint, and the unconfirmed period that it must report first, if any."""
+    led_since_ms = leadership.since_ms
+    if checkpoint is not None and _has_led_across_reload(checkpoint, leadership):
+        led_since_ms = min(led_since_ms, checkpoint.checked_ms)
+    if leadership.cron_since_ms is None:
+        # The minutes without cron stay unconfirmed. They are reported when cron or the leader changes.
+        unconfirmed_until_ms = checked_ms = led_since_ms
+        if checkpoint is not None and checkpoint.term == leadership.term:
+            checked_ms = max(checked_ms, checkpoint.checked_ms)
+    else:
+        unconfirmed_until_ms = max(led_since_ms, leadership.cron_since_ms)
+        checked_ms = max(unconfirmed_until_ms, now_ms - MAX_CALL_DELAY_MS)
+    advanced = IsLeaderCheckpoint(leadership.term, node.node, checked_ms)
+    if checkpoint is None:
+        return advanced, None
+    since_ms = checkpoint.checked_ms + MAX_CALL_DELAY_MS
+    if not find_uncertain_runs(node, leadership.election, since_ms, unconfirmed_until_ms):
+        return advanced, None
+    if now_ms - leadership.since_ms <= leadership.lease_ms:
+        # A newer checkpoint may still arrive, or the previous leader's cron state, which names the cause.
+        return checkpoint, None
+    since_ms = min(since_ms, unconfirmed_until_ms)
+    period = LeaderlessPeriod(since_ms, unconfirmed_until_ms, checkpoint.node, node.node, leadership.term)
+    return advanced, period
+
+
+def _has_led_across_reload(checkpoint: IsLeaderCheckpoint, leadership: LocalLeadership) -> bool:
+    """Return whether the old process wrote the checkpoint, and this one resumed within a lease."""
+    downtime_ms = leadership.since_ms - (checkpoint.checked_ms + MAX_CALL_DELAY_MS)
+    is_same_term = checkpoint.term == leadership.term
+    return leadership.is_reloaded and is_same_term and downtime_ms <= leadership.lease_ms
+
+
+def skip_reported_period(
+    checkpoint: IsLeaderCheckpoint, period: LeaderlessPeriod, node: NodeCronSnapshot, election: str
+) -> IsLeaderCheckpoint:
+    """Return the checkpoint after a period that was reported with its cause, so that it is reported once."""
+    since_ms = checkpoint.checked_ms + MAX_CALL_DELAY_MS
+    # Unconfirmed runs before the period still need a report of their own.
+    has_earlier_runs = find_uncertain_runs(node, election, since_ms, period.since_ms - MAX_CALL_DELAY_MS)
+    if has_earlier_runs or period.until_ms <= checkpoint.checked_ms:
+        return checkpoint
+    return IsLeaderCheckpoint(period.term, period.successor, period.until_ms)
+
+
+def _encode(checkpoint: IsLeaderCheckpoint | None) -> object:
+    return None if checkpoint is None else asdict(checkpoint)
+
+
+def _decode(values: dict[str, Any] | None) -> IsLeaderCheckpoint | None:
+    if values is None:
+        return None
+    term, checked_ms = values["term"], values["checked_ms"]
+    if not all(type(number) is int and 0 <= number <= MAX_EXACT_INTEGER for number in (term, checked_ms)):
+        raise ValueError("invalid number")
+    return IsLeaderCheckpoint(term, require_name(values["node"]), checked_ms)
+
+
+CHECKPOINT_SCHEMA: ReplicatedTableSchema[IsLeaderCheckpoint | None] = ReplicatedTableSchema(
+    "is-leader-checks", MAX_ELECTIONS, MAX_RECORD_CHARS, _encode, _decode
+)
+"""By election. None is a removed checkpoint."""

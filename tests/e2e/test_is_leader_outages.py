@@ -1,0 +1,74 @@
+"""A lost `is-leader` run is reported although the next leader did not observe the fault."""
+
+import json
+from collections.abc import Iterator
+from dataclasses import replace
+
+import pytest
+
+from tests.support.cron_cluster import MINUTE_S, CronCluster, CronNode, cron_cluster, needs_cron_cluster
+from tests.support.polling import until
+
+pytestmark = [needs_cron_cluster, pytest.mark.slow, pytest.mark.timeout(180)]
+CRONTAB = "* * * * * root leader is-leader && record job\n"
+EVENT = "scheduled jobs may not have run"
+
+
+@pytest.fixture
+def cluster() -> Iterator[CronCluster]:
+    """Two nodes that are not started yet. Only a node with an alert command stores alerts."""
+    with cron_cluster(CRONTAB, "ab", lease="4s") as cluster:
+        settings = replace(cluster.settings, more=f"[jobs]\non_trouble = {json.dumps(['true'])}")
+        for node in cluster.nodes.values():
+            node.configure(settings)
+        yield cluster
+
+
+def has_saved(node: CronNode, text: str) -> bool:
+    """Return whether the node's copy of the shared records contains this text."""
+    return any(text in file.read_text() for file in node.state.glob("records-*.log"))
+
+
+def start(cluster: CronCluster) -> tuple[CronNode, CronNode, int]:
+    """Return the leader, the follower and the next minute, once both nodes have saved a checkpoint."""
+    leader = cluster.start(22)
+    (follower,) = cluster.others(leader)
+    until(lambda: all(has_saved(node, "is-leader-checks/") for node in (leader, follower)), "a checkpoint")
+    return leader, follower, int((cluster.time() + 3) // MINUTE_S) + 1
+
+
+def assert_loss_is_reported(cluster: CronCluster, reporter: CronNode, minute: int) -> None:
+    """Check that the minute's run was lost, and that `reporter` raised one alert."""
+    reporter.wait_for_log(EVENT)
+    until(lambda: has_saved(reporter, "(/etc/cron.d/jobs:1) may not have run"), "the alert is stored")
+    assert minute not in [run.minute for run in cluster.runs("job")]
+    assert cluster.logs().count(EVENT) == 1
+
+
+def test_returning_node_reports_run_lost_in_outage(cluster: CronCluster) -> None:
+    """Two servers restart empty. The third holds a released record, whose age is unknown to that node."""
+    survivor, returning, minute = start(cluster)
+    assert cluster.quorum is not None
+    cluster.sleep_until(minute, -3)
+    returning.kill()
+    for index in (1, 2):
+        cluster.quorum.kill(index)
+    cluster.sleep_until(minute, 5)
+    until(survivor.denies_leadership, "the leader has lost its majority")
+    survivor.kill()  # so that it cannot win, and cannot pass on what it observed
+    cluster.quorum.start()
+    returning.start()
+    assert_loss_is_reported(cluster, returning, minute)
+
+
+def test_run_lost_to_unpublished_cron_failure_is_reported(cluster: CronCluster) -> None:
+    """The leader renews its lease through the first seconds of the minute, and the follower is down."""
+    leader, follower, minute = start(cluster)
+    cluster.sleep_until(minute, -3)
+    follower.kill()
+    cluster.sleep_until(minute, -0.5)
+    leader.stop_cron()
+    cluster.sleep_until(minute, 4)
+    assert leader.stop() == 0
+    follower.start()
+    assert_loss_is_reported(cluster, follower, minute)

@@ -1,0 +1,240 @@
+"""The shared checkpoint reports each `is-leader` run that no leader confirmed, and no other run."""
+
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from leader.base import clock
+from leader.cron_failover.uncertain_run_checkpoint import CHECKPOINT_SCHEMA, IsLeaderCheckpoint
+from leader.cron_failover.uncertain_run_checkpointer import IsLeaderCheckpointer
+from leader.cron_failover.uncertain_runs import MAX_CALL_DELAY_MS, LeaderlessPeriod
+from leader.inventory.cron_interruptions import CronDaemonObservation
+from leader.inventory.model import (
+    CronGuardCommand,
+    CrontabInventory,
+    GuardedCrontabLine,
+    NodeCronSnapshot,
+    NodeCronStatus,
+)
+from leader.inventory.schedule import DAY_MS
+from leader.node.registry_entry import FEATURES
+from leader.records.table import ReplicatedRecordTable
+
+START_MS = 20_000 * DAY_MS
+LEASE_S, STEP_S = 5, 0.5
+LINE = GuardedCrontabLine("report", guard=CronGuardCommand.IS_LEADER)
+EVERY_MINUTE = CrontabInventory((LINE,))
+
+
+def at_ms(seconds: float) -> int:
+    """Return the wall time of a second of the test."""
+    return START_MS + round(seconds * 1000)
+
+
+class VirtualCluster:
+    """One shared table, and leaders that use it in turn. A run is due every 60 s."""
+
+    def __init__(self) -> None:
+        self.now_s = 0.0
+        self.table = ReplicatedRecordTable(CHECKPOINT_SCHEMA)
+        self.features = {"other": FEATURES}
+        self.alive = {"other"}
+        self.is_synced = True
+        self.reported_s: list[int] = []
+        """The due times of the reported runs."""
+
+    def lead(  # noqa: PLR0913 - keyword arguments
+        self,
+        term: int,
+        since_s: float,
+        until_s: float,
+        *,
+        cron_started_s: float | None = -1000,
+        inventory: CrontabInventory | None = EVERY_MINUTE,
+        follow_cron: bool = True,
+        is_reloaded: bool = False,
+        reloads: bool = False,
+    ) -> IsLeaderCheckpointer:
+        """Run one agent process as the leader. It crashes at `until_s`, unless it `reloads`."""
+        cron = None if cron_started_s is None else CronDaemonObservation(1, at_ms(cron_started_s), 0)
+        node = NodeCronSnapshot("a", NodeCronStatus(cron_running=cron is not None), inventory)
+        config = SimpleNamespace(
+            node=SimpleNamespace(name="a"),
+            quorum=SimpleNamespace(held_lease_ms=LEASE_S * 1000),
+            elections={"default": SimpleNamespace(follow_cron=follow_cron)},
+        )
+        elector = SimpleNamespace(
+            leads=lambda _: True, leading_term=lambda _: term, role_since=round(since_s * clock.SECOND_NS)
+        )
+        entries = {name: (0, SimpleNamespace(features=names)) for name, names in self.features.items()}
+        checkpointer = IsLeaderCheckpointer(
+            config,
+            self.table,
+            electors={"default": elector},
+            inventory=SimpleNamespace(current=node, cron_daemon=cron),
+            registry=SimpleNamespace(nodes=lambda: entries),
+            alive=lambda: self.alive,
+            is_synced=lambda: self.is_synced,
+        )
+        for step in range(int((until_s - since_s) / STEP_S) + 1):
+            self.now_s = since_s + step * STEP_S
+            checkpointer.update(self._report, clock.wall_ms(), is_reloaded=is_reloaded)
+        if reloads:
+            checkpointer.update(self._report, clock.wall_ms(), is_reloaded=is_reloaded, is_final=True)
+        return checkpointer
+
+    def _report(self, _election: str, period: LeaderlessPeriod) -> None:
+        due_times = LINE.due_times(period.since_ms - MAX_CALL_DELAY_MS, period.until_ms)
+        self.reported_s += [(due_ms - START_MS) // 1000 for due_ms in due_times]
+
+
+@pytest.fixture
+def cluster(monkeypatch: pytest.MonkeyPatch) -> VirtualCluster:
+    """A cluster in virtual time."""
+    cluster = VirtualCluster()
+    monkeypatch.setattr(clock, "wall_ms", lambda: at_ms(cluster.now_s))
+    monkeypatch.setattr(clock, "now_ns", lambda: round(cluster.now_s * clock.SECOND_NS))
+    return cluster
+
+
+@pytest.mark.parametrize(
+    ("ended_s", "next_s", "reported_s"),
+    [
+        pytest.param(100, 310, [120, 180, 240, 300], id="long outage"),
+        pytest.param(122, 128, [120], id="crash while cron may still call"),
+        pytest.param(122.5, 128, [], id="crash after the calls"),
+        pytest.param(119, 120.5, [120], id="successor too late"),
+        pytest.param(117, 117.5, [], id="planned hand-over before the minute"),
+        pytest.param(125, 125.5, [], id="planned hand-over after the minute"),
+    ],
+)
+@pytest.mark.parametrize("term", [1, 2], ids=["resumed", "new term"])
+def test_next_leader_reports_unconfirmed_runs_once(cluster, term, ended_s, next_s, reported_s):
+    """The next leader has observed nothing, as after a reboot."""
+    cluster.lead(1, 10, ended_s)
+    cluster.lead(term, next_s, 500)
+    assert cluster.reported_s == reported_s
+
+
+@pytest.mark.parametrize(
+    "inventory", [EVERY_MINUTE, None, CrontabInventory()], ids=["lines", "unscanned", "empty"]
+)
+def test_outage_is_reported_if_first_leader_after_it_crashes(cluster, inventory):
+    """That leader had no time to report it, or no lines."""
+    cluster.lead(1, 10, 100)
+    cluster.lead(2, 190, 192, inventory=inventory)
+    cluster.lead(3, 200, 230)
+    assert cluster.reported_s == [120, 180]
+
+
+def test_successor_confirms_minute_right_after_taking_over(cluster):
+    """The wait for the cause of a loss must not delay confirmations."""
+    cluster.lead(1, 10, 118)
+    cluster.lead(2, 119, 123)
+    cluster.lead(3, 123.5, 150)
+    assert cluster.reported_s == []
+
+
+@pytest.mark.parametrize(("follow_cron", "reported_s"), [(True, [60, 120]), (False, [])])
+def test_leader_without_visible_cron_confirms_only_without_follow_cron(cluster, follow_cron, reported_s):
+    """It crashes before any other node learns that its cron is down."""
+    cluster.lead(1, 10, 130, cron_started_s=None, follow_cron=follow_cron)
+    cluster.lead(2, 140, 170)
+    assert cluster.reported_s == reported_s
+
+
+def test_leader_without_cron_reports_earlier_outage(cluster):
+    """The alert must not wait for the repair of its cron."""
+    cluster.lead(1, 10, 100)
+    cluster.lead(2, 130, 200, cron_started_s=None)
+    assert cluster.reported_s == [120]
+
+
+def test_run_due_before_leaders_cron_started_is_reported(cluster):
+    """At boot the agent may lead before cron runs."""
+    cluster.lead(1, 10, 100)
+    cluster.lead(2, 119, 150, cron_started_s=120.2)
+    assert cluster.reported_s == [120]
+
+
+@pytest.mark.parametrize(
+    ("resumed_s", "reported_s"), [(123, []), (126, [120])], ids=["quick", "over a lease"]
+)
+def test_reload_across_minute_is_reported_only_if_lease_expired(cluster, resumed_s, reported_s):
+    """`leader is-leader` answers from the lease file meanwhile."""
+    cluster.lead(1, 10, 119.5, reloads=True)
+    cluster.lead(1, resumed_s, 200, is_reloaded=True)
+    assert cluster.reported_s == reported_s
+
+
+def test_reload_does_not_hide_preceding_crash(cluster):
+    """All three processes lead in the same term."""
+    cluster.lead(1, 10, 119)
+    cluster.lead(1, 123, 124, reloads=True)
+    cluster.lead(1, 125, 200, is_reloaded=True)
+    assert cluster.reported_s == [120]
+
+
+@pytest.mark.parametrize(
+    ("alive", "reported_s"), [({"other"}, []), (set(), [120, 180])], ids=["alive", "dead"]
+)
+def test_checkpoint_is_unused_while_older_agent_is_alive(cluster, alive, reported_s):
+    """It may have led between the two terms, without confirming anything."""
+    cluster.lead(1, 10, 70)
+    cluster.features, cluster.alive = {"other": ()}, alive
+    cluster.lead(1, 71, 100)
+    cluster.features = {"other": FEATURES}
+    cluster.lead(3, 200, 230)
+    assert cluster.reported_s == reported_s
+
+
+@pytest.mark.parametrize(
+    "inventory",
+    [None, CrontabInventory((replace(LINE, guard=CronGuardCommand.ONCE),))],
+    ids=["scanning is off", "only once lines"],
+)
+def test_runs_under_leader_that_cannot_confirm_are_not_reported(cluster, inventory):
+    """Its cron may well have started the jobs."""
+    cluster.lead(1, 10, 70)
+    cluster.lead(2, 71, 250, inventory=inventory)
+    cluster.lead(3, 251, 280)
+    assert cluster.reported_s == []
+
+
+def test_no_checkpoint_is_written_before_first_sync(cluster):
+    """It would replace the one that shows the outage."""
+    cluster.is_synced = False
+    cluster.lead(1, 10, 70)
+    assert not cluster.table
+
+
+def test_checkpoint_from_future_is_ignored_and_replaced(cluster):
+    """The leader reports from its own observations instead, and later outages are found again."""
+    cluster.table.put("default", IsLeaderCheckpoint(1, "b", at_ms(86_400)))
+    checkpointer = cluster.lead(2, 70, 70, inventory=None)
+    assert not checkpointer.has_checked("default", LeaderlessPeriod(at_ms(50), at_ms(70), "b", "a", 2))
+    cluster.lead(2, 71, 100)
+    cluster.lead(3, 130, 160)
+    assert cluster.reported_s == [120]
+
+
+@pytest.mark.parametrize(("since_s", "reported_s"), [(110, []), (170, [120, 180])])
+def test_report_with_cause_replaces_checkpoint_report_only_if_complete(cluster, since_s, reported_s):
+    """The new leader has learned that the previous leader's cron failed at `since_s`."""
+    cluster.lead(1, 10, 100)
+    period = LeaderlessPeriod(at_ms(since_s), at_ms(190), "b", "a", 2)
+    cluster.lead(2, 190, 191).on_reported("default", period, NodeCronSnapshot("a", inventory=EVERY_MINUTE))
+    cluster.lead(2, 190, 230)
+    assert cluster.reported_s == reported_s
+
+
+@pytest.mark.parametrize(
+    "change", [{"term": "1"}, {"checked_ms": -1}, {"checked_ms": 2**60}, {"node": "\x1b"}]
+)
+def test_malformed_checkpoint_is_rejected(change):
+    """A Redis server may return anything. Unknown keys are ignored, because a later version may add some."""
+    values = {"term": 1, "node": "a", "checked_ms": 2, "new": 3}
+    assert CHECKPOINT_SCHEMA.decode(values) == IsLeaderCheckpoint(1, "a", 2)
+    with pytest.raises(ValueError, match="invalid"):
+        CHECKPOINT_SCHEMA.decode(values | change)
