@@ -26,6 +26,8 @@ from leader.cron_failover.blackout_monitor import HandoverBlackoutMonitor
 from leader.cron_failover.policy import CronHandoverPolicy
 from leader.cron_failover.readiness_monitor import CronReadinessMonitor
 from leader.cron_failover.state_file import CronFailoverStateFile
+from leader.cron_failover.uncertain_run_checkpoint import CHECKPOINT_SCHEMA
+from leader.cron_failover.uncertain_run_checkpointer import IsLeaderCheckpointer
 from leader.cron_failover.uncertain_run_recorder import PossiblyMissedRunRecorder
 from leader.election.leadership_status import leadership
 from leader.election.store import boot_id
@@ -77,6 +79,7 @@ class FeatureWiring:
         self._alert_tables = open_alert_tables(agent.records)
         self._scan_histories = agent.records.table(SCAN_HISTORY_SCHEMA)
         self._cron_failover_checks = agent.records.table(CRON_FAILOVER_CHECK_SCHEMA)
+        self._is_leader_checkpoints = agent.records.table(CHECKPOINT_SCHEMA)
         has_receivers = bool(self._config.jobs.on_trouble)
         recorder = EventAlertRecorder(self._alert_tables.alerts, agent.registry, has_receivers=has_receivers)
         agent.event_bus.subscribe(recorder.on_event)
@@ -168,6 +171,15 @@ class FeatureWiring:
         scope.add_task(partial(blackouts.run, agent.heartbeats))
         scope.on_close(lambda: blackouts.release_electors() if scope.failed.is_set() else None)
 
+        checkpointer = IsLeaderCheckpointer(
+            config,
+            self._is_leader_checkpoints,
+            electors=agent.driver.electors,
+            inventory=inventory,
+            registry=agent.registry,
+            alive=agent.cluster.alive,
+            is_synced=lambda: agent.records.is_first_sync_over,
+        )
         uncertain_runs = PossiblyMissedRunRecorder(
             config,
             self._directories.state,
@@ -175,8 +187,15 @@ class FeatureWiring:
             inventory=inventory,
             event_bus=agent.event_bus,
             registry=agent.registry,
+            checkpointer=checkpointer,
             is_restart=scope.is_restart,
         )
+
+        async def write_checkpoints_at_shutdown() -> None:
+            await agent.shutdown_signal.wait()
+            uncertain_runs.on_shutdown()
+
+        scope.add_task(write_checkpoints_at_shutdown)
         scope.subscribe(agent.event_bus.subscribe, uncertain_runs.on_event)
         scope.listen(inventory.listeners, uncertain_runs.on_inventory_change)
         scope.add_task(lambda: uncertain_runs.run(agent.heartbeats, is_reloaded=agent.is_reloaded))

@@ -69,7 +69,8 @@ NOTIFICATIONS = "notifications"
 """The feature of a node that has `on_trouble` commands."""
 JOB_CONTROL = "job-control"
 LINE_HISTORY = "line-history"
-FEATURES = (JOB_CONTROL, LINE_HISTORY)
+IS_LEADER_CHECKPOINT = "is-leader-checkpoint"
+FEATURES = (JOB_CONTROL, LINE_HISTORY, IS_LEADER_CHECKPOINT)
 """The features of this version that other nodes must check for, because older agents lack them."""
 
 SAFEGUARDS = "safeguards"
