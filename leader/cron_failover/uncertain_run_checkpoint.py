@@ -7,14 +7,16 @@ fault therefore need not be observed: it only has to prevent the confirmation.
 All times are by the leader's wall clock. No election decision depends on this module.
 """
 
-from dataclasses import asdict
+import hashlib
+from dataclasses import asdict, replace
 from typing import Any
 
 from leader.base.immutable import immutable
 from leader.base.validators import MAX_EXACT_INTEGER, require_name
+from leader.cron_failover.handover import is_leader_lines
 from leader.cron_failover.uncertain_runs import MAX_CALL_DELAY_MS, LeaderlessPeriod, find_uncertain_runs
 from leader.inventory.model import NodeCronSnapshot
-from leader.inventory.schedule import MINUTE_MS
+from leader.inventory.schedule import MINUTE_MS, YEAR_MS
 from leader.records.model import ReplicatedTableSchema
 
 MAX_ELECTIONS, MAX_RECORD_CHARS = 1000, 1000
@@ -27,6 +29,8 @@ class IsLeaderCheckpoint:
     term: int
     node: str
     checked_ms: int
+    lines_digest: str
+    """The digest of that leader's `is-leader` lines."""
 
     def is_current(self, term: int, now_ms: int) -> bool:
         """Return whether the leader of `term` has no further minute to confirm yet."""
@@ -63,7 +67,7 @@ def advance_checkpoint(
     else:
         unconfirmed_until_ms = max(led_since_ms, leadership.cron_since_ms)
         checked_ms = max(unconfirmed_until_ms, now_ms - MAX_CALL_DELAY_MS)
-    advanced = IsLeaderCheckpoint(leadership.term, node.node, checked_ms)
+    advanced = IsLeaderCheckpoint(leadership.term, node.node, checked_ms, _digest(node, leadership.election))
     if checkpoint is None:
         return advanced, None
     since_ms = checkpoint.checked_ms + MAX_CALL_DELAY_MS
@@ -93,7 +97,29 @@ def skip_reported_period(
     has_earlier_runs = find_uncertain_runs(node, election, since_ms, period.since_ms - MAX_CALL_DELAY_MS)
     if has_earlier_runs or period.until_ms <= checkpoint.checked_ms:
         return checkpoint
-    return IsLeaderCheckpoint(period.term, period.successor, period.until_ms)
+    return IsLeaderCheckpoint(period.term, period.successor, period.until_ms, _digest(node, election))
+
+
+def backdate_lines(
+    node: NodeCronSnapshot, election: str, checkpoint: IsLeaderCheckpoint | None, now_ms: int
+) -> NodeCronSnapshot:
+    """Return `node` with its `is-leader` lines dated back to the checkpoint, if that had the same lines.
+
+    Otherwise a new machine, or a crontab that is rewritten at boot, would hide the runs of an outage.
+    """
+    if checkpoint is None or checkpoint.lines_digest != _digest(node, election):
+        return node
+    # The limit bounds the search for due times, whatever a Redis server has returned.
+    known_ms = max(checkpoint.checked_ms - MINUTE_MS, now_ms - YEAR_MS)
+    dates = {
+        line.key: min(known_ms, node.line_installed_ms(line)) for line in is_leader_lines(node, election)
+    }
+    return replace(node, installed_ms={**node.installed_ms, **dates})
+
+
+def _digest(node: NodeCronSnapshot, election: str) -> str:
+    lines = {(line.job, line.schedule.text, line.zone.name) for line in is_leader_lines(node, election)}
+    return hashlib.blake2b(ascii(sorted(lines)).encode(), digest_size=8).hexdigest()
 
 
 def _encode(checkpoint: IsLeaderCheckpoint | None) -> object:
@@ -106,7 +132,9 @@ def _decode(values: dict[str, Any] | None) -> IsLeaderCheckpoint | None:
     term, checked_ms = values["term"], values["checked_ms"]
     if not all(type(number) is int and 0 <= number <= MAX_EXACT_INTEGER for number in (term, checked_ms)):
         raise ValueError("invalid number")
-    return IsLeaderCheckpoint(term, require_name(values["node"]), checked_ms)
+    return IsLeaderCheckpoint(
+        term, require_name(values["node"]), checked_ms, require_name(values["lines_digest"])
+    )
 
 
 CHECKPOINT_SCHEMA: ReplicatedTableSchema[IsLeaderCheckpoint | None] = ReplicatedTableSchema(

@@ -9,6 +9,7 @@ from leader.cron_failover.uncertain_run_checkpoint import (
     IsLeaderCheckpoint,
     LocalLeadership,
     advance_checkpoint,
+    backdate_lines,
     skip_reported_period,
 )
 from leader.cron_failover.uncertain_runs import MAX_CALL_DELAY_MS, LeaderlessPeriod
@@ -82,11 +83,12 @@ class IsLeaderCheckpointer:
     def on_reported(self, election: str, period: LeaderlessPeriod, node: NodeCronSnapshot) -> None:
         """Note that this node has published a report on the lines of `node` that were due in a period."""
         if checkpoint := self._get(election):
+            node = backdate_lines(node, election, checkpoint, clock.wall_ms())
             self._table.put(election, skip_reported_period(checkpoint, period, node, election))
 
     def update(
         self,
-        report: Callable[[str, LeaderlessPeriod], None],
+        report: Callable[[NodeCronSnapshot, str, LeaderlessPeriod], None],
         now_ms: int,
         *,
         is_reloaded: bool,
@@ -114,9 +116,11 @@ class IsLeaderCheckpointer:
             if checkpoint is not None and checkpoint.is_current(term, now_ms) and not is_final:
                 continue
             leadership = self._leadership(election, term, is_reloaded=is_reloaded)
-            checkpoint, period = advance_checkpoint(checkpoint, leadership, node, now_ms)
+            backdated = backdate_lines(node, election, checkpoint, now_ms)
+            checkpoint, period = advance_checkpoint(checkpoint, leadership, backdated, now_ms)
             if period is not None:
-                report(election, period)  # first, so that a crash repeats the report instead of losing it
+                # The report comes first, so that a crash repeats it instead of losing it.
+                report(backdated, election, period)
             self._table.put(election, checkpoint)
 
     def _get(self, election: str) -> IsLeaderCheckpoint | None:

@@ -285,9 +285,9 @@ class PossiblyMissedRunRecorder:
             if since_ms < found.until_ms:
                 self._report(found.node, election, period, describe_interruption(period))
 
-    def _report_unconfirmed(self, election: str, period: LeaderlessPeriod) -> None:
+    def _report_unconfirmed(self, node: NodeCronSnapshot, election: str, period: LeaderlessPeriod) -> None:
         """Report all runs of a period. This node may have listed them as a follower, but sent no alert."""
-        runs = find_uncertain_runs(self._inventory.current, election, period.since_ms, period.until_ms)
+        runs = find_uncertain_runs(node, election, period.since_ms, period.until_ms)
         self._add_report(election, period, runs, describe_unconfirmed(election, period))
 
     def _report(self, node: NodeCronSnapshot, election: str, period: LeaderlessPeriod, cause: str) -> None:

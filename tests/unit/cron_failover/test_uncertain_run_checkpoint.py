@@ -52,13 +52,15 @@ class VirtualCluster:
         *,
         cron_started_s: float | None = -1000,
         inventory: CrontabInventory | None = EVERY_MINUTE,
+        installed_s: float = -1000,
         follow_cron: bool = True,
         is_reloaded: bool = False,
         reloads: bool = False,
     ) -> IsLeaderCheckpointer:
         """Run one agent process as the leader. It crashes at `until_s`, unless it `reloads`."""
         cron = None if cron_started_s is None else CronDaemonObservation(1, at_ms(cron_started_s), 0)
-        node = NodeCronSnapshot("a", NodeCronStatus(cron_running=cron is not None), inventory)
+        status = NodeCronStatus(changed_ms=at_ms(installed_s), cron_running=cron is not None)
+        node = NodeCronSnapshot("a", status, inventory)
         config = SimpleNamespace(
             node=SimpleNamespace(name="a"),
             quorum=SimpleNamespace(held_lease_ms=LEASE_S * 1000),
@@ -84,8 +86,8 @@ class VirtualCluster:
             checkpointer.update(self._report, clock.wall_ms(), is_reloaded=is_reloaded, is_final=True)
         return checkpointer
 
-    def _report(self, _election: str, period: LeaderlessPeriod) -> None:
-        due_times = LINE.due_times(period.since_ms - MAX_CALL_DELAY_MS, period.until_ms)
+    def _report(self, node: NodeCronSnapshot, _election: str, period: LeaderlessPeriod) -> None:
+        due_times = node.surely_due_times(LINE, period.since_ms - MAX_CALL_DELAY_MS, period.until_ms)
         self.reported_s += [(due_ms - START_MS) // 1000 for due_ms in due_times]
 
 
@@ -126,6 +128,14 @@ def test_outage_is_reported_if_first_leader_after_it_crashes(cluster, inventory)
     cluster.lead(2, 190, 192, inventory=inventory)
     cluster.lead(3, 200, 230)
     assert cluster.reported_s == [120, 180]
+
+
+@pytest.mark.parametrize(("old_job", "reported_s"), [("report", [120, 180]), ("another", [])])
+def test_new_crontab_file_hides_outage_only_if_its_lines_are_new(cluster, old_job, reported_s):
+    """The next leader is a new machine, or rewrites its crontab at boot."""
+    cluster.lead(1, 10, 100, inventory=CrontabInventory((replace(LINE, job=old_job),)))
+    cluster.lead(2, 190, 230, installed_s=185)
+    assert cluster.reported_s == reported_s
 
 
 def test_successor_confirms_minute_right_after_taking_over(cluster):
@@ -211,7 +221,7 @@ def test_no_checkpoint_is_written_before_first_sync(cluster):
 
 def test_checkpoint_from_future_is_ignored_and_replaced(cluster):
     """The leader reports from its own observations instead, and later outages are found again."""
-    cluster.table.put("default", IsLeaderCheckpoint(1, "b", at_ms(86_400)))
+    cluster.table.put("default", IsLeaderCheckpoint(1, "b", at_ms(86_400), "digest"))
     checkpointer = cluster.lead(2, 70, 70, inventory=None)
     assert not checkpointer.has_checked("default", LeaderlessPeriod(at_ms(50), at_ms(70), "b", "a", 2))
     cluster.lead(2, 71, 100)
@@ -234,7 +244,7 @@ def test_report_with_cause_replaces_checkpoint_report_only_if_complete(cluster, 
 )
 def test_malformed_checkpoint_is_rejected(change):
     """A Redis server may return anything. Unknown keys are ignored, because a later version may add some."""
-    values = {"term": 1, "node": "a", "checked_ms": 2, "new": 3}
-    assert CHECKPOINT_SCHEMA.decode(values) == IsLeaderCheckpoint(1, "a", 2)
+    values = {"term": 1, "node": "a", "checked_ms": 2, "lines_digest": "0f", "new": 3}
+    assert CHECKPOINT_SCHEMA.decode(values) == IsLeaderCheckpoint(1, "a", 2, "0f")
     with pytest.raises(ValueError, match="invalid"):
         CHECKPOINT_SCHEMA.decode(values | change)
