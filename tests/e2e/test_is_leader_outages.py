@@ -1,6 +1,7 @@
-"""A lost `is-leader` run is reported although the next leader did not observe the fault."""
+"""A lost `is-leader` run is reported even if the next leader saw no fault, and a reload is not."""
 
 import json
+import re
 from collections.abc import Iterator
 from dataclasses import replace
 
@@ -29,9 +30,15 @@ def has_saved(node: CronNode, text: str) -> bool:
     return any(text in file.read_text() for file in node.state.glob("records-*.log"))
 
 
-def start(cluster: CronCluster) -> tuple[CronNode, CronNode, int]:
+def confirmed_ms(node: CronNode) -> int:
+    """Return the time of the latest checkpoint that the node has saved."""
+    (file,) = node.state.glob("records-*.log")
+    return max(map(int, re.findall(r'(?m)^is-leader-checks/.*"checked_ms":(\d+),', file.read_text())))
+
+
+def start(cluster: CronCluster, minute_in_s: int = 22) -> tuple[CronNode, CronNode, int]:
     """Return the leader, the follower and the next minute, once both nodes have saved a checkpoint."""
-    leader = cluster.start(22)
+    leader = cluster.start(minute_in_s)
     (follower,) = cluster.others(leader)
     until(lambda: all(has_saved(node, "is-leader-checks/") for node in (leader, follower)), "a checkpoint")
     return leader, follower, int((cluster.time() + 3) // MINUTE_S) + 1
@@ -72,3 +79,20 @@ def test_run_lost_to_unpublished_cron_failure_is_reported(cluster: CronCluster) 
     assert leader.stop() == 0
     follower.start()
     assert_loss_is_reported(cluster, follower, minute)
+
+
+def test_reload_across_minute_causes_no_report(cluster: CronCluster) -> None:
+    """The reloaded leader confirms the minute, so its successor has nothing to report either."""
+    settings = replace(cluster.settings, lease="10s")  # a reload that outlasts the lease is reported
+    for node in cluster.nodes.values():
+        node.configure(settings)
+    leader, follower, minute = start(cluster, minute_in_s=30)
+    cluster.sleep_until(minute, -0.1)
+    leader.reload()
+    until(lambda: confirmed_ms(follower) >= minute * MINUTE_S * 1000, "the minute is confirmed")
+    assert leader.leads()
+    assert leader.stop() == 0
+    until(follower.leads, "the follower takes over")
+    until(lambda: has_saved(follower, f'"node":"{follower}","checked_ms"'), "it continues the checkpoint")
+    assert follower.stop() == 0
+    assert EVENT not in cluster.logs()
