@@ -10,6 +10,7 @@ from leader.claims.run_reports import RedisJobRequestWorker
 from leader.config.model import Config
 from leader.election.driver import ElectionDriver
 from leader.inventory.model import NodeCronSnapshot
+from leader.job_history.older_agents import OlderAgents
 from leader.job_history.service import JobManagementService
 from leader.job_history.store import JobHistoryStore
 from leader.job_history.upkeep import JobHistoryUpkeep
@@ -35,9 +36,14 @@ def make_job_components(  # noqa: PLR0913 - wiring
 ) -> tuple[JobCoordinator, JobManagementService, JobHistoryUpkeep]:
     """Create the coordinator of claims, the service that operates jobs, and the upkeep of their histories."""
     history = JobHistoryStore(records)
+    older_agents = OlderAgents(config.node.name, registry, cluster.recently_seen)
+    records.has_older_agent = older_agents.share_records
     jobs = JobCoordinator(
         node=config.node.name,
-        workers={instance.name: RedisJobRequestWorker(instance, timeout_ns) for instance in instances},
+        workers={
+            instance.name: RedisJobRequestWorker(instance, timeout_ns, older_agents.claim_table_limit)
+            for instance in instances
+        },
         voters=config.quorum.voters(),
         lease_ms=config.quorum.held_lease_ms,
         history=history,
@@ -46,6 +52,7 @@ def make_job_components(  # noqa: PLR0913 - wiring
         event_bus=event_bus,
         heartbeats=heartbeats,
     )
+    jobs.runs.cache.limit = older_agents.claim_table_limit
     records.load_listeners.append(jobs.wake_claims)
     records.first_sync_listeners.append(jobs.wake_claims)
     service = JobManagementService(

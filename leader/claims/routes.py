@@ -30,7 +30,14 @@ from leader.claims.tick_claim import JobClaimDecision, JobClaimRequest
 from leader.config.model import Config
 from leader.election.driver import ElectionDriver
 from leader.errors import Refused
-from leader.server.http import HttpRequest, HttpResponse, deferred, json_line, json_response, no_such_election
+from leader.server.http import (
+    HttpRequest,
+    HttpResponse,
+    error_response,
+    json_line,
+    json_response,
+    no_such_election,
+)
 from leader.server.peers import PeerCredentials
 from leader.server.permissions import ApiPermissions
 from leader.server.request_body import BadRequestError, JsonRequestBody, validate_name
@@ -113,7 +120,7 @@ class ClaimRoutes:
         request = self._parse_claim(job, body)
         if request.election not in self._driver.electors:
             return no_such_election(self._driver.electors, request.election)
-        return deferred(partial(self._await_decision, request))
+        return _deferred_job_response(partial(self._await_decision, request))
 
     def _start(self, job: str, body: JsonRequestBody, _peer: PeerCredentials | None) -> HttpResponse:
         """Validate a request to run a job manually, and respond with whether the run may start.
@@ -124,7 +131,7 @@ class ClaimRoutes:
         request = self._parse_claim(job, body, MANUAL_NONCE_PREFIX)
         if request.election not in self._driver.electors:
             return no_such_election(self._driver.electors, request.election)
-        return deferred(partial(self._start_manual_run, request))
+        return _deferred_job_response(partial(self._start_manual_run, request))
 
     async def _start_manual_run(self, request: JobClaimRequest) -> HttpResponse:
         await self._driver.wait_resumed(request.election)
@@ -230,10 +237,22 @@ class ClaimRoutes:
             BadRequestError: the body is invalid.
         """
         found = self._parse_run(job, body, RunState.RUNNING)
+
+        def on_full(limit: int) -> HttpResponse:
+            self._jobs.runs.on_poll(found, limit)
+            # Clients ignore the status, and retry only after the connection has closed.
+            return error_response(
+                503,
+                f"all {limit} connections for running jobs are in use: retry every second",
+                (("Connection", "close"),),
+            )
+
         return HttpResponse(
             200,
             json_line({"event": "running", "job": job}),
             subscribe=lambda _listener: self._jobs.runs.connect(found),
+            is_for_job=True,
+            on_job_slots_full=on_full,
         )
 
     def _end(self, job: str, body: JsonRequestBody, peer: PeerCredentials | None) -> HttpResponse:
@@ -246,13 +265,32 @@ class ClaimRoutes:
         ended, output = self._parse_run(job, body, state), _parse_output(body)
         truncated = body.flag("output_truncated") or len(output) > MAX_OUTPUT_BYTES
 
-        async def record() -> HttpResponse:
+        def record() -> asyncio.Event:
             written = self._jobs.runs.report_end(ended)
             if body.has("output") and peer is not None:
                 self._callbacks.store_output(ended, output[-MAX_OUTPUT_BYTES:], peer, truncated=truncated)
-            return await _await_recorded(written)
+            return written
 
-        return deferred(record)
+        async def record_and_wait() -> HttpResponse:
+            return await _await_recorded(record())
+
+        def on_full(_limit: int) -> HttpResponse:
+            # Only the confirmation needs a slot. A refused result would make the run look interrupted.
+            record()
+            return json_response(202, {"recorded": False})
+
+        return _deferred_job_response(record_and_wait, on_full)
+
+
+def _refuse_claim(limit: int) -> HttpResponse:
+    return job_error_response(503, f"too many jobs are waiting to start: this agent's limit is {limit}")
+
+
+def _deferred_job_response(
+    produce: Callable[[], Awaitable[HttpResponse]], on_full: Callable[[int], HttpResponse] = _refuse_claim
+) -> HttpResponse:
+    """Build a response that a coroutine will produce later, and that waits in one of the slots for jobs."""
+    return HttpResponse(200, produce=produce, is_for_job=True, on_job_slots_full=on_full)
 
 
 def _called_at(body: JsonRequestBody) -> int:

@@ -98,11 +98,11 @@ async def test_pending_claim_does_not_block_others_and_ends_on_disconnect(path: 
 
 async def test_claims_over_waiting_limit_get_503(path: Path) -> None:
     """Other requests are still served, and a finished claim frees its slot."""
-    async with serving(path, limits=HttpServerLimits(waiting=2)) as source:
+    async with serving(path, limits=HttpServerLimits(job_waiting=2)) as source:
         waiting = [asyncio.create_task(json_request(path, "/v1/jobs/report/claim", {})) for _ in range(2)]
         await eventually(lambda: len(source.wishes) == 2)
         status, said = await json_request(path, "/v1/jobs/report/claim", {})
-        assert (status, "too many clients are waiting" in said["error"]) == (503, True)
+        assert (status, "limit is 2" in said["error"]) == (503, True)
         assert (await json_request(path, "/leader", method="GET"))[0] == 200
         source.decides.set()
         assert [(await task)[0] for task in waiting] == [200, 200]
