@@ -15,7 +15,8 @@ from typing import NamedTuple
 
 from leader.alerts.cluster_state import ClusterState
 from leader.alerts.missed_runs import CALL_TIMEOUT_MS, DueRun, MissedRunCheckpoint, search_start_ms
-from leader.inventory.model import MAX_LINES, CronGuardCommand, GuardedCrontabLine, NodeCronSnapshot
+from leader.base.capacity import MAX_LINES
+from leader.inventory.model import CronGuardCommand, GuardedCrontabLine, NodeCronSnapshot
 from leader.inventory.schedule import HOUR_MS, MINUTE_MS
 
 REFRESH_INTERVAL_MS = HOUR_MS

@@ -18,7 +18,7 @@ CLOCK_CHANGE_MARGIN_MS = 3 * HOUR_MS
 BEFORE_CLOCK_STEP_MS = 5 * MINUTE_MS
 """A step cannot affect earlier runs. This only covers calls that were still under way."""
 
-MAX_LINES, MAX_ISSUES = 2000, 50
+MAX_ISSUES = 50
 SCAN_TIMEOUT_S = 60
 
 LineKey = tuple[str, str, str, str]

@@ -26,7 +26,6 @@ UNCALLED_NONCE_PREFIX = "due-"
 """Marks a missed run that was due by the crontab, but for which no node called `leader once`."""
 
 MAX_RUNNING_RUNS = 100
-MAX_JOB_HISTORIES = 1000
 JOB_EXPIRY_MS = 35 * 24 * 3_600_000
 """A job that is in no crontab is dropped after this long without a call."""
 

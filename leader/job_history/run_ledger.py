@@ -5,10 +5,11 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from leader.base import clock
+from leader.base.capacity import MAX_JOBS
 from leader.base.fault_log import FaultLog
 from leader.base.snapshot import JobView, RunView
 from leader.claims.run_cache import MAX_CACHED_RUNS, CachedRun, RunCache
-from leader.claims.runs import MAX_JOBS, MAX_STORED_RUNS, JobKey, RunRecord, RunState
+from leader.claims.runs import MAX_STORED_RUNS, JobKey, RunRecord, RunState
 from leader.election.rules.events import NS_PER_MS, Instant
 from leader.job_history.history import FAILURE_STATES, JOB_EXPIRY_MS
 from leader.job_history.store import JobHistoryStore

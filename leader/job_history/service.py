@@ -14,7 +14,8 @@ from leader.claims.tick_claim import JobClaimRequest
 from leader.config.model import Config
 from leader.errors import Refused
 from leader.inventory.model import CronGuardCommand, NodeCronSnapshot
-from leader.job_history.history import FAILURE_STATES, MAX_JOB_HISTORIES, JobHistoryEntry
+from leader.job_history.history import FAILURE_STATES, JobHistoryEntry
+from leader.job_history.older_agents import OlderAgents
 from leader.job_history.records import OUTPUT_SCHEMA, FailedRunOutput, record_key
 from leader.job_history.status import (
     JobCrontabLineView,
@@ -34,7 +35,6 @@ JOB_CONTROL_FEATURE = "job-control"
 MAX_USER_CHARS = 256
 WRITE_TIMEOUT_S = 2.0
 CLOSE_TIMEOUT_S = 0.5
-JOB_COUNT_WARNING = MAX_JOB_HISTORIES * 9 // 10
 
 
 class JobManagementService:
@@ -142,16 +142,9 @@ class JobManagementService:
         return tuple(sorted(node for node in alive if JOB_CONTROL_FEATURE not in nodes[node][1].features))
 
     def limit_warning(self) -> str:
-        """Return a warning if the job history is close to its maximum number of jobs, or an empty string."""
-        if len(self.history.jobs()) < JOB_COUNT_WARNING:
-            return ""
-        count = self.history.protected_count()
-        if count < JOB_COUNT_WARNING:
-            return ""
-        return (
-            f"{count} jobs are scheduled, running, failing, disabled or within their gap, and the history "
-            f"holds {MAX_JOB_HISTORIES}: clear old failures, or use fewer job names"
-        )
+        """Return a warning if the jobs are near or past a limit, or else an empty string."""
+        older_nodes = OlderAgents(self._node, self._registry, self._alive).names()
+        return self.history.limit_warning(older_nodes) or self._jobs.runs.connection_limit_warning()
 
     # Changes.
 

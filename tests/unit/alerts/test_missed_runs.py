@@ -10,13 +10,13 @@ from leader.alerts.line_history import MAX_REMEMBERED_LINES, LineHistory, Rememb
 from leader.alerts.line_history_records import LINE_HISTORY_SCHEMA
 from leader.alerts.missed_runs import MissedRunCheckpoint
 from leader.base import clock
+from leader.base.capacity import MAX_LINES
 from leader.config.load import from_document
 from leader.cron.dialects import DEBIAN
 from leader.cron.host import local_host
 from leader.cron.scanner import CrontabScanner
 from leader.inventory.local_inventory import LocalCrontabInventory
 from leader.inventory.model import (
-    MAX_LINES,
     CronGuardCommand,
     CrontabInventory,
     CrontabIssue,

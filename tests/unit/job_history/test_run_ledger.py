@@ -2,9 +2,10 @@
 
 from collections.abc import Iterable
 
+from leader.base.capacity import MAX_JOBS
 from leader.base.clock import now_ns
 from leader.claims.run_cache import RunCache
-from leader.claims.runs import MAX_JOBS, MAX_STORED_RUNS, RunRecord, RunState
+from leader.claims.runs import MAX_STORED_RUNS, RunRecord, RunState
 from leader.election.rules.events import NS_PER_MS
 from leader.job_history.run_ledger import COUNTED_STATES, MAX_COUNTED_RUNS, RecentJobRunStats
 
