@@ -9,6 +9,7 @@ from functools import cache, partial
 from typing import NamedTuple
 
 from leader.alerts.cluster_state import ClusterState
+from leader.base.capacity import MAX_JOBS, MAX_LINES
 from leader.claims.gap import DEFAULT_GAP_MS
 from leader.claims.runs import MAX_STORED_RUNS, JobKey, RunState
 from leader.inventory.model import GuardedCrontabLine, NodeCronSnapshot
@@ -18,7 +19,6 @@ from leader.job_history.history import JOB_EXPIRY_MS, SKIP_STATES, JobHistory, J
 CALL_TIMEOUT_MS = 2 * MINUTE_MS
 DRIFT_MINUTES = 10
 DRIFT_PERIOD_MS = DRIFT_MINUTES * MINUTE_MS
-MAX_DEFERRED_RUNS = 2000
 SEARCH_SPANS_MS = (10 * MINUTE_MS, HOUR_MS, DAY_MS, JOB_EXPIRY_MS, YEAR_MS)
 """After an outage, the search for a line's last runs widens in these steps, which bounds its cost."""
 
@@ -54,7 +54,7 @@ def check_schedule(
     if not any(node.are_lines_reliable for node in nodes):
         return [], checkpoint  # advancing it during a rescan would skip runs for good
     due = _surely_due(nodes, election, checkpoint.checked_ms, until_ms)
-    missed, deferred = [], list[DueRun]()
+    missed, deferred, deferred_jobs = [], list[DueRun](), set[str]()
     for run in dict.fromkeys((*checkpoint.deferred, *due)):
         with state.isolate_job((run.job, election)):
             sources = due.get(run) or _find_sources(nodes, election, run)
@@ -65,14 +65,12 @@ def check_schedule(
             ):
                 continue
             is_rollout = run not in due or _leader_has_other_lines(state, run, sources)
-            if (
-                is_rollout
-                and state.now_ms - run.due_ms < DRIFT_PERIOD_MS
-                and len(deferred) < MAX_DEFERRED_RUNS
-            ):
-                deferred.append(run)
-            else:
+            if not is_rollout or state.now_ms - run.due_ms >= DRIFT_PERIOD_MS:
                 missed.append(run)
+            # A run that does not fit is not known to be missed. One run per job is enough for its alert.
+            elif len(deferred) < (MAX_LINES if run.job in deferred_jobs else MAX_JOBS):
+                deferred.append(run)
+                deferred_jobs.add(run.job)
     is_idle = not due and abs(until_ms - checkpoint.checked_ms) < HOUR_MS
     return missed, MissedRunCheckpoint(checkpoint.checked_ms if is_idle else until_ms, tuple(deferred))
 

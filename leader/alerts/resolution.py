@@ -3,7 +3,7 @@
 from leader.alerts.cluster_state import ClusterState
 from leader.alerts.node_problems import find_scan_resolution
 from leader.alerts.notification_policy import AlertResolution
-from leader.alerts.problems import Problem, ProblemKind
+from leader.alerts.problems import FAILURE_KINDS, Problem, ProblemKind
 
 CRON_KINDS = (ProblemKind.CRON_DOWN, ProblemKind.CRONTAB, ProblemKind.DRIFT, ProblemKind.LEADER_NOT_READY)
 """These are detected from the nodes' inventories and cron reports."""
@@ -21,6 +21,8 @@ def find_resolution(state: ClusterState, problem: Problem) -> AlertResolution | 
         return None
     if problem.job:
         job = state.jobs.get((problem.job, problem.election))
+        if _may_be_evicted(state, problem):
+            return None
         if job is None or state.is_removed(job):
             return AlertResolution.REMOVED
         return AlertResolution.CLEARED if job.cleared_ms >= problem.at_ms else AlertResolution.RECOVERED
@@ -36,3 +38,16 @@ def find_resolution(state: ClusterState, problem: Problem) -> AlertResolution | 
     if problem.kind == ProblemKind.LEADER_NOT_READY:  # a new term hides the problem for a grace period
         able -= {fault.node for fault in state.cron_faults if fault.election == problem.election}
     return AlertResolution.RECOVERED if state.leader_of(problem.election) in able else None
+
+
+def _may_be_evicted(state: ClusterState, problem: Problem) -> bool:
+    """Return whether a job's failure may be undetected only because the full history has evicted it."""
+    if problem.kind not in FAILURE_KINDS:
+        return False
+    key = problem.job, problem.election
+    job = state.jobs.get(key)
+    if job is None:
+        return key in state.lines or bool(state.limit_warning)
+    # The next start creates a new history, which shows no recovery until a run has succeeded.
+    has_outcome = job.last_success is not None or job.cleared_ms >= problem.at_ms or state.is_removed(job)
+    return bool(state.limit_warning) and not has_outcome

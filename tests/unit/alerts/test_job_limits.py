@@ -1,0 +1,50 @@
+"""Past a limit, the alerts invent neither a miss nor the end of a problem."""
+
+from dataclasses import replace
+
+import pytest
+
+from leader.alerts import missed_runs
+from leader.alerts.missed_runs import MissedRunCheckpoint, check_schedule
+from leader.alerts.notification_policy import AlertResolution
+from leader.alerts.problems import Problem, ProblemKind
+from leader.alerts.resolution import find_resolution
+from leader.inventory.schedule import MINUTE_MS
+from leader.job_history.history import JobHistory, JobHistoryEntry
+from tests.simulation.alert_cluster import AlertCluster, CronEntry
+
+
+@pytest.mark.parametrize(
+    ("job", "new_run", "limit_warning", "expected"),
+    [
+        ("scheduled", None, "", None),
+        ("timer", None, "full", None),
+        ("timer", None, "", AlertResolution.REMOVED),
+        ("scheduled", "running", "full", None),
+        ("scheduled", "done", "full", AlertResolution.RECOVERED),
+    ],
+)
+def test_alert_of_evicted_job_stays_open_until_it_has_a_result(
+    job: str, new_run: str | None, limit_warning: str, expected: AlertResolution | None
+) -> None:
+    """`new_run` is the state of a run after the eviction."""
+    state, key = AlertCluster([CronEntry("scheduled", 1)]).state("a"), (job, "default")
+    run = JobHistoryEntry("n", new_run or "", "a", 1, state.now_ms, state.now_ms)
+    jobs = {key: JobHistory(key, (run,))} if new_run else {}
+    problem = Problem(ProblemKind.FAILED, "", election="default", job=job, at_ms=state.now_ms - MINUTE_MS)
+    assert find_resolution(replace(state, jobs=jobs, limit_warning=limit_warning), problem) == expected
+
+
+def test_rollout_with_too_many_deferred_runs_reports_no_miss(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Every job keeps a deferred run, so a real miss is still reported after the drift period."""
+    lines = [CronEntry(f"job-{number}", 1) for number in range(3)]
+    monkeypatch.setattr(missed_runs, "MAX_LINES", len(lines))
+    monkeypatch.setattr(missed_runs, "MAX_JOBS", 2 * len(lines))
+    cluster = AlertCluster([CronEntry("old", daily_at=600)], "ab")
+    cluster.install("b", lines)
+    checkpoint = MissedRunCheckpoint(cluster.now_ms)
+    state = replace(cluster.state("a"), now_ms=cluster.now_ms + 8 * MINUTE_MS)
+    missed, checkpoint = check_schedule(state, "default", checkpoint)
+    assert missed == []
+    assert len(checkpoint.deferred) <= 2 * len(lines)
+    assert {run.job for run in checkpoint.deferred} == {f"job-{number}" for number in range(3)}
