@@ -22,9 +22,14 @@ def connection_limits(files: int, instances: int) -> tuple[HttpServerLimits, Htt
     """
     available = max(files // 4, files - RESERVED_FILES - FILES_PER_INSTANCE * instances)
     local, remote = HttpServerLimits(), TCP_LIMITS
-    if available >= local.connections + remote.connections:
+    if available >= local.descriptors + remote.descriptors:
         return local, remote
-    return _scale_limits(local, available * 7 // 8), _scale_limits(remote, available // 8)
+    remote = _scale_limits(remote, min(remote.connections, available // 8))
+    available -= remote.connections
+    # Jobs get at least half, and the rest keeps the agent reachable while they use all of it.
+    local = _scale_limits(local, min(local.connections, available // 2))
+    job_slots = max(1, (available - local.connections) // 2)
+    return replace(local, job_streams=job_slots, job_waiting=job_slots), remote
 
 
 def _scale_limits(limits: HttpServerLimits, connections: int) -> HttpServerLimits:

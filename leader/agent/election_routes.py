@@ -92,7 +92,7 @@ class ElectionRoutes:
             )
         first_event = {"event": "guarding", **asdict(self._identity)}
         subscribe = partial(self._driver.guards.register, election)
-        return HttpResponse(200, json_line(first_event), subscribe=subscribe)
+        return HttpResponse(200, json_line(first_event), subscribe=subscribe, is_for_job=True)
 
 
 def leadership_headers(leadership: LeadershipStatus) -> tuple[tuple[str, str], ...]:

@@ -13,9 +13,9 @@ from leader.alerts.missed_runs import DueRun, MissedRunCheckpoint
 from leader.alerts.notification_policy import MAX_DELIVERIES, Alert, AlertDeliveryRecord, AlertResolution
 from leader.alerts.problems import NODE_FAULT_KINDS, Problem
 from leader.base import clock
+from leader.base.capacity import MAX_JOBS
 from leader.base.sanitize import printable
 from leader.base.validators import require_name
-from leader.job_history.history import MAX_JOB_HISTORIES
 from leader.records.model import ReplicatedTableSchema
 from leader.records.store import SharedRecordStore
 
@@ -128,11 +128,12 @@ def _decode_scan_history(document: dict[str, Any]) -> ScanHistory:
 
 ALERT_SCHEMA = ReplicatedTableSchema(
     "alerts",
-    3 * MAX_JOB_HISTORIES,
+    3 * MAX_JOBS,
     MAX_ALERT_CHARS,
     _encode_alert,
     _decode_alert,
     is_pinned=lambda alert: not alert.is_closed,
+    old_max_records=3000,
 )
 NODE_ALERT_SCHEMA = replace(ALERT_SCHEMA, name="node-alerts", max_records=1000)
 SCAN_HISTORY_SCHEMA: ReplicatedTableSchema[ScanHistory] = ReplicatedTableSchema(

@@ -4,10 +4,10 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from leader.alerts.node_problems import describe_scan_error
+from leader.base.capacity import MAX_LINES
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.inventory.model import (
     LOCAL_SCAN_ERRORS,
-    MAX_LINES,
     CronGuardCommand,
     CrontabIssue,
     IncompleteScanReason,

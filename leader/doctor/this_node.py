@@ -5,10 +5,10 @@ The facts are collected by `leader/cli/host_facts.py`, so that tests can supply 
 
 from collections.abc import Iterator
 
+from leader.base.capacity import MAX_JOBS
 from leader.base.durations import format_duration
 from leader.base.immutable import immutable
 from leader.base.snapshot import NO_LEADER_YET, ClusterStatusView, LeadershipHistoryView, NodeView
-from leader.claims.runs import MAX_JOBS
 from leader.config.model import Config
 from leader.doctor import DoctorFinding, FindingSeverity
 

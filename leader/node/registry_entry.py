@@ -70,7 +70,8 @@ NOTIFICATIONS = "notifications"
 JOB_CONTROL = "job-control"
 LINE_HISTORY = "line-history"
 IS_LEADER_CHECKPOINT = "is-leader-checkpoint"
-FEATURES = (JOB_CONTROL, LINE_HISTORY, IS_LEADER_CHECKPOINT)
+JOB_CAPACITY = "job-capacity"
+FEATURES = (JOB_CONTROL, LINE_HISTORY, IS_LEADER_CHECKPOINT, JOB_CAPACITY)
 """The features of this version that other nodes must check for, because older agents lack them."""
 
 SAFEGUARDS = "safeguards"

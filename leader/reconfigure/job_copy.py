@@ -9,8 +9,9 @@ from dataclasses import replace
 
 from leader.base.clock import MILLISECOND_NS, now_ns
 from leader.claims.gap import DEFAULT_GAP_MS
-from leader.claims.redis_calls import call_jobs
+from leader.claims.redis_calls import call_jobs, read_run_digests
 from leader.claims.run_cache import RunCache
+from leader.claims.run_refresh import JOBS_PER_REQUEST
 from leader.claims.runs import JobRunsRedisRequest, ReadRuns, ReportRunOutcome
 from leader.config.model import Config
 from leader.errors import Refused
@@ -32,10 +33,13 @@ def copy_jobs(old: Config, new: Config) -> None:
     cutoff = now_ns() - DEFAULT_GAP_MS * MILLISECOND_NS
 
     async def read(instance: RedisServerClient) -> None:
-        reply = await call_jobs(
-            instance, [JobRunsRedisRequest("", ReadRuns())], timeout_ns=REQUEST_TIMEOUT_NS
-        )
-        cache.on_reply(instance.name, reply.results[0].runs, now_ns())
+        jobs = list(await read_run_digests(instance, REQUEST_TIMEOUT_NS))
+        # One reply with all jobs would exceed the size limit, and would block the server.
+        for first in range(0, len(jobs), JOBS_PER_REQUEST):
+            calls = [JobRunsRedisRequest(job, ReadRuns()) for job in jobs[first : first + JOBS_PER_REQUEST]]
+            reply = await call_jobs(instance, calls, timeout_ns=REQUEST_TIMEOUT_NS)
+            for result in reply.results:
+                cache.on_reply(instance.name, result.runs, now_ns())
 
     async def write(instance: RedisServerClient) -> None:
         for job in cache.jobs():  # one script call per job, so that none delays the heartbeats

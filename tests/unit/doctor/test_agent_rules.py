@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from leader.base.capacity import MAX_JOBS
 from leader.base.snapshot import (
     ClusterStatusView,
     JobView,
@@ -106,7 +107,7 @@ def test_leaderless_finding_explains_why_each_candidate_cannot_lead() -> None:
 
 def test_reaching_max_tracked_jobs_gives_finding() -> None:
     """Beyond the limit, a late node may start a job again."""
-    jobs = [JobView(f"job-{number}", "default", 0, 0, ()) for number in range(500)]
+    jobs = [JobView(f"job-{number}", "default", 0, 0, ()) for number in range(MAX_JOBS)]
     (finding,) = check_agent(agent_data(replace(VIEW, jobs=tuple(jobs))), VERSION, None)
     assert finding.code == "agent-jobs"
     assert check_agent(agent_data(replace(VIEW, jobs=tuple(jobs[1:]))), VERSION, None) == []
