@@ -10,11 +10,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import astuple
 from typing import Any, TypeVar
 
+from leader.base.capacity import MAX_LINES
 from leader.base.clock import MAX_WALL_MS
 from leader.base.sanitize import is_valid_name, printable
 from leader.inventory.model import (
     MAX_ISSUES,
-    MAX_LINES,
     CronGuardCommand,
     CrontabInventory,
     CrontabIssue,

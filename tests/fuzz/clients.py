@@ -194,11 +194,8 @@ class Host:
     def respond(self, request: HttpRequest) -> HttpResponse:
         return self.router.respond(request)
 
-    def may_defer(self, connection: HttpConnection) -> bool:  # noqa: ARG002 - required by the interface
-        return True
-
-    def may_stream(self, connection: HttpConnection) -> bool:  # noqa: ARG002 - required by the interface
-        return True
+    def admit(self, _connection: HttpConnection, response: HttpResponse) -> HttpResponse:
+        return response
 
     def start_stream(
         self, _connection: HttpConnection, subscribe: Callable[[EventListener], Unsubscribe]

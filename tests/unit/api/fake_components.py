@@ -127,7 +127,7 @@ class FakeCoordinator:
 
     def __init__(self, source: "FakeSource") -> None:
         self._source = source
-        self.runs = SimpleNamespace(connect=self._connect, report_end=self._report_end)
+        self.runs = SimpleNamespace(connect=self._connect, on_poll=self._on_poll, report_end=self._report_end)
 
     async def claim(self, request: JobClaimRequest) -> SimpleNamespace | None:
         source = self._source
@@ -140,6 +140,9 @@ class FakeCoordinator:
     def _connect(self, run: RunRecord) -> Callable[[], None]:
         self._source.connected.append(run)
         return lambda: self._source.connected.remove(run)
+
+    def _on_poll(self, run: RunRecord, limit: int) -> None:
+        self._source.polls.append((run, limit))
 
     def _report_end(self, run: RunRecord) -> asyncio.Event:
         self._source.ended.append(run)

@@ -63,6 +63,7 @@ class FakeSource:
     decision: JobClaimDecision | None = JobClaimDecision.YOURS
     wishes: list[JobClaimRequest] = field(default_factory=list)
     connected: list[RunRecord] = field(default_factory=list)
+    polls: list[tuple[RunRecord, int]] = field(default_factory=list)
     ended: list[RunRecord] = field(default_factory=list)
     outputs: list[tuple[bytes, bool]] = field(default_factory=list)
     job_views: tuple[JobView, ...] = ()
