@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from typing import Protocol
 
 from leader.base import clock
+from leader.base.capacity import MAX_JOBS
 from leader.base.event_bus import AgentEventBus
 from leader.base.fault_log import FaultLog
 from leader.base.scheduling import RedisHeartbeatSchedule
@@ -34,6 +35,13 @@ class LocalJobRun:
     since: Instant
     connected: int
     disconnected_at: Instant
+    exceeded_limit: int | None = None
+    """The connection limit at which the process was last refused. It then polls instead; see `on_poll`."""
+
+    @property
+    def is_connected(self) -> bool:
+        """Whether the process holds a connection, or polls because none is free."""
+        return self.connected > 0 or self.exceeded_limit is not None
 
 
 class PendingJobClaims(Protocol):
@@ -133,24 +141,44 @@ class JobRunTracker:
         Return a function to call when that process disconnects. Do nothing if the run has already ended: its
         result uses a separate connection and can arrive first.
         """
-        now = clock.now_ns()
-        if run.nonce not in self._local_runs:
-            known = self._history.find_run((run.job, run.election), run.nonce)
-            # Tracking a finished run would report it as interrupted once this connection closes.
-            if known is not None and known.state in FINISHED_STATES:
-                return lambda: None
-            # The run was granted before this agent started, or its process reconnects late.
-            since = now - run.age_ms * NS_PER_MS
-            self._local_runs[run.nonce] = LocalJobRun(run, since, connected=0, disconnected_at=now)
-        local = self._local_runs[run.nonce]
+        local = self._track(run)
+        if local is None:
+            return lambda: None
         local.connected += 1
-        self.report(ReportRunOutcome(replace(local.run, state=RunState.RUNNING)), local.since)
+        local.exceeded_limit = None
+        self._report_running(local)
 
         def unregister() -> None:
             local.connected -= 1
             local.disconnected_at = clock.now_ns()
 
         return unregister
+
+    def on_poll(self, run: RunRecord, limit: int) -> None:
+        """Record that the process executing a job run was refused, because all `limit` connections are used.
+
+        The process retries every second. Each attempt shows that it is alive, so the run is not interrupted.
+        """
+        if (local := self._track(run)) is None:
+            return
+        # Only the first attempt is reported, or each would cost a write on every server.
+        if local.exceeded_limit is None:
+            self._report_running(local)
+        local.exceeded_limit, local.disconnected_at = limit, clock.now_ns()
+
+    def _track(self, run: RunRecord) -> LocalJobRun | None:
+        """Return the tracked run of a process that has contacted the agent, or None if the run has ended."""
+        if run.nonce not in self._local_runs:
+            known = self._history.find_run((run.job, run.election), run.nonce)
+            # Tracking a finished run would report it as interrupted once its process has exited.
+            if known is not None and known.state in FINISHED_STATES:
+                return None
+            # The run was granted before this agent started, or its process reconnects late.
+            self.add_local(run, clock.now_ns() - run.age_ms * NS_PER_MS)
+        return self._local_runs[run.nonce]
+
+    def _report_running(self, local: LocalJobRun) -> None:
+        self.report(ReportRunOutcome(replace(local.run, state=RunState.RUNNING)), local.since)
 
     def report_end(self, run: RunRecord) -> asyncio.Event:
         """Report a job run's result; return an event that is set once most Redis servers have stored it."""
@@ -212,7 +240,18 @@ class JobRunTracker:
 
     def connected_runs(self) -> list[RunRecord]:
         """Return the local runs whose process is connected to the agent."""
-        return [local.run for local in self._local_runs.values() if local.connected]
+        return [local.run for local in self._local_runs.values() if local.is_connected]
+
+    def connection_limit_warning(self) -> str:
+        """Return a warning if local runs have found no free connection, or else an empty string."""
+        limits = [run.exceeded_limit for run in self._local_runs.values() if run.exceeded_limit is not None]
+        if not limits:
+            return ""
+        advice = "run fewer jobs at once" if limits[0] >= MAX_JOBS else "raise the agent's open-file limit"
+        return (
+            f"the running jobs on {self._node} exceed its limit of {limits[0]} connections, "
+            f"so {len(limits)} of them must poll the agent: {advice}"
+        )
 
     def running(self, election: str) -> dict[str, str]:
         """Return the names of the election's jobs that are running on this node, by run ID."""
@@ -222,11 +261,12 @@ class JobRunTracker:
 
     def unconnected(self, election: str) -> set[str]:
         """Return the names of the election's local jobs whose process is not connected to the agent."""
-        runs = [local.run for local in self._local_runs.values() if not local.connected]
+        runs = [local.run for local in self._local_runs.values() if not local.is_connected]
         return {run.job for run in runs if run.election == election}
 
     async def refresh(self, job: str = "") -> Collection[str]:
         """Fetch the runs of one job or all jobs from every server; return the servers that replied."""
+        self.cache.evict_jobs()  # the limit falls when an older agent joins
         return await (self._fetcher.fetch_job(job) if job else self._fetcher.fetch_changed())
 
     def _merge_stored_runs(self, job: str, stored: RunsByServer) -> bool:

@@ -45,14 +45,8 @@ class HttpConnectionCallbacks(Protocol):
     def respond(self, request: HttpRequest) -> HttpResponse:
         """Return the response to a request."""
 
-    def may_defer(self, connection: "HttpConnection") -> bool:
-        """Reserve capacity for a request that is answered later; return False if too many are waiting.
-
-        On success, the connection no longer counts as idle.
-        """
-
-    def may_stream(self, connection: "HttpConnection") -> bool:
-        """Reserve a slot for a streaming response; return False if none is free."""
+    def admit(self, connection: "HttpConnection", response: HttpResponse) -> HttpResponse:
+        """Reserve a slot for a deferred or streaming response and return it, or return its replacement."""
 
     def record_unread(self, connection: "HttpConnection", waiting_bytes: int) -> None:
         """Record how many response bytes the client has not yet read."""
@@ -60,7 +54,7 @@ class HttpConnectionCallbacks(Protocol):
     def start_stream(
         self, connection: "HttpConnection", subscribe: Callable[[EventListener], Unsubscribe]
     ) -> None:
-        """Start sending the events from `subscribe` to a connection, and exempt it from the idle timeout."""
+        """Start sending the events from `subscribe` to a connection."""
 
 
 class HttpConnection(asyncio.BufferedProtocol):
@@ -248,10 +242,8 @@ class HttpConnection(asyncio.BufferedProtocol):
         method, target = self._request.method.decode("ascii"), self._request.target.decode("latin-1")
         has_origin = any(name == b"origin" for name, _ in self._request.headers)
         response = self._owner.respond(HttpRequest(method, target, self._body, self.peer, has_origin))
-        if response.produce is not None and not self._owner.may_defer(self):
-            response = error_response(503, "too many clients are waiting: try again later")
-        if response.subscribe is not None and not self._is_head and not self._owner.may_stream(self):
-            response = error_response(503, "too many clients are streaming: close one, or poll /v1/status")
+        if response.produce is not None or (response.subscribe is not None and not self._is_head):
+            response = self._owner.admit(self, response)
         if response.produce is not None:
             self._defer(response.produce())
         elif response.subscribe is not None:

@@ -65,6 +65,10 @@ class HttpResponse:
     """Produces the actual, non-streaming response; cancelled if the client disconnects."""
     is_shareable: bool = False
     """Whether concurrent requests may share one result of an expensive `produce` call."""
+    is_for_job: bool = False
+    """Whether the stream or the wait uses a slot that is reserved for jobs, if the client may run jobs."""
+    on_job_slots_full: Callable[[int], "HttpResponse"] | None = None
+    """Gets the number of those slots and responds at once. If it is None, an ordinary slot is tried."""
 
 
 def deferred(produce: Callable[[], Awaitable[HttpResponse]]) -> HttpResponse:

@@ -11,6 +11,7 @@ from ipaddress import IPv6Address
 from typing import Generic, TypeVar
 
 from leader.base import clock
+from leader.base.capacity import MAX_JOBS
 from leader.base.immutable import immutable
 from leader.server.peers import peer_uid
 
@@ -24,6 +25,9 @@ class HttpServerLimits:
     """The HTTP server's limits on connections, memory and processing time, per listening socket.
 
     Attributes:
+        connections: Maximum number of connections, apart from those in the slots for jobs.
+        job_streams: Slots for running jobs and their guards, in addition to `streams`.
+        job_waiting: Slots for claims and result reports, in addition to `waiting`.
         streams: Maximum number of open streaming responses.
         waiting: Maximum number of requests that await a response.
         guests: One unprivileged client may use 1/`guests` of `streams` and of `waiting`.
@@ -38,6 +42,8 @@ class HttpServerLimits:
     """
 
     connections: int = 2000
+    job_streams: int = MAX_JOBS
+    job_waiting: int = MAX_JOBS
     streams: int = 1024
     waiting: int = 512
     guests: int = 8
@@ -54,8 +60,13 @@ class HttpServerLimits:
     stream_bytes: int = 262_144
     discard_bytes: int = 1_048_576
 
+    @property
+    def descriptors(self) -> int:
+        """The number of file descriptors that the server can occupy."""
+        return self.connections + self.job_streams + self.job_waiting
 
-TCP_LIMITS = HttpServerLimits(connections=256, streams=16, waiting=16)
+
+TCP_LIMITS = HttpServerLimits(connections=256, job_streams=0, job_waiting=0, streams=16, waiting=16)
 """Lower limits for TCP, so that unauthenticated clients cannot starve the agent or exhaust its memory."""
 
 
@@ -72,21 +83,13 @@ def identify_client(client: socket.socket, address: object) -> ClientId:
 
 
 class ConnectionSlotsByClient(Generic[Member]):
-    """A set of connections grouped by client, for enforcing quotas and choosing a connection to close.
+    """A set of connections grouped by client, for choosing a connection to close.
 
     Each connection is stored with the time it was added, oldest first.
     """
 
     def __init__(self) -> None:
         self._by_client: dict[ClientId, dict[Member, float]] = {}
-        self._size = 0
-
-    def __len__(self) -> int:
-        return self._size
-
-    def count(self, client_id: ClientId) -> int:
-        """Return the number of connections that belong to a client."""
-        return len(self._by_client.get(client_id, ()))
 
     def put(self, client_id: ClientId, member: Member, since: float) -> None:
         """Add the connection `member` to a client's connections, with the timestamp `since`.
@@ -95,15 +98,12 @@ class ConnectionSlotsByClient(Generic[Member]):
         """
         self.discard(client_id, member)
         self._by_client.setdefault(client_id, {})[member] = since
-        self._size += 1
 
     def discard(self, client_id: ClientId, member: Member) -> None:
         """Remove the connection `member` from its client's entries, if present."""
         members = self._by_client.get(client_id, {})
-        if members.pop(member, None) is not None:
-            self._size -= 1
-            if not members:
-                del self._by_client[client_id]
+        if members.pop(member, None) is not None and not members:
+            del self._by_client[client_id]
 
     def eviction_candidate(self) -> tuple[Member, float] | None:
         """Choose a connection to close when the server needs room.

@@ -19,7 +19,7 @@ from leader.server.limits import (
     HttpServerLimits,
     identify_client,
 )
-from leader.server.peers import PeerCredentials
+from leader.server.slots import ClientPrivileges, ResponseSlots
 from leader.server.streams import EventStreamSubscriptions
 
 
@@ -74,8 +74,6 @@ FLUSH_TIMEOUT_S = 1.0
 
 
 AcceptedConnection = HttpConnection | SocketAwaitingRequest
-PrivilegeCheck = Callable[[PeerCredentials | None], bool]
-"""Tests whether a peer is privileged. Other peers get only a share of the waiting and stream slots."""
 
 
 class HttpListener:
@@ -86,24 +84,18 @@ class HttpListener:
         listening: socket.socket,
         respond: Callable[[HttpRequest], HttpResponse],
         limits: HttpServerLimits,
-        trusted: PrivilegeCheck,
+        privileges: ClientPrivileges,
     ) -> None:
         self.limits = limits
         self.respond = respond
         self.turns = FairRequestScheduler(limits.turn_ms)
         self.buffer = bytearray(limits.read_bytes)
         self._streams = EventStreamSubscriptions(limits)
-        self._trusted = trusted
+        self._slots = ResponseSlots(limits, privileges)
         self._listening = listening
         self._loop = asyncio.get_running_loop()
         self._connections: set[AcceptedConnection] = set()
         self._idle: ConnectionSlotsByClient[AcceptedConnection] = ConnectionSlotsByClient()
-        self._waiting: ConnectionSlotsByClient[HttpConnection] = ConnectionSlotsByClient()
-        self._unprivileged: dict[str, ConnectionSlotsByClient[HttpConnection]] = {
-            "waiting": ConnectionSlotsByClient(),
-            "streams": ConnectionSlotsByClient(),
-        }
-        """The waiting and stream slots that unprivileged clients occupy."""
         self._unread: ConnectionSlotsByClient[HttpConnection] = ConnectionSlotsByClient()
         self._unread_bytes: dict[HttpConnection, int] = {}
         self._arriving: set[asyncio.Task[None]] = set()
@@ -185,46 +177,24 @@ class HttpListener:
 
         The connection no longer counts towards the limits on pending requests and streams.
         """
-        self._release_slots(connection)
+        self._slots.release(connection)
         self._start_idle_timeout(connection)
 
-    def may_defer(self, connection: HttpConnection) -> bool:
-        """Reserve capacity for a request that is answered later; return False if too many are waiting.
+    def admit(self, connection: HttpConnection, response: HttpResponse) -> HttpResponse:
+        """Reserve a slot for a deferred or streaming response and return it, or return its replacement.
 
-        On success, the connection no longer counts as idle.
+        A connection with a slot no longer counts as idle.
         """
-        if len(self._waiting) >= self.limits.waiting:
-            return False
-        if not self._admits(connection, "waiting", self.limits.waiting):
-            return False
-        self._waiting.put(connection.client_id, connection, self._loop.time())
+        refusal = self._slots.reserve(connection, response)
+        if refusal is not None:
+            return refusal
         self._idle.discard(connection.client_id, connection)
-        return True
-
-    def may_stream(self, connection: HttpConnection) -> bool:
-        """Reserve a slot for a streaming response; return False if none is free."""
-        return not self._streams.are_full and self._admits(connection, "streams", self.limits.streams)
-
-    def _admits(self, connection: HttpConnection, pool: str, limit: int) -> bool:
-        """Count a connection against the quotas for unprivileged clients; return False if one is full.
-
-        `pool` is "waiting" (pending requests) or "streams", and `limit` is its total capacity. One quota
-        applies per client, and another to all unprivileged clients together. Trusted clients are exempt.
-        """
-        if self._trusted(connection.peer):
-            return True
-        slots = self._unprivileged[pool]
-        is_crowded = len(slots) >= limit // self.limits.all_guests
-        if is_crowded or slots.count(connection.client_id) >= max(1, limit // self.limits.guests):
-            return False
-        slots.put(connection.client_id, connection, self._loop.time())
-        return True
+        return response
 
     def start_stream(
         self, connection: HttpConnection, subscribe: Callable[[EventListener], Unsubscribe]
     ) -> None:
-        """Subscribe a streaming connection to its events and exempt it from the idle timeout."""
-        self._idle.discard(connection.client_id, connection)
+        """Subscribe a streaming connection to its events."""
         self._streams.begin(connection, subscribe)
 
     def record_unread(self, connection: HttpConnection, waiting_bytes: int) -> None:
@@ -252,20 +222,17 @@ class HttpListener:
         self._idle.discard(connection.client_id, connection)
         if isinstance(connection, HttpConnection):
             self._streams.forget(connection)
-            self._release_slots(connection)
+            self._slots.release(connection)
             self._unread.discard(connection.client_id, connection)
             self._unread_bytes.pop(connection, None)
-
-    def _release_slots(self, connection: HttpConnection) -> None:
-        self._waiting.discard(connection.client_id, connection)
-        for slots in self._unprivileged.values():
-            slots.discard(connection.client_id, connection)
 
     # Accepting connections.
 
     @property
     def _full(self) -> bool:
-        return len(self._connections) + len(self._arriving) >= self.limits.connections
+        # Jobs have slots of their own, so that they cannot keep other clients from connecting.
+        count = len(self._connections) + len(self._arriving) - self._slots.job_count
+        return count >= self.limits.connections
 
     def _accept_again(self) -> None:
         if not self._accepts and not self._stopped:

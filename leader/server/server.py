@@ -11,9 +11,10 @@ from typing import Generic, TypeVar
 
 from leader.server.http import READ_METHODS, HttpRequest, HttpResponse, deferred, error_response
 from leader.server.limits import TCP_LIMITS, HttpServerLimits
-from leader.server.listener import HttpListener, PrivilegeCheck
+from leader.server.listener import HttpListener
 from leader.server.permissions import ApiPermissions
 from leader.server.router import Route, RouteCost, Router
+from leader.server.slots import ClientPrivileges
 
 Result = TypeVar("Result")
 DEFAULT_LIMITS = HttpServerLimits()
@@ -66,7 +67,10 @@ class ApiServer:
             listening,
             self._respond,
             self._limits,
-            lambda peer: not self._permissions.control_denial_reason(peer),
+            ClientPrivileges(
+                is_exempt_from_quota=lambda peer: not self._permissions.control_denial_reason(peer),
+                may_run_jobs=lambda peer: not self._permissions.claim_denial_reason(peer),
+            ),
         )
 
     def serve_remotely(self, listening: socket.socket, limits: HttpServerLimits = TCP_LIMITS) -> None:
@@ -74,16 +78,20 @@ class ApiServer:
 
         It has separate limits, so that remote clients cannot use up the Unix socket's slots.
         """
-        self._serve(listening, self._respond_remotely, limits, lambda _peer: True)
+        # TCP clients have no identity, so no quota applies to them.
+        privileges = ClientPrivileges(
+            is_exempt_from_quota=lambda _peer: True, may_run_jobs=lambda _peer: False
+        )
+        self._serve(listening, self._respond_remotely, limits, privileges)
 
     def _serve(
         self,
         listening: socket.socket,
         respond: Callable[[HttpRequest], HttpResponse],
         limits: HttpServerLimits,
-        trusted: PrivilegeCheck,
+        privileges: ClientPrivileges,
     ) -> None:
-        listener = HttpListener(listening, respond, limits, trusted)
+        listener = HttpListener(listening, respond, limits, privileges)
         self._listeners.append(listener)
         listener.start()
 

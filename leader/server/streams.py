@@ -21,11 +21,6 @@ class EventStreamSubscriptions:
         self._limits = limits
         self._subscriptions: dict[HttpConnection, Unsubscribe] = {}
 
-    @property
-    def are_full(self) -> bool:
-        """Whether the stream limit has been reached."""
-        return len(self._subscriptions) >= self._limits.streams
-
     def begin(self, connection: HttpConnection, subscribe: Callable[[EventListener], Unsubscribe]) -> None:
         """Subscribe a connection, which then receives one line per event."""
         self._subscriptions[connection] = subscribe(partial(self._send_event, connection))

@@ -22,7 +22,7 @@ def test_eviction_picks_oldest_connection_of_client_with_most() -> None:
     assert slots.eviction_candidate() == ("n0", 2)
     slots.put("large", "n0", 9)
     assert slots.eviction_candidate() == ("n1", 3)
-    assert (len(slots), slots.count("large"), slots.count("nobody")) == (4, 3, 0)
+    assert slots.oldest_per_client() == [("old", 1), ("n1", 3)]
 
 
 def test_discarded_slot_is_freed() -> None:
@@ -31,7 +31,7 @@ def test_discarded_slot_is_freed() -> None:
     slots.put("p", "a", 1)
     for member in ("a", "a", "b"):
         slots.discard("p", member)
-    assert (len(slots), slots.eviction_candidate(), slots.oldest_per_client()) == (0, None, [])
+    assert (slots.eviction_candidate(), slots.oldest_per_client()) == (None, [])
 
 
 @pytest.mark.parametrize(
