@@ -8,16 +8,18 @@
 -- KEYS  [1]  leader:<cluster>:jobs              hash: job -> JSON, a list of the RUN fields below, newest first
 --       [2+] leader:<cluster>:election:<name>   the records of the elections that claims name
 -- ARGV  [1]  format  [2] channel for notices, leader:<cluster>:<db>:jobs
---       [3]  how many runs of a job, and [4] how many jobs are kept
---       [5]  the sender's estimate of this server's clock at send time, in milliseconds, or 0 if unknown,
+--       [3]  how many runs of a job are kept
+--       [4]  the maximum number of jobs, and [5] how many remain after an eviction
+--       [6]  the sender's estimate of this server's clock at send time, in milliseconds, or 0 if unknown,
 --            so that a call delayed in a hung server is dated by when it was sent
 --       then fifteen for each call:
 --       kind         look | claim | report
---       job          "" in a look: all jobs
+--       job          its name
 --       nonce, state, node, election, term, tick_ms, age_ms, duration_ms, code   of the run
 --       gap_ms       a miss this close to a start does not count as missed
 --       index, holder   claim: the record's position in KEYS, and the holder that it must name
 --       judged       claim: the nonces of all starts that do not conflict with it, each between commas
+--       Without any call, the script only enforces the limit on jobs.
 --
 -- Returns {format, process, answers}, all strings: an answer is {verdict, run, ...} with the runs after the call,
 --       each {job, the RUN fields}, where age_ms replaces at_ms. Published runs have the same format.
@@ -26,13 +28,13 @@
 local RUN = {'nonce', 'state', 'node', 'election', 'term', 'tick_ms', 'at_ms', 'duration_ms', 'code'}
 local NONCE, STATE, ELECTION, AT, DURATION, CODE = 1, 2, 4, 7, 8, 9
 local FORMAT, CHANNEL = ARGV[1], ARGV[2]
-local LONGEST, MOST_JOBS = tonumber(ARGV[3]), tonumber(ARGV[4])
-local FIRST_CALL, CALL_LENGTH = 6, 15
+local MAX_RUNS, MAX_JOBS, KEPT_JOBS = tonumber(ARGV[3]), tonumber(ARGV[4]), tonumber(ARGV[5])
+local FIRST_CALL, CALL_LENGTH = 7, 15
 local RANKS = {missed = 0, running = 1, interrupted = 2}
 
 local replication, now_ms = run('INFO', 'replication'), wall_clock_ms()
 local process = process_of(run('INFO', 'server'), replication)
-local sent_ms = tonumber(ARGV[5]) > 0 and tonumber(ARGV[5]) or now_ms
+local sent_ms = tonumber(ARGV[6]) > 0 and tonumber(ARGV[6]) or now_ms
 
 local function is_run(value)
   if type(value) ~= 'table' or #value ~= #RUN then return false end
@@ -44,7 +46,8 @@ end
 
 local function decode(stored)
   local ok, runs = pcall(cjson.decode, stored)
-  if not ok or type(runs) ~= 'table' then fail('unreadable', KEYS[1]) end
+  -- A JSON object decodes to a table too. It would look like an empty list, and be overwritten.
+  if not ok or not string.find(stored, '^%s*%[') then fail('unreadable', KEYS[1]) end
   for _, value in ipairs(runs) do
     if not is_run(value) then fail('unreadable', KEYS[1]) end
   end
@@ -67,35 +70,39 @@ local function distance(value)
   return math.abs(now_ms - tonumber(value[AT]))
 end
 
--- Evict the job whose latest start is farthest from now.
-local function make_room(job)
-  if run('HLEN', KEYS[1]) < MOST_JOBS or run('HEXISTS', KEYS[1], job) == 1 then return end
-  local farthest, found = nil, run('HGETALL', KEYS[1])
+-- Above the limit, evict the jobs whose nearest run is farthest from now.
+-- written_job, if given, is about to be stored: it counts towards the limit, and is never evicted.
+local function evict_jobs(written_job)
+  local count = run('HLEN', KEYS[1])
+  if written_job and run('HEXISTS', KEYS[1], written_job) == 0 then count = count + 1 end
+  if count <= MAX_JOBS then return end
+  local candidates, found = {}, run('HGETALL', KEYS[1])
   for i = 1, #found, 2 do
     local nearest = math.huge
     for _, value in ipairs(decode(found[i + 1])) do nearest = math.min(nearest, distance(value)) end
-    if not farthest or nearest > farthest.distance then farthest = {job = found[i], distance = nearest} end
+    if found[i] ~= written_job then candidates[#candidates + 1] = {job = found[i], distance = nearest} end
   end
-  run('HDEL', KEYS[1], farthest.job)
+  table.sort(candidates, function(a, b) return a.distance > b.distance end)
+  for i = 1, count - KEPT_JOBS do run('HDEL', KEYS[1], candidates[i].job) end
 end
 
+-- Store the runs that are nearest to now. claimed_run, if given, is kept however far away it is.
 -- The same job name in two elections means two jobs, each with its own run limit.
-local function store(job, runs)
-  if #runs == 0 then
-    run('HDEL', KEYS[1], job)
-    return
-  end
+local function store(job, runs, claimed_run)
   table.sort(runs, function(a, b) return distance(a) < distance(b) end)
   local counts = {}
+  if claimed_run then counts[claimed_run[ELECTION]] = 1 end
   for i = 1, #runs do
-    local election = runs[i][ELECTION]
-    counts[election] = (counts[election] or 0) + 1
-    if counts[election] > LONGEST then runs[i] = false end
+    if runs[i] ~= claimed_run then
+      local election = runs[i][ELECTION]
+      counts[election] = (counts[election] or 0) + 1
+      if counts[election] > MAX_RUNS then runs[i] = false end
+    end
   end
   for i = #runs, 1, -1 do
     if not runs[i] then table.remove(runs, i) end
   end
-  make_room(job)
+  evict_jobs(job)
   run('HSET', KEYS[1], job, cjson.encode(runs))
 end
 
@@ -137,7 +144,8 @@ local function claim(call, runs)
     if runs[i][STATE] == 'missed' and is_same then table.remove(runs, i) end
   end
   runs[#runs + 1] = call.run
-  store(call.job, runs)
+  -- A claim that is granted but trimmed would not prevent a second start.
+  store(call.job, runs, call.run)
   publish(call.job, call.run)
   return 'granted'
 end
@@ -163,16 +171,7 @@ local function report(call, runs)
   publish(call.job, new)
 end
 
-local function look_at_all()
-  local answer, found = {'seen'}, run('HGETALL', KEYS[1])
-  for i = 1, #found, 2 do
-    for _, value in ipairs(decode(found[i + 1])) do answer[#answer + 1] = shown(found[i], value) end
-  end
-  return answer
-end
-
 local function carry_out(call)
-  if call.job == '' then return look_at_all() end
   local runs, verdict = load_runs(call.job), 'seen'
   if call.kind == 'claim' then
     verdict = claim(call, runs)
@@ -194,6 +193,7 @@ local function call_at(position)
   }
 end
 
+if #ARGV < FIRST_CALL then evict_jobs() end
 local answers = {}
 for position = FIRST_CALL, #ARGV, CALL_LENGTH do
   answers[#answers + 1] = carry_out(call_at(position))

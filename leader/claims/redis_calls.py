@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from leader.claims import wire
-from leader.claims.runs import JobRunsRedisRequest, JobsLuaScriptReply
+from leader.claims.runs import CLAIM_TABLE_LIMIT, ClaimTableLimit, JobRunsRedisRequest, JobsLuaScriptReply
 from leader.redis_client.client import RedisServerClient
 from leader.redis_client.script import LuaScript
 
@@ -13,15 +13,21 @@ RUN_DIGESTS_SCRIPT = LuaScript.from_file(Path(__file__).with_name("run_digests.l
 
 
 async def call_jobs(
-    instance: RedisServerClient, calls: Sequence[JobRunsRedisRequest], *, timeout_ns: int
+    instance: RedisServerClient,
+    calls: Sequence[JobRunsRedisRequest],
+    *,
+    timeout_ns: int,
+    limit: ClaimTableLimit = CLAIM_TABLE_LIMIT,
 ) -> JobsLuaScriptReply:
     """Send a batch of job requests, such as claiming a run or reporting its result, without retrying.
+
+    An empty batch only makes the server enforce `limit`.
 
     Raises:
         RedisNoReplyError: no reply within `timeout_ns`; the requests may have run, or may still run.
         RedisRefusalError: the server refused.
     """
-    keys, arguments = wire.encode(instance.keyspace, calls, instance.wall_ms())
+    keys, arguments = wire.encode(instance.keyspace, calls, instance.wall_ms(), limit)
     return await instance.call_script(
         JOBS_SCRIPT, keys, arguments, lambda reply: wire.decode(reply, calls), timeout_ns=timeout_ns
     )

@@ -4,12 +4,21 @@ A run's displayed age is the median of each instance's first report, so later cl
 Ages are not used to distinguish ticks; see `tick_claim.py`.
 """
 
-from collections.abc import Container, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from dataclasses import dataclass, field
+from heapq import nsmallest
 from operator import attrgetter
 
 from leader.claims.gap import DEFAULT_GAP_MS
-from leader.claims.runs import MAX_JOBS, MAX_STORED_RUNS, JobKey, RunRecord, RunState
+from leader.claims.runs import (
+    CLAIM_TABLE_LIMIT,
+    MAX_STORED_RUNS,
+    OLD_CLAIM_TABLE_LIMIT,
+    ClaimTableLimit,
+    JobKey,
+    RunRecord,
+    RunState,
+)
 from leader.election.rules.events import NS_PER_MS, Instant
 from leader.election.rules.quorum import lower_median
 
@@ -53,7 +62,12 @@ class RunCache:
     """The recent runs of each job, merged from all Redis servers."""
 
     def __init__(self) -> None:
+        self.limit: Callable[[], ClaimTableLimit] = lambda: CLAIM_TABLE_LIMIT
+        """Returns the servers' current limit on jobs."""
         self._jobs: dict[JobKey, dict[str, CachedRun]] = {}
+        self._elections: dict[str, list[str]] = {}
+        """The elections of each job name. A refresh looks up every name, so it must not search all jobs."""
+        self._last_call_times: dict[JobKey, Instant] = {}
         self._active_jobs: set[JobKey] = set()
         """The jobs that have an unfinished run, so that periodic checks can skip all others."""
         self._revisions: dict[JobKey, int] = {}
@@ -85,6 +99,8 @@ class RunCache:
         An update is ignored if it would move the state backwards, for example from done to running.
         """
         job = run.job, run.election
+        if job not in self._jobs:
+            self._elections.setdefault(run.job, []).append(run.election)
         runs = self._jobs.setdefault(job, {})
         known = runs.get(run.nonce)
         if known is None:
@@ -96,7 +112,7 @@ class RunCache:
             # every refresh fetch the job again.
             if run.nonce in runs:
                 self._record_change(job)
-            self._evict_job()
+            self.evict_jobs()
         elif _outcome(known.run) != _outcome(run) and known.run.state.rank <= run.state.rank:
             # The rank keeps a lagging server from turning a finished run back into a running one.
             known.run = run
@@ -108,6 +124,7 @@ class RunCache:
         self._change_count += 1
         self._revisions.pop(job, None)
         self._revisions[job] = self._change_count
+        self._last_call_times[job] = max(known.since for known in self._jobs[job].values())
         if any(known.run.state is RunState.RUNNING for known in self._jobs[job].values()):
             self._active_jobs.add(job)
         else:
@@ -122,18 +139,25 @@ class RunCache:
             for nonce in sorted(nonces, key=lambda nonce: runs[nonce].since)[:-limit]:
                 del runs[nonce]
 
-    def _evict_job(self) -> None:
-        """Drop the job that ran least recently if there are too many."""
-        if len(self._jobs) > MAX_JOBS:
-            self._remove(min(self._jobs, key=lambda job: (self._last_call_time(job), job)))
-
-    def _last_call_time(self, job: JobKey) -> Instant:
-        return max(known.since for known in self._jobs[job].values())
+    def evict_jobs(self) -> None:
+        """Drop the jobs that ran least recently if there are too many."""
+        if len(self._jobs) <= OLD_CLAIM_TABLE_LIMIT.kept_jobs:
+            return  # below any limit, so the lookup can be skipped
+        # A job that the servers have evicted would look lost, and be written again at every refresh.
+        excess = len(self._jobs) - self.limit().kept_jobs
+        if excess > 0:
+            for job in nsmallest(excess, self._last_call_times, key=self._last_call_times.__getitem__):
+                self._remove(job)
 
     def _remove(self, job: JobKey) -> None:
+        name, election = job
         del self._revisions[job]
+        del self._last_call_times[job]
         del self._jobs[job]
         self._active_jobs.discard(job)
+        self._elections[name].remove(election)
+        if not self._elections[name]:
+            del self._elections[name]
 
     def forget_missed(self, stored: Iterable[str], only: str = "") -> None:
         """Drop the cached "missed" runs whose IDs are not among those still `stored` in Redis.
@@ -158,7 +182,9 @@ class RunCache:
 
     def _jobs_named(self, name: str) -> list[JobKey]:
         """Return the jobs of that name in any election, or all jobs if it is empty."""
-        return [job for job in self._revisions if job[0] == name] if name else list(self._revisions)
+        if not name:
+            return list(self._revisions)
+        return [(name, election) for election in self._elections.get(name, ())]
 
     def revisions(self) -> dict[str, int]:
         """Return, by job name, a number that changes whenever one of its runs is added or updated."""

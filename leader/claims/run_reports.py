@@ -5,14 +5,22 @@ server to remember a run must not remember it as running.
 """
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from leader.base import clock
+from leader.base.capacity import MAX_JOBS
 from leader.base.immutable import immutable
 from leader.base.scheduling import wait_for_event
 from leader.claims.redis_calls import call_jobs, read_run_digests
-from leader.claims.runs import JobRunsRedisRequest, ReadRuns, ReportRunOutcome, RunOperationResult
+from leader.claims.runs import (
+    CLAIM_TABLE_LIMIT,
+    ClaimTableLimit,
+    JobRunsRedisRequest,
+    ReadRuns,
+    ReportRunOutcome,
+    RunOperationResult,
+)
 from leader.election.rules.events import NS_PER_MS, Instant
 from leader.election.rules.quorum import JointQuorum
 from leader.redis_client.client import RedisServerClient
@@ -33,10 +41,17 @@ class RedisJobReply:
 class RedisJobRequestWorker:
     """Batch and send job requests to one Redis server."""
 
-    def __init__(self, instance: RedisServerClient, timeout_ns: int) -> None:
+    def __init__(
+        self,
+        instance: RedisServerClient,
+        timeout_ns: int,
+        limit: Callable[[], ClaimTableLimit] = lambda: CLAIM_TABLE_LIMIT,
+    ) -> None:
+        """`limit` returns the current limit on the jobs that the server stores."""
         self.name = instance.name
         self._instance = instance
         self._timeout_ns = timeout_ns
+        self._limit = limit
         self._pending: list[tuple[JobRunsRedisRequest, asyncio.Future[RedisJobReply | None]]] = []
         self._wakeup = asyncio.Event()
 
@@ -53,9 +68,14 @@ class RedisJobRequestWorker:
     async def read_digests(self) -> Mapping[str, str] | None:
         """Return a digest of each job's runs on the Redis server, by job name, or None on failure."""
         try:
-            return await read_run_digests(self._instance, self._timeout_ns)
+            digests, limit = await read_run_digests(self._instance, self._timeout_ns), self._limit()
+            # An older agent has joined and cannot read this many jobs. The next write may be hours away.
+            if len(digests) > limit.max_jobs:
+                await call_jobs(self._instance, (), timeout_ns=self._timeout_ns, limit=limit)
+                digests = await read_run_digests(self._instance, self._timeout_ns)
         except (RedisNoReplyError, RedisRefusalError):
             return None
+        return digests
 
     async def run(self) -> None:
         """Send queued requests until cancelled."""
@@ -80,7 +100,9 @@ class RedisJobRequestWorker:
         if not sendable:
             return [None] * len(calls)
         try:
-            reply = await call_jobs(self._instance, sendable, timeout_ns=self._timeout_ns)
+            reply = await call_jobs(
+                self._instance, sendable, timeout_ns=self._timeout_ns, limit=self._limit()
+            )
         except (RedisNoReplyError, RedisRefusalError):
             return [None] * len(calls)
         results = iter(reply.results)
@@ -90,7 +112,7 @@ class RedisJobRequestWorker:
 RETRY_PERIOD_NS = 60_000_000_000
 """How long to retry an unresponsive server with a report that a majority has stored."""
 
-MAX_PENDING_REPORTS = 1000
+MAX_PENDING_REPORTS = MAX_JOBS
 """The maximum number of pending reports; beyond it the oldest is dropped."""
 
 

@@ -8,14 +8,13 @@ A job is identified by its name and its election.
 
 from enum import StrEnum
 
+from leader.base.capacity import MAX_JOBS
 from leader.base.immutable import immutable
 from leader.election.rules.calls import LeaseHolder
 from leader.election.rules.events import Instant
 
 MAX_STORED_RUNS = 10
 """How many runs of one job an instance keeps."""
-MAX_JOBS = 500
-"""The number of jobs that an instance stores and an agent caches."""
 
 JobKey = tuple[str, str]
 FOREVER: Instant = 2**63
@@ -24,6 +23,23 @@ SKIPPED, DISABLED = "skipped", "disabled"
 
 They appear only in events and job histories, never in a `RunRecord`.
 """
+
+
+@immutable
+class ClaimTableLimit:
+    """The number of jobs whose runs a Redis server stores.
+
+    Above `max_jobs`, the server evicts the jobs that ran least recently until `kept_jobs` remain.
+    """
+
+    max_jobs: int
+    kept_jobs: int
+
+
+CLAIM_TABLE_LIMIT = ClaimTableLimit(max_jobs=MAX_JOBS + MAX_JOBS // 10, kept_jobs=MAX_JOBS)
+"""An eviction decodes the whole table and blocks the server, so it makes room for many new jobs at once."""
+OLD_CLAIM_TABLE_LIMIT = ClaimTableLimit(max_jobs=500, kept_jobs=500)
+"""The limit while an older agent is in the cluster."""
 
 
 class RunState(StrEnum):

@@ -6,6 +6,7 @@ As in `leader/election/wire.py`, replies are untrusted.
 from collections.abc import Sequence
 from functools import lru_cache
 
+from leader.base.capacity import MAX_JOBS
 from leader.base.validators import (
     parse_signed,
     parse_timestamp_ms,
@@ -16,9 +17,10 @@ from leader.base.validators import (
     require_strings,
 )
 from leader.claims.runs import (
-    MAX_JOBS,
+    CLAIM_TABLE_LIMIT,
     MAX_STORED_RUNS,
     ClaimScheduledRun,
+    ClaimTableLimit,
     JobRunsRedisRequest,
     JobsLuaScriptReply,
     ReadRuns,
@@ -33,13 +35,15 @@ from leader.election.wire import require_process_id
 from leader.redis_client.keyspace import ClusterRedisKeyspace
 
 _MAX_EXIT_CODE = 255
+_MAX_RUNS_PER_ANSWER = 500 * MAX_STORED_RUNS
+"""An answer has the runs of one job name, in any number of elections."""
 _FIRST_RECORD = 2
 _REPLY_PARTS = 3
 _NO_RUN = ("", "", "", "", "0", "0", "0", "0", "0")
 
 
 def encode(
-    keyspace: ClusterRedisKeyspace, calls: Sequence[JobRunsRedisRequest], sent_ms: int
+    keyspace: ClusterRedisKeyspace, calls: Sequence[JobRunsRedisRequest], sent_ms: int, limit: ClaimTableLimit
 ) -> tuple[list[str], list[str]]:
     """Build KEYS and ARGV for the Redis Lua script that claims job runs and records their results.
 
@@ -48,7 +52,8 @@ def encode(
     claims = [call.operation for call in calls if isinstance(call.operation, ClaimScheduledRun)]
     elections = list(dict.fromkeys(claim.run.election for claim in claims))
     keys = [keyspace.jobs_key, *(keyspace.record_key(election) for election in elections)]
-    arguments = [str(RECORD_FORMAT), keyspace.jobs_channel, str(MAX_STORED_RUNS), str(MAX_JOBS), str(sent_ms)]
+    numbers = MAX_STORED_RUNS, limit.max_jobs, limit.kept_jobs, sent_ms
+    arguments = [str(RECORD_FORMAT), keyspace.jobs_channel, *map(str, numbers)]
     for call in calls:
         arguments += _encode_call(call, elections)
     return keys, arguments
@@ -98,7 +103,7 @@ def decode(reply: object, calls: Sequence[JobRunsRedisRequest]) -> JobsLuaScript
 
 def _decode_answer(parts: list[object]) -> RunOperationResult:
     verdict, *runs = parts
-    if len(runs) > MAX_JOBS * MAX_STORED_RUNS:
+    if len(runs) > _MAX_RUNS_PER_ANSWER:
         raise ValueError(f"{len(runs)} runs")
     return RunOperationResult(
         RunOperationVerdict(require_string(verdict)), tuple(decode_run(run) for run in runs)
@@ -108,7 +113,7 @@ def _decode_answer(parts: list[object]) -> RunOperationResult:
 def decode_digests(reply: object) -> dict[str, str]:
     """Decode the reply of `run_digests.lua`, or raise ValueError."""
     fields = require_strings(reply)
-    if len(fields) > 2 * MAX_JOBS:
+    if len(fields) > 2 * CLAIM_TABLE_LIMIT.max_jobs:
         raise ValueError(f"{len(fields) // 2} jobs")
     return dict(zip(map(_shared_name, fields[::2]), fields[1::2], strict=True))
 

@@ -14,6 +14,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePath
 
+from leader.base.capacity import MAX_LINES
 from leader.base.clock import MILLISECOND_NS
 from leader.base.paths import CRON_D, CRON_SPOOLS, SYSTEM_CRONTAB
 from leader.cron.crontab_file import decode_crontab, load_crontab
@@ -24,7 +25,6 @@ from leader.cron.links import link_problem
 from leader.cron.parser import CronHostEnvironment, ParsedCrontab
 from leader.inventory.model import (
     MAX_ISSUES,
-    MAX_LINES,
     CrontabInventory,
     CrontabIssue,
     GuardedCrontabLine,

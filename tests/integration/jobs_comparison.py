@@ -10,16 +10,14 @@ import contextlib
 import json
 from collections import Counter
 from collections.abc import AsyncIterator, Iterable
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from leader.agent.subscription import subscribe_to_cluster
 from leader.claims import redis_calls
-from leader.claims import wire as jobs_wire
 from leader.claims.redis_calls import call_jobs
-from leader.claims.runs import JobsLuaScriptReply, RunOperationResult, RunRecord
+from leader.claims.runs import RunRecord
 from leader.demo.local_servers import LocalRedisServers
 from leader.election.heartbeat import HeartbeatSender
 from leader.election.rules.calls import LeaseRequest
@@ -28,7 +26,7 @@ from leader.redis_client.connection import raise_on_error
 from leader.redis_client.script import LuaScript
 from tests.integration.instances_on_servers import CONFIGURATION, TIMEOUT_NS, lease_client
 from tests.integration.jobs_outcomes import Outcome, classify
-from tests.integration.jobs_sequences import MAX_JOBS, JobsCall, JobsSequence, Step
+from tests.integration.jobs_sequences import JobsCall, JobsSequence, Step
 from tests.integration.sequences import ServerFault
 from tests.integration.server_and_model import ServerAndModel
 from tests.simulation.instance import Request
@@ -56,7 +54,6 @@ class JobsComparison:
         self.client = client
         self._heartbeats = HeartbeatSender(client, CONFIGURATION)
         self._model = self.pair.model
-        self._model.ledger.most_jobs = MAX_JOBS
         self._listener: asyncio.Task[None] | None = None
         self._notifications: list[RunRecord] = []
         self._markers: asyncio.Queue[str] = asyncio.Queue()
@@ -114,13 +111,15 @@ class JobsComparison:
 
     async def _compare_call(self, call: JobsCall) -> None:
         before = self._model.snapshot()
+        self._model.ledger.limit = call.limit
         request = Request(CONFIGURATION, "n1", (), ticks=call.requests, as_of_ms=call.sent_ms)
-        expected = self._model.execute(request, call.now_ms)
+        # `execute` would take an empty batch for a heartbeat.
+        expected = self._model._execute_ticks(request, call.now_ms)
 
         self._notifications.clear()
         await self._send(("SET", CLOCK_KEY, str(call.now_ms)))
         self.client.wall_ms = lambda: call.sent_ms
-        reply = await call_jobs(self.client, call.requests, timeout_ns=TIMEOUT_NS)
+        reply = await call_jobs(self.client, call.requests, timeout_ns=TIMEOUT_NS, limit=call.limit)
         # A server delivers messages in order, so the marker arrives after every notification of this step.
         keyspace = self.client.keyspace
         fields, _ = await self._send(
@@ -131,7 +130,7 @@ class JobsComparison:
         stored = dict(zip(fields[::2], map(json.loads, fields[1::2]), strict=True))
         expected_stored = {job: _as_stored(runs) for job, runs in self._model.ledger.jobs.items()}
         _require_equal("process ID", reply.process, self._process)
-        _require_equal("replies", _sorted_by_job(reply), _sorted_by_job(expected.ticks))
+        _require_equal("replies", reply.results, expected.ticks.results)
         _require_equal("stored runs", stored, expected_stored)
         _require_equal("notifications", tuple(self._notifications), expected.runs)
         _require_equal("malformed notifications", self.client.malformed_notices, 0)
@@ -152,17 +151,8 @@ class JobsComparison:
 @contextlib.asynccontextmanager
 async def jobs_comparison(server: LocalRedisServers, source: str = JOBS_LUA) -> AsyncIterator[JobsComparison]:
     """Yield a comparison in which the client sends `source` as its jobs script."""
-    encode = jobs_wire.encode
-
-    def encode_with_low_job_limit(*arguments):
-        # Only while encoding: the decoder derives its limit on the size of a reply from the same constant.
-        with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(jobs_wire, "MAX_JOBS", MAX_JOBS)
-            return encode(*arguments)
-
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(redis_calls, "JOBS_SCRIPT", LuaScript(TEST_CLOCK_LUA + source))
-        patch.setattr(jobs_wire, "encode", encode_with_low_job_limit)
         async with lease_client(server.urls[0]) as client:
             comparison = JobsComparison(server, client.instance)
             try:
@@ -174,13 +164,6 @@ async def jobs_comparison(server: LocalRedisServers, source: str = JOBS_LUA) -> 
 def _require_equal(subject: str, actual: object, expected: object) -> None:
     if actual != expected:
         raise ModelMismatchError(f"mismatch in {subject}\nserver:   {actual}\nexpected: {expected}")
-
-
-def _sorted_by_job(reply: JobsLuaScriptReply) -> list[RunOperationResult]:
-    """Return the results without the server's arbitrary order of jobs. Each job's runs keep their order."""
-    return [
-        replace(result, runs=tuple(sorted(result.runs, key=lambda run: run.job))) for result in reply.results
-    ]
 
 
 def _as_stored(runs: Iterable[StoredRun]) -> list[list[str]]:

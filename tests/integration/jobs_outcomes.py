@@ -19,13 +19,13 @@ from tests.simulation.instance import InstanceSnapshot, ModelInstance, ScriptRes
 class Outcome(Enum):
     """A result or side effect of one request."""
 
-    READ_ALL_JOBS = auto()
     READ_STORED_JOB = auto()
     READ_UNKNOWN_JOB = auto()
     CLAIM_GRANTED = auto()
     CLAIM_GRANTED_AFTER_BACKUP = auto()
     CLAIM_REPLACES_OWN_MISS = auto()
     CLAIM_REPLACES_NEARBY_MISS = auto()
+    CLAIM_OLDER_THAN_ALL_KEPT_RUNS = auto()
     CLAIM_REPEATED = auto()
     CLAIM_REFUSED_UNCLEARED_START = auto()
     CLAIM_REFUSED_NO_LEASE_RECORD = auto()
@@ -47,9 +47,6 @@ def classify(
     """Yield the outcomes of a call with a single request. `model` is in its state after the call."""
     operation = request.operation
     old_runs = {kept.run.nonce: kept.run for kept in before.runs.get(request.job, ())}
-    if not request.job:
-        yield Outcome.READ_ALL_JOBS
-        return
     if isinstance(operation, ReadRuns):
         yield Outcome.READ_STORED_JOB if old_runs else Outcome.READ_UNKNOWN_JOB
         return
@@ -69,6 +66,9 @@ def classify(
         remaining = sum(run.election == operation.run.election for run in answer.runs)
         if removed and remaining < MAX_STORED_RUNS:
             yield Outcome.CLAIM_REPLACES_NEARBY_MISS
+        farthest = [run for run in answer.runs if run.election == operation.run.election][-1]
+        if remaining == MAX_STORED_RUNS and farthest.nonce == operation.run.nonce:
+            yield Outcome.CLAIM_OLDER_THAN_ALL_KEPT_RUNS
     else:
         yield _classify_refusal(operation, answer.verdict, model)
 

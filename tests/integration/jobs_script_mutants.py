@@ -23,23 +23,32 @@ class ScriptMutant(NamedTuple):
 
 _MUTATIONS = (
     # Timestamps.
-    ("send time is ignored", "tonumber(ARGV[5]) > 0 and", "false and"),
-    ("unknown send time is used", "tonumber(ARGV[5]) > 0", "tonumber(ARGV[5]) >= 0"),
+    ("send time is ignored", "tonumber(ARGV[6]) > 0 and", "false and"),
+    ("unknown send time is used", "tonumber(ARGV[6]) > 0", "tonumber(ARGV[6]) >= 0"),
     ("age in a request is ignored", "text(sent_ms - tonumber(values[AT]))", "text(sent_ms)"),
     ("age in a reply counts from the send time", "text(now_ms - tonumber", "text(sent_ms - tonumber"),
     ("future runs count as newest", "math.abs(now_ms - tonumber(value[AT]))", "now_ms - tonumber(value[AT])"),
     # The limit on jobs.
-    ("job limit is one too high", "KEYS[1]) < MOST_JOBS", "KEYS[1]) <= MOST_JOBS"),
-    ("job limit is one too low", "KEYS[1]) < MOST_JOBS", "KEYS[1]) < MOST_JOBS - 1"),
-    ("write to a stored job evicts a job", " or run('HEXISTS', KEYS[1], job) == 1", ""),
-    ("nearest job is evicted", "nearest > farthest.distance", "nearest < farthest.distance"),
+    ("job limit is one too high", "count <= MAX_JOBS", "count <= MAX_JOBS + 1"),
+    ("job limit is one too low", "count <= MAX_JOBS", "count < MAX_JOBS"),
+    ("write to a stored job evicts a job", " and run('HEXISTS', KEYS[1], written_job) == 0", ""),
+    ("nearest job is evicted", "a.distance > b.distance", "a.distance < b.distance"),
     ("job is dated by its last listed run", "math.min(nearest, distance(value))", "distance(value)"),
-    ("no job is evicted", "run('HDEL', KEYS[1], farthest.job)", ""),
+    ("no job is evicted", "run('HDEL', KEYS[1], candidates[i].job)", ""),
+    ("eviction stops at the maximum", "count - KEPT_JOBS", "count - MAX_JOBS"),
+    ("written job is evicted", "if found[i] ~= written_job then", "if true then"),
+    ("empty batch evicts nothing", "if #ARGV < FIRST_CALL then", "if false then"),
     # The limit on runs.
     ("runs are sorted oldest first", "distance(a) < distance(b)", "distance(a) > distance(b)"),
-    ("run limit is one too low", "counts[election] > LONGEST", "counts[election] >= LONGEST"),
-    ("run limit is one too high", "counts[election] > LONGEST", "counts[election] > LONGEST + 1"),
+    ("run limit is one too low", "counts[election] > MAX_RUNS", "counts[election] >= MAX_RUNS"),
+    ("run limit is one too high", "counts[election] > MAX_RUNS", "counts[election] > MAX_RUNS + 1"),
     ("elections share the run limit", "local election = runs[i][ELECTION]", "local election = ''"),
+    ("granted claim is trimmed", "store(call.job, runs, call.run)", "store(call.job, runs)"),
+    (
+        "granted claim does not count",
+        "counts[claimed_run[ELECTION]] = 1",
+        "counts[claimed_run[ELECTION]] = 0",
+    ),
     # The gap.
     ("gap includes its edge", "apart_ms < call.gap_ms", "apart_ms <= call.gap_ms"),
     ("gap is too short", "apart_ms < call.gap_ms", "apart_ms < call.gap_ms - 4"),
@@ -83,7 +92,7 @@ _MUTATIONS = (
     ("claim removes a nearby start", "runs[i][STATE] == 'missed' and is_same", "is_same"),
     (
         "claim is not stored",
-        "store(call.job, runs)\n  publish(call.job, call.run)",
+        "store(call.job, runs, call.run)\n  publish(call.job, call.run)",
         "publish(call.job, call.run)",
     ),
     ("claim is not published", "publish(call.job, call.run)", ""),
@@ -113,13 +122,7 @@ _MUTATIONS = (
         "rank(old[STATE]) then return",
         "rank(old[STATE]) then return publish(call.job, old)",
     ),
-    # Reads and batches.
-    ("empty job name is an ordinary job", "if call.job == '' then", "if false then"),
-    (
-        "read of all jobs skips the first",
-        "HGETALL', KEYS[1])\n  for i = 1, #found, 2 do\n    for",
-        "HGETALL', KEYS[1])\n  for i = 3, #found, 2 do\n    for",
-    ),
+    # Batches.
     ("batch repeats its first request", "call_at(position))", "call_at(FIRST_CALL))"),
     ("reply has another process ID", "{FORMAT, process,", "{FORMAT, process .. '0',"),
 )

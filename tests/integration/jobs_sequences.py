@@ -13,6 +13,7 @@ from typing import TypeVar
 
 from leader.claims.runs import (
     ClaimScheduledRun,
+    ClaimTableLimit,
     JobRunsRedisRequest,
     ReadRuns,
     ReportRunOutcome,
@@ -37,8 +38,8 @@ T = TypeVar("T")
 
 JOB_WEIGHTS = {"report": 20, "mail": 2, "backup": 1, "sync": 1, "clean": 1}
 """One job gets most requests, so that it reaches the limit on runs."""
-MAX_JOBS = 3
-"""The limit on jobs for these sequences, which is low so that evictions are frequent."""
+LIMIT_WEIGHTS = {ClaimTableLimit(max_jobs=4, kept_jobs=3): 12, ClaimTableLimit(max_jobs=2, kept_jobs=2): 1}
+"""The limits on jobs are low, so that evictions are frequent. The lower one stands for an older agent."""
 ELECTION_WEIGHTS = {"default": 3, "reports": 1}
 STATE_WEIGHTS = dict.fromkeys(RunState, 1) | {
     RunState.MISSED: 8,
@@ -66,6 +67,7 @@ class JobsCall:
     """The server's clock when it executes the call."""
     sent_ms: int
     """The client's estimate of the server's clock when it sent the call, or 0 if unknown."""
+    limit: ClaimTableLimit
 
 
 Step = JobsCall | LeaseRequest | ServerFault
@@ -114,21 +116,21 @@ class JobsSequence:
             self._now_ms += self._random.choice((0, 1_000, 20_000, 60_000))
         # The estimate is unknown, exact, outdated by a hung server, or slightly ahead.
         sent_ms = self._random.choice((0, self._now_ms, self._now_ms - 50_000, self._now_ms + 7))
-        count = self._random.choice((1, 1, 1, 1, 2, 4))
+        count = self._random.choice((0, *[1] * 8, 2, 2, 4, 4))
         requests = tuple(self._request(sent_ms or self._now_ms) for _ in range(count))
-        return JobsCall(requests, self._now_ms, sent_ms)
+        return JobsCall(requests, self._now_ms, sent_ms, self._pick(LIMIT_WEIGHTS))
 
     def _request(self, sent_ms: int) -> JobRunsRedisRequest:
         job = self._pick(JOB_WEIGHTS)
         kind = self._pick({"read": 1, "claim": 5, "report": 5})
         if kind == "read":
-            return JobRunsRedisRequest(self._random.choice((*JOB_WEIGHTS, "", "")), ReadRuns())
+            return JobRunsRedisRequest(self._random.choice(list(JOB_WEIGHTS)), ReadRuns())
         stored = self._model.ledger.jobs.get(job, ())
         run = self._run(job, stored, sent_ms)
         gap_ms = self._random.choice((GAP_MS, GAP_MS, GAP_MS, 0))
         if self._chance(0.03):
-            # The job name in the request counts, not the one in the run. An empty one makes it a read.
-            job = self._random.choice((*JOB_WEIGHTS, ""))
+            # The job name in the request counts, not the one in the run.
+            job = self._random.choice(list(JOB_WEIGHTS))
         if kind == "claim":
             holder = self._claimant(run.election)
             return JobRunsRedisRequest(

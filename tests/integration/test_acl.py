@@ -14,7 +14,14 @@ import redis
 
 from leader.agent.subscription import subscribe_to_cluster
 from leader.claims.redis_calls import call_jobs
-from leader.claims.runs import MAX_JOBS, ClaimScheduledRun, JobRunsRedisRequest, ReadRuns, RunRecord, RunState
+from leader.claims.runs import (
+    CLAIM_TABLE_LIMIT,
+    ClaimScheduledRun,
+    JobRunsRedisRequest,
+    ReadRuns,
+    RunRecord,
+    RunState,
+)
 from leader.cli.main import main
 from leader.demo.local_servers import LocalRedisServers
 from leader.doctor.probe import MissingAclPermissions, find_missing_permissions
@@ -218,7 +225,7 @@ async def send_all_request_kinds(quorum: LocalRedisServers) -> None:
         run = RunRecord("report", "nonce", RunState.RUNNING, "n1", "default", 5, 0)
         for call in (
             JobRunsRedisRequest("report", ClaimScheduledRun(holder(5), run, 45_000)),
-            JobRunsRedisRequest("", ReadRuns()),
+            JobRunsRedisRequest("report", ReadRuns()),
         ):
             await ignore_refusal(call_jobs(hand.instance, [call], timeout_ns=TIMEOUT_NS))
         await ignore_refusal(forget_on_server(hand.instance, "nobody", TIMEOUT_NS))
@@ -233,7 +240,10 @@ def prepare(quorum: LocalRedisServers) -> None:
     """Fill the job table so that the next job needs an eviction, and reset scripts and statistics."""
     runs = json.dumps([["old", "done", "n1", "default", "5", "0", "0", "0", "0"]])
     with redis.Redis.from_url(second_database(quorum)) as client:
-        client.hset(f"leader:{CLUSTER}:jobs", mapping={f"job{number}": runs for number in range(MAX_JOBS)})
+        client.hset(
+            f"leader:{CLUSTER}:jobs",
+            mapping={f"job{number}": runs for number in range(CLAIM_TABLE_LIMIT.max_jobs)},
+        )
         client.script_flush()
         client.config_resetstat()
 

@@ -8,10 +8,12 @@ from dataclasses import replace
 import pytest
 
 from leader.agent.subscription import subscribe_to_cluster
-from leader.claims.redis_calls import call_jobs
+from leader.claims.redis_calls import call_jobs, read_run_digests
+from leader.claims.run_reports import RedisJobRequestWorker
 from leader.claims.runs import (
-    MAX_JOBS,
+    CLAIM_TABLE_LIMIT,
     MAX_STORED_RUNS,
+    OLD_CLAIM_TABLE_LIMIT,
     ClaimScheduledRun,
     JobRunsRedisRequest,
     ReadRuns,
@@ -190,25 +192,50 @@ async def test_stored_runs_and_jobs_are_limited(client: LeaseTestClient) -> None
         JobRunsRedisRequest(
             f"j{n}", ReportRunOutcome(run("x", RunState.DONE, job=f"j{n}", age_ms=n * (-1) ** n))
         )
-        for n in range(MAX_JOBS + 5)
+        for n in range(CLAIM_TABLE_LIMIT.max_jobs)
     ]
     for first in range(0, len(calls), 100):
         await call_jobs(client.instance, calls[first : first + 100], timeout_ns=TIMEOUT_NS)
-    kept = {seen.job for seen in (await ask(client.instance, ReadRuns(), "")).runs}
-    assert len(kept) == MAX_JOBS
+    kept = await read_run_digests(client.instance, TIMEOUT_NS)
+    assert len(kept) == CLAIM_TABLE_LIMIT.kept_jobs
     assert "report" not in kept
 
 
-async def test_reading_all_jobs_returns_every_run_unchanged(client: LeaseTestClient) -> None:
+async def test_refresh_shrinks_the_table_when_an_older_agent_joins(
+    client: LeaseTestClient, server: LocalRedisServers
+) -> None:
+    """The older agent cannot read a larger table, and no job may write to it for hours."""
+    limit = OLD_CLAIM_TABLE_LIMIT
+    fields = (
+        text for number in range(limit.max_jobs + 5) for text in (f"j{number}", json.dumps([STORED_RUN]))
+    )
+    admin(server, "HSET", JOBS_KEY, *fields)
+    assert len(await RedisJobRequestWorker(client.instance, TIMEOUT_NS).read_digests()) == limit.max_jobs + 5
+    worker = RedisJobRequestWorker(client.instance, TIMEOUT_NS, lambda: limit)
+    assert len(await worker.read_digests()) == limit.kept_jobs
+
+
+async def test_granted_claim_is_stored_even_if_all_other_runs_are_newer(client: LeaseTestClient) -> None:
+    """Otherwise a second claim of the same tick would be granted too."""
+    newer = tuple(f"n{number}" for number in range(MAX_STORED_RUNS))
+    for nonce in newer:
+        await ask(client.instance, ReportRunOutcome(run(nonce, RunState.DONE)))
+    verdicts = []
+    for nonce in ("first", "second"):
+        late = replace(claim(nonce), run=run(nonce, age_ms=10 * GAP_MS), cleared=newer)
+        verdicts.append((await ask(client.instance, late)).verdict)
+    assert verdicts == [RunOperationVerdict.GRANTED, RunOperationVerdict.STARTED]
+
+
+async def test_stored_runs_are_read_back_unchanged(client: LeaseTestClient) -> None:
     """Every field comes back as it was written."""
     one = run("a", RunState.FAILED, duration_ms=7, code=255)
     other = replace(run("b", RunState.MISSED, job="mail"), election="reports", node="n2")
     await ask(client.instance, ReportRunOutcome(one))
     await ask(client.instance, ReportRunOutcome(other), "mail")
-    seen = {
-        found.job: replace(found, age_ms=0) for found in (await ask(client.instance, ReadRuns(), "")).runs
-    }
-    assert seen == {"report": one, "mail": other}
+    for written in (one, other):
+        [found] = (await ask(client.instance, ReadRuns(), written.job)).runs
+        assert replace(found, age_ms=0) == written
 
 
 async def test_claim_is_published_to_subscribers(client: LeaseTestClient, server: LocalRedisServers) -> None:
@@ -230,6 +257,8 @@ async def test_claim_is_published_to_subscribers(client: LeaseTestClient, server
     [
         pytest.param("[[", id="invalid JSON"),
         pytest.param("7", id="not a list"),
+        pytest.param("{}", id="empty object"),
+        pytest.param(json.dumps({"1": STORED_RUN}), id="object of runs"),
         pytest.param(json.dumps(["123456789"]), id="run is not a list"),
         pytest.param(json.dumps([[*STORED_RUN, "0"]]), id="extra field"),
         pytest.param(json.dumps([[*STORED_RUN[:-1], 0]]), id="field is not a string"),
@@ -241,7 +270,7 @@ async def test_corrupt_runs_are_refused_and_left_unchanged(
 ) -> None:
     """The error names the key. Overwriting the value could erase a start and allow a duplicate."""
     admin(server, "HSET", JOBS_KEY, "report", stored)
-    requests = ((claim("b"), "report"), (ReportRunOutcome(run("b")), "report"), (ReadRuns(), ""))
+    requests = ((claim("b"), "report"), (ReportRunOutcome(run("b")), "report"), (ReadRuns(), "report"))
     for operation, job in requests:
         with pytest.raises(RedisRefusalError, match="that leader did not write") as refused:
             await ask(client.instance, operation, job)

@@ -10,7 +10,7 @@ import pytest
 import redis
 
 from leader.agent.subscription import subscribe_to_cluster
-from leader.claims.redis_calls import call_jobs
+from leader.claims.redis_calls import call_jobs, read_run_digests
 from leader.claims.runs import (
     ClaimScheduledRun,
     JobRunsRedisRequest,
@@ -198,7 +198,7 @@ async def test_minimal_acl_allows_agent_operations(program: str) -> None:
                 await call_jobs(
                     client.instance, [JobRunsRedisRequest("report", operation)], timeout_ns=TIMEOUT_NS
                 )
-            await call_jobs(client.instance, [JobRunsRedisRequest("", ReadRuns())], timeout_ns=TIMEOUT_NS)
+            await read_run_digests(client.instance, TIMEOUT_NS)
             assert [entry.node for entry in await client.registry()] == ["n1"]
             assert not await forget_on_server(client.instance, "nobody", TIMEOUT_NS)
             await client.send(registration="-")

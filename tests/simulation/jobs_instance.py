@@ -10,9 +10,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from leader.claims.runs import (
-    MAX_JOBS,
+    CLAIM_TABLE_LIMIT,
     MAX_STORED_RUNS,
     ClaimScheduledRun,
+    ClaimTableLimit,
     JobRunsRedisRequest,
     ReadRuns,
     ReportRunOutcome,
@@ -44,14 +45,17 @@ class StoredRun:
 class ModelRunStore:
     """The latest runs of each job on one instance, and the operations on them."""
 
-    def __init__(self, most_jobs: int = MAX_JOBS) -> None:
+    def __init__(self, limit: ClaimTableLimit = CLAIM_TABLE_LIMIT) -> None:
         self.jobs: dict[str, tuple[StoredRun, ...]] = {}
-        self.most_jobs = most_jobs
+        self.limit = limit
         self.written: set[str] = set()
         """The nonces of all claims ever granted here; for the checkers, not part of the stored data."""
 
     def shown(self, job: str, wall_ms: int) -> tuple[RunRecord, ...]:
-        """Return a job's runs with their ages, or all jobs' runs if `job` is empty."""
+        """Return a job's runs with their ages, or all jobs' runs if `job` is empty.
+
+        The script cannot read all jobs. That stands for a real agent's refresh, which reads them in batches.
+        """
         jobs = [job] if job else list(self.jobs)
         return tuple(kept.shown(wall_ms) for name in jobs for kept in self.jobs.get(name, ()))
 
@@ -68,6 +72,8 @@ class ModelRunStore:
 
         Ages in the requests are relative to the wall clock time `as_of_ms`; 0 means now.
         """
+        if not calls:
+            self._evict_jobs(wall_ms)
         answers, published = [], []
         for call in calls:
             verdict = RunOperationVerdict.SEEN
@@ -101,7 +107,7 @@ class ModelRunStore:
             if is_other and kept.run.nonce not in claim.cleared:
                 return RunOperationVerdict.STARTED, None
         left = tuple(kept for kept in runs if not _is_superseded(kept, new, claim.gap_ms))
-        self._store(claim.run.job, (*left, new), wall_ms)
+        self._store(claim.run.job, (*left, new), wall_ms, claimed=new)
         self.written.add(new.run.nonce)
         return RunOperationVerdict.GRANTED, new
 
@@ -120,29 +126,38 @@ class ModelRunStore:
         self._store(job, (*(kept for kept in runs if kept is not old), new), wall_ms)
         return new
 
-    def _store(self, job: str, runs: tuple[StoredRun, ...], wall_ms: int) -> None:
-        """Store the runs nearest to now, so that runs left in the future by a clock step are evicted."""
+    def _store(
+        self, job: str, runs: tuple[StoredRun, ...], wall_ms: int, claimed: StoredRun | None = None
+    ) -> None:
+        """Store the runs nearest to now, so that runs left in the future by a clock step are evicted.
+
+        The run `claimed` is kept however far from now it is.
+        """
         ordered = sorted(runs, key=lambda kept: abs(wall_ms - kept.at_ms))
-        counts: Counter[str] = Counter()
-        for kept in tuple(ordered):
+        counts = Counter([claimed.run.election] if claimed else [])
+        for kept in [kept for kept in ordered if kept is not claimed]:
             counts[kept.run.election] += 1
             if counts[kept.run.election] > MAX_STORED_RUNS:
                 ordered.remove(kept)
-        self._make_room(job, wall_ms)
+        self._evict_jobs(wall_ms, job)
         self.jobs[job] = tuple(ordered)
 
-    def _make_room(self, job: str, wall_ms: int) -> None:
-        """Make room for a new job by evicting the job whose nearest run is farthest from now."""
-        if job not in self.jobs and len(self.jobs) >= self.most_jobs:
-            nearest = {name: min(abs(wall_ms - k.at_ms) for k in runs) for name, runs in self.jobs.items()}
-            del self.jobs[max(nearest, key=lambda name: nearest[name])]
+    def _evict_jobs(self, wall_ms: int, written_job: str | None = None) -> None:
+        """Above the limit, evict the jobs whose nearest run is farthest from now, except `written_job`."""
+        count = len(self.jobs) + (written_job is not None and written_job not in self.jobs)
+        if count <= self.limit.max_jobs:
+            return
+        nearest = {name: min(abs(wall_ms - k.at_ms) for k in runs) for name, runs in self.jobs.items()}
+        candidates = sorted(
+            (name for name in nearest if name != written_job), key=lambda name: -nearest[name]
+        )
+        for name in candidates[: count - self.limit.kept_jobs]:
+            del self.jobs[name]
 
 
 def _effective_operation(call: JobRunsRedisRequest) -> TickOperation:
     """Return the operation as the script sees it: only the request's job name is sent, not the run's."""
     operation = call.operation
-    if not call.job:  # an empty job name reads all jobs, whatever the operation
-        return ReadRuns()
     if isinstance(operation, ReadRuns) or operation.run.job == call.job:
         return operation
     return replace(operation, run=replace(operation.run, job=call.job))

@@ -5,6 +5,7 @@ from dataclasses import replace
 from leader.claims.runs import (
     MAX_STORED_RUNS,
     ClaimScheduledRun,
+    ClaimTableLimit,
     JobRunsRedisRequest,
     ReadRuns,
     ReportRunOutcome,
@@ -77,7 +78,7 @@ def test_new_run_is_kept_after_the_clock_is_set_back() -> None:
 
 def test_new_job_is_kept_after_the_clock_is_set_back() -> None:
     """The job whose newest start is farthest from now, in either direction, is evicted."""
-    store = ModelRunStore(most_jobs=2)
+    store = ModelRunStore(ClaimTableLimit(max_jobs=2, kept_jobs=2))
     for job, wall_ms in (("future", NOW_MS + 3_600_000), ("new", NOW_MS), ("newest", NOW_MS + 1)):
         claim(store, run("n", job=job), wall_ms)
     assert [run.job for run in store.shown("", NOW_MS)] == ["new", "newest"]
@@ -85,7 +86,7 @@ def test_new_job_is_kept_after_the_clock_is_set_back() -> None:
 
 def test_least_recently_started_job_is_evicted() -> None:
     """This limits the number of stored jobs. A read with an empty job name returns them all."""
-    store = ModelRunStore(most_jobs=2)
+    store = ModelRunStore(ClaimTableLimit(max_jobs=2, kept_jobs=2))
     for number, job in enumerate(("old", "new", "newest")):
         claim(store, run("n", job=job), NOW_MS + number)
     answers, _ = store.carry_out([JobRunsRedisRequest("", ReadRuns())], PROCESS, NOW_MS, RECORDS)

@@ -4,8 +4,9 @@ from dataclasses import replace
 
 import pytest
 
+from leader.base.capacity import MAX_JOBS
 from leader.claims.run_cache import MAX_CACHED_RUNS, RunCache
-from leader.claims.runs import MAX_JOBS, MAX_STORED_RUNS, RunRecord, RunState
+from leader.claims.runs import MAX_STORED_RUNS, RunRecord, RunState
 from leader.election.rules.events import NS_PER_MS
 
 HOUR_MS = 3_600_000

@@ -10,13 +10,14 @@ from pathlib import Path
 
 import pytest
 
+from leader.base.capacity import MAX_LINES
 from leader.cron import scanner
 from leader.cron.crontab_file import load_crontab
 from leader.cron.dialects import BUSYBOX, CRONIE, DEBIAN, CronDialect
 from leader.cron.host import local_host
 from leader.cron.time_zones import machine_zone, named_zone
 from leader.doctor.crontab import critical_problems
-from leader.inventory.model import MAX_LINES, CrontabInventory, CrontabIssue
+from leader.inventory.model import CrontabInventory, CrontabIssue
 from leader.inventory.schedule import HOUR_MS, UTC
 from leader.inventory.wire import decode_inventory, encode_inventory
 from leader.jobs.line_name import job_name_for_line
