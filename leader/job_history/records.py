@@ -8,13 +8,13 @@ from dataclasses import astuple
 from typing import Any
 
 from leader.base import clock
+from leader.base.capacity import MAX_JOBS, MAX_LINES
 from leader.base.immutable import immutable
 from leader.base.sanitize import printable
 from leader.base.validators import require_name, require_string
-from leader.claims.gap import MAX_GAP_MS, MAX_OUTPUT_BYTES
-from leader.claims.runs import MAX_JOBS, MAX_STORED_RUNS, JobKey, RunState
+from leader.claims.gap import DEFAULT_GAP_MS, MAX_GAP_MS, MAX_OUTPUT_BYTES
+from leader.claims.runs import MAX_STORED_RUNS, JobKey, RunState
 from leader.job_history.history import (
-    MAX_JOB_HISTORIES,
     MAX_RUNNING_RUNS,
     SKIP_STATES,
     UNKNOWN_GAP_MS,
@@ -22,12 +22,15 @@ from leader.job_history.history import (
     JobHistoryEntry,
 )
 from leader.job_history.status import MAX_REASON_CHARS, JobDisableRecord
-from leader.records.model import ReplicatedTableSchema, SharedRecord
+from leader.records.model import ACTIVE_PRIORITY, ReplicatedTableSchema, SharedRecord
 
 _STATES = {state: state for state in (*RunState, *SKIP_STATES)}
 _MAX_RUNS = MAX_RUNNING_RUNS + 3 * MAX_STORED_RUNS
 """More than a trimmed history has, and few enough to fit into a record when written again."""
 _MAX_NUMBER, _MAX_EXIT_CODE = 2**63, 255
+_DEFAULT_PRIORITY, _LONG_GAP_PRIORITY, _FAILING_PRIORITY = range(3)
+OLD_MAX_JOB_HISTORIES = 1000
+"""The limit in older agents."""
 
 
 @immutable
@@ -82,6 +85,17 @@ def _decode_history(values: list[Any]) -> JobHistory:
     return JobHistory(key, tuple(map(_decode_run, runs)), *map(_number, totals))
 
 
+def _history_priority(history: JobHistory) -> int:
+    """Return a history's priority in a full table. The more harm its loss does, the higher it is."""
+    # A running job vetoes overlapping runs. As it may yet succeed, it must not displace a failure.
+    if history.running:
+        return ACTIVE_PRIORITY
+    if history.failure is not None:
+        return _FAILING_PRIORITY
+    start = history.last_start
+    return _LONG_GAP_PRIORITY if start is not None and start.gap_ms > DEFAULT_GAP_MS else _DEFAULT_PRIORITY
+
+
 def _decode_disable(values: list[Any] | None) -> JobDisableRecord | None:
     if values is None:
         return None
@@ -110,26 +124,31 @@ def _decode_output(values: list[Any]) -> FailedRunOutput:
 
 HISTORY_SCHEMA = ReplicatedTableSchema(
     "history",
-    MAX_JOB_HISTORIES,
+    MAX_JOBS,
     40_000,
     _encode_history,
     _decode_history,
     merge=JobHistory.merge,
+    priority=_history_priority,
+    max_active=MAX_LINES,
+    old_max_records=OLD_MAX_JOB_HISTORIES,
 )
 DISABLE_SCHEMA: ReplicatedTableSchema[JobDisableRecord | None] = ReplicatedTableSchema(
     "disabled",
-    2 * MAX_JOB_HISTORIES,
+    MAX_JOBS,
     4096,
     lambda disable: astuple(disable) if disable else None,
     _decode_disable,
     is_pinned=lambda disable: disable is not None and disable.applies_at(clock.wall_ms()),
     fallback=_unreadable_disable,
+    old_max_records=2000,
 )
 """The value is None after the job was enabled."""
 OUTPUT_SCHEMA: ReplicatedTableSchema[FailedRunOutput] = ReplicatedTableSchema(
     "output",
-    MAX_JOBS,
+    MAX_LINES,
     2 * MAX_OUTPUT_BYTES,
     lambda output: (output.run, output.user, output.truncated, b64encode(output.data).decode()),
     _decode_output,
+    old_max_records=500,
 )

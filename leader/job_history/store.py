@@ -11,15 +11,16 @@ from dataclasses import replace
 from itertools import groupby
 
 from leader.base import clock
+from leader.base.capacity import MAX_JOBS
 from leader.base.fault_log import FaultLog
 from leader.base.scheduling import CoalescingTimer
 from leader.claims.gap import DEFAULT_GAP_MS, MANUAL_NONCE_PREFIX
 from leader.claims.history_interface import RecordedRun
-from leader.claims.runs import MAX_JOBS, JobKey, RunRecord, RunState
+from leader.claims.runs import JobKey, RunRecord, RunState
 from leader.claims.tick_claim import JobClaimRequest
 from leader.election.rules.events import Instant
 from leader.job_history.history import SKIP_STATES, UNCALLED_NONCE_PREFIX, JobHistory, JobHistoryEntry
-from leader.job_history.records import DISABLE_SCHEMA, HISTORY_SCHEMA, record_key
+from leader.job_history.records import DISABLE_SCHEMA, HISTORY_SCHEMA, OLD_MAX_JOB_HISTORIES, record_key
 from leader.job_history.status import JobDisableRecord
 from leader.records.store import SharedRecordStore
 from leader.records.table import ReplicatedRecordTable
@@ -30,7 +31,9 @@ OTHER_WRITE_DELAY_NS = 2 * clock.SECOND_NS
 FIRST_SYNC_TIMEOUT_S = 0.5
 RESTORE_PERIOD_NS = 20 * clock.SECOND_NS
 """The time after startup within which a run that a reboot has ended is marked as interrupted."""
-MAX_UNWRITTEN_JOBS = 4 * MAX_JOBS
+MAX_UNWRITTEN_JOBS = MAX_JOBS
+WARNING_PERCENT = 90
+"""The share of the history that protected jobs may fill without a warning."""
 
 
 class JobHistoryStore:
@@ -118,7 +121,33 @@ class JobHistoryStore:
 
     def protected_count(self) -> int:
         """Return the number of stored histories that are marked as protected from eviction."""
-        return sum(record.is_pinned for record in self._table.records.values())
+        return self._table.pinned_count
+
+    def limit_warning(self, older_nodes: Collection[str] = ()) -> str:
+        """Return a warning if the history is almost full of protected jobs, or else an empty string.
+
+        `older_nodes` are the live nodes whose release has a lower limit.
+        """
+        if self._is_near_limit(MAX_JOBS):
+            limit, advice = f"holds {MAX_JOBS}", "clear old failures, or use fewer job names"
+        elif older_nodes and self._is_near_limit(OLD_MAX_JOB_HISTORIES):
+            limit = f"of the older version on {', '.join(older_nodes)} holds at most {OLD_MAX_JOB_HISTORIES}"
+            advice = "upgrade it"
+        else:
+            return ""
+        if self._may_evict_protected_jobs():
+            limit += ", so some results are dropped and some missed runs go undetected"
+        return (
+            f"{self.protected_count()} jobs are scheduled, running, failing, disabled or within their gap, "
+            f"and the history {limit}: {advice}"
+        )
+
+    def _is_near_limit(self, limit: int) -> bool:
+        return self.protected_count() >= limit * WARNING_PERCENT // 100
+
+    def _may_evict_protected_jobs(self) -> bool:
+        # The margin covers the time until a run is checked, in which some jobs may lose their protection.
+        return self._table.is_full and self._is_near_limit(MAX_JOBS)
 
     def running(self) -> list[tuple[JobKey, JobHistoryEntry]]:
         """Return the runs on all nodes that have not ended."""
@@ -206,6 +235,11 @@ class JobHistoryStore:
 
     def record_missed(self, key: JobKey, due_ms: int, node: str) -> None:
         """Record a scheduled run that no node attempted. It is dropped if an attempt turns up later."""
+        if self._may_evict_protected_jobs():
+            with self._faults.contain(key[0]):
+                # The run may have been evicted. Only a history that reaches back further shows its absence.
+                if all(run.tick_ms >= due_ms for run in self.get(key).runs):
+                    return
         run = RunRecord(key[0], f"{UNCALLED_NONCE_PREFIX}{due_ms}", RunState.MISSED, node, key[1], 0, due_ms)
         self.record(run, DEFAULT_GAP_MS)
 

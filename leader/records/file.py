@@ -15,6 +15,7 @@ from functools import partial
 from pathlib import Path
 
 from leader.base import clock
+from leader.base.capacity import MAX_SHARED_RECORDS
 from leader.base.files import open_regular_file, replace
 from leader.base.logs import log
 from leader.base.scheduling import run_in_thread, wait_for_event
@@ -23,7 +24,7 @@ from leader.records.model import STAMP_DIGITS, SharedRecord
 FILE_MODE = 0o600
 MAX_FILE_BYTES, MAX_LINE_BYTES = 256_000_000, 4_000_000
 READ_CHUNK_BYTES = 32_768
-MAX_SECTION_RECORDS = 20_000
+MAX_SECTION_RECORDS = MAX_SHARED_RECORDS
 """More than all tables hold. It bounds the memory and the garbage collection pauses for a huge file."""
 SECTION_START = SharedRecord.create("section/start", 0, "null", pinned=False)
 """A record of no table, which older releases ignore."""

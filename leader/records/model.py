@@ -3,8 +3,11 @@
 The newest version of a record wins, so copies converge in any order of delivery. This is not consensus: two
 nodes can write at once, and no election depends on a record.
 
-Records never expire, so a wrong clock deletes nothing. A full table evicts its oldest record, pinned ones
-last. To delete a value, overwrite it; a node that was off would bring back a record that is merely missing.
+Records never expire, so a wrong clock deletes nothing. To delete a value, overwrite it; a node that was off
+would bring back a record that is merely missing.
+
+A full table evicts unpinned records first, then those of the lowest priority, and of these the oldest. The
+order depends only on the records, so that no agent deletes a record that another one restores.
 """
 
 import hashlib
@@ -18,6 +21,8 @@ Value = TypeVar("Value")
 MAX_KEY_CHARS = 256
 VERSION_DIGITS, CHECKSUM_DIGITS = 16, 10
 STAMP_DIGITS = VERSION_DIGITS + CHECKSUM_DIGITS + 1
+ACTIVE_PRIORITY = 100
+"""The highest priority: for a temporary state, which must not displace a lasting record."""
 
 
 @immutable
@@ -28,6 +33,9 @@ class ReplicatedTableSchema(Generic[Value]):
     incompatible format needs a new table name. With `merge`, concurrent writes are combined instead of lost;
     it must be commutative and idempotent. With `fallback`, an intact record that cannot be decoded is kept,
     and has the value that `fallback` returns for it.
+
+    `priority` must depend on the value alone. Up to `max_active` records with `ACTIVE_PRIORITY` do not count
+    towards `max_records`. `old_max_records` is the table's limit in older agents, if that is lower.
     """
 
     name: str
@@ -38,6 +46,9 @@ class ReplicatedTableSchema(Generic[Value]):
     merge: Callable[[Value, Value], Value] | None = None
     is_pinned: Callable[[Value], bool] | None = None
     fallback: "Callable[[SharedRecord], Value] | None" = None
+    priority: Callable[[Value], int] | None = None
+    max_active: int = 0
+    old_max_records: int | None = None
 
 
 class SharedRecord(NamedTuple):

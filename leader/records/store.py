@@ -18,6 +18,7 @@ from typing import Any
 from weakref import WeakKeyDictionary
 
 from leader.base import clock
+from leader.base.capacity import MAX_SHARED_RECORDS
 from leader.base.logs import log
 from leader.base.scheduling import wait_for_event
 from leader.election.rules.quorum import JointQuorum
@@ -32,7 +33,7 @@ MAX_BATCH_SIZE, MAX_BATCH_CHARS = 50, 262_144
 """Limits for one script call, which shares its connection with heartbeats and claims."""
 BATCH_PAUSE_S = 0.005
 """The pause between batches, so that a long sync leaves time for other work."""
-MAX_QUEUED_READS = 20_000
+MAX_QUEUED_READS = MAX_SHARED_RECORDS
 """Bounds memory use if a server publishes without end."""
 STARTUP_LOAD_CPU_S = 0.2
 """The CPU time for loading before the agent serves requests. Unlike a timeout, it ignores the system load."""
@@ -103,6 +104,8 @@ class SharedRecordStore:
         """Callbacks for the end of the first sync."""
         self.has_synced = False
         """Whether a majority of the servers has been read since the agent started."""
+        self.has_older_agent: Callable[[], bool] = lambda: False
+        """Returns whether an agent with lower limits shares the records. It then decides on evictions."""
 
     def table(self, schema: ReplicatedTableSchema[Value]) -> ReplicatedRecordTable[Value]:
         """Create an empty replicated table. Call this before `start_loading`."""
@@ -284,9 +287,18 @@ class SharedRecordStore:
             stamps = await read_record_stamps(replica.instance, self._timeout_ns)
             replica.is_syncing = False
             # Sorting puts the few disabled jobs, which claims need, before histories and output.
-            for path in sorted({path for path, _ in stamps.items() ^ self._stamps().items()}):
+            for path in sorted(self._paths_to_sync(stamps)):
                 if self._table_of(path) is not None:  # other tables belong to a newer release
                     self._reconcile(replica, path, stamps.get(path, ""))
+
+    def _paths_to_sync(self, stamps: dict[str, str]) -> set[str]:
+        """Return the paths of the records that differ from those of a server with these stamps."""
+        paths = {path for path, _ in stamps.items() ^ self._stamps().items()}
+        if self.has_older_agent():
+            # That agent would delete these records again after every sync. They stay in memory and on disk.
+            for table in self._tables.values():
+                paths -= table.evicted_by_older_agents() - stamps.keys()
+        return paths
 
     def _reconcile(self, replica: ServerReplicationState, path: str, stamp: str) -> None:
         """Queue the request that brings one record in sync with a Redis server.
@@ -328,6 +340,9 @@ class SharedRecordStore:
             if stored.stamp:
                 self._tables[stored.path.partition("/")[0]].receive(stored)
             own = self._find(stored.path)
+            # An older agent evicts in another order. It may keep this record, and would restore it.
+            if own is None and self.has_older_agent():
+                return
         except ValueError:
             own = None
         if own is None and stored.stamp:

@@ -2,10 +2,11 @@
 
 import json
 from collections.abc import Callable, Iterator, Mapping
+from heapq import nlargest
 
 from leader.base import clock
 from leader.base.fault_log import FaultLog
-from leader.records.model import ReplicatedTableSchema, SharedRecord, Value
+from leader.records.model import ACTIVE_PRIORITY, ReplicatedTableSchema, SharedRecord, Value
 
 
 class ReplicatedRecordTable(Mapping[str, Value]):
@@ -22,6 +23,10 @@ class ReplicatedRecordTable(Mapping[str, Value]):
         self.listeners: list[Callable[[str], None]] = []
         """Callbacks that get the key after each change or eviction."""
         self._values: dict[str, Value] = {}
+        self._eviction_order: dict[str, tuple[bool, int, str, str]] = {}
+        """Each record's pin, priority, stamp and key. The smallest is evicted first."""
+        self._active: set[str] = set()
+        self._pinned: set[str] = set()
         self._faults = FaultLog(f"the shared record {schema.name}/%s cannot be processed")
         self._on_change = on_change
 
@@ -36,6 +41,29 @@ class ReplicatedRecordTable(Mapping[str, Value]):
     def __len__(self) -> int:
         """Return the number of records."""
         return len(self.records)
+
+    @property
+    def is_full(self) -> bool:
+        """Whether the table has reached its limit, so that records may have been evicted."""
+        return len(self.records) >= self.schema.max_records
+
+    @property
+    def pinned_count(self) -> int:
+        """The number of pinned records."""
+        return len(self._pinned)
+
+    @property
+    def _capacity(self) -> int:
+        return self.schema.max_records + min(len(self._active), self.schema.max_active)
+
+    def evicted_by_older_agents(self) -> set[str]:
+        """Return the paths of the records that an agent with `old_max_records` has no room for."""
+        limit = self.schema.old_max_records
+        if limit is None or len(self.records) <= limit:
+            return set()
+        # This is the eviction order of older agents, which know no priorities.
+        kept = nlargest(limit, self.records.values(), key=lambda r: (r.is_pinned, r.stamp, r.path))
+        return {record.path for record in self.records.values()} - {record.path for record in kept}
 
     def put(self, key: str, value: Value) -> None:
         """Set a key's value, then save and replicate it in the background if the record has changed.
@@ -80,6 +108,13 @@ class ReplicatedRecordTable(Mapping[str, Value]):
             return self.schema.is_pinned(value)
         return True  # the record may be important, so it must not be evicted first
 
+    def _priority(self, key: str, value: Value) -> int:
+        if self.schema.priority is None:
+            return 0
+        with self._faults.contain(key):
+            return self.schema.priority(value)
+        return ACTIVE_PRIORITY  # the record may be important, so it must not be evicted first
+
     def _encode(self, key: str, value: Value, version: int) -> SharedRecord:
         text = json.dumps(self.schema.encode(value), separators=(",", ":"))
         path = f"{self.schema.name}/{key}"
@@ -100,18 +135,35 @@ class ReplicatedRecordTable(Mapping[str, Value]):
         return record
 
     def _store(self, key: str, record: SharedRecord, value: Value, *, is_local: bool) -> None:
+        is_new, priority = key not in self.records, self._priority(key, value)
         self.records[key] = record
         self._values[key] = value
-        changed = [key]
-        if len(self.records) > self.schema.max_records:
-            *_, evicted = min((other.is_pinned, other.stamp, name) for name, other in self.records.items())
-            del self.records[evicted]
-            del self._values[evicted]
-            if evicted == key:
-                return
-            changed.append(evicted)
+        self._eviction_order[key] = record.is_pinned, priority, record.stamp, key
+        for keys, is_member in (
+            (self._active, priority == ACTIVE_PRIORITY),
+            (self._pinned, record.is_pinned),
+        ):
+            if is_member:
+                keys.add(key)
+            else:
+                keys.discard(key)
+        evicted = self._evict()
+        # An update is passed on even if it was evicted, or the other copies would keep the old version.
+        if is_new and evicted == [key]:
+            return
         self._on_change(record, is_local)
         for listener in self.listeners:
-            for name in changed:
+            for name in dict.fromkeys((key, *evicted)):
                 with self._faults.contain(name):
                     listener(name)
+
+    def _evict(self) -> list[str]:
+        """Remove the records that exceed the limit, and return their keys."""
+        evicted = []
+        while len(self.records) > self._capacity:
+            *_, key = min(self._eviction_order.values())
+            del self.records[key], self._values[key], self._eviction_order[key]
+            self._active.discard(key)
+            self._pinned.discard(key)
+            evicted.append(key)
+        return evicted

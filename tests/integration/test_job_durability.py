@@ -8,8 +8,9 @@ from pathlib import Path
 import pytest
 
 from leader.api.run_reporting import JobRunLivenessConnection
+from leader.base.capacity import MAX_JOBS
+from leader.claims.runs import CLAIM_TABLE_LIMIT
 from leader.errors import Refused
-from leader.job_history.history import MAX_JOB_HISTORIES
 from tests.e2e.released import install_release
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.job_api import claim, operate, request, run_job, status_of
@@ -86,11 +87,13 @@ def test_job_limit_evicts_only_unimportant_jobs_and_warns(cluster: Cluster) -> N
     create_jobs(node)
     with closing(JobRunLivenessConnection(claim(node, "long")[1])) as connection:
         connection.maintain()
-        for number in range(MAX_JOB_HISTORIES + 100):
-            run_job(node, f"job-{number}", code=int(number > 180))
+        count = CLAIM_TABLE_LIMIT.max_jobs + 100
+        for number in range(count):
+            # The last jobs fail, and fill the history almost completely.
+            run_job(node, f"job-{number}", code=int(count - number < MAX_JOBS - 80))
         assert_jobs_remain(node)
         assert run_job(node, "long", overlap="skip") == "overlaps"
-    until(lambda: len(request(node, "/v1/job-status")[1]["jobs"]) == MAX_JOB_HISTORIES, "the limit holds")
+    until(lambda: len(request(node, "/v1/job-status")[1]["jobs"]) == MAX_JOBS, "the limit holds")
     assert request(node, "/v1/job-status")[1]["limit_warning"]
 
 

@@ -5,10 +5,11 @@ from dataclasses import replace
 import pytest
 
 from leader.base import clock
+from leader.base.capacity import MAX_JOBS
 from leader.claims.run_cache import RunCache
 from leader.claims.runs import SKIPPED, RunRecord, RunState
 from leader.claims.tick_claim import JobClaimRequest
-from leader.job_history.history import MAX_JOB_HISTORIES, JobHistory, JobHistoryEntry
+from leader.job_history.history import JobHistory, JobHistoryEntry
 from leader.job_history.maintenance import JobHistoryMaintainer, JobRunLivenessEvidence
 from leader.job_history.records import HISTORY_SCHEMA
 from leader.job_history.run_ledger import RecentJobRunStats
@@ -56,10 +57,10 @@ async def test_store_lists_histories_before_and_after_writing() -> None:
 async def test_store_lists_neither_evicted_jobs_nor_records_under_wrong_key() -> None:
     """A server that invents records therefore cannot make the list grow."""
     store = JobHistoryStore()
-    for number in range(MAX_JOB_HISTORIES + 5):
+    for number in range(MAX_JOBS + 5):
         store.update(history(f"job-{number}"))
     store.write_due()
-    assert len(store.jobs()) == MAX_JOB_HISTORIES
+    assert len(store.jobs()) == MAX_JOBS
     store._table.put("other:default", history("invented", "running"))
     assert {f"{job}:{election}" for job, election in store.jobs()} == store._table.keys() - {"other:default"}
     assert not store.running()

@@ -1,0 +1,161 @@
+"""The limits agree: everything on the path of a job has room for all lines that the scanner accepts."""
+
+import json
+import re
+from pathlib import Path
+
+import pytest
+
+from leader.agent.descriptors import FILES_PER_INSTANCE, RESERVED_FILES, connection_limits
+from leader.alerts import records as alert_records
+from leader.alerts.engine import alert_key
+from leader.alerts.missed_runs import DueRun, MissedRunCheckpoint
+from leader.alerts.problems import Problem, ProblemKind
+from leader.base.capacity import MAX_JOBS, MAX_LINES, MAX_SHARED_RECORDS
+from leader.base.clock import wall_ms
+from leader.base.open_file_limit import MAX_USEFUL_FILES
+from leader.base.sanitize import MAX_NAME_LENGTH
+from leader.claims.gap import MAX_OUTPUT_BYTES
+from leader.claims.run_reports import MAX_PENDING_REPORTS
+from leader.claims.runs import CLAIM_TABLE_LIMIT, MAX_STORED_RUNS
+from leader.claims.wire import decode_digests
+from leader.config.quorum import MAX_INSTANCES
+from leader.inventory.model import CronGuardCommand, CrontabInventory, GuardedCrontabLine
+from leader.inventory.schedule import UTC, Schedule
+from leader.inventory.wire import decode_inventory, encode_inventory
+from leader.job_history.history import JobHistory, JobHistoryEntry
+from leader.job_history.records import DISABLE_SCHEMA, HISTORY_SCHEMA, OUTPUT_SCHEMA
+from leader.job_history.store import MAX_UNWRITTEN_JOBS, WARNING_PERCENT
+from leader.records.file import MAX_FILE_BYTES
+from leader.records.model import STAMP_DIGITS, ReplicatedTableSchema
+from leader.records.table import ReplicatedRecordTable
+from leader.redis_client.connection import MAX_REPLY_BYTES
+from leader.server.binding import BACKLOG
+from leader.server.limits import TCP_LIMITS, HttpServerLimits
+
+PROJECT = Path(__file__).parents[2]
+LONG_NAME = "x" * MAX_NAME_LENGTH
+JOB_SCHEMAS = (HISTORY_SCHEMA, DISABLE_SCHEMA, OUTPUT_SCHEMA)
+ALERT_SCHEMAS = [value for value in vars(alert_records).values() if isinstance(value, ReplicatedTableSchema)]
+BULK_STRING_OVERHEAD = len("$999\r\n\r\n")
+JOINT_INSTANCES = 2 * MAX_INSTANCES
+
+CAPACITIES = {
+    "claims": CLAIM_TABLE_LIMIT.kept_jobs,
+    "pending reports": MAX_PENDING_REPORTS,
+    "histories": HISTORY_SCHEMA.max_records,
+    "histories without a warning": HISTORY_SCHEMA.max_records * WARNING_PERCENT // 100 - 1,
+    "histories of running jobs": HISTORY_SCHEMA.max_active,
+    "unwritten histories": MAX_UNWRITTEN_JOBS,
+    "disabled jobs": DISABLE_SCHEMA.max_records,
+    "outputs": OUTPUT_SCHEMA.max_records,
+    "jobs with both a failure and a stuck alert": alert_records.ALERT_SCHEMA.max_records // 2,
+    "running jobs with a guard": HttpServerLimits().job_streams // 2,
+    "waiting jobs": HttpServerLimits().job_waiting,
+    "socket backlog": BACKLOG,
+}
+
+
+def long_name(number: int) -> str:
+    """Return a distinct name of the maximum length."""
+    return str(number).rjust(MAX_NAME_LENGTH, "x")
+
+
+def max_records(schema: ReplicatedTableSchema) -> int:
+    """Return the most records that a table can hold."""
+    return schema.max_records + schema.max_active
+
+
+@pytest.mark.parametrize("name", CAPACITIES)
+def test_limit_covers_all_accepted_lines(name: str) -> None:
+    """Each line may be a job of its own, and all may be due at once."""
+    assert CAPACITIES[name] >= MAX_LINES
+
+
+def test_inventory_of_max_lines_fits_its_size_limit() -> None:
+    """Every line has the longest name, and its own file and schedule."""
+    lines = tuple(
+        GuardedCrontabLine(
+            job=long_name(number),
+            election=LONG_NAME,
+            guard=CronGuardCommand.LEADER_ONCE,
+            schedule=Schedule(f"{number % 60} {number // 60}-23 * * mon-fri"),
+            zone=UTC,
+            user="u" * 32,
+            file=f"/etc/cron.d/{long_name(number)}",
+            number=number + 1,
+        )
+        for number in range(MAX_LINES)
+    )
+    assert decode_inventory(encode_inventory(CrontabInventory(lines, UTC))).lines == lines
+
+
+def test_digests_of_a_full_claim_table_can_be_read() -> None:
+    """A refresh and a quorum change read them in one reply."""
+    fields = [text for number in range(CLAIM_TABLE_LIMIT.max_jobs) for text in (long_name(number), "0" * 16)]
+    assert sum(len(text) + BULK_STRING_OVERHEAD for text in fields) < MAX_REPLY_BYTES
+    assert len(decode_digests(fields)) == CLAIM_TABLE_LIMIT.max_jobs
+
+
+def test_stamps_of_all_full_tables_fit_into_one_reply() -> None:
+    """Otherwise every sync would fail."""
+    key_chars = {schema.name: 2 * MAX_NAME_LENGTH + 1 for schema in JOB_SCHEMAS}
+    key_chars[alert_records.ALERT_SCHEMA.name] = len(alert_key(Problem(ProblemKind.FAILED, "")))
+    schemas, overhead = (*JOB_SCHEMAS, *ALERT_SCHEMAS), STAMP_DIGITS + 2 * BULK_STRING_OVERHEAD
+    sizes = (
+        max_records(schema)
+        * (len(f"{schema.name}/") + key_chars.get(schema.name, MAX_NAME_LENGTH) + overhead)
+        for schema in schemas
+    )
+    assert sum(sizes) < MAX_REPLY_BYTES
+    assert sum(map(max_records, schemas)) <= MAX_SHARED_RECORDS
+
+
+def test_full_job_tables_fit_into_the_record_file() -> None:
+    """The file grows to twice its content between rewrites. A larger file would be ignored as damaged."""
+    now_ms = wall_ms()
+    run = JobHistoryEntry("f" * 32, "interrupted", LONG_NAME, now_ms, now_ms, now_ms, 10**8, 255, 10**8)
+    history = JobHistory((LONG_NAME, LONG_NAME), (run,) * 3 * MAX_STORED_RUNS)
+    history_bytes = len(json.dumps(HISTORY_SCHEMA.encode(history)))
+    total = max_records(HISTORY_SCHEMA) * history_bytes + max_records(OUTPUT_SCHEMA) * 2 * MAX_OUTPUT_BYTES
+    total += max_records(DISABLE_SCHEMA) * DISABLE_SCHEMA.max_chars
+    assert 2 * total < MAX_FILE_BYTES
+
+
+def test_checkpoint_with_max_deferred_runs_fits_into_its_record() -> None:
+    """A checkpoint that cannot be stored would stop the search for missed runs."""
+    deferred = tuple(DueRun(long_name(number), wall_ms()) for number in range(MAX_JOBS))
+    table = ReplicatedRecordTable(alert_records.CHECKPOINT_SCHEMA)
+    table.put("default", MissedRunCheckpoint(wall_ms(), deferred))
+    assert table["default"].deferred == deferred
+
+
+def test_packaged_open_file_limit_allows_all_connections() -> None:
+    """So does the limit that the agent asks for where there is no hard limit."""
+    unit = (PROJECT / "packaging/systemd/leader.service").read_text()
+    [hard_limit] = re.findall(r"^LimitNOFILE=\d+:(\d+)$", unit, re.MULTILINE)
+    for files in (int(hard_limit), MAX_USEFUL_FILES):
+        assert connection_limits(files, JOINT_INSTANCES) == (HttpServerLimits(), TCP_LIMITS)
+
+
+@pytest.mark.parametrize("files", [256, 1024, 4096, 10_000])
+def test_low_open_file_limit_is_shared_between_jobs_and_other_clients(files: int) -> None:
+    """The agent's own descriptors stay reserved."""
+    local, remote = connection_limits(files, 3)
+    assert local.descriptors + remote.descriptors <= files - RESERVED_FILES - 3 * FILES_PER_INSTANCE
+    assert local.job_streams + local.job_waiting >= local.connections - 1
+    assert local.streams + local.waiting < local.connections
+
+
+def test_manual_states_the_current_limits() -> None:
+    """Other pages link to this table."""
+    manual = (PROJECT / "leader/manual/jobs.md").read_text()
+    stated = dict(re.findall(r"^\| ([^|]+) \| ([\d,]+) \|", manual.partition("## Limits")[2], re.MULTILINE))
+    assert {subject: int(number.replace(",", "")) for subject, number in stated.items()} == {
+        "guarded lines on a node": MAX_LINES,
+        "jobs in the history": HISTORY_SCHEMA.max_records,
+        "jobs whose claims the Redis servers keep": CLAIM_TABLE_LIMIT.kept_jobs,
+        "jobs with saved output": OUTPUT_SCHEMA.max_records,
+        "connections of running jobs on a node": HttpServerLimits().job_streams,
+        "calls waiting on a node": HttpServerLimits().job_waiting,
+    }
