@@ -150,8 +150,8 @@ def test_low_open_file_limit_is_shared_between_jobs_and_other_clients(files: int
 def test_manual_states_the_current_limits() -> None:
     """Other pages link to this table."""
     manual = (PROJECT / "leader/manual/jobs.md").read_text()
-    stated = dict(re.findall(r"^\| ([^|]+) \| ([\d,]+) \|", manual.partition("## Limits")[2], re.MULTILINE))
-    assert {subject: int(number.replace(",", "")) for subject, number in stated.items()} == {
+    stated = re.findall(r"^\| ([\d,]+) ([^|]+) \|", manual.partition("## Limits")[2], re.MULTILINE)
+    assert {subject: int(number.replace(",", "")) for number, subject in stated} == {
         "guarded lines on a node": MAX_LINES,
         "jobs in the history": HISTORY_SCHEMA.max_records,
         "jobs whose claims the Redis servers keep": CLAIM_TABLE_LIMIT.kept_jobs,
