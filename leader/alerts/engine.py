@@ -33,7 +33,7 @@ from leader.alerts.problems import (
     ProblemKind,
     ProblemReport,
 )
-from leader.alerts.resolution import find_resolution
+from leader.alerts.resolution import find_resolution, is_refuted_miss
 from leader.alerts.senders import (
     TakeoverTimer,
     choose_node,
@@ -163,6 +163,7 @@ class AlertEngine:
                     with _isolate(state, problem):
                         self.raise_alert(problem, state.now_ms, uptime_ms - self._first_seen[problem.key])
             self._update_baseline(state, uptime_ms)
+            self._withdraw_refuted_misses(state)
             self._raise_overtaken_failures(state)
             self._resolve_alerts(state)
         return list(self._find_missed_runs(state)) if self._is_settled else []
@@ -208,6 +209,8 @@ class AlertEngine:
         """
         for sent, _, is_final in notifications:
             alert = self._tables.alerts.get(alert_key(sent.problem)) or sent
+            if alert.episode < sent.episode:
+                alert = sent  # it was withdrawn too late, so the receiver needs a recovery
             delivery = AlertDeliveryRecord(sent.episode, sent.problem.run, is_final, now_ms)
             self._put(alert.delivered(receiver, delivery, self._receivers))
 
@@ -286,6 +289,16 @@ class AlertEngine:
         baseline = SharedAlertEngineState(min(old.since_ms, state.now_ms), has_lines, senders)
         self._tables.baseline.put(BASELINE_KEY, baseline)
 
+    def _withdraw_refuted_misses(self, state: ClusterState) -> None:
+        """Close the unsent alerts about missed runs that have started after all."""
+        baseline = self._tables.baseline.get(BASELINE_KEY)
+        for alert in tuple(self._tables.alerts.values()):
+            if not alert.is_unsent or alert.problem.key in self._first_seen:
+                continue
+            with _isolate(state, alert.problem):
+                if is_refuted_miss(state, alert.problem) and self.is_sender(state, alert.problem):
+                    self._put(alert.withdrawn(baseline.since_ms if baseline else 0))
+
     def _raise_overtaken_failures(self, state: ClusterState) -> None:
         """Raise an alert for each job that failed and then succeeded before the failure was noticed.
 
@@ -308,8 +321,11 @@ class AlertEngine:
         identity = Problem(run.state, "", election=election, job=name, run=run.nonce)
         alert = self._tables.alerts.get(alert_key(identity))
         known_ms = alert.problem.at_ms if alert else baseline.since_ms
-        is_new = run.ended_ms > known_ms and not (alert and alert.problem.run == run.nonce)
-        if is_new and self.is_sender(state, identity) and not state.is_removed(job):
+        # The alert has the displayed time. After a wrong clock, only positions in the history are comparable.
+        reported = job.find(alert.problem.run) if alert else None
+        if reported is not None and reported.state in FAILURE_KINDS:
+            known_ms = reported.ended_ms
+        if run.ended_ms > known_ms and self.is_sender(state, identity) and not state.is_removed(job):
             self.raise_alert(failure_problem(state, job, run), state.now_ms)
 
     def _resolve_alerts(self, state: ClusterState) -> None:

@@ -26,7 +26,8 @@ def job_problems(state: ClusterState) -> Iterator[Problem]:
 def _problems_of_job(state: ClusterState, stored: JobHistory) -> Iterator[Problem]:
     if state.is_removed(stored):
         return
-    job = stored.with_lost_runs_interrupted(state.alive)
+    # Without a majority, this node cannot tell whether the others are dead or it is cut off.
+    job = stored.with_lost_runs_interrupted(state.alive) if state.view.tolerates >= 0 else stored
     if job.failure is not None:
         yield failure_problem(state, job, job.failure)
     else:
@@ -50,9 +51,12 @@ def failure_problem(state: ClusterState, job: JobHistory, run: JobHistoryEntry) 
 def _describe_miss(state: ClusterState, job: JobHistory, run: JobHistoryEntry) -> str:
     """Explain a missed run: which node was the leader and why the job did not start, as far as known."""
     election = job.key[1]
+    # This node's history extends a leadership over the time in which its agent was down.
+    if run.tick_ms < state.started_ms:
+        return ""
     leadership = state.leadership_at(election, run.tick_ms)
     if leadership is None:
-        return " while no leader was known" if state.leaderships() else ""
+        return _describe_missing_leader(state, election, run.tick_ms)
     leader, causes = leadership.node, []
     if leadership.ended and parse_utc(leadership.ended) - run.tick_ms < MINUTE_MS:
         causes.append(leadership.reason)
@@ -63,6 +67,15 @@ def _describe_miss(state: ClusterState, job: JobHistory, run: JobHistoryEntry) -
     if node and is_comparable and all(line.job != job.key[0] for line in node.lines(election)):
         causes.append(f"no crontab on {leader} has this job")
     return f" while {leader} led" + next((f" ({cause})" for cause in causes if cause), "")
+
+
+def _describe_missing_leader(state: ClusterState, election: str, at_ms: int) -> str:
+    """Say that no node led only if this node observed the whole gap between two leaders."""
+    earlier = (e for e in state.leaderships() if e.election == election and parse_utc(e.began) <= at_ms)
+    previous = next(earlier, None)
+    if previous is not None and previous.gap_ms is not None:
+        return " while no node led"
+    return " while no leader was known" if state.leaderships() else ""
 
 
 def _stuck_run(state: ClusterState, job: JobHistory) -> Iterator[Problem]:
@@ -76,7 +89,7 @@ def _stuck_run(state: ClusterState, job: JobHistory) -> Iterator[Problem]:
 
 
 def _lost_runs(state: ClusterState, job: JobHistory) -> Iterator[Problem]:
-    recent = [run for run in job.failures if state.now_ms - run.tick_ms < WARNING_WINDOW_MS]
+    recent = [run for run in job.failures if abs(state.now_ms - run.tick_ms) < WARNING_WINDOW_MS]
     for run_state in (RunState.MISSED, RunState.INTERRUPTED):
         if runs := [run for run in recent if run.state == run_state]:
             outcome = f"had {len(runs)} {run_state} run{'s' if len(runs) > 1 else ''} in the last hour"
@@ -99,5 +112,5 @@ def _job_problem(
         location=line.location if line else "",
         command=f"{command} {'-- ' if name.startswith('-') else ''}{name}",
         run=run.nonce,
-        at_ms=run.ended_ms,
+        at_ms=run.wall_end_ms,
     )

@@ -14,7 +14,7 @@ from leader.claims.gap import DEFAULT_GAP_MS
 from leader.claims.runs import MAX_STORED_RUNS, JobKey, RunState
 from leader.inventory.model import GuardedCrontabLine, NodeCronSnapshot
 from leader.inventory.schedule import DAY_MS, HOUR_MS, MINUTE_MS, YEAR_MS, Schedule, TimeZone
-from leader.job_history.history import JOB_EXPIRY_MS, SKIP_STATES, JobHistory, JobHistoryEntry
+from leader.job_history.history import JOB_EXPIRY_MS, JobHistory, JobHistoryEntry
 
 CALL_TIMEOUT_MS = 2 * MINUTE_MS
 DRIFT_MINUTES = 10
@@ -150,9 +150,7 @@ def _is_accounted_for(state: ClusterState, run: DueRun, sources: Sources) -> boo
         return True
     if any(_is_call_for(call, line, run.due_ms) for call in job.runs):
         return True
-    skips = [call.tick_ms for call in job.runs if call.state in SKIP_STATES]
-    is_trimmed = run.due_ms <= job.trimmed_ms <= state.now_ms
-    if is_trimmed or (len(skips) >= MAX_STORED_RUNS and run.due_ms < min(skips)):
+    if not job.covers(run.due_ms, state.now_ms):
         return True
     return any(_may_skip_silently(state, call, run.due_ms) for call in job.runs)
 
@@ -162,7 +160,7 @@ def _may_skip_silently(state: ClusterState, call: JobHistoryEntry, due_ms: int) 
 
     Some cron daemons and older agents do that while an earlier run (`call`) is still active.
     """
-    if call.tick_ms > due_ms or (call.state != RunState.RUNNING and call.ended_ms < due_ms):
+    if call.tick_ms > due_ms or (call.state != RunState.RUNNING and call.wall_end_ms < due_ms):
         return False
     inventory = state.inventories.get(call.node, NodeCronSnapshot(call.node)).inventory
     return inventory is None or inventory.skips_running_lines

@@ -82,6 +82,29 @@ class Alert:
         is_flapping = not has_elapsed(FLAPPING_MINUTES, self.resolved_ms, now_ms)
         return Alert(problem, now_ms, self.episode + 1, is_flapping, deliveries=self.deliveries)
 
+    @property
+    def is_unsent(self) -> bool:
+        """Whether the alert is open, although no receiver has been notified of an open problem."""
+        earlier = (last.is_final and last.episode != self.episode for last in self.deliveries.values())
+        return not self.is_closed and all(earlier)
+
+    def withdrawn(self, since_ms: int) -> "Alert":
+        """Return an unsent alert closed without a notification. `since_ms` is when notifications began.
+
+        Its problem points to the last reported run again. Otherwise an unreported failure from before the
+        withdrawn one would count as reported.
+        """
+        last = max(self.deliveries.values(), key=lambda last: last.at_ms, default=None)
+        return Alert(
+            replace(self.problem, run=last.run if last else "", at_ms=last.at_ms if last else since_ms),
+            self.raised_ms,
+            self.episode - 1,  # so that a first alert still waits for its batch
+            resolution=AlertResolution.RECOVERED,
+            resolved_ms=last.at_ms if last else 0,
+            is_closed=True,
+            deliveries=self.deliveries,
+        )
+
     def delivered(self, receiver: str, delivery: AlertDeliveryRecord, receivers: Collection[str]) -> "Alert":
         """Return a copy of the alert that records a notification sent to `receiver`.
 

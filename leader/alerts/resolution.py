@@ -1,9 +1,13 @@
-"""The rule that decides whether, and how, an alert's problem has ended."""
+"""The rules that decide whether, and how, an alert's problem has ended."""
 
 from leader.alerts.cluster_state import ClusterState
+from leader.alerts.miss_confirmation import has_start
 from leader.alerts.node_problems import find_scan_resolution
 from leader.alerts.notification_policy import AlertResolution
 from leader.alerts.problems import FAILURE_KINDS, Problem, ProblemKind
+from leader.claims.gap import DEFAULT_GAP_MS
+from leader.claims.runs import RunState
+from leader.job_history.history import JobHistory, JobHistoryEntry
 
 CRON_KINDS = (ProblemKind.CRON_DOWN, ProblemKind.CRONTAB, ProblemKind.DRIFT, ProblemKind.LEADER_NOT_READY)
 """These are detected from the nodes' inventories and cron reports."""
@@ -25,7 +29,7 @@ def find_resolution(state: ClusterState, problem: Problem) -> AlertResolution | 
             return None
         if job is None or state.is_removed(job):
             return AlertResolution.REMOVED
-        return AlertResolution.CLEARED if job.cleared_ms >= problem.at_ms else AlertResolution.RECOVERED
+        return AlertResolution.CLEARED if _is_cleared(job, problem) else AlertResolution.RECOVERED
     if problem.node and problem.node not in state.alive:
         return None if problem.node in state.inventories else AlertResolution.REMOVED
     if problem.kind == ProblemKind.SCAN_INCOMPLETE:
@@ -51,3 +55,21 @@ def _may_be_evicted(state: ClusterState, problem: Problem) -> bool:
     # The next start creates a new history, which shows no recovery until a run has succeeded.
     has_outcome = job.last_success is not None or job.cleared_ms >= problem.at_ms or state.is_removed(job)
     return bool(state.limit_warning) and not has_outcome
+
+
+def _is_cleared(job: JobHistory, problem: Problem) -> bool:
+    run = job.find(problem.run)
+    if run is None:
+        return job.cleared_ms >= problem.at_ms
+    # `cleared_ms` is a position in the history. After a wrong clock, it is ahead of the displayed times.
+    return job.cleared_ms >= (run.order_ms if problem.kind == ProblemKind.STUCK else run.ended_ms)
+
+
+def is_refuted_miss(state: ClusterState, problem: Problem) -> bool:
+    """Return whether the problem is a miss that a start or skip of the same run has replaced since."""
+    job = state.jobs.get((problem.job, problem.election))
+    if problem.kind != ProblemKind.MISSED or job is None or job.find(problem.run):
+        return False
+    at_ms = problem.at_ms
+    miss = JobHistoryEntry(problem.run, RunState.MISSED, "", 0, at_ms, at_ms, gap_ms=DEFAULT_GAP_MS)
+    return has_start(job, miss)

@@ -22,7 +22,12 @@ from leader.cron_failover.policy import (
     cron_handover_at,
     cron_report,
 )
-from leader.cron_failover.readiness import CronHandoverBlock, CronReadiness, NodeCronReadinessFault, cron_faults
+from leader.cron_failover.readiness import (
+    CronHandoverBlock,
+    CronReadiness,
+    NodeCronReadinessFault,
+    cron_faults,
+)
 from leader.cron_failover.state_file import CronFailoverStateFile, SavedCronFailoverState
 from leader.election.driver import ElectionDriver
 from leader.election.notifications import publish_announcement

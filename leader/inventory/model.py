@@ -104,6 +104,17 @@ class GuardedCrontabLine:
         """Return whether a change of the UTC offset may make cron add or omit a run at this time."""
         return any(abs(at_ms - change_ms) <= CLOCK_CHANGE_MARGIN_MS for change_ms, _ in self.zone.changes)
 
+    def first_pass_ms(self, at_ms: int) -> int | None:
+        """Return the first occurrence of a repeated local time at which the line is not due again, or None.
+
+        Cron omits a fixed-time line in the hour that the end of summer time repeats, unless it was restarted.
+        """
+        for change_ms, offset_ms in self.zone.changes if self.schedule.adjusts_for_dst else ():
+            repeated_ms = self.zone.offset_at(change_ms - 1) - offset_ms
+            if change_ms <= at_ms < change_ms + repeated_ms:
+                return at_ms - repeated_ms
+        return None
+
     def next_run_ms(self, now_ms: int) -> int | None:
         """Return the next scheduled time, or None if the schedule has no fixed times."""
         return next(self.due_times(now_ms, now_ms + MAX_SEARCH_MS), None)

@@ -68,8 +68,14 @@ class JobHistoryEntry(NamedTuple):
         """The run's end time in Unix milliseconds.
 
         It is computed from `order_ms`, the start time adjusted to keep runs in order despite clock errors.
+        So it is only for comparisons within a history, and may lie in the future.
         """
         return self.order_ms + self.duration_ms
+
+    @property
+    def wall_end_ms(self) -> int:
+        """The run's end time by its own node's clock, for display and for comparisons with other times."""
+        return self.tick_ms + self.duration_ms
 
     @property
     def is_manual(self) -> bool:
@@ -180,6 +186,16 @@ class JobHistory:
     def is_expired(self, now_ms: int) -> bool:
         """Return whether the job has been inactive for longer than `JOB_EXPIRY_MS`."""
         return not self.running and all(now_ms - run.ended_ms > JOB_EXPIRY_MS for run in self.runs)
+
+    def covers(self, at_ms: int, now_ms: int) -> bool:
+        """Return whether the history reaches back far enough to hold a start or skip from `at_ms`."""
+        # Entries from a clock that was ahead say nothing about how far back the history reaches.
+        if at_ms <= self.trimmed_ms <= now_ms:
+            return False
+        later = [run for run in self.runs if at_ms < run.tick_ms <= now_ms]
+        skips = sum(run.state in SKIP_STATES for run in later)
+        # `trimmed_ms` ignores skips, and the runs of an older leader that left the Redis servers unseen.
+        return max(skips, len(later) - skips) < MAX_STORED_RUNS
 
     def find(self, nonce: str) -> JobHistoryEntry | None:
         """Return the run whose ID is `nonce`, or None."""

@@ -4,32 +4,42 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 
 from leader.base import clock
+from leader.base.fault_log import FaultLog
 from leader.base.snapshot import JobView
-from leader.claims.run_cache import RunCache
 from leader.claims.runs import MAX_STORED_RUNS, RunRecord, RunState
 from leader.election.rules.events import Instant
-from leader.job_history.run_ledger import RecentJobRunStats
+from leader.job_history.run_counter import RunOutcomeCounter
+from leader.job_history.status_builder import job_view
 from leader.job_history.store import JobHistoryStore
 
 
 class RecentRunDisplay:
     """Count the outcomes of runs, and list recent runs. `alive` returns the names of the live nodes."""
 
-    def __init__(
-        self, cache: RunCache, history: JobHistoryStore, alive: Callable[[], frozenset[str]]
-    ) -> None:
+    def __init__(self, history: JobHistoryStore, alive: Callable[[], frozenset[str]]) -> None:
+        self._history = history
         self._alive = alive
-        self._ledger = RecentJobRunStats(cache, history)
+        self._counter = RunOutcomeCounter()
+        self._faults = FaultLog("the runs of job %s cannot be displayed")
 
     def on_runs(self, runs: tuple[RunRecord, ...], now: Instant) -> None:
         """Count the outcomes of runs that this node has reported or received."""
-        self._ledger.count(runs, now)
+        self._counter.count(runs, now)
 
     @property
     def counts(self) -> Mapping[str, Counter[RunState]]:
         """The outcomes of runs since this object was created, by job name."""
-        return self._ledger.counts
+        return self._counter.counts
 
     def views(self, only: str = "", limit: int = MAX_STORED_RUNS) -> tuple[JobView, ...]:
-        """Return all jobs, or those named `only`, for display, each with up to `limit` recent runs."""
-        return self._ledger.views(self._alive(), clock.now_ns(), only, limit)
+        """Return all jobs, or those named `only`, sorted by name, each with up to `limit` scheduled runs."""
+        alive, now_ms = self._alive(), clock.wall_ms()
+        views = []
+        for key in sorted(key for key in self._history.jobs() if only in ("", key[0])):
+            with self._faults.contain(key[0]):
+                history = self._history.get(key)
+                if history.is_expired(now_ms) and not self._history.is_in_crontab(key):
+                    continue
+                if view := job_view(history, alive, now_ms, limit):
+                    views.append(view)
+        return tuple(views)

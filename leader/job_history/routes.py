@@ -30,7 +30,7 @@ JobAction = Callable[
 class JobListRoutes:
     """The read-only routes that list jobs. The service is looked up for each request.
 
-    `read_jobs` fetches the recent runs of the named job from Redis, or those of all jobs if the name is "".
+    `read_jobs` updates the named job's history from Redis and returns it; all jobs if the name is "".
     """
 
     def __init__(

@@ -17,6 +17,7 @@ from leader.inventory.model import CronGuardCommand, NodeCronSnapshot
 from leader.job_history.history import FAILURE_STATES, JobHistoryEntry
 from leader.job_history.older_agents import OlderAgents
 from leader.job_history.records import OUTPUT_SCHEMA, FailedRunOutput, record_key
+from leader.job_history.removed_jobs import REMOVAL_SCHEMA, RemovedJobs
 from leader.job_history.status import (
     JobCrontabLineView,
     JobDisableRecord,
@@ -54,6 +55,7 @@ class JobManagementService:
     ) -> None:
         self.history = history
         self.history.is_in_crontab = self._is_in_crontab
+        self.removed_jobs = RemovedJobs(records.table(REMOVAL_SCHEMA))
         self._config = config
         self._keeps_output = config.jobs.keep_output
         self._node = config.node.name
@@ -110,7 +112,8 @@ class JobManagementService:
         """Return a job's status, or None if the job has expired."""
         history, lines = self.history.get(key), self._lines.get(key, ())
         disable = self.history.disable_of(key, now_ms)
-        may_be_scheduled = bool(lines) or (history.was_in_crontab and not are_inventories_known)
+        is_absence_known = are_inventories_known or key in self.removed_jobs
+        may_be_scheduled = bool(lines) or (history.was_in_crontab and not is_absence_known)
         if not (may_be_scheduled or disable) and history.is_expired(now_ms):
             return None
         return replace(

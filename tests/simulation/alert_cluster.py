@@ -5,18 +5,18 @@ once. The cron model shares no code with the schedules under test.
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass, fields, replace
+from dataclasses import dataclass, field, fields, replace
 from functools import cache
 from typing import Any, NamedTuple
 
 from leader.alerts.cluster_state import ClusterState
 from leader.alerts.engine import AlertEngine, AlertTables
-from leader.alerts.missed_runs import is_false_miss
+from leader.alerts.miss_confirmation import UnconfirmedMiss, check_crontabs, check_history
 from leader.alerts.notification_policy import Notification
 from leader.base.clock import utc_iso
 from leader.base.snapshot import ClusterStatusView, LeadershipPeriodView
 from leader.claims.gap import DEFAULT_GAP_MS
-from leader.claims.runs import DISABLED, SKIPPED
+from leader.claims.runs import DISABLED, SKIPPED, RunRecord, RunState
 from leader.inventory.model import (
     CrontabInventory,
     GuardedCrontabLine,
@@ -25,6 +25,8 @@ from leader.inventory.model import (
 )
 from leader.inventory.schedule import DAY_MS, HOUR_MS, MINUTE_MS, UTC, Schedule, TimeZone
 from leader.job_history.history import JobHistory, JobHistoryEntry
+from leader.job_history.removed_jobs import REMOVAL_SCHEMA, RemovedJobs
+from leader.records.table import ReplicatedRecordTable
 from tests.unit.tui import examples
 
 START_MS = 20_000 * DAY_MS
@@ -73,6 +75,8 @@ class SimulatedMachine:
     engine: AlertEngine | None = None
     booted_ms: int = 0
     is_cron_hung: bool = False
+    misses: list[UnconfirmedMiss] = field(default_factory=list)
+    """They are saved, so they survive a reboot."""
 
 
 class AlertCluster:
@@ -83,6 +87,7 @@ class AlertCluster:
         self.tables = AlertTables(*(MemoryTable() for _ in fields(AlertTables)))
         self.machines = {name: SimulatedMachine(NodeCronSnapshot(name)) for name in names}
         self.jobs: dict[tuple[str, str], JobHistory] = {}
+        self.removed_jobs = RemovedJobs(ReplicatedRecordTable(REMOVAL_SCHEMA))
         self.results: dict[str, str] = {}
         """The state of a job's next runs, if not "done"."""
         self.calls: dict[tuple[str, int], list[str]] = {}
@@ -91,6 +96,8 @@ class AlertCluster:
         self.overrides: dict[str, Any] = {}
         self.has_majority = self.is_receiver_up = True
         self.notifiers, self.leader = names, ""
+        self.cut_off = ""
+        """The followers that reach no majority, although the others do."""
         self._leaderships: list[LeadershipPeriodView] = []
         for name in names:
             self.install(name, crontab)
@@ -127,6 +134,8 @@ class AlertCluster:
             self.now_ms += MINUTE_MS
             self._elect()
             self._run_cron()
+            for name in filter(self._has_majority, self.alive):
+                self._confirm_misses(name)
             for name in self.alive:
                 self._check(name)
 
@@ -148,19 +157,27 @@ class AlertCluster:
 
     def state(self, name: str) -> ClusterState:
         """Return a node's view, 40 seconds into the minute."""
+        machine = self.machines[name]
+        alive = "".join(other for other in self.alive if (other in self.cut_off) == (name in self.cut_off))
         return ClusterState(
-            _view(name, "".join(self.machines), self.alive, self.leader, has_majority=self.has_majority),
+            _view(name, "".join(self.machines), alive, self.leader, has_majority=self._has_majority(name)),
             self.now_ms + 40_000,
-            set(self.alive),
+            set(alive),
             self.jobs,
             leaderships=lambda: self._leaderships,
             inventories={name: machine.inventory for name, machine in self.machines.items()},
+            removed_jobs=self.removed_jobs,
+            unconfirmed_misses=sorted({miss.run.job for miss in machine.misses}),
+            started_ms=machine.booted_ms + 50_000,  # a machine boots after the calls of that minute
             notifiers=set(self.notifiers),
             **self.overrides,
         )
 
+    def _has_majority(self, name: str) -> bool:
+        return self.has_majority and name not in self.cut_off
+
     def _elect(self) -> None:
-        candidates = list(self.alive) if self.has_majority else []
+        candidates = list(filter(self._has_majority, self.alive))
         if self.leader in candidates:
             return
         now = utc_iso(self.now_ms - 5000)
@@ -173,23 +190,39 @@ class AlertCluster:
             )
 
     def _run_cron(self) -> None:
-        tick_ms, leader = self.now_ms + 1000, self.machines.get(self.leader)
+        tick_ms = self.now_ms + 1000
+        nodes = {name: machine.inventory for name, machine in self.machines.items()}
         for name in sorted(self.alive, key=lambda name: name != self.leader):
             machine = self.machines[name]
             for entry in () if machine.is_cron_hung else machine.crontab:
                 key = entry.job, ELECTION
-                if (entry.job, self.now_ms) in self.calls or not entry.is_due(self.zone, self.now_ms):
+                sees_start = (entry.job, self.now_ms) in self.calls and name not in self.cut_off
+                if sees_start or not entry.is_due(self.zone, self.now_ms):
                     continue
                 if name == self.leader:
                     overlaps = key in self.jobs and self.jobs[key].running
                     self.record(
                         entry.job, SKIPPED if overlaps else self.results.get(entry.job, "done"), tick_ms
                     )
-                elif not is_false_miss(key, tick_ms, machine.inventory, leader and leader.inventory):
-                    self.record(entry.job, "missed", tick_ms, name)
+                    continue
+                run = RunRecord(entry.job, f"run-{tick_ms}", RunState.MISSED, name, ELECTION, 0, tick_ms)
+                if miss := check_crontabs(UnconfirmedMiss(run, DEFAULT_GAP_MS, self.leader), nodes):
+                    machine.misses.append(miss)
+
+    def _confirm_misses(self, name: str) -> None:
+        machine, jobs = self.machines[name], dict(self.jobs)
+        for miss in machine.misses:
+            run, history = miss.run, jobs.get(miss.job_key) or JobHistory(miss.job_key)
+            is_recorded = "missed" in self.calls.get((run.job, run.tick_ms - run.tick_ms % MINUTE_MS), ())
+            if check_history(miss, history, None, self.now_ms + 40_000) and not is_recorded:
+                self.record(run.job, "missed", run.tick_ms, name)
+        machine.misses.clear()
 
     def _check(self, name: str) -> None:
         machine, state = self.machines[name], self.state(name)
+        if self._has_majority(name):
+            is_known = state.are_inventories_known
+            self.removed_jobs.update(self.jobs.values(), state.lines, are_inventories_known=is_known)
         for (job, _), due_ms in machine.engine.update(state, self.now_ms - machine.booted_ms):
             self.record(job, "missed", due_ms, name)
         if self.is_receiver_up and name in self.notifiers:

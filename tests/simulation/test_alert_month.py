@@ -8,10 +8,9 @@ from random import Random
 import pytest
 
 from leader.alerts import engine as alert_engine
-from leader.alerts import missed_runs, notification_policy
+from leader.alerts import miss_confirmation, missed_runs, notification_policy
 from leader.alerts.problems import FAILURE_KINDS
 from leader.inventory.schedule import DAY_MS, HOUR_MS, TimeZone
-from tests.simulation import alert_cluster
 from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry
 
 SLOW = [pytest.mark.slow, pytest.mark.timeout(900)]
@@ -34,6 +33,7 @@ class AlertMonth:
         operations = [self._rename, self._reschedule, self._reboot]
         if faults:
             operations += [self._hang_cron, self._power_cut, self._outage, self._fail, self._skip]
+            operations.append(self._cut_off_follower)
         while self.cluster.now_ms < self.end_ms:
             for operation in self.random.sample(operations, len(operations)):
                 operation()
@@ -107,6 +107,11 @@ class AlertMonth:
         self._wait(1, 30)
         self.cluster.has_majority = True
 
+    def _cut_off_follower(self) -> None:
+        self.cluster.cut_off = self.random.choice("abc".replace(self.cluster.leader, ""))
+        self._wait(1, 45)  # up to twice as long as the history of the most frequent job
+        self.cluster.cut_off = ""
+
     def _fail(self) -> None:
         self.cluster.is_receiver_up = self.random.random() < 0.5
         for state in ("failed", "done") * 3:
@@ -134,7 +139,10 @@ def test_alerting_invariants_hold(seed: int, days: float, *, faults: bool) -> No
 @pytest.mark.parametrize(
     ("target", "name", "mutant", "faults"),
     [
-        (alert_cluster, "is_false_miss", lambda *_: False, False),
+        (miss_confirmation, "is_false_miss", lambda *_: False, False),
+        (miss_confirmation, "has_start", lambda *_: False, True),
+        (miss_confirmation, "_covers", lambda *_: True, True),
+        (miss_confirmation, "_covers", lambda *_: False, True),
         (missed_runs, "_is_accounted_for", lambda *_: False, False),
         (missed_runs, "_has_other_version_run", lambda *_: False, False),
         (missed_runs, "_has_other_version_run", lambda *_: True, True),

@@ -12,8 +12,9 @@ from leader.alerts.notification_policy import may_retry
 from leader.alerts.problem_rules import find_problems
 from leader.base.fault_log import FaultLog
 from leader.cron_failover.readiness import CronHandoverBlockReason, CronReadiness, NodeCronReadinessFault
-from leader.inventory.model import CrontabIssue
+from leader.inventory.model import CrontabIssue, NodeCronSnapshot
 from leader.inventory.schedule import DAY_MS, HOUR_MS, MINUTE_MS, TimeZone
+from leader.job_history.history import JobHistory, JobHistoryEntry
 from leader.job_history.status import JobDisableRecord
 from tests.simulation import alert_cluster
 from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry
@@ -98,6 +99,41 @@ def test_removing_all_crontab_lines_resolves_alerts_and_notifies_once(cluster: A
     assert sent(cluster, 20) == ["removed", "no-jobs"]
     cluster.boot("abc")
     assert sent(cluster, 20) == []
+
+
+def test_removed_job_stays_removed_while_a_node_has_no_inventory(cluster: AlertCluster) -> None:
+    """The failure counts again only when the line returns."""
+    cluster.results["night"] = "failed"
+    assert sent(cluster, 7) == ["failed"]
+    cluster.install("abc", [SYNC])
+    assert sent(cluster, 4) == ["removed"]
+    cluster.machines["b"].inventory = NodeCronSnapshot("b")
+    assert sent(cluster, 4) == []
+    assert find_problems(cluster.state("b")) == []
+    cluster.install("a", [SYNC, NIGHT])
+    assert sent(cluster, 2) == ["failed"]
+    assert ("night", "default") not in cluster.removed_jobs
+
+
+def test_clock_that_was_ahead_does_not_misdate_or_hide_later_failures(cluster: AlertCluster) -> None:
+    """Later runs are sorted after the future one. That position is not their time."""
+    key = "timer", "default"
+    cluster.record("timer", "done", cluster.now_ms + 20 * DAY_MS)
+
+    def record(*states: str) -> JobHistory:
+        for tick_ms, state in enumerate(states, cluster.now_ms):
+            order_ms = cluster.jobs[key].next_order_ms(tick_ms, tick_ms)
+            run = JobHistoryEntry(f"n{tick_ms}", state, "a", 1, tick_ms, order_ms)
+            cluster.jobs[key] = cluster.jobs[key].with_runs([run])
+        return cluster.jobs[key]
+
+    job, failed_ms = record("failed"), cluster.now_ms
+    assert sent(cluster, 2) == ["failed"]
+    assert cluster.messages[0][1].alert.problem.at_ms == failed_ms
+    cluster.jobs[key] = replace(job, cleared_ms=job.next_order_ms(cluster.now_ms, cluster.now_ms))
+    assert sent(cluster, 70) == ["cleared"]
+    record("failed", "done")
+    assert sent(cluster, 70) == ["failed", "recovered"]
 
 
 def test_runs_that_were_due_while_all_machines_were_off_are_missed(cluster: AlertCluster) -> None:

@@ -6,13 +6,12 @@ import pytest
 
 from leader.base import clock
 from leader.base.capacity import MAX_JOBS
-from leader.claims.run_cache import RunCache
 from leader.claims.runs import SKIPPED, RunRecord, RunState
 from leader.claims.tick_claim import JobClaimRequest
 from leader.job_history.history import JobHistory, JobHistoryEntry
 from leader.job_history.maintenance import JobHistoryMaintainer, JobRunLivenessEvidence
+from leader.job_history.recent_runs import RecentRunDisplay
 from leader.job_history.records import HISTORY_SCHEMA
-from leader.job_history.run_ledger import RecentJobRunStats
 from leader.job_history.store import JobHistoryStore
 from leader.records.table import ReplicatedRecordTable
 
@@ -117,15 +116,14 @@ async def test_run_is_recorded_and_written_when_crontab_lookup_fails() -> None:
 @pytest.mark.usefixtures("broken_merge")
 async def test_fault_in_one_history_does_not_stop_upkeep_or_display_of_others() -> None:
     """The healthy job's connected run is marked as running again, and is listed."""
-    store, cache = JobHistoryStore(), RunCache()
+    store = JobHistoryStore()
     runs = [run(job, RunState.INTERRUPTED) for job in ("broken", "healthy")]
     for record in runs:
         store.record(record, gap_ms=0)
-        cache.on_published(record, 0)
     liveness = JobRunLivenessEvidence({"n"}, {"a"}, {"a"}, lambda _: True)
     JobHistoryMaintainer(store, "a", lambda _: True).maintain(runs, lambda: liveness)
     assert store.get(HEALTHY).running
-    assert [view.job for view in RecentJobRunStats(cache, store).views({"a"}, 0)] == ["healthy"]
+    assert [view.job for view in RecentRunDisplay(store, lambda: frozenset("a")).views()] == ["healthy"]
 
 
 def test_any_decoder_exception_rejects_only_that_record() -> None:

@@ -1,0 +1,136 @@
+"""Hold this node's misses until the cluster confirms them. `miss_confirmation.py` has the rules."""
+
+import asyncio
+from collections.abc import Callable, Collection, Iterator, Mapping
+from pathlib import Path
+
+from leader.alerts.miss_confirmation import UnconfirmedMiss, check_crontabs, check_history, is_confirmed
+from leader.alerts.unconfirmed_miss_file import UnconfirmedMissFile
+from leader.base import clock
+from leader.base.fault_log import FaultLog
+from leader.base.scheduling import wait_for_event
+from leader.claims.run_tracker import JobRunTracker
+from leader.claims.runs import MAX_STORED_RUNS, JobKey, ReportRunOutcome
+from leader.config.model import Config
+from leader.inventory.model import NodeCronSnapshot
+from leader.job_history.history import MAX_JOB_HISTORIES
+from leader.job_history.store import JobHistoryStore
+from leader.records.store import SharedRecordStore
+
+RETRY_INTERVAL_S = 1.0
+SYNC_TIMEOUT_S = 10.0
+
+
+class UnconfirmedMissQueue:
+    """The calls for which this node saw no start. Only those that the cluster confirms are recorded."""
+
+    def __init__(  # noqa: PLR0913 - keyword arguments
+        self,
+        config: Config,
+        directory: Path,
+        *,
+        history: JobHistoryStore,
+        records: SharedRecordStore,
+        runs: JobRunTracker,
+        responding: Callable[[], Collection[str]],
+        inventories: Callable[[], Mapping[str, NodeCronSnapshot] | None],
+    ) -> None:
+        """Load the saved misses. `inventories` returns None while the crontabs are unknown."""
+        self._voters = config.quorum.voters()
+        self._history = history
+        self._records = records
+        self._runs = runs
+        self._responding = responding
+        self._inventories = inventories
+        self._faults = FaultLog("a missed run of job %s cannot be confirmed")
+        self._misses: dict[JobKey, dict[str, UnconfirmedMiss]] = {}
+        """Each job's misses by run ID, oldest first."""
+        self._added = asyncio.Event()
+        self.file = UnconfirmedMissFile(directory, config.cluster, config.node.name, self._all)
+        for miss in self.file.load():
+            self._put(miss)
+
+    def jobs(self) -> list[str]:
+        """Return the sorted names of the jobs that have an unconfirmed miss."""
+        return sorted({job for job, _ in self._misses})
+
+    def add(self, report: ReportRunOutcome, leader: str) -> bool:
+        """Hold a miss. Return False if the queue is full, so that the caller must record it."""
+        # A call with a term was made on the leader itself, so no other crontab matters.
+        miss = UnconfirmedMiss(report.run, report.gap_ms, leader, needs_crontab_check=not report.run.term)
+        if miss.job_key not in self._misses and len(self._misses) >= MAX_JOB_HISTORIES:
+            return False
+        if checked := self._check_crontabs(miss, self._inventories()):
+            self._put(checked)
+            self._added.set()
+        return True
+
+    async def run(self) -> None:
+        """Decide the misses whenever a majority of the Redis servers responds, until cancelled."""
+        await self._records.loaded.wait()
+        while True:
+            self._added.clear()
+            # A read says nothing about the misses that are added while it is under way.
+            earlier = {miss.run.nonce for miss in self._all() if miss.needs_history_check}
+            covered = earlier if earlier and await self._read_history() else set()
+            for key in tuple(self._misses):
+                with self._faults.contain(key[0]):
+                    self._decide(key, covered)
+                await asyncio.sleep(0)  # there may be thousands after an outage
+            await wait_for_event(self._added, RETRY_INTERVAL_S if self._misses else None)
+
+    def _check_crontabs(
+        self, miss: UnconfirmedMiss, nodes: Mapping[str, NodeCronSnapshot] | None
+    ) -> UnconfirmedMiss | None:
+        if miss.needs_crontab_check and nodes is not None:
+            with self._faults.contain(miss.run.job):
+                return check_crontabs(miss, nodes)
+        return miss
+
+    async def _read_history(self) -> bool:
+        """Update the job histories from the Redis servers; return whether a majority replied."""
+        if self._voters.spare_votes(self._responding()) < 0:
+            return False
+        self._records.request_sync()
+        # A timeout is no obstacle, or servers that refuse the shared records would hide every miss.
+        await self._records.wait_replicated(SYNC_TIMEOUT_S)
+        # Every start is claimed on a majority, even if its node died before it wrote the history.
+        return self._voters.spare_votes(await self._runs.refresh()) >= 0
+
+    def _decide(self, key: JobKey, covered: Collection[str]) -> None:
+        """Make the possible checks of a job's misses. `covered` has the IDs of those before the last read."""
+        history, nodes, now_ms = self._history.get(key), self._inventories(), clock.wall_ms()
+        for held in tuple(self._misses[key].values()):
+            miss = self._check_crontabs(held, nodes)
+            if miss and (miss.run.nonce in covered or not miss.needs_history_check):
+                miss = check_history(miss, history, self._history.disable_of(key, miss.run.tick_ms), now_ms)
+            if miss is None:
+                self._remove(held)
+            elif is_confirmed(miss, history, now_ms):
+                self._record(miss, now_ms)
+                self._remove(held)
+            elif miss != held:
+                self._put(miss)
+
+    def _record(self, miss: UnconfirmedMiss, now_ms: int) -> None:
+        self._history.record(miss.run, miss.gap_ms)
+        # A leader of version 0.1 reads no history, so it needs the run on the Redis servers.
+        called_at = clock.now_ns() - max(0, now_ms - miss.run.tick_ms) * clock.MILLISECOND_NS
+        self._runs.report(ReportRunOutcome(miss.run, miss.gap_ms), called_at)
+
+    def _all(self) -> Iterator[UnconfirmedMiss]:
+        return (miss for misses in self._misses.values() for miss in misses.values())
+
+    def _put(self, miss: UnconfirmedMiss) -> None:
+        misses = self._misses.setdefault(miss.job_key, {})
+        misses[miss.run.nonce] = miss
+        if len(misses) > MAX_STORED_RUNS:  # the history would not keep the oldest one either
+            del misses[next(iter(misses))]
+        self.file.save_soon()
+
+    def _remove(self, miss: UnconfirmedMiss) -> None:
+        misses = self._misses[miss.job_key]
+        del misses[miss.run.nonce]
+        if not misses:
+            del self._misses[miss.job_key]
+        self.file.save_soon()

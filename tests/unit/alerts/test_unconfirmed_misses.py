@@ -1,0 +1,138 @@
+"""The queue of unconfirmed misses, on an agent whose reads from the Redis servers are replaced."""
+
+import asyncio
+import json
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from leader.agent import supervisor
+from leader.agent.agent import Agent
+from leader.agent.feature_wiring import make_agent
+from leader.agent.runtime_files import AgentDirectories
+from leader.alerts import unconfirmed_misses
+from leader.alerts.miss_confirmation import UnconfirmedMiss
+from leader.alerts.missed_runs import DRIFT_PERIOD_MS
+from leader.alerts.unconfirmed_miss_file import FILE, UnconfirmedMissFile
+from leader.alerts.unconfirmed_misses import UnconfirmedMissQueue
+from leader.base import clock
+from leader.claims.gap import DEFAULT_GAP_MS
+from leader.claims.runs import MAX_STORED_RUNS, ReportRunOutcome, RunRecord, RunState
+from leader.config.load import from_document
+from leader.redis_client.factory import make_instances
+from tests.support.inventories import CrontabTree
+from tests.support.polling import eventually
+
+JOBS = "never-due", "timer"
+
+
+class FakeReads:
+    """Stands for the reads of the job history from a majority."""
+
+    def __init__(self) -> None:
+        self.succeed, self.count = True, 0
+
+    async def __call__(self) -> bool:
+        """Count the read, and return whether it succeeded."""
+        self.count += 1
+        return self.succeed
+
+
+@pytest.fixture(autouse=True)
+def reads(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeReads:
+    """Install a crontab, shorten the delays, and replace the reads."""
+    CrontabTree(tmp_path).write(f"0 0 30 2 * root leader once never-due --socket {tmp_path}/socket -- true\n")
+    monkeypatch.setenv("LEADER_CRON_ROOT", str(tmp_path))
+    monkeypatch.setattr(unconfirmed_misses, "RETRY_INTERVAL_S", 0.01)
+    monkeypatch.setattr(supervisor, "MIN_PROBATION_S", 0.05)
+    monkeypatch.setattr(supervisor, "MIN_RESTART_DELAY_S", 0.01)
+    monkeypatch.setattr(UnconfirmedMissQueue, "_read_history", fake := FakeReads())
+    return fake
+
+
+@asynccontextmanager
+async def running_agent(directory: Path) -> AsyncIterator[Agent]:
+    """Provide an agent that runs only the feature `job_history`, so that it knows no crontab."""
+    quorum = {"instances": [f"unix://{directory}/redis.sock"], "lease": "1s"}
+    config = from_document({"cluster": "prod", "quorum": quorum}, "leader.toml", node="a")
+    directories = AgentDirectories(directory, directory)
+    agent = make_agent(config, directories, directory / "socket", make_instances(config))
+    feature = asyncio.create_task(agent.features.job_history.run())
+    try:
+        yield agent
+    finally:
+        feature.cancel()
+        agent.features.close()
+        agent.driver.close()
+
+
+def miss(job: str, ms_ago: int = 0, term: int = 0) -> ReportRunOutcome:
+    """Build the report of a miss. One with a term happened on the leader, and needs no crontab."""
+    run = RunRecord(job, f"{job}-{ms_ago}", RunState.MISSED, "a", "default", term, clock.wall_ms() - ms_ago)
+    return ReportRunOutcome(run, DEFAULT_GAP_MS)
+
+
+def missed_jobs(agent: Agent) -> list[str]:
+    """Return the jobs that have a missed run in the agent's history."""
+    return [job for job in JOBS if agent.job_service.history.get((job, "default")).failures]
+
+
+async def test_only_real_miss_is_recorded_after_inventory_recovers(tmp_path: Path, reads: FakeReads) -> None:
+    """The real scanner shows that one job was not due. The other job is in no crontab."""
+    async with running_agent(tmp_path) as agent:
+        agent.features.inventory.scope.fail(RuntimeError("planted fault"))
+        assert all(agent.jobs.hold_miss(miss(job)) for job in JOBS)
+        await eventually(lambda: reads.count)
+        assert missed_jobs(agent) == []
+        inventory = asyncio.create_task(agent.features.inventory.run())
+        await eventually(lambda: missed_jobs(agent))
+        inventory.cancel()
+        assert missed_jobs(agent) == ["timer"]
+    assert not (tmp_path / FILE).exists()
+
+
+async def test_timer_miss_is_recorded_if_inventory_stays_down(tmp_path: Path) -> None:
+    """No other node could report it."""
+    async with running_agent(tmp_path) as agent:
+        assert agent.jobs.hold_miss(miss("timer", DRIFT_PERIOD_MS))
+        await eventually(lambda: missed_jobs(agent) == ["timer"])
+
+
+async def test_misses_survive_a_restart_and_wait_for_a_majority(tmp_path: Path, reads: FakeReads) -> None:
+    """Each job keeps its newest misses."""
+    reads.succeed = False
+    async with running_agent(tmp_path) as agent:
+        reports = [miss("timer", minutes * clock.MINUTE_MS, term=7) for minutes in range(15, 0, -1)]
+        assert all(map(agent.jobs.hold_miss, reports))
+        await eventually(lambda: reads.count > 1 and (tmp_path / FILE).exists())
+        assert missed_jobs(agent) == []
+    assert len(json.loads((tmp_path / FILE).read_text())["misses"]) == MAX_STORED_RUNS
+    reads.succeed = True
+    async with running_agent(tmp_path) as agent:
+        await eventually(lambda: missed_jobs(agent))
+        runs = agent.job_service.history.get(("timer", "default")).runs
+    assert [run.nonce for run in reversed(runs)] == [r.run.nonce for r in reports[-MAX_STORED_RUNS:]]
+
+
+async def test_miss_is_not_held_while_the_feature_is_down(tmp_path: Path) -> None:
+    """The claim then records it at once, so that a bug cannot hide misses."""
+    async with running_agent(tmp_path) as agent:
+        agent.features.job_history.scope.fail(RuntimeError("planted fault"))
+        assert not agent.jobs.hold_miss(miss("timer"))
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [("prod", "other"), ("}]}", ""), ('"timer"', "5"), ('"timer"', '"a b"'), ("45000", "-1"), ("gap", "x")],
+)
+def test_damaged_or_foreign_file_is_ignored(tmp_path: Path, old: str, new: str) -> None:
+    """An intact file restores every field."""
+    saved = [UnconfirmedMiss(replace(miss("timer").run, tick_ms=5), DEFAULT_GAP_MS, "b", repeats_ms=1)]
+    file = UnconfirmedMissFile(tmp_path, "prod", "a", lambda: saved)
+    file.close()
+    assert file.load() == saved
+    (tmp_path / FILE).write_text((tmp_path / FILE).read_text().replace(old, new))
+    assert file.load() == []
