@@ -23,6 +23,7 @@ from leader.claims.runs import (
     ClaimScheduledRun,
     JobKey,
     JobRunsRedisRequest,
+    ReportRunOutcome,
     RunRecord,
     RunState,
 )
@@ -69,7 +70,8 @@ class JobCoordinator:
         )
         self.call_listeners: list[Callable[[JobClaimRequest], None]] = []
         """Callbacks for each call of `once` that arrives, before it is decided."""
-        self.is_false_miss: Callable[[JobClaimRequest], bool] = lambda _request: False
+        self.hold_miss: Callable[[ReportRunOutcome], bool] = lambda _report: False
+        """Takes over a miss until the cluster confirms it. If it returns False, the miss is recorded now."""
         self._workers = workers
         self._voters = voters
         self._lease_ms = lease_ms
@@ -286,9 +288,8 @@ class JobCoordinator:
         # The job may be disabled, and then no run is missed. The check of the schedules finds a real miss.
         if report.run.state is RunState.MISSED and not self._history.is_loaded:
             return
-        is_followers_miss = report.run.state is RunState.MISSED and not tick.term
-        # The leader's crontab may not have this line at this time. Then no run was due, and none is missed.
-        if not (is_followers_miss and self.is_false_miss(tick.request)):
+        # This node knows only that it saw no start. It may be cut off, or have another crontab.
+        if not (report.run.state is RunState.MISSED and self.hold_miss(report)):
             self._history.record(report.run, report.gap_ms)
             self.runs.report(report, tick.called_at)
 

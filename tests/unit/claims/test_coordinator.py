@@ -192,7 +192,7 @@ async def test_upkeep_task_revives_connected_run_and_counts_its_result() -> None
     upkeep = JobHistoryUpkeep(
         node="a", history=history, runs=jobs.runs, cluster=LEADING_CLUSTER, heartbeats=heartbeats
     )
-    display = RecentRunDisplay(jobs.runs.cache, history, LEADING_CLUSTER.alive)
+    display = RecentRunDisplay(history, LEADING_CLUSTER.alive)
     jobs.runs.run_listeners.append(display.on_runs)
     run, key = claim_request("report").run(RunState.RUNNING), ("report", "default")
     jobs.runs.connect(run)
