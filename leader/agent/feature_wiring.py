@@ -14,13 +14,11 @@ from leader.agent.features import CronFailoverComponents, InventoryComponents, L
 from leader.agent.runtime_files import AgentDirectories
 from leader.agent.supervisor import FeatureScope
 from leader.alerts.event_recorder import EventAlertRecorder
-from leader.alerts.follower_misses import DeferredFollowerMisses
-from leader.alerts.missed_runs import is_false_miss
 from leader.alerts.records import SCAN_HISTORY_SCHEMA, open_alert_tables
 from leader.alerts.service import AlertService
+from leader.alerts.unconfirmed_misses import UnconfirmedMissQueue
 from leader.base import clock
-from leader.claims.runs import RunState
-from leader.claims.tick_claim import JobClaimRequest
+from leader.claims.runs import ReportRunOutcome
 from leader.config.model import Config
 from leader.cron_failover.blackout_monitor import HandoverBlackoutMonitor
 from leader.cron_failover.policy import CronHandoverPolicy
@@ -33,6 +31,7 @@ from leader.election.leadership_status import leadership
 from leader.election.store import boot_id
 from leader.inventory.cluster_inventory import ClusterCrontabInventory
 from leader.inventory.local_inventory import LocalCrontabInventory, configured_cron_root
+from leader.inventory.model import NodeCronSnapshot
 from leader.job_history.recent_runs import RecentRunDisplay
 from leader.node.history import LeadershipHistory
 from leader.node.history_file import LeadershipHistoryFile
@@ -56,7 +55,7 @@ def make_agent(
 class FeatureWiring:
     """Builds each feature's components from the agent's core."""
 
-    _deferred_misses: DeferredFollowerMisses
+    _unconfirmed_misses: UnconfirmedMissQueue
     """Part of the feature `job_history`, since it must outlast a failure of `inventory`."""
 
     def __init__(
@@ -96,7 +95,7 @@ class FeatureWiring:
         features.metrics.start(self._start_metrics)
         features.page.start(lambda _scope: None)  # it consists of a route
         features.cluster_name_check.start(self._start_cluster_name_check)
-        self._agent.jobs.is_false_miss = self._drop_or_defer_miss
+        self._agent.jobs.hold_miss = self._hold_miss
 
     def _start_inventory(self, scope: FeatureScope) -> InventoryComponents:
         agent = self._agent
@@ -108,29 +107,21 @@ class FeatureWiring:
         scope.add_task(cluster.run)
         return InventoryComponents(local, cluster)
 
-    def _drop_or_defer_miss(self, request: JobClaimRequest) -> bool:
-        """Return whether a follower's miss must not be recorded now: it is false, or cannot be judged yet."""
-        leader = leadership(self._agent.driver.electors[request.election], clock.now_ns()).holder
-        check = partial(self._is_false_miss, request, leader)
-        if (is_false := check()) is not None:
-            return is_false
+    def _hold_miss(self, report: ReportRunOutcome) -> bool:
+        """Queue a miss for confirmation; return False if that is not possible."""
+        leader = leadership(self._agent.driver.electors[report.run.election], clock.now_ns()).holder
         return self._features.job_history.call(
-            lambda _display: self._deferred_misses.add(request, check), default=False
+            lambda _display: self._unconfirmed_misses.add(report, leader), default=False
         )
 
-    def _is_false_miss(self, request: JobClaimRequest, leader: str) -> bool | None:
-        """Return whether the crontabs show that `leader` was not expected to start a run; None if unknown."""
-
-        def check(inventory: InventoryComponents) -> bool | None:
-            nodes = inventory.cluster.nodes()
-            own = nodes[self._config.node.name]
-            if self._scans_crontabs and own.inventory is None:
-                return None  # the first scan has not finished
-            return is_false_miss(request.job_key, request.tick_ms, own, nodes.get(leader))
-
-        is_false = self._features.inventory.call(check, None)
+    def _known_inventories(self) -> Mapping[str, NodeCronSnapshot] | None:
+        """Return each node's crontab lines, or None while this node does not know them."""
+        nodes = self._features.inventory.call(lambda inventory: inventory.cluster.nodes(), None)
         # A restarted inventory lacks the other nodes' lines at first. It counts as up only after a lease.
-        return is_false if self._features.inventory.is_up else None
+        if nodes is None or not self._features.inventory.is_up:
+            return None
+        is_first_scan = self._scans_crontabs and nodes[self._config.node.name].inventory is None
+        return None if is_first_scan else nodes
 
     def _start_leadership_history(self, scope: FeatureScope) -> LeadershipHistoryComponents:
         agent = self._agent
@@ -204,20 +195,20 @@ class FeatureWiring:
 
     def _start_job_history(self, scope: FeatureScope) -> RecentRunDisplay:
         agent = self._agent
-        display = RecentRunDisplay(agent.jobs.runs.cache, agent.job_service.history, agent.cluster.alive)
+        display = RecentRunDisplay(agent.job_service.history, agent.cluster.alive)
         scope.listen(agent.jobs.runs.run_listeners, display.on_runs)
-
-        def record_miss(request: JobClaimRequest) -> None:
-            agent.job_service.history.record(request.run(RunState.MISSED), request.gap_ms)
-
-        misses = self._deferred_misses = DeferredFollowerMisses(record_miss, scope.timer)
-
-        async def close_before_history_is_saved() -> None:
-            await agent.shutdown_signal.wait()
-            misses.close()
-
-        scope.add_task(close_before_history_is_saved)
-        scope.on_close(misses.close)
+        misses = self._unconfirmed_misses = UnconfirmedMissQueue(
+            self._config,
+            self._directories.state,
+            history=agent.job_service.history,
+            records=agent.records,
+            runs=agent.jobs.runs,
+            responding=agent.cluster.responding,
+            inventories=self._known_inventories,
+        )
+        scope.add_task(misses.run)
+        scope.add_task(misses.file.run)
+        scope.on_close(misses.file.close)
         return display
 
     def _start_alerts(self, scope: FeatureScope) -> AlertService:
@@ -237,6 +228,9 @@ class FeatureWiring:
             cron_faults=lambda: features.cron_failover.call(lambda cron: cron.readiness.faults(), []),
             incidents=lambda: history.call(lambda parts: parts.history.incidents(), ()),
             leaderships=lambda: history.call(lambda parts: parts.history.leaderships(clock.now_ns()), ()),
+            unconfirmed_misses=lambda: features.job_history.call(
+                lambda _display: self._unconfirmed_misses.jobs(), []
+            ),
             failed_features=features.failed,
             rejection=lambda: claim_rejection(agent.driver.electors.values(), clock.now_ns()),
         )

@@ -1,6 +1,6 @@
 """The cluster as one node sees it: the input of the problem rules. Times are Unix milliseconds."""
 
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import field
 from datetime import datetime
@@ -65,6 +65,12 @@ class ClusterState:
     inventories: Mapping[str, NodeCronSnapshot] = field(default_factory=dict)
     """The inventories of all registered nodes, alive or not."""
     disables: Mapping[JobKey, JobDisableRecord] = field(default_factory=dict)
+    removed_jobs: Container[JobKey] = ()
+    """The jobs that were in no crontab when all crontabs were last known."""
+    unconfirmed_misses: Sequence[str] = ()
+    """The names of the jobs that were called on this node, which has seen no start and cannot tell why."""
+    started_ms: int = 0
+    """Since when this node has been observing the cluster."""
     cron_faults: Sequence[NodeCronReadinessFault] = ()
     storage_problem: str = ""
     limit_warning: str = ""
@@ -146,7 +152,9 @@ class ClusterState:
         """
         if job.key in self.lines:
             return False
-        return self.are_inventories_known if job.was_in_crontab else job.is_expired(self.now_ms)
+        if job.was_in_crontab:
+            return self.are_inventories_known or job.key in self.removed_jobs
+        return job.is_expired(self.now_ms)
 
     def candidates(self, election: str) -> list[NodeCronSnapshot]:
         """Return the cron jobs and cron status of each live node that is a candidate in `election`."""

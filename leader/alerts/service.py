@@ -67,6 +67,7 @@ class AlertService:
         cron_faults: Callable[[], Sequence[NodeCronReadinessFault]],
         incidents: Callable[[], Sequence[StallOrClockJumpView]],
         leaderships: Callable[[], Sequence[LeadershipPeriodView]],
+        unconfirmed_misses: Callable[[], Sequence[str]],
         failed_features: Callable[[], Collection[str]],
         rejection: Callable[[], str],
     ) -> None:
@@ -86,6 +87,8 @@ class AlertService:
         self._cron_faults = cron_faults
         self._incidents = incidents
         self._leaderships = leaderships
+        self._unconfirmed_misses = unconfirmed_misses
+        self._started_uptime_ms = _uptime_ms()
         self._failed_features = failed_features
         self._rejection = rejection
         self._scan_histories = scan_histories
@@ -139,13 +142,18 @@ class AlertService:
                 await heartbeats.sleep(interval_ns)
                 state = self.state()
                 self._update_scan_history(state)
+                # A node that is cut off, or has just started, may know only its own crontabs.
+                if state.is_synced and state.view.tolerates >= 0:
+                    self._jobs.removed_jobs.update(
+                        state.jobs.values(), state.lines, are_inventories_known=state.are_inventories_known
+                    )
                 missed = self._engine.update(state, _uptime_ms())
                 for receiver in self._receivers:
                     self._start_delivery(group, state, receiver)
                 self._publish_failures()
                 for key, due_ms in missed:
                     with state.isolate_job(key):
-                        self._record_missed(state, key, due_ms)
+                        self._record_missed(key, due_ms)
                     await asyncio.sleep(0)  # there may be thousands after an outage
 
     async def _watch_programs(self, heartbeats: RedisHeartbeatSchedule) -> None:
@@ -224,9 +232,8 @@ class AlertService:
         )
         return sorted(current, key=lambda failure: (failure.oldest_ms is None, failure.node, failure.number))
 
-    def _record_missed(self, state: ClusterState, key: JobKey, due_ms: int) -> None:
-        leadership = state.leadership_at(key[1], due_ms)
-        self._jobs.history.record_missed(key, due_ms, leadership.node if leadership else self._node)
+    def _record_missed(self, key: JobKey, due_ms: int) -> None:
+        self._jobs.history.record_missed(key, due_ms, self._node)
         self._event_bus.publish(
             "job-missed",
             "no node called a scheduled run",
@@ -290,6 +297,9 @@ class AlertService:
             leaderships=cache(self._leaderships),
             inventories=self._inventories(),
             disables={(job, election): disable for (job, _, election), disable in disables if disable},
+            removed_jobs=self._jobs.removed_jobs,
+            unconfirmed_misses=self._unconfirmed_misses(),
+            started_ms=clock.wall_ms() - (_uptime_ms() - self._started_uptime_ms),
             cron_faults=self._cron_faults(),
             storage_problem=self._records.problem,
             limit_warning=self._jobs.limit_warning(),
