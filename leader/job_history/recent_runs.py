@@ -1,15 +1,17 @@
 """The recent runs and their outcomes, for the status and the metrics. No claim depends on them."""
 
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 
 from leader.base import clock
 from leader.base.fault_log import FaultLog
-from leader.base.snapshot import JobView
+from leader.base.snapshot import JobView, RunView
 from leader.claims.runs import MAX_STORED_RUNS, RunRecord, RunState
 from leader.election.rules.events import Instant
+from leader.job_history.history import FAILURE_STATES, JOB_EXPIRY_MS, SKIP_STATES, JobHistory
 from leader.job_history.run_counter import RunOutcomeCounter
-from leader.job_history.status_builder import job_view
+from leader.job_history.status import JobRunSummary
+from leader.job_history.status_builder import displayed_history, run_status
 from leader.job_history.store import JobHistoryStore
 
 
@@ -40,6 +42,32 @@ class RecentRunDisplay:
                 history = self._history.get(key)
                 if history.is_expired(now_ms) and not self._history.is_in_crontab(key):
                     continue
-                if view := job_view(history, alive, now_ms, limit):
+                if view := _job_view(history, alive, now_ms, limit):
                     views.append(view)
         return tuple(views)
+
+
+def _job_view(history: JobHistory, alive: Collection[str], now_ms: int, limit: int) -> JobView | None:
+    """Summarize a job's history for `/v1/jobs`, with up to `limit` runs; return None if it has none.
+
+    That format has no place for skipped and manual runs.
+    """
+    _, runs = displayed_history(history, alive)
+    runs = [run for run in runs if not (run.is_manual or run.state in SKIP_STATES)][:MAX_STORED_RUNS]
+    if not runs:
+        return None
+    states = [run.state for run in runs]
+    last = next((state for state in states if state != RunState.RUNNING), None)
+    return JobView(
+        *history.key,
+        missed=states.count(RunState.MISSED),
+        interrupted=states.count(RunState.INTERRUPTED),
+        runs=tuple(_run_view(run_status(run), now_ms) for run in runs[:limit]),
+        in_trouble=last in FAILURE_STATES and now_ms - runs[0].tick_ms < JOB_EXPIRY_MS,
+    )
+
+
+def _run_view(run: JobRunSummary, now_ms: int) -> RunView:
+    ms_ago = max(0, now_ms - run.started_ms)  # another node's clock may be ahead
+    tick = clock.utc_iso(run.started_ms)
+    return RunView(tick, run.state, run.node, run.term, ms_ago, run.duration_ms, run.code)

@@ -1,6 +1,6 @@
 """Construction of job status from histories and crontab lines.
 
-All displays of runs, as tables or as JSON, come from `_displayed`, so they cannot disagree.
+All displays of runs, as tables or as JSON, come from `displayed_history`, so they cannot disagree.
 
 This module is separate from `status.py`, so that commands which only display jobs start faster.
 """
@@ -8,11 +8,9 @@ This module is separate from `status.py`, so that commands which only display jo
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 
-from leader.base.clock import utc_iso
-from leader.base.snapshot import JobView, RunView
 from leader.claims.runs import FINISHED_STATES, MAX_STORED_RUNS, JobKey, RunState
 from leader.inventory.model import GuardedCrontabLine, NodeCronSnapshot
-from leader.job_history.history import FAILURE_STATES, JOB_EXPIRY_MS, SKIP_STATES, JobHistory, JobHistoryEntry
+from leader.job_history.history import JobHistory, JobHistoryEntry
 from leader.job_history.status import JobCrontabLineView, JobRunSummary, JobStatus
 
 
@@ -24,7 +22,9 @@ def run_status(run: JobHistoryEntry) -> JobRunSummary:
     )
 
 
-def _displayed(history: JobHistory, alive: Collection[str]) -> tuple[JobHistory, list[JobHistoryEntry]]:
+def displayed_history(
+    history: JobHistory, alive: Collection[str]
+) -> tuple[JobHistory, list[JobHistoryEntry]]:
     """Return the history as displays show it, and its runs without the claims that lost to another run.
 
     An unfinished run is shown as interrupted if its node is not in `alive`.
@@ -35,7 +35,7 @@ def _displayed(history: JobHistory, alive: Collection[str]) -> tuple[JobHistory,
 
 def job_status(history: JobHistory, alive: Collection[str], *, with_runs: bool) -> JobStatus:
     """Summarize a job's history for `/v1/job-status` and the tables. `with_runs` adds the list of runs."""
-    history, runs = _displayed(history, alive)
+    history, runs = displayed_history(history, alive)
     result = next((run for run in runs if run.state in FINISHED_STATES), None)
     success = history.last_success
     return JobStatus(
@@ -52,31 +52,6 @@ def job_status(history: JobHistory, alive: Collection[str], *, with_runs: bool) 
         recent=tuple(run.state for run in runs[:MAX_STORED_RUNS]),
         runs=tuple(map(run_status, runs)) if with_runs else (),
     )
-
-
-def job_view(history: JobHistory, alive: Collection[str], now_ms: int, limit: int) -> JobView | None:
-    """Summarize a job's history for `/v1/jobs`, with up to `limit` runs; return None if it has none.
-
-    That format has no place for skipped and manual runs.
-    """
-    _, runs = _displayed(history, alive)
-    runs = [run for run in runs if not (run.is_manual or run.state in SKIP_STATES)][:MAX_STORED_RUNS]
-    if not runs:
-        return None
-    states = [run.state for run in runs]
-    last = next((state for state in states if state != RunState.RUNNING), None)
-    return JobView(
-        *history.key,
-        missed=states.count(RunState.MISSED),
-        interrupted=states.count(RunState.INTERRUPTED),
-        runs=tuple(_run_view(run_status(run), now_ms) for run in runs[:limit]),
-        in_trouble=last in FAILURE_STATES and now_ms - runs[0].tick_ms < JOB_EXPIRY_MS,
-    )
-
-
-def _run_view(run: JobRunSummary, now_ms: int) -> RunView:
-    ms_ago = max(0, now_ms - run.started_ms)  # another node's clock may be ahead
-    return RunView(utc_iso(run.started_ms), run.state, run.node, run.term, ms_ago, run.duration_ms, run.code)
 
 
 def lines_by_job(

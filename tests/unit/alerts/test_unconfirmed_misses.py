@@ -91,7 +91,7 @@ async def test_only_real_miss_is_recorded_after_inventory_recovers(tmp_path: Pat
         await eventually(lambda: missed_jobs(agent))
         inventory.cancel()
         assert missed_jobs(agent) == ["timer"]
-    assert not (tmp_path / FILE).exists()
+        await eventually(lambda: not (tmp_path / FILE).exists())
 
 
 async def test_timer_miss_is_recorded_if_inventory_stays_down(tmp_path: Path) -> None:
