@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Collection, Iterator, Mapping
+from dataclasses import replace
 from pathlib import Path
 
 from leader.alerts.miss_confirmation import UnconfirmedMiss, check_crontabs, check_history, is_confirmed
@@ -13,7 +14,7 @@ from leader.claims.run_tracker import JobRunTracker
 from leader.claims.runs import MAX_STORED_RUNS, JobKey, ReportRunOutcome
 from leader.config.model import Config
 from leader.inventory.model import NodeCronSnapshot
-from leader.job_history.history import MAX_JOB_HISTORIES
+from leader.job_history.history import MAX_JOB_HISTORIES, JobHistory
 from leader.job_history.store import JobHistoryStore
 from leader.records.store import SharedRecordStore
 
@@ -87,6 +88,15 @@ class UnconfirmedMissQueue:
                 return check_crontabs(miss, nodes)
         return miss
 
+    def _check_history(
+        self, miss: UnconfirmedMiss, history: JobHistory, now_ms: int
+    ) -> UnconfirmedMiss | None:
+        with self._faults.contain(miss.run.job):
+            disable = self._history.disable_of(miss.job_key, miss.run.tick_ms)
+            return check_history(miss, history, disable, now_ms)
+        # The same fault may be what keeps the job from starting, so it must not hide the miss too.
+        return replace(miss, needs_history_check=False)
+
     async def _read_history(self) -> bool:
         """Update the job histories from the Redis servers; return whether a majority replied."""
         if self._voters.spare_votes(self._responding()) < 0:
@@ -103,7 +113,7 @@ class UnconfirmedMissQueue:
         for held in tuple(self._misses[key].values()):
             miss = self._check_crontabs(held, nodes)
             if miss and (miss.run.nonce in covered or not miss.needs_history_check):
-                miss = check_history(miss, history, self._history.disable_of(key, miss.run.tick_ms), now_ms)
+                miss = self._check_history(miss, history, now_ms)
             if miss is None:
                 self._remove(held)
             elif is_confirmed(miss, history, now_ms):

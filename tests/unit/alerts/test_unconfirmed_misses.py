@@ -117,6 +117,16 @@ async def test_misses_survive_a_restart_and_wait_for_a_majority(tmp_path: Path, 
     assert [run.nonce for run in reversed(runs)] == [r.run.nonce for r in reports[-MAX_STORED_RUNS:]]
 
 
+async def test_miss_is_recorded_if_its_history_check_raises(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A fault in the lookup of disables also blocks the job's claims."""
+    async with running_agent(tmp_path) as agent:
+        monkeypatch.setattr(agent.job_service.history, "disable_of", lambda *_: 1 // 0)
+        assert agent.jobs.hold_miss(miss("timer", term=7))
+        await eventually(lambda: missed_jobs(agent) == ["timer"])
+
+
 async def test_miss_is_not_held_while_the_feature_is_down(tmp_path: Path) -> None:
     """The claim then records it at once, so that a bug cannot hide misses."""
     async with running_agent(tmp_path) as agent:
