@@ -192,8 +192,8 @@ class JobClaimRetryState:
     def deadline_ns(self) -> int:
         """The deadline for the agent's response to a request sent now.
 
-        By default the agent waits up to two lease durations for a leader. The client does not know the
-        configured duration, so it assumes the maximum.
+        By default the agent waits for a time that depends on the lease. The client does not know the
+        lease, so it assumes the maximum.
         """
         return max(self._response_due_ns, now_ns()) + RESPONSE_MARGIN_NS
 

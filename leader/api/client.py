@@ -155,8 +155,9 @@ class Client(ReadOnlyAgentClient, SyncAsyncClientBase[HandoverGuardConnection]):
         The leader claims the run and gets it as `tick`. The other nodes get None and must skip the work.
         With `overlap="skip"`, the leader also gets None while the previous run is active.
 
-        Without a leader, the call waits up to `wait` seconds. The default is two lease periods, but at most
-        `gap` minus 15 s. A claim prevents a second start for `gap` seconds, even after the block has ended.
+        Without a leader, the call waits up to `wait` seconds. The default is the longer of 30 s and two lease
+        periods, but at most `gap` minus 15 s. A claim prevents a second start for `gap` seconds, even after
+        the block has ended.
 
         The run is recorded as done if the block returns, stopped if it raises LeadershipLost, and failed
         otherwise. Exceptions propagate. Recording waits up to 10 s for an unreachable agent. If the program

@@ -7,6 +7,8 @@ DEFAULT_GAP_MS = 45_000
 MAX_GAP_MS = 7 * 24 * 3600 * 1000
 MAX_CLOCK_LAG_MS = 10_000
 """The tolerated lag of a node's clock; the wait must be this much shorter than the gap."""
+MIN_DEFAULT_WAIT_MS = 30_000
+"""Long enough for a leader with a failed cron to hand over, however short the lease is."""
 MANUAL_NONCE_PREFIX = "leader.manual-"
 """Marks a manual run, to which no gap applies. Even a restarted agent recognizes it this way."""
 MAX_OUTPUT_BYTES = 8192
@@ -21,9 +23,11 @@ def max_wait_ms(gap_ms: int) -> int:
     return max(0, gap_ms - MAX_CLOCK_LAG_MS)
 
 
-def default_wait_ms(gap_ms: int, lease_ms: int) -> int:
+def default_wait_ms(gap_ms: int, lease_ms: int, *, by_hand: bool = False) -> int:
     """Return how long `leader once` waits by default for a leader to start its job.
 
-    This is two lease periods, but at most `gap_ms` (the minimum time between two runs) minus 15 s.
+    This is two lease periods or 30 s, whichever is longer, but at most `gap_ms` (the minimum time between two
+    runs) minus 15 s. A call at a terminal (`by_hand`) causes no hand-over, so it waits only two leases.
     """
-    return max(0, min(2 * lease_ms, gap_ms - MAX_CLOCK_LAG_MS * 3 // 2))
+    wait_ms = max(2 * lease_ms, 0 if by_hand else MIN_DEFAULT_WAIT_MS)
+    return max(0, min(wait_ms, gap_ms - MAX_CLOCK_LAG_MS * 3 // 2))

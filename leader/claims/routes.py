@@ -150,7 +150,8 @@ class ClaimRoutes:
                 f"the nonce must begin with {MANUAL_NONCE_PREFIX} for a manual run, and only then"
             )
         gap_ms = body.number("gap_ms", DEFAULT_GAP_MS, MAX_GAP_MS)
-        wait_ms = body.number("wait_ms", default_wait_ms(gap_ms, self._lease_ms), MAX_GAP_MS)
+        by_hand = body.flag("by_hand")
+        wait_ms = body.number("wait_ms", default_wait_ms(gap_ms, self._lease_ms, by_hand=by_hand), MAX_GAP_MS)
         max_ms = max_wait_ms(gap_ms)
         if body.has("wait_ms") and wait_ms > max_ms:
             raise BadRequestError(
@@ -167,7 +168,7 @@ class ClaimRoutes:
             overlaps=body.choice("overlap", ("allow", "skip")) == "allow",
             reruns_interrupted=body.flag("rerun_interrupted"),
             called_at=_called_at(body),
-            by_hand=body.flag("by_hand"),
+            by_hand=by_hand,
         )
 
     async def _await_decision(self, request: JobClaimRequest) -> HttpResponse:

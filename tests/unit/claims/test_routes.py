@@ -38,7 +38,7 @@ async def test_granted_claim_returns_term_tick_node_and_cluster(path: Path, sour
     assert (said["term"], said["tick"]) == (4610, "2026-09-21T14:13:20Z")
     assert (said["node"], said["cluster"]) == ("web-1", "prod")
     (request,) = source.wishes
-    assert (request.job, request.nonce, request.gap_ms, request.wait_ms) == ("report", NONCE, 45_000, 20_000)
+    assert (request.job, request.nonce, request.gap_ms, request.wait_ms) == ("report", NONCE, 45_000, 30_000)
     assert 250_000_000 <= now_ns() - request.called_at < 30_000_000_000
     assert (request.overlaps, request.reruns_interrupted, request.election) == (True, False, "default")
 

@@ -472,8 +472,8 @@ def test_call_with_reruns_waits_while_other_run_may_be_interrupted() -> None:
 
 @pytest.mark.parametrize(
     ("gap_ms", "lease_ms", "wait_ms"),
-    [(45_000, 10_000, 20_000), (45_000, 30_000, 30_000), (12_000, 10_000, 0), (600_000, 2_000, 4_000)],
+    [(45_000, 5_000, 30_000), (45_000, 30_000, 30_000), (12_000, 10_000, 0), (600_000, 20_000, 40_000)],
 )
-def test_default_wait_is_two_leases_within_the_gap(gap_ms: int, lease_ms: int, wait_ms: int) -> None:
+def test_default_wait_is_30_s_or_two_leases_within_the_gap(gap_ms: int, lease_ms: int, wait_ms: int) -> None:
     """At most 15 s less than the gap, at least 0."""
     assert default_wait_ms(gap_ms, lease_ms) == wait_ms
