@@ -140,7 +140,7 @@ def test_monitor_is_pinged_by_one_node_and_only_after_success(agents: Cluster, c
     command = entry.split(maxsplit=5)[5].replace("https://monitor.example.org", chat.url)
     for program, calls in (("true", ["/report"]), ("false", ["/report"])):
         line = command.replace("/usr/local/bin/report", program).replace("once report", f"once {program}")
-        # A follower that calls first would wait two leases for the leader's call.
+        # A follower that calls first would wait 30 s for the leader's call.
         for node in (leader, *agents.others(leader)):
             shell(node, line)
         assert chat.heard == calls
