@@ -5,6 +5,8 @@ from collections.abc import Callable
 
 from leader.claims.runs import RunRecord
 from leader.claims.wire import decode_run
+from leader.cron_failover.waiting_calls import CallAnnouncement
+from leader.cron_failover.wire import decode_calls
 from leader.election.rules.calls import HandoverAnnouncement, PublishedLeaseRecord
 from leader.election.wire import decode_announcement, decode_notice
 from leader.redis_client.client import RedisServerClient
@@ -17,6 +19,8 @@ async def subscribe_to_cluster(
     on_run: Callable[[RunRecord], None] = lambda _run: None,
     on_announcement: Callable[[HandoverAnnouncement], None] = lambda _announcement: None,
     on_shared_record: MessageHandler = lambda _message: None,
+    *,
+    on_calls: Callable[[CallAnnouncement], None] = lambda _announcement: None,
 ) -> None:
     """Decode the cluster's Pub/Sub messages and pass them to the callbacks, until cancelled.
 
@@ -28,5 +32,6 @@ async def subscribe_to_cluster(
         keyspace.jobs_channel: lambda text: on_run(decode_run(json.loads(text))),
         keyspace.successors_channel: lambda text: on_announcement(decode_announcement(json.loads(text))),
         keyspace.shared_record_channel: on_shared_record,
+        keyspace.calls_channel: lambda text: on_calls(decode_calls(text)),
     }
     await instance.subscribe(handlers, on_subscribed=lambda: on_shared_record(""))

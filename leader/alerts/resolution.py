@@ -24,12 +24,7 @@ def find_resolution(state: ClusterState, problem: Problem) -> AlertResolution | 
     if problem.kind in CRON_KINDS and not state.is_cron_state_complete:
         return None
     if problem.job:
-        job = state.jobs.get((problem.job, problem.election))
-        if _may_be_evicted(state, problem):
-            return None
-        if job is None or state.is_removed(job):
-            return AlertResolution.REMOVED
-        return AlertResolution.CLEARED if _is_cleared(job, problem) else AlertResolution.RECOVERED
+        return _find_job_resolution(state, problem)
     if problem.node and problem.node not in state.alive:
         return None if problem.node in state.inventories else AlertResolution.REMOVED
     if problem.kind == ProblemKind.SCAN_INCOMPLETE:
@@ -44,6 +39,15 @@ def find_resolution(state: ClusterState, problem: Problem) -> AlertResolution | 
     return AlertResolution.RECOVERED if state.leader_of(problem.election) in able else None
 
 
+def _find_job_resolution(state: ClusterState, problem: Problem) -> AlertResolution | None:
+    if _may_be_evicted(state, problem):
+        return None
+    job = state.jobs.get((problem.job, problem.election))
+    if job is None or state.is_removed(job):
+        return AlertResolution.REMOVED
+    return AlertResolution.CLEARED if _is_cleared(job, problem) else AlertResolution.RECOVERED
+
+
 def _may_be_evicted(state: ClusterState, problem: Problem) -> bool:
     """Return whether a job's failure may be undetected only because the full history has evicted it."""
     if problem.kind not in FAILURE_KINDS:
@@ -53,7 +57,7 @@ def _may_be_evicted(state: ClusterState, problem: Problem) -> bool:
     if job is None:
         return key in state.lines or bool(state.limit_warning)
     # The next start creates a new history, which shows no recovery until a run has succeeded.
-    has_outcome = job.last_success is not None or job.cleared_ms >= problem.at_ms or state.is_removed(job)
+    has_outcome = job.last_success is not None or _is_cleared(job, problem) or state.is_removed(job)
     return bool(state.limit_warning) and not has_outcome
 
 

@@ -72,6 +72,8 @@ class JobCoordinator:
         """Callbacks for each call of `once` that arrives, before it is decided."""
         self.hold_miss: Callable[[ReportRunOutcome], bool] = lambda _report: False
         """Takes over a miss until the cluster confirms it. If it returns False, the miss is recorded now."""
+        self.decision_listeners: list[Callable[[JobClaimRequest, ScheduledRunClaimer | None], None]] = []
+        """Callbacks for the end of each call, with its claim, or None if it was not decided."""
         self._workers = workers
         self._voters = voters
         self._lease_ms = lease_ms
@@ -150,6 +152,15 @@ class JobCoordinator:
         """
         for listener in self.call_listeners:
             listener(request)
+        tick = None
+        try:
+            tick = await self._await_decision(request)
+        finally:
+            for decision_listener in self.decision_listeners:
+                decision_listener(request, tick)
+        return tick
+
+    async def _await_decision(self, request: JobClaimRequest) -> ScheduledRunClaimer | None:
         if self._cluster.leads(request.election) or not self._history.is_loaded:
             # No run starts before the first sync, so even a call without a wait allows a moment for it.
             await self._history.wait_synced()

@@ -3,17 +3,20 @@
 1. A candidate that is known not to be cron-ready ranks last, and no leader is preempted for it. Each node
    decides this for itself and publishes it, so all nodes use the same order.
 2. A leader that stays not cron-ready for a grace period hands over to a node that has been ready for 30 s.
+   A leader whose cron is silent hands over at once, to a node that made the call that its own cron missed.
 3. If that could do harm, it keeps leading and publishes a `CronHandoverBlockReason`, which raises an alert.
 
 No rule makes a node ineligible, so none leaves an election without a leader, and safety depends on none.
-Leadership cannot cycle: rule 2 moves it only to a ready node, and rule 1 keeps preemption from moving it
-back. An older agent does not know rule 1, which is why it blocks rule 2.
+Leadership cannot cycle: rule 2 moves it only to a node without a fault, and rule 1 keeps preemption from
+moving it back. An older agent does not know rule 1, which is why it blocks rule 2.
 """
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 
 from leader.base.immutable import immutable
 from leader.cron_failover.readiness import (
+    MAX_REPORTED_JOBS,
     CronHandoverBlock,
     CronHandoverBlockReason,
     CronReadiness,
@@ -23,7 +26,7 @@ from leader.election.rules.calls import LeaseHolder
 from leader.election.rules.elector import Elector
 from leader.election.rules.events import NS_PER_MS, CandidateNode, HandoverPolicyEvent, Instant
 from leader.election.rules.handover_policy import HandoverProposal
-from leader.election.rules.successors import PreemptionPolicy, is_live
+from leader.election.rules.successors import PreemptionPolicy, best_candidate, is_live
 
 GRACE_NS = 9000 * NS_PER_MS
 """Outlasts an outage of 5 s whose end is noticed up to 4 s late."""
@@ -41,13 +44,16 @@ class CronReadinessObserved(HandoverPolicyEvent):
     A leader with a broken cron steps down only on this event, so that it never acts on outdated information.
 
     A leader change would also disturb leadership hooks (`has_hooks`), running jobs that need the leadership
-    (`has_guard`) and jobs that are started outside cron (`has_external_jobs`).
+    (`has_guard`) and jobs that are started outside cron (`external_jobs`).
     """
 
     state: CronReadiness
     has_hooks: bool = False
     has_guard: bool = False
-    has_external_jobs: bool = False
+    external_jobs: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """For each recurring job outside this node's crontabs, the other nodes that call it too."""
+    callers: frozenset[str] = frozenset()
+    """If cron is silent, the nodes that made the call that it missed."""
 
 
 @immutable
@@ -62,6 +68,10 @@ def _cron(candidate: CandidateNode) -> CronReadinessReport | None:
     """Return a node's cron report, or None for an older agent, which does not follow cron."""
     report = candidate.policy_report
     return report if isinstance(report, CronReadinessReport) else None
+
+
+def _ready(candidates: tuple[CandidateNode, ...]) -> list[CandidateNode]:
+    return [c for c in candidates if (cron := _cron(c)) and cron.state is CronReadiness.READY]
 
 
 @dataclass(slots=True)
@@ -90,7 +100,6 @@ class CronHandoverPolicy:
         self._fault_since: Instant | None = None
         """The first fault since the node was last ready. The unknown state of a rescan does not reset it."""
         self._candidates: tuple[CandidateNode, ...] = ()
-        self._ready: list[CandidateNode] = []
         self._others_have_lines = False
         self._chosen_at: Instant | None = None
         self._own_silent_term = 0
@@ -124,10 +133,12 @@ class CronHandoverPolicy:
         """
         if observed.state.is_fault and self._fault_since is None:
             self._fault_since = now
+        # Without a crontab scan, a recovered cron is unknown and never ready.
+        has_recovered = self._observed.state is CronReadiness.SILENT and not observed.state.is_fault
         self._observed = observed
         if term and self._chosen_at is not None and now - self._chosen_at < self._lease_ns + GRACE_NS:
             self.memory.pinned_term, self._chosen_at = term, None
-        if observed.state is CronReadiness.READY:
+        if observed.state is CronReadiness.READY or has_recovered:
             self.memory.pinned_term = self.memory.ranks_last_until = 0
             self._fault_since = None
         self._update_rank(now)
@@ -139,9 +150,8 @@ class CronHandoverPolicy:
         the last choice for leader.
         """
         self._candidates = candidates
-        self._ready = [c for c in candidates if (cron := _cron(c)) and cron.state is CronReadiness.READY]
         self._others_have_lines = any(cron.state.has_lines for cron in map(_cron, candidates) if cron)
-        self.successors.update_candidates(self._ready, now)
+        self.successors.update_candidates(_ready(candidates), now)
         for other in candidates:
             cron = _cron(other)
             if cron and cron.silent_term > self.memory.silent_term:
@@ -216,9 +226,9 @@ class CronHandoverPolicy:
 
         Return None if the hand-over is not due or is blocked. This node has led `term` since `led_since`.
         """
-        if not self._is_due(led_since, now) or self._blocker(term, led_since, now):
+        if not self._is_due(led_since, now) or self.handover_block(term, led_since, now):
             return None
-        successor = self._successor(led_since, now)
+        successor = self._successor(self._calling_all_jobs(), led_since, now)
         assert successor is not None
         self.successors.begin_attempt(successor, term, now)
         if self._observed.state is CronReadiness.SILENT:
@@ -231,44 +241,74 @@ class CronHandoverPolicy:
 
         `term` is the election term that this node has led since `led_since`, or 0 if it is not the leader.
         """
+        block = self.handover_block(term, led_since, now) if term and self._is_due(led_since, now) else None
         return CronReadinessReport(
             self._observed.state,
             self.ranks_last(now),
-            self._blocker(term, led_since, now) if term and self._is_due(led_since, now) else None,
+            block.reason if block else None,
             self._own_silent_term if now < self.memory.silent_limit_until else 0,
+            block.jobs[:MAX_REPORTED_JOBS] if block else (),
         )
-
-    def handover_block(self, term: int, led_since: Instant, now: Instant) -> CronHandoverBlock | None:
-        """Return the reason why the leader of `term` would not hand over if its cron failed now, or None."""
-        reason = self._blocker(term, led_since, now)
-        return CronHandoverBlock(reason) if reason else None
 
     def _is_due(self, led_since: Instant, now: Instant) -> bool:
         due_at = self.handover_at(led_since)
         return due_at is not None and now >= due_at
 
-    def _blocker(self, term: int, led_since: Instant, now: Instant) -> CronHandoverBlockReason | None:
-        observed, is_silent = self._observed, self._observed.state is CronReadiness.SILENT
+    def handover_block(self, term: int, led_since: Instant, now: Instant) -> CronHandoverBlock | None:
+        """Return the reason why the leader of `term` does not hand over, or None.
+
+        While its cron works, this is the reason that would apply if cron failed now.
+        """
+        observed = self._observed
         alive = (c for c in self._candidates if c.priority > 0 and now - c.seen_at < self._lease_ns)
+        successor = self._successor(self._candidates, led_since, now)
+        would_stop_jobs = self._successor(self._calling_all_jobs(), led_since, now) is None
+        is_rate_limited = observed.state not in (CronReadiness.NO_LINES, CronReadiness.NO_DAEMON)
         conditions = {
             CronHandoverBlockReason.OPERATOR: term == self.memory.pinned_term,
             CronHandoverBlockReason.HOOKS: observed.has_hooks,
             CronHandoverBlockReason.GUARD: observed.has_guard,
-            CronHandoverBlockReason.EXTERNAL_JOBS: observed.has_external_jobs,
             CronHandoverBlockReason.OLDER_NODE: any(_cron(other) is None for other in alive),
-            CronHandoverBlockReason.NO_SUCCESSOR: self._successor(led_since, now) is None,
-            CronHandoverBlockReason.RATE_LIMIT: is_silent and now < self.memory.silent_limit_until,
+            CronHandoverBlockReason.NO_SUCCESSOR: successor is None,
+            CronHandoverBlockReason.EXTERNAL_JOBS: would_stop_jobs,
+            CronHandoverBlockReason.RATE_LIMIT: is_rate_limited and now < self.memory.silent_limit_until,
         }
-        return next((blocker for blocker, applies in conditions.items() if applies), None)
+        reason = next((reason for reason, applies in conditions.items() if applies), None)
+        if reason is CronHandoverBlockReason.EXTERNAL_JOBS:
+            jobs = (job for job, callers in observed.external_jobs.items() if successor not in callers)
+            return CronHandoverBlock(reason, tuple(sorted(jobs)))
+        return CronHandoverBlock(reason) if reason else None
 
-    def _successor(self, led_since: Instant, now: Instant) -> str | None:
-        """Choose a node with a working cron as the next leader, or return None.
+    def _calling_all_jobs(self) -> tuple[CandidateNode, ...]:
+        """Return the candidates that call every recurring job from outside this node's crontabs."""
+        jobs = self._observed.external_jobs.values()
+        return tuple(c for c in self._candidates if all(c.node in callers for callers in jobs))
 
-        After a failed hand-over, none is chosen until a backoff delay has passed since `led_since`.
-        """
+    def _successor(self, among: tuple[CandidateNode, ...], led_since: Instant, now: Instant) -> str | None:
+        """Choose a node with a working cron as the next leader, or return None."""
+        observed = self._observed
+        if observed.state is CronReadiness.SILENT:
+            return self._best_caller(among, observed.callers, now)
+        ready = _ready(among)
+        # After a failed hand-over, none is chosen until a backoff delay has passed since `led_since`.
         if self.successors.is_backing_off:
-            return self.successors.choose(self._ready, led_since, now)
-        return self.successors.best_stable(self._ready, now)
+            successor = self.successors.choose(ready, led_since, now)
+        else:
+            successor = self.successors.best_stable(ready, now)
+        if successor is not None or observed.state.is_fault:
+            return successor
+        # Cron has not failed yet. Without a scan, the nodes that call its jobs would have the waiting call.
+        return self._best_caller(among, frozenset().union(*observed.external_jobs.values()), now)
+
+    def _best_caller(
+        self, among: tuple[CandidateNode, ...], callers: frozenset[str], now: Instant
+    ) -> str | None:
+        """Choose the best eligible node of `callers`. Its call shows that its cron works."""
+        eligible = (c for c in among if c.node in callers and is_live(c, now, self._lease_ns))
+        # A node that reports a fault would give the leadership up again.
+        return best_candidate(
+            self._election, (c for c in eligible if (cron := _cron(c)) and not cron.state.is_fault)
+        )
 
     def _limit_silent_handovers(self, term: int, since: Instant) -> None:
         self.memory.silent_term = term

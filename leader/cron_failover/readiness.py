@@ -10,6 +10,8 @@ from leader.base.immutable import immutable
 
 MAX_DESCRIBED_FAULTS = 3
 MAX_NAMED_JOBS = 3
+MAX_REPORTED_JOBS = MAX_NAMED_JOBS + 1
+"""One more than a message names, to show that the list goes on."""
 
 
 class CronReadiness(StrEnum):
@@ -21,7 +23,7 @@ class CronReadiness(StrEnum):
     NO_LINES = "no-lines"
     NO_DAEMON = "no-daemon"
     SILENT = "silent"
-    """Cron runs, but did not call a line that was surely due."""
+    """Cron did not call a job that this node is known to call together with another node."""
 
     @property
     def is_fault(self) -> bool:
@@ -30,7 +32,7 @@ class CronReadiness(StrEnum):
 
     @property
     def has_lines(self) -> bool:
-        """Whether the node is known to have a crontab line that runs only on this election's leader."""
+        """Whether the node is known to have a cron job that runs only on this election's leader."""
         return self not in (CronReadiness.UNKNOWN, CronReadiness.NO_LINES)
 
     def describe(self, node: str, election: str) -> str:
@@ -61,7 +63,9 @@ _BLOCKERS = {
     CronHandoverBlockReason.OPERATOR: "an operator chose it with `leader step-down --to`",
     CronHandoverBlockReason.HOOKS: "a hand-over would run the election's hooks",
     CronHandoverBlockReason.GUARD: "a hand-over would stop work under `leader run` or --stop-on-loss",
-    CronHandoverBlockReason.EXTERNAL_JOBS: "it has recently run jobs that are in none of its crontabs",
+    CronHandoverBlockReason.EXTERNAL_JOBS: (
+        "it runs recurring jobs that are in none of its crontabs and that the successor has never called"
+    ),
     CronHandoverBlockReason.OLDER_NODE: "another candidate runs an older version of leader",
     CronHandoverBlockReason.RATE_LIMIT: "leadership already moved for this reason in the last 10 minutes",
     CronHandoverBlockReason.NO_SUCCESSOR: "no other node is ready to take over the jobs",
@@ -94,6 +98,8 @@ class CronReadinessReport:
     """Set only on a leader whose hand-over is overdue."""
     silent_term: int = 0
     """The term that this node recently gave up because its cron was silent, or 0."""
+    blocking_jobs: tuple[str, ...] = ()
+    """The first of the jobs that cause `blocker`."""
 
 
 @immutable
@@ -107,6 +113,7 @@ class NodeCronReadinessFault:
     node: str
     state: CronReadiness
     blocker: CronHandoverBlockReason | None = None
+    blocking_jobs: tuple[str, ...] = ()
 
     @property
     def message(self) -> str:
@@ -114,7 +121,8 @@ class NodeCronReadinessFault:
         cause = self.state.describe(self.node, self.election)
         if self.blocker is None:
             return cause
-        return f"{cause}, and {self.node} still leads {self.election} because {_BLOCKERS[self.blocker]}"
+        block = CronHandoverBlock(self.blocker, self.blocking_jobs)
+        return f"{cause}, and {self.node} still leads {self.election} because {block.message}"
 
 
 def cron_faults(node: str, reports: Mapping[str, CronReadinessReport]) -> list[NodeCronReadinessFault]:
@@ -124,7 +132,7 @@ def cron_faults(node: str, reports: Mapping[str, CronReadinessReport]) -> list[N
     ignored.
     """
     return [
-        NodeCronReadinessFault(election, node, report.state, report.blocker)
+        NodeCronReadinessFault(election, node, report.state, report.blocker, report.blocking_jobs)
         for election, report in reports.items()
         if report.state.is_fault and (report.state.has_lines or report.ranks_last or report.blocker)
     ]

@@ -6,15 +6,18 @@ The decisions are in `leader/cron_failover/detector.py` and `policy.py`.
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable, Mapping
+import time
+from collections.abc import Callable, Iterator, Mapping
 
 from leader.base import clock
 from leader.base.event_bus import AgentEventBus
 from leader.base.scheduling import CoalescingTimer, RedisHeartbeatSchedule
 from leader.claims.coordinator import JobCoordinator
-from leader.claims.tick_claim import JobClaimRequest
+from leader.claims.tick_claim import JobClaimRequest, ScheduledRunClaimer
 from leader.config.model import Config
-from leader.cron_failover.detector import CronReadinessDetector, next_call_timeout
+from leader.cron_failover.call_announcer import CallAnnouncer
+from leader.cron_failover.detector import CronReadinessDetector
+from leader.cron_failover.external_jobs import recurring_jobs
 from leader.cron_failover.policy import (
     CronHandoverPolicy,
     CronReadinessObserved,
@@ -29,13 +32,16 @@ from leader.cron_failover.readiness import (
     cron_faults,
 )
 from leader.cron_failover.state_file import CronFailoverStateFile, SavedCronFailoverState
+from leader.cron_failover.waiting_calls import CallAnnouncement
 from leader.election.driver import ElectionDriver
 from leader.election.notifications import publish_announcement
 from leader.election.rules.calls import HandoverAnnouncement
 from leader.election.rules.events import NS_PER_MS, Instant
 from leader.election.worker import RedisElectionWorker, responding_workers
 from leader.inventory.local_inventory import LocalCrontabInventory
+from leader.inventory.model import CLOCK_CHANGE_MARGIN_MS, NodeCronSnapshot
 from leader.node.membership import NodeRegistry
+from leader.node.registry_entry import WAITING_CALLS
 from leader.redis_client.problems import RedisNoReplyError, RedisRefusalError
 
 FAULT_INTERVAL_NS = 4 * clock.SECOND_NS
@@ -55,7 +61,9 @@ class CronReadinessMonitor:
         *,
         driver: ElectionDriver,
         inventory: LocalCrontabInventory,
+        inventories: Callable[[], Mapping[str, NodeCronSnapshot]],
         jobs: JobCoordinator,
+        workers: Mapping[str, RedisElectionWorker],
         registry: NodeRegistry,
         event_bus: AgentEventBus,
         policies: Mapping[str, CronHandoverPolicy],
@@ -65,6 +73,7 @@ class CronReadinessMonitor:
         """Load the saved state into `policies`, which has the policy that each election's elector uses."""
         self._driver = driver
         self._inventory = inventory
+        self._inventories = inventories
         self._jobs = jobs
         self._registry = registry
         self._event_bus = event_bus
@@ -81,12 +90,15 @@ class CronReadinessMonitor:
         }
         self._detectors: dict[str, CronReadinessDetector] = {}
         for name, memory in self._memories.items():
-            self._detectors[name] = CronReadinessDetector(name, memory.evidence, clock.now_ns())
+            self._detectors[name] = CronReadinessDetector(
+                name, self._node, memory.evidence, clock.now_ns(), clock.wall_ms()
+            )
             self._policies[name].memory = memory.handovers
         self._observed = dict.fromkeys(self._detectors, CronReadinessObserved(CronReadiness.UNKNOWN))
         self._logged_faults: dict[str, NodeCronReadinessFault] = {}
         self._cron_pid: int | None = None
         self._timer = make_timer(self._update)
+        self._announcer = CallAnnouncer(workers, self._lease_ns // 10)
 
     async def run(self, heartbeats: RedisHeartbeatSchedule) -> None:
         """Check whether cron can start jobs, periodically, until cancelled."""
@@ -98,6 +110,24 @@ class CronReadinessMonitor:
         finally:
             self._timer.cancel()
             self._state_file.save(self._memories)
+
+    async def announce_calls(self) -> None:
+        """Tell the other nodes about this node's calls, until cancelled."""
+        await self._announcer.run(self._take_announcements)
+
+    def _take_announcements(self) -> list[CallAnnouncement]:
+        now, wall_ms, announcements = clock.now_ns(), clock.wall_ms(), []
+        for election, detector in self._detectors.items():
+            if detector.calls.has_unannounced_calls:
+                leader = self._inventories().get(self._leader(election, now)) or NodeCronSnapshot("")
+                announcements.append(detector.take_announcement(leader, now, wall_ms))
+            if detector.calls.has_unannounced_calls:
+                self._announcer.wake()
+        return list(filter(None, announcements))
+
+    def _leader(self, election: str, now: Instant) -> str:
+        holder = self._electors[election].election_state.current_holder(now)
+        return holder.node if holder else ""
 
     def _check_for_fault(self) -> bool:
         self._timer.flush()
@@ -138,7 +168,26 @@ class CronReadinessMonitor:
         """Record a call of `leader once`, which shows that cron works."""
         detector, now = self._detectors.get(request.election), clock.now_ns()
         if detector is not None and not request.by_hand:
-            detector.on_call(request.job, now, leads=self._electors[request.election].leads(now))
+            detector.on_call(request, now, leads=self._electors[request.election].leads(now))
+            if detector.calls.has_unannounced_calls:
+                self._announcer.wake()
+
+    def on_decision(self, request: JobClaimRequest, claim: ScheduledRunClaimer | None) -> None:
+        """Record the end of a call of `leader once`. `claim` is None if the call was not decided."""
+        detector = self._detectors.get(request.election)
+        if detector is not None and not request.by_hand:
+            detector.calls.on_decision(request, claim)
+
+    def on_calls_announced(self, announcement: CallAnnouncement) -> None:
+        """Record another node's calls. Only registered nodes count, which bounds the memory."""
+        detector, caller = (
+            self._detectors.get(announcement.election),
+            self._inventories().get(announcement.node),
+        )
+        if detector is None or caller is None or caller.node == self._node:
+            return
+        if detector.on_announcement(announcement, caller, clock.now_ns(), clock.wall_ms()):
+            self._timer.flush()
 
     def _update(self) -> None:
         """Check whether cron can start this node's jobs, and schedule the next check.
@@ -150,7 +199,7 @@ class CronReadinessMonitor:
         if daemon is not None and daemon.pid != self._cron_pid:
             self._cron_pid = daemon.pid
             for detector in self._detectors.values():
-                detector.on_cron_restarted(now)
+                detector.on_cron_restarted(wall_ms)
         deadlines = []
         for election in self._detectors:
             elector, policy = self._electors[election], self._policies[election]
@@ -159,8 +208,7 @@ class CronReadinessMonitor:
                 self._observed[election] = observed
                 self._driver.feed(election, observed)
             deadlines.append(cron_handover_at(policy, elector, now) or now)
-            if observed.state is CronReadiness.READY:
-                deadlines.append(next_call_timeout(now, wall_ms))
+            deadlines.append(self._detectors[election].next_check_at(now, wall_ms) or now)
         if pending := [deadline for deadline in deadlines if deadline > now]:
             self._timer.schedule((min(pending) - now) / clock.SECOND_NS)
         self._log_changes(now)
@@ -168,15 +216,28 @@ class CronReadinessMonitor:
 
     def _observe(self, election: str, now: Instant, wall_ms: int) -> CronReadinessObserved:
         detector = self._detectors[election]
-        node = self._inventory.current
-        if node.inventory and node.inventory.skips_running_lines and self._jobs.runs.running(election):
-            detector.on_job_running(now)
+        detector.on_jobs_running(self._jobs.runs.running(election).values(), now)
+        state = detector.observe(
+            self._inventory.current,
+            now,
+            wall_ms,
+            older_nodes=self._older_nodes(now),
+            is_near_offset_change=_is_near_offset_change(wall_ms),
+        )
         return CronReadinessObserved(
-            detector.observe(node, now, wall_ms),
+            state,
             has_hooks=election in self._driver.hooks.elections,
             has_guard=not self._driver.guards.are_gone(election),
-            has_external_jobs=detector.has_external_jobs(now),
+            external_jobs=recurring_jobs(detector.evidence.external_jobs, now),
+            callers=detector.callers,
         )
+
+    def _older_nodes(self, now: Instant) -> Iterator[NodeCronSnapshot]:
+        """Yield the live nodes whose agents do not announce their calls."""
+        inventories = self._inventories()
+        for node, (seen_at, entry) in self._registry.nodes().items():
+            if WAITING_CALLS not in entry.features and node in inventories and now - seen_at < self._lease_ns:
+                yield inventories[node]
 
     def _log_changes(self, now: Instant) -> None:
         publish, logged = self._event_bus.publish, self._logged_faults
@@ -190,9 +251,11 @@ class CronReadinessMonitor:
                     election=fault.election,
                     why=str(fault.state),
                 )
-        for election in [name for name in logged if self._observed[name].state is CronReadiness.READY]:
-            del logged[election]
-            publish("cron-ready", "cron on this node can start the jobs again", election=election)
+        for election, fault in list(logged.items()):
+            state = self._observed[election].state
+            if state is CronReadiness.READY or (fault.state is CronReadiness.SILENT and not state.is_fault):
+                del logged[election]
+                publish("cron-ready", "cron on this node can start the jobs again", election=election)
 
     # Successor confirmation.
 
@@ -228,3 +291,11 @@ class CronReadinessMonitor:
             if announcement.node == successor == self._node and election in self._detectors:
                 self._driver.feed(election, OperatorChoseThisNode())
                 self._timer.flush()
+
+
+def _is_near_offset_change(wall_ms: int) -> bool:
+    """Return whether this machine's UTC offset changes within three hours before or after a time."""
+    before, after = (
+        (wall_ms + ms) // clock.SECOND_MS for ms in (-CLOCK_CHANGE_MARGIN_MS, CLOCK_CHANGE_MARGIN_MS)
+    )
+    return time.localtime(before).tm_gmtoff != time.localtime(after).tm_gmtoff

@@ -11,7 +11,9 @@ from typing import Any
 from leader.base import files
 from leader.base.immutable import immutable
 from leader.base.logs import log
+from leader.base.validators import require_strings
 from leader.cron_failover.detector import SavedCronObservations
+from leader.cron_failover.external_jobs import ExternalJob
 from leader.cron_failover.policy import SavedCronHandoverState
 
 FILE_NAME = "cron-memory.json"
@@ -56,7 +58,7 @@ class CronFailoverStateFile:
 
     def save(self, memories: dict[str, SavedCronFailoverState]) -> None:
         """Save each election's cron failures and resulting leadership handovers, if they have changed."""
-        elections = {election: asdict(memory) for election, memory in memories.items() if memory != _EMPTY}
+        elections = {election: _encode(memory) for election, memory in memories.items() if memory != _EMPTY}
         if elections == self._saved:
             return
         self._saved = elections
@@ -70,11 +72,24 @@ class CronFailoverStateFile:
             )
 
 
+def _encode(state: SavedCronFailoverState) -> dict[str, Any]:
+    jobs = state.evidence.external_jobs
+    evidence = {
+        "silent_at": state.evidence.silent_at,
+        "external_jobs": {name: job.called_at for name, job in jobs.items()},
+        # A key of its own, because released agents expect one number for each job above.
+        "external_job_calls": {name: [job.max_interval_ns, list(job.callers)] for name, job in jobs.items()},
+    }
+    return {"evidence": evidence, "handovers": asdict(state.handovers)}
+
+
 def _decode(values: dict[str, Any]) -> SavedCronFailoverState:
-    silent_at, jobs = values["evidence"]["silent_at"], values["evidence"]["external_jobs"]
+    evidence, jobs = values["evidence"], {}
+    for name, called_at in evidence["external_jobs"].items():
+        interval_ns, callers = evidence.get("external_job_calls", {}).get(name, (0, []))
+        jobs[name] = ExternalJob(int(called_at), int(interval_ns), list(require_strings(callers)))
+    silent_at = evidence["silent_at"]
     return SavedCronFailoverState(
-        SavedCronObservations(
-            None if silent_at is None else int(silent_at), {job: int(at) for job, at in jobs.items()}
-        ),
+        SavedCronObservations(None if silent_at is None else int(silent_at), jobs),
         SavedCronHandoverState(**{name: int(value) for name, value in values["handovers"].items()}),
     )

@@ -103,9 +103,10 @@ def assert_cause_is_shown(node: CronNode, cause: str) -> None:
 def test_leadership_moves_to_node_with_working_cron(
     fault: Callable[[CronNode], object], cause: str, figures: Callable[[str], None]
 ) -> None:
-    """The higher priority wins the leadership back only after the repair."""
+    """The higher priority wins the leadership back only after the repair. A trial command blocks nothing."""
     with ranked_cluster() as cluster:
         a, b, c = start(cluster)
+        assert a.shell("leader once trial -- true").code == 0
         fault(a)
         began = cluster.time()
         until(b.leads, "b takes over", 2 * HANDOVER_S)
@@ -145,7 +146,7 @@ def test_is_leader_run_lost_before_handover_is_reported(fault, cause):
 
 
 def test_hung_cron_loses_no_once_run() -> None:
-    """The hung node stays last across a reload, until its cron calls again."""
+    """The hung node stays last across a reload, until a minute after its cron calls again."""
     with ranked_cluster() as cluster:
         a, b, c = start(cluster)
         a.signal_cron(signal.SIGSTOP)
@@ -156,7 +157,7 @@ def test_hung_cron_loses_no_once_run() -> None:
         assert_cause_is_shown(c, "cron on a did not start a due job of election default")
         a.stop_cron()
         a.start_cron()
-        until(a.leads, "a leads again", 100)
+        until(a.leads, "a leads again", 160)
 
 
 def test_node_without_crontab_ranks_last_unless_operator_chooses_it() -> None:
@@ -233,9 +234,9 @@ def test_cron_handover_is_blocked_by_other_work_and_reason_is_shown() -> None:
         until(lambda: cluster.runs("guarded"), "the guarded command starts")
         a.stop_cron()
         wait_for_status(b, "`leader run`")
-        a.shell("leader once timer -- touch /run/done")
+        a.shell("leader once timer --gap 1s -- true; sleep 15; leader once timer --gap 1s -- touch /run/done")
         guarded.wait(30)
-        wait_for_status(b, "in none of its crontabs")
+        wait_for_status(b, "has never called (timer)")
         a.configure(replace(a.settings, more='on_gained = ["true"]'))
         a.reload()
         wait_for_status(b, "hooks")
@@ -271,3 +272,14 @@ def test_cron_failover_works_to_and_from_a_released_agent(commit: str, tmp_path:
         b.stop_cron()
         until(c.leads, "the released agent hands over", 2 * HANDOVER_S)
         wait_for_status(c, "cron is not running on b")
+
+
+@pytest.mark.parametrize("commit", RELEASES_WITH_RECORDS)
+def test_hung_cron_hands_over_to_a_released_agent(commit: str, tmp_path: Path) -> None:
+    """That agent announces no calls, so its crontab is the evidence."""
+    release = install_release(tmp_path, commit)
+    with ranked_cluster() as cluster:
+        cluster.nodes["b"].program = release.command
+        a, b, _ = start(cluster)
+        a.signal_cron(signal.SIGSTOP)
+        assert_runs(cluster, cluster.next_minute(), b, "once")

@@ -1,11 +1,14 @@
 """A simulated machine's cron, and agents that follow it or predate that feature."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from leader.claims.tick_claim import JobClaimRequest
-from leader.cron_failover.detector import CronReadinessDetector, SavedCronObservations, next_call_timeout
+from leader.base.clock import SECOND_NS
+from leader.claims.tick_claim import JobClaimRequest, ScheduledRunClaimer
+from leader.cron_failover.call_announcer import BATCH_INTERVAL_S
+from leader.cron_failover.detector import CronReadinessDetector, SavedCronObservations
+from leader.cron_failover.external_jobs import recurring_jobs
 from leader.cron_failover.policy import (
     CronReadinessObserved,
     SavedCronHandoverState,
@@ -13,6 +16,7 @@ from leader.cron_failover.policy import (
     cron_report,
 )
 from leader.cron_failover.readiness import CronReadinessReport
+from leader.cron_failover.wire import decode_calls, encode_calls
 from leader.election.rules.events import NS_PER_MS, NodeRegistryRead
 from leader.inventory.model import (
     CrontabInventory,
@@ -24,9 +28,14 @@ from leader.inventory.model import (
 from tests.simulation.agent import HEARTBEAT_NS, QueuedEvent
 from tests.simulation.jobs_agent import JobAgent
 from tests.simulation.jobs_calls import ClaimResponse
-from tests.simulation.jobs_once import JOB
+from tests.simulation.jobs_once import JOB, OnceCall, OnceCallObserver, Schedule
+from tests.simulation.network import NOTICES, REQUESTS
+from tests.simulation.node import Node
+from tests.simulation.timeline import WALL_MS
 
 ELECTION = "default"
+START_MS = WALL_MS // 60_000 * 60_000
+LEADER_ONCE = Schedule(period_ms=60_000, gap_ms=45_000, wait_ms=30_000)
 WITH_LINE, EMPTY = CrontabInventory((GuardedCrontabLine(JOB),)), CrontabInventory()
 INCOMPLETE = CrontabInventory(scan_errors=(CrontabIssue("unreadable"),))
 
@@ -35,11 +44,17 @@ INCOMPLETE = CrontabInventory(scan_errors=(CrontabIssue("unreadable"),))
 class CronHost:
     """The true state of one machine. Times are the simulation's."""
 
+    inventory: CrontabInventory | None = WITH_LINE
+    """The crontab, while it is installed. None means that cron runs in another container."""
     has_crontab: bool = True
     is_running: bool = True
     is_hung: bool = False
     is_readable: bool = True
     is_older: bool = False
+    announces_calls: bool = True
+    """False for version 0.2, which follows cron but announces no calls."""
+    clock_ahead_ms: int = 0
+    is_near_offset_change: bool = False
     has_guard: bool = False
     ran_timer_job: bool = False
     changed_at: int = 0
@@ -60,19 +75,31 @@ class CronHost:
 
     def scan(self, node: str) -> NodeCronSnapshot:
         """Return the state as the agent's scanner sees it."""
-        inventory = WITH_LINE if self.has_crontab else EMPTY
+        if self.inventory is None or self.is_older:
+            return NodeCronSnapshot(node)
+        inventory = self.inventory if self.has_crontab else EMPTY
         status = NodeCronStatus(changed_ms=self.installed_ms, cron_running=self.is_running)
         return NodeCronSnapshot(node, status, inventory if self.is_readable else INCOMPLETE)
+
+
+def call_once(node: Node, host: CronHost, run: int, observer: OnceCallObserver, duration_s: int = 1) -> None:
+    """Call `leader-once` now for the scheduled run with this number."""
+    once = OnceCall(node, LEADER_ONCE, run, observer, duration_s * SECOND_NS)
+    once.tick_ms = START_MS + host.clock_ahead_ms + once.began // NS_PER_MS
+    once.ask()
 
 
 class CronAgent(JobAgent):
     """An agent that observes its cron, standing in for `leader/cron_failover/readiness_monitor.py`."""
 
-    def __init__(self, host: CronHost, *arguments: Any) -> None:
+    def __init__(self, hosts: Mapping[str, CronHost], *arguments: Any) -> None:
         super().__init__(*arguments)
-        self.detector = CronReadinessDetector(ELECTION, host.evidence, self.now)
-        self._host = host
-        self._inventory = host.scan(self.place)
+        self._hosts, self._host = hosts, hosts[self.place]
+        self.detector = CronReadinessDetector(
+            ELECTION, self.place, self._host.evidence, self.now, self._wall_ms
+        )
+        self._inventory = self._host.scan(self.place)
+        self._is_batch_scheduled = False
 
     def start(self) -> None:
         """Start the election and the polling of cron."""
@@ -84,32 +111,92 @@ class CronAgent(JobAgent):
         """Return the cron readiness to register."""
         return cron_report(self.cron_policies[ELECTION], self.electors[ELECTION], self.now)
 
-    def record_call(self, job: str) -> None:
-        """Record a call of `once` by cron or a timer."""
-        self.detector.on_call(job, self.now, leads=self.electors[ELECTION].leads(self.now))
-
-    def _open(self, request: JobClaimRequest, answer: Callable[[ClaimResponse], None]) -> None:
-        self.record_call(request.job)
-        super()._open(request, answer)
-
     @property
     def _wall_ms(self) -> int:
-        return self.setup.wall_ms + self._time.now // NS_PER_MS
+        return START_MS + self._host.clock_ahead_ms + self._time.now // NS_PER_MS
+
+    # This node's calls.
+
+    def record_call(self, job: str) -> None:
+        """Record a call of another job, whose claim is not simulated."""
+        request = JobClaimRequest(job, job, self.place, ELECTION, self._wall_ms, 0, 0)
+        self._on_call(request)
+        self.detector.calls.on_decision(request, None)
+
+    def _open(self, request: JobClaimRequest, answer: Callable[[ClaimResponse], None]) -> None:
+        self._on_call(request)
+        super()._open(request, answer)
+
+    def _finish_claim(self, tick: ScheduledRunClaimer) -> None:
+        self.detector.calls.on_decision(tick.request, tick)
+        super()._finish_claim(tick)
+
+    def _on_call(self, request: JobClaimRequest) -> None:
+        self.detector.on_call(request, self.now, leads=self.electors[ELECTION].leads(self.now))
+        self._schedule_batch()
+
+    # Announcements.
+
+    def _schedule_batch(self) -> None:
+        if self.detector.calls.has_unannounced_calls and not self._is_batch_scheduled:
+            self._is_batch_scheduled = True
+            self._time.after(int(BATCH_INTERVAL_S * SECOND_NS), self._whenever_awake, self._announce_calls)
+
+    def _announce_calls(self) -> None:
+        holder = self.electors[ELECTION].election_state.current_holder(self.now)
+        leader = self._hosts[holder.node].scan(holder.node) if holder else NodeCronSnapshot("")
+        announcement = self.detector.take_announcement(leader, self.now, self._wall_ms)
+        self._is_batch_scheduled = False
+        self._schedule_batch()
+        if announcement is None or not self._host.announces_calls:
+            return
+        for agent in self._network.recipients.values():
+            if agent is not self and isinstance(agent, CronAgent):
+                for server in self.names:
+                    if (
+                        not {(self.place, server, REQUESTS), (agent.place, server, NOTICES)}
+                        & self.network_cuts
+                    ):
+                        delay_ns = self._time.random.randrange(NS_PER_MS, 20 * NS_PER_MS)
+                        self._time.after(delay_ns, agent.receive_calls, encode_calls(announcement))
+
+    def receive_calls(self, message: str) -> None:
+        """Handle another node's announcement of its calls."""
+
+        def handle() -> None:
+            announcement = decode_calls(message)
+            caller = self._hosts[announcement.node].scan(announcement.node)
+            if self.detector.on_announcement(announcement, caller, self.now, self._wall_ms):
+                self._observe()
+
+        self._whenever_awake(handle)
+
+    # Observations.
 
     def _poll(self) -> None:
         self._inventory = self._host.scan(self.place)
         self._observe()
         self._time.after(HEARTBEAT_NS, self._whenever_awake, self._poll)
         handover_at = cron_handover_at(self.cron_policies[ELECTION], self.electors[ELECTION], self.now)
-        for deadline in (handover_at or self.now, next_call_timeout(self.now, self._wall_ms)):
-            if 0 < deadline - self.now < HEARTBEAT_NS:
-                self._time.at(self.clock.when(deadline), self._whenever_awake, self._observe)
+        for deadline in (handover_at, self.detector.next_check_at(self.now, self._wall_ms)):
+            if deadline is not None and 0 < deadline - self.now < HEARTBEAT_NS:
+                self._time.at(self.clock.when(deadline) + NS_PER_MS, self._whenever_awake, self._observe)
 
     def _observe(self) -> None:
-        state = self.detector.observe(self._inventory, self.now, self._wall_ms)
-        has_external_jobs = self.detector.has_external_jobs(self.now)
+        detector, host = self.detector, self._host
+        detector.on_jobs_running((known.run.job for known in self.memory.running(self.place)), self.now)
+        state = detector.observe(
+            self._inventory,
+            self.now,
+            self._wall_ms,
+            older_nodes=(
+                other.scan(name) for name, other in self._hosts.items() if not other.announces_calls
+            ),
+            is_near_offset_change=host.is_near_offset_change,
+        )
+        jobs = recurring_jobs(host.evidence.external_jobs, self.now)
         self.tell(
-            CronReadinessObserved(state, bool(self.setup.hooked), self._host.has_guard, has_external_jobs)
+            CronReadinessObserved(state, bool(self.setup.hooked), host.has_guard, jobs, detector.callers)
         )
 
 

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 
 from leader.base.clock import SECOND_NS
 from leader.cron_failover.policy import cron_report
+from leader.cron_failover.readiness import CronReadiness
 from tests.simulation.cron_agent import ELECTION, CronHost
 from tests.simulation.jobs_once import OnceCall, OnceCallObserver
 from tests.simulation.promises import Agent, InvariantViolation
@@ -64,10 +65,11 @@ class CronChecker(OnceCallObserver):
         if leader is None:
             raise InvariantViolation("leader", "no node leads")
         host = self._hosts[leader.place]
-        blocker = cron_report(leader.cron_policies[ELECTION], leader.electors[ELECTION], leader.now).blocker
+        report = cron_report(leader.cron_policies[ELECTION], leader.electors[ELECTION], leader.now)
+        blocker = report.blocker
         has_jobs = any(other.has_crontab and other.is_known for other in self._live_hosts())
         loses_runs = has_jobs and host.is_known and not host.starts_jobs
-        if blocker and not loses_runs:
+        if blocker and not (loses_runs or (report.state is CronReadiness.SILENT and not host.starts_jobs)):
             raise InvariantViolation("alert", f"{leader.place} reports {blocker} without evidence")
         if loses_runs and not blocker and self._is_overdue(leader.place) and not self._limit_is_ending():
             raise InvariantViolation("alert", f"{leader.place} loses the runs and reports nothing")
@@ -81,12 +83,17 @@ class CronChecker(OnceCallObserver):
         host, now, tenure = self._hosts[agent.place], self._time.now, agent.electors[ELECTION].tenure
         assert tenure is not None
         successor = self._hosts[str(tenure.successor)]
-        is_silent = host.has_crontab and host.is_running
+        is_silent = (
+            cron_report(agent.cron_policies[ELECTION], agent.electors[ELECTION], agent.now).state
+            is CronReadiness.SILENT
+        )
+        # A waiting call needs no scan, and shows that the successor's cron works.
+        is_successor_ready = successor.starts_jobs if is_silent else self._is_ready(successor, MIN_READY_NS)
         errors = {
-            "its cron works or is unknown": host.starts_jobs or not host.is_known,
+            "its cron works or is unknown": host.starts_jobs or not (host.is_known or is_silent),
             "the outage was brief": now - host.changed_at <= HARMLESS_OUTAGE_NS,
             "that could do harm": self._is_blocked(agent.place),
-            "the successor has not been ready": not self._is_ready(successor, MIN_READY_NS),
+            "the successor has not been ready": not is_successor_ready,
             "another silent node just did": is_silent and now - self._silent_handover_at < SILENT_INTERVAL_NS,
         }
         for error, applies in errors.items():

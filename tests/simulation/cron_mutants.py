@@ -54,7 +54,7 @@ CRON_MUTANTS = (
         "CronReadiness.NO_LINES",
     ),
     _mutant("silent cron is found late", "hung cron", DETECTOR, "= 15_000", "= 35_000"),
-    _mutant("cron stays silent", "recovered cron", DETECTOR, "self.evidence.silent_at = None", "pass"),
+    _mutant("cron stays silent", "recovered cron", DETECTOR, "if leads:", "if False:"),
     _mutant(
         "no limit for silent cron",
         "two hung crons",
@@ -74,7 +74,9 @@ CRON_MUTANTS = (
     _mutant("preemption ignores cron", "dead cron", PREFERENCE, " and not c.ranks_last", ""),
     _mutant("cron overrides hooks", "hooks", POLICY, "observed.has_hooks"),
     _mutant("cron overrides a guard", "guard", POLICY, "observed.has_guard"),
-    _mutant("cron overrides timers", "timer job", POLICY, "observed.has_external_jobs"),
+    _mutant(
+        "cron overrides timers", "timer job", POLICY, "all(c.node in callers for callers in jobs)", "True"
+    ),
     _mutant("cron ignores older agents", "mixed versions", POLICY, "_cron(other) is None"),
     _mutant("cron overrides the operator", "operator", POLICY, "self.on_chosen(now)", "pass"),
     _mutant("no alert for cron", "hooks", POLICY, "term and self._is_due(led_since, now)"),

@@ -5,21 +5,21 @@ from functools import partial
 from random import Random
 
 from leader.base.clock import SECOND_NS
+from leader.cron_failover.detector import RECOVERY_NS
+from leader.cron_failover.external_jobs import record_own_call
 from leader.cron_failover.policy import OperatorChoseThisNode
 from leader.cron_failover.readiness import CronHandoverBlockReason
 from leader.election.rules.events import NS_PER_MS
 from tests.simulation.clock import BootClock
-from tests.simulation.cron_agent import ELECTION, CronAgent, CronHost, OlderAgent
+from tests.simulation.cron_agent import ELECTION, START_MS, CronAgent, CronHost, OlderAgent, call_once
 from tests.simulation.cron_checker import HARMLESS_OUTAGE_NS, CronChecker
-from tests.simulation.jobs_once import OnceCall, Schedule
 from tests.simulation.promises import InvariantViolation
 from tests.simulation.seeds import SeedResult
-from tests.simulation.timeline import LEASE_NS, WALL_MS
+from tests.simulation.timeline import LEASE_NS
 from tests.simulation.world import World
 
 MINUTE_NS = 60 * SECOND_NS
-START_MS = WALL_MS // 60_000 * 60_000
-LEADER_ONCE = Schedule(period_ms=60_000, gap_ms=45_000, wait_ms=30_000)
+DAY_NS = 24 * 60 * MINUTE_NS
 LASTING_FAULTS = {
     "stop cron": {"is_running": False},
     "remove crontab": {"has_crontab": False},
@@ -71,7 +71,7 @@ class CronWorld:
             clock = BootClock(offset=world.random.randrange(10**15))
             node = world.add_node(name, clock=clock, priority=priority, wall_ms=START_MS)
             node.preempt, node.hooked = scenario.preempt, scenario.hooked
-            node.agent_type = OlderAgent if host.is_older else partial(CronAgent, host)
+            node.agent_type = OlderAgent if host.is_older else partial(CronAgent, self._hosts)
             node.start()
 
     def run(self) -> None:
@@ -108,7 +108,7 @@ class CronWorld:
         self._time.after(MINUTE_NS, self._run_cron, minute + 1)
         for name, host in self._hosts.items():
             if host.starts_jobs:
-                OnceCall(self._world.nodes[name], LEADER_ONCE, minute, self._checker, SECOND_NS).ask()
+                call_once(self._world.nodes[name], host, minute, self._checker)
         self._checker.on_due(minute)
 
     def _check_priority(self) -> None:
@@ -133,8 +133,9 @@ class CronWorld:
             self._change(name, {attribute: False})
         elif fault == "connect guard":
             host.has_guard = True
-        elif fault == "run timer job" and isinstance(node.agent, CronAgent):
-            host.ran_timer_job |= name == self._leader()
+        elif fault == "run timer job" and isinstance(node.agent, CronAgent) and name == self._leader():
+            host.ran_timer_job = True
+            record_own_call(host.evidence.external_jobs, "timer", node.agent.now - DAY_NS)
             node.agent.record_call("timer")
         elif fault == "reload":
             node.reload()
@@ -155,7 +156,8 @@ class CronWorld:
         if host.starts_jobs != started_jobs or not host.starts_jobs:
             host.changed_at = now
         if host.starts_jobs and was_hung and host.evidence.silent_at is not None:
-            host.changed_at = now + (SECOND_NS - now) % MINUTE_NS  # it is ready once its cron calls again
+            # It is ready a minute after its cron calls again.
+            host.changed_at = now + (SECOND_NS - now) % MINUTE_NS + RECOVERY_NS
         if host.starts_jobs and self._checker.chosen == name:
             self._checker.chosen = ""
 

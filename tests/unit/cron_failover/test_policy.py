@@ -5,6 +5,8 @@ import pytest
 from leader.base.clock import SECOND_NS
 from leader.cron_failover.policy import CronHandoverPolicy, CronReadinessObserved
 from leader.cron_failover.readiness import (
+    CronHandoverBlock,
+    CronHandoverBlockReason,
     CronReadiness,
     CronReadinessReport,
     describe_cron_faults,
@@ -37,7 +39,7 @@ def handover_s(
     for second in seconds:
         now = second * SECOND_NS
         policy.update_candidates((candidate("b", other, now),), now)
-        policy.observe(CronReadinessObserved(state), 1, now)
+        policy.observe(CronReadinessObserved(state, callers=frozenset("b")), 1, now)
         if policy.begin_handover(1, led_since_s * SECOND_NS, now):
             return second
     return None
@@ -139,3 +141,27 @@ def test_cron_fault_summary_covers_only_elections_with_cron_jobs() -> None:
         "a", {"reports": LAST, "report": CronReadinessReport(CronReadiness.NO_LINES)}
     )
     assert [e for e in ("report", "reports") if mentions_cron_fault(summary, "a", e)] == ["reports"]
+
+
+@pytest.mark.parametrize("state", [CronReadiness.READY, CronReadiness.NO_DAEMON])
+def test_block_names_the_jobs_that_the_successor_has_never_called(
+    policy: CronHandoverPolicy, state: CronReadiness
+) -> None:
+    """It is known before cron fails, and published afterwards."""
+    handover_s(policy, CronReadiness.READY, range(40))
+    jobs = {"shared": ("b",), "sync": ("gone",), "backup": ()}
+    policy.observe(CronReadinessObserved(state, external_jobs=jobs), 1, 30 * SECOND_NS)
+    block = policy.handover_block(1, 0, 40 * SECOND_NS)
+    assert block == CronHandoverBlock(CronHandoverBlockReason.EXTERNAL_JOBS, ("backup", "sync"))
+    summary = describe_cron_faults("a", {"default": policy.report(1, 0, 40 * SECOND_NS)})
+    assert summary.endswith("(backup, sync)") is state.is_fault
+
+
+@pytest.mark.parametrize(("callers", "reason"), [((), CronHandoverBlockReason.NO_SUCCESSOR), (("b",), None)])
+def test_without_a_scan_a_node_that_calls_the_jobs_is_the_expected_successor(
+    policy: CronHandoverPolicy, callers: tuple[str, ...], reason: CronHandoverBlockReason | None
+) -> None:
+    """No node is known to be ready if cron runs in another container."""
+    handover_s(policy, CronReadiness.UNKNOWN, range(1), CronReadinessReport())
+    policy.observe(CronReadinessObserved(CronReadiness.UNKNOWN, external_jobs={"sync": callers}), 1, 0)
+    assert policy.handover_block(1, 0, 0) == (reason and CronHandoverBlock(reason))

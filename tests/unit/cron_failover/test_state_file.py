@@ -5,10 +5,13 @@ from pathlib import Path
 import pytest
 
 from leader.cron_failover.detector import SavedCronObservations
+from leader.cron_failover.external_jobs import ExternalJob
 from leader.cron_failover.policy import SavedCronHandoverState
 from leader.cron_failover.state_file import FILE_NAME, CronFailoverStateFile, SavedCronFailoverState
 
-SAVED_STATE = SavedCronFailoverState(SavedCronObservations(5, {"timer": 6}), SavedCronHandoverState(7, 8, 9))
+SAVED_STATE = SavedCronFailoverState(
+    SavedCronObservations(5, {"timer": ExternalJob(6, 60, ["b"])}), SavedCronHandoverState(7, 8, 9)
+)
 
 
 def test_saved_cron_failover_state_is_valid_for_one_boot(tmp_path: Path) -> None:

@@ -1,0 +1,73 @@
+"""Announcements of calls are bounded and validated. The simulation covers when a call is evidence."""
+
+import json
+
+import pytest
+
+from leader.base.clock import MAX_WALL_MS
+from leader.base.sanitize import MAX_NAME_LENGTH
+from leader.claims.tick_claim import JobClaimRequest
+from leader.cron_failover.readiness import CronHandoverBlockReason, CronReadiness, CronReadinessReport
+from leader.cron_failover.waiting_calls import (
+    ANNOUNCE_AFTER_MS,
+    MAX_ANNOUNCED_JOBS,
+    MAX_TRACKED_JOBS,
+    CallAnnouncement,
+    LocalCallTracker,
+    WaitingCall,
+)
+from leader.cron_failover.wire import decode_calls, decode_readiness, encode_calls, encode_readiness
+from leader.redis_client.connection import MAX_MESSAGE_BYTES
+
+
+def test_largest_announcement_fits_into_a_message_and_decodes() -> None:
+    """A larger message would close every agent's subscription."""
+    name = "n" * MAX_NAME_LENGTH
+    waiting = (WaitingCall(name, MAX_WALL_MS, MAX_WALL_MS),) * MAX_ANNOUNCED_JOBS
+    announcement = CallAnnouncement(name, name, waiting, (name,) * MAX_ANNOUNCED_JOBS)
+    message = encode_calls(announcement)
+    assert len(message) < MAX_MESSAGE_BYTES - 1000
+    assert decode_calls(message) == announcement
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        None,
+        {},
+        ["b", "default", []],
+        [1, "default", [], []],
+        ["b", "two words", [], []],
+        ["b", "default", {}, []],
+        ["b", "default", [["job", "1"]], []],
+        ["b", "default", [["job", 1, 0]], []],
+        ["b", "default", [["job", "-1", "0"]], []],
+        ["b", "default", [["job", "9" * 16, "0"]], []],
+        ["b", "default", [], ["\x1b[2J"]],
+        ["b", "default", [], ["job"] * (MAX_ANNOUNCED_JOBS + 1)],
+    ],
+)
+def test_malformed_announcement_raises_value_error(fields: object) -> None:
+    """The subscription drops a message after this error; any other would end the agent."""
+    with pytest.raises(ValueError):  # noqa: PT011 - only the type matters
+        decode_calls(json.dumps(fields))
+
+
+def test_many_waiting_calls_are_limited_and_each_is_announced_once() -> None:
+    """They take several messages."""
+    tracker = LocalCallTracker()
+    for number in range(MAX_TRACKED_JOBS + 10):
+        tracker.on_call(JobClaimRequest(f"job-{number}", str(number), "a", "default", 0, 0, 0), leads=False)
+    assert not tracker.take_waiting_calls(ANNOUNCE_AFTER_MS - 1)
+    batches = list(iter(lambda: tracker.take_waiting_calls(ANNOUNCE_AFTER_MS), ()))
+    assert set(map(len, batches)) == {MAX_ANNOUNCED_JOBS}
+    assert sum(map(len, batches)) == len(tracker.patterns) == MAX_TRACKED_JOBS
+
+
+def test_blocking_jobs_reach_the_other_nodes() -> None:
+    """Any node may send the alert."""
+    blocker = CronHandoverBlockReason.EXTERNAL_JOBS
+    reports = {
+        "default": CronReadinessReport(CronReadiness.SILENT, blocker=blocker, blocking_jobs=("timer",))
+    }
+    assert decode_readiness(json.loads(json.dumps(encode_readiness(reports))), ["default"]) == reports
