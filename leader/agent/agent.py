@@ -266,6 +266,7 @@ class Agent:
                 self.jobs.runs.on_published_run,
                 self._on_announcement,
                 partial(self.records.on_message, name),
+                on_calls=self.features.on_calls_announced,
             )
             yield f"notices {name}", subscription
         yield "jobs", self.jobs.run()

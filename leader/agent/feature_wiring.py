@@ -146,7 +146,9 @@ class FeatureWiring:
             config,
             driver=agent.driver,
             inventory=inventory,
+            inventories=self._features.inventories,
             jobs=agent.jobs,
+            workers=agent.workers,
             registry=agent.registry,
             event_bus=agent.event_bus,
             policies=policies,
@@ -154,6 +156,8 @@ class FeatureWiring:
             make_timer=scope.timer,
         )
         scope.listen(agent.jobs.call_listeners, readiness.on_call)
+        scope.listen(agent.jobs.decision_listeners, readiness.on_decision)
+        scope.add_task(readiness.announce_calls)
         scope.listen(inventory.listeners, readiness.on_inventory_change)
         scope.add_task(partial(readiness.run, agent.heartbeats))
 

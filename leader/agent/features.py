@@ -20,6 +20,7 @@ from leader.cron_failover.policy import CronHandoverPolicy, cron_report
 from leader.cron_failover.readiness import CronReadinessReport
 from leader.cron_failover.readiness_monitor import CronReadinessMonitor
 from leader.cron_failover.uncertain_run_recorder import PossiblyMissedRunRecorder
+from leader.cron_failover.waiting_calls import CallAnnouncement
 from leader.election.freeze_detector import FreezeOrClockJump
 from leader.election.rules.calls import HandoverAnnouncement, LeaseHolder, LeaseRecord
 from leader.election.rules.elector import Elector
@@ -147,6 +148,10 @@ class AgentFeatures:
     def on_announcement(self, announcement: HandoverAnnouncement) -> None:
         """Pass on another node's announcement of a hand-over."""
         self.cron_failover.call(lambda cron: cron.readiness.on_announcement(announcement), None)
+
+    def on_calls_announced(self, announcement: CallAnnouncement) -> None:
+        """Pass on a node's announcement of its calls of `leader once`."""
+        self.cron_failover.call(lambda cron: cron.readiness.on_calls_announced(announcement), None)
 
     def on_registry_read(self) -> None:
         """Update the other nodes' inventories."""

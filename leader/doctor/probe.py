@@ -112,6 +112,7 @@ def _no_op_commands(keyspace: ClusterRedisKeyspace, elections: list[str]) -> lis
             keyspace.channel,
             keyspace.jobs_channel,
             keyspace.successors_channel,
+            keyspace.calls_channel,
             keyspace.shared_record_channel,
         ),
     ]

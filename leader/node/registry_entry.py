@@ -71,7 +71,8 @@ JOB_CONTROL = "job-control"
 LINE_HISTORY = "line-history"
 IS_LEADER_CHECKPOINT = "is-leader-checkpoint"
 JOB_CAPACITY = "job-capacity"
-FEATURES = (JOB_CONTROL, LINE_HISTORY, IS_LEADER_CHECKPOINT, JOB_CAPACITY)
+WAITING_CALLS = "waiting-calls"
+FEATURES = (JOB_CONTROL, LINE_HISTORY, IS_LEADER_CHECKPOINT, JOB_CAPACITY, WAITING_CALLS)
 """The features of this version that other nodes must check for, because older agents lack them."""
 
 SAFEGUARDS = "safeguards"

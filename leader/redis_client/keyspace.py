@@ -89,6 +89,11 @@ class ClusterRedisKeyspace:
         return f"{self.channel}:heirs"
 
     @property
+    def calls_channel(self) -> str:
+        """The Pub/Sub channel on which followers announce their calls of `leader once`."""
+        return f"{self.channel}:calls"
+
+    @property
     def jobs_channel(self) -> str:
         """The channel for job run updates."""
         return f"{self.channel}:jobs"

@@ -202,12 +202,13 @@ def test_released_node_entries_decode_to_expected_values(commit: str) -> None:
     assert a.readiness["reports"].state == b.readiness["default"].state == "ready"
 
 
-def test_cron_failover_state_loads_in_the_same_boot(commit: str) -> None:
+def test_cron_failover_state_loads_in_the_same_boot(commit: str, tmp_path: Path) -> None:
     """Its times are on the boot clock, so another boot must ignore it."""
     directory = SAMPLES / commit / "runtime"
     states = CronFailoverStateFile(directory, BOOT_ID).load()
     stored = read_json(commit, "runtime/cron-memory.json")["elections"]
-    assert_same_json({election: asdict(state) for election, state in states.items()}, stored)
+    CronFailoverStateFile(tmp_path, BOOT_ID).save(states)
+    assert_same_json(json.loads((tmp_path / "cron-memory.json").read_text())["elections"], stored)
     evidence, handovers = states["default"].evidence, states["default"].handovers
     assert evidence.silent_at > 0
     assert list(evidence.external_jobs) == ["timer"]
