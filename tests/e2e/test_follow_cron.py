@@ -234,7 +234,9 @@ def test_cron_handover_is_blocked_by_other_work_and_reason_is_shown() -> None:
         until(lambda: cluster.runs("guarded"), "the guarded command starts")
         a.stop_cron()
         wait_for_status(b, "`leader run`")
-        a.shell("leader once timer --gap 1s -- true; sleep 15; leader once timer --gap 1s -- touch /run/done")
+        a.shell("leader once timer --gap 1s -- true")
+        time.sleep(HANDOVER_S)  # the interval of the timer, which then counts as recurring for a minute
+        a.shell("leader once timer --gap 1s -- touch /run/done")
         guarded.wait(30)
         wait_for_status(b, "has never called (timer)")
         a.configure(replace(a.settings, more='on_gained = ["true"]'))
