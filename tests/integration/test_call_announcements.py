@@ -23,7 +23,11 @@ RELEASED_PATTERNS = ("resetkeys", f"~leader:{CLUSTER}:*", "resetchannels", f"&le
 @pytest.fixture
 def restricted() -> Iterator[tuple[Cluster, redis.Redis]]:
     """Yield two agents whose user has only the released patterns, and an administrator's connection."""
-    with quorum_of(1) as quorum, short_directory() as directory, redis.Redis.from_url(quorum.urls[0]) as admin:
+    with (
+        quorum_of(1) as quorum,
+        short_directory() as directory,
+        redis.Redis.from_url(quorum.urls[0]) as admin,
+    ):
         admin.execute_command("ACL", "SETUSER", "agent", "on", ">pw", "+@all", *RELEASED_PATTERNS)
         url = quorum.urls[0].replace("://", "://agent:pw@")
         with Cluster(directory, Settings([url], lease="5s"), "ab") as cluster:
@@ -52,7 +56,9 @@ def test_leader_learns_of_a_followers_call_and_ignores_bad_messages(
     forged = (
         CallAnnouncement("stranger", "default", (), ("timer",)),
         CallAnnouncement(follower.name, "unknown", (), ("timer",)),
-        CallAnnouncement(follower.name, "default", (WaitingCall("other", now_ms, now_ms - 60_000),), ("other",)),
+        CallAnnouncement(
+            follower.name, "default", (WaitingCall("other", now_ms, now_ms - 60_000),), ("other",)
+        ),
     )
     for message in ("", "{}", "[" * 20_000, '["b","default",[[]],[]]', *map(encode_calls, forged)):
         assert admin.publish(CHANNEL, message) == len(cluster.nodes)

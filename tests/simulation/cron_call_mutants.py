@@ -63,7 +63,7 @@ CALL_SCENARIOS = {
         events=((0, "set the clock 20 s ahead", "B"),),
     ),
     "leader calls another job": CallScenario(A_FAILS, events=((182, "call another job", "A"),)),
-    "delay of seconds": CallScenario({"A": cron(1, 3, 4) + cron(2, 5, second=25), "B": cron(1, 2, 3, 4, 5)}),
+    "delay of seconds": CallScenario({"A": cron(1, 5, 7) + cron(3, 9, second=25), "B": cron(1, 3, 5, 7, 9)}),
     "delay of minutes": CallScenario(
         {"A": (*cron(1, 5, 7), call(4, 1, 3), call(10, 1, 9)), "B": cron(1, 3, 5, 7, 9)}
     ),

@@ -9,6 +9,7 @@ STOP_A, HANG_A = ("stop cron", "A"), ("hang cron", "A")
 
 SCENARIOS = {
     "dead cron": CronScenario((STOP_A,), preempt=True),
+    "two dead crons": CronScenario((STOP_A, ("stop cron", "B"))),
     "missing crontab": CronScenario((("remove crontab", "A"),)),
     "hung cron": CronScenario((HANG_A,)),
     "two hung crons": CronScenario((HANG_A, ("hang cron", "B"))),
@@ -34,7 +35,7 @@ def _mutant(name: str, scenario: str, file: str, old: str, new: str = "False") -
 CRON_MUTANTS = (
     _mutant(
         "dead cron is unknown",
-        "dead cron",
+        "two dead crons",
         DETECTOR,
         "return CronReadiness.NO_DAEMON",
         "return CronReadiness.UNKNOWN",
@@ -54,7 +55,13 @@ CRON_MUTANTS = (
         "CronReadiness.NO_LINES",
     ),
     _mutant("silent cron is found late", "hung cron", DETECTOR, "= 15_000", "= 35_000"),
-    _mutant("cron stays silent", "recovered cron", DETECTOR, "if leads:", "if False:"),
+    _mutant(
+        "cron stays silent",
+        "recovered cron",
+        DETECTOR,
+        "self.evidence.silent_at = self._recovers_at = None",
+        "pass",
+    ),
     _mutant(
         "no limit for silent cron",
         "two hung crons",
