@@ -8,13 +8,14 @@ from pathlib import Path
 from leader.alerts.miss_confirmation import UnconfirmedMiss, check_crontabs, check_history, is_confirmed
 from leader.alerts.unconfirmed_miss_file import UnconfirmedMissFile
 from leader.base import clock
+from leader.base.capacity import MAX_JOBS
 from leader.base.fault_log import FaultLog
 from leader.base.scheduling import wait_for_event
 from leader.claims.run_tracker import JobRunTracker
 from leader.claims.runs import MAX_STORED_RUNS, JobKey, ReportRunOutcome
 from leader.config.model import Config
 from leader.inventory.model import NodeCronSnapshot
-from leader.job_history.history import MAX_JOB_HISTORIES, JobHistory
+from leader.job_history.history import JobHistory
 from leader.job_history.store import JobHistoryStore
 from leader.records.store import SharedRecordStore
 
@@ -59,7 +60,7 @@ class UnconfirmedMissQueue:
         """Hold a miss. Return False if the queue is full, so that the caller must record it."""
         # A call with a term was made on the leader itself, so no other crontab matters.
         miss = UnconfirmedMiss(report.run, report.gap_ms, leader, needs_crontab_check=not report.run.term)
-        if miss.job_key not in self._misses and len(self._misses) >= MAX_JOB_HISTORIES:
+        if miss.job_key not in self._misses and len(self._misses) >= MAX_JOBS:
             return False
         if checked := self._check_crontabs(miss, self._inventories()):
             self._put(checked)

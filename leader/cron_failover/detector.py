@@ -7,6 +7,7 @@ another container, where the agent cannot see it. In both cases another node's w
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
+from leader.base.capacity import MAX_JOBS
 from leader.claims.tick_claim import JobClaimRequest
 from leader.cron_failover.call_pattern import minute_of
 from leader.cron_failover.external_jobs import ExternalJob, record_caller, record_own_call
@@ -26,7 +27,6 @@ MAX_OBSERVATION_GAP_NS = 10_000 * NS_PER_MS
 """After a longer gap between observations, the agent was stalled and may have missed calls."""
 CLOCK_TOLERANCE_NS = 1000 * NS_PER_MS
 MIN_CLOCK_STEP_NS = 5000 * NS_PER_MS
-MAX_KNOWN_JOBS = 2000
 
 
 @dataclass(slots=True)
@@ -203,7 +203,7 @@ class CronReadinessDetector:
         Also remove them from the list of jobs started by other schedulers. A new job is put on that list by
         mistake if cron runs it before its crontab line has been scanned.
         """
-        self._known_jobs = jobs | self._known_jobs if len(self._known_jobs) < MAX_KNOWN_JOBS else jobs
+        self._known_jobs = jobs | self._known_jobs if len(self._known_jobs) < MAX_JOBS else jobs
         for job in jobs & self.evidence.external_jobs.keys():
             del self.evidence.external_jobs[job]
 

@@ -7,6 +7,7 @@ would then run twice. So a call is evidence only if they are known to call the j
 from collections.abc import Collection, Iterator, Sequence
 from itertools import islice
 
+from leader.base.capacity import MAX_JOBS
 from leader.base.immutable import immutable
 from leader.claims.tick_claim import JobClaimDecision, JobClaimRequest, ScheduledRunClaimer
 from leader.cron_failover.call_pattern import JobCallPattern, minute_of
@@ -14,7 +15,6 @@ from leader.inventory.model import CronGuardCommand, GuardedCrontabLine, NodeCro
 
 ANNOUNCE_AFTER_MS = 10_000
 """Earlier than the hand-over, so that the leader can choose among all nodes that wait."""
-MAX_TRACKED_JOBS = 2000
 MAX_ANNOUNCED_JOBS = 200
 """The limit for each list in an announcement. It keeps the message below the size limit of Pub/Sub."""
 
@@ -63,9 +63,9 @@ class LocalCallTracker:
 
     def on_call(self, request: JobClaimRequest, *, leads: bool) -> None:
         """Record a call. `on_decision` must follow."""
-        pattern = self.patterns[request.job] = self.patterns.pop(request.job, None) or JobCallPattern()
+        pattern = self.patterns[request.job] = self.patterns.pop(request.job, JobCallPattern())
         pattern.last_call_ms = request.tick_ms
-        if len(self.patterns) > MAX_TRACKED_JOBS:
+        if len(self.patterns) > MAX_JOBS:
             oldest = next(iter(self.patterns))
             del self.patterns[oldest]
             self._unanswered.pop(oldest, None)

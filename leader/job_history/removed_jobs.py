@@ -6,14 +6,15 @@ with its last failure, whenever one node starts, rescans or has an unreadable fi
 
 from collections.abc import Container, Iterable
 
+from leader.base.capacity import MAX_JOBS
 from leader.claims.runs import JobKey
-from leader.job_history.history import MAX_JOB_HISTORIES, JobHistory
+from leader.job_history.history import JobHistory
 from leader.job_history.records import record_key
 from leader.records.model import ReplicatedTableSchema
 from leader.records.table import ReplicatedRecordTable
 
 REMOVAL_SCHEMA: ReplicatedTableSchema[bool] = ReplicatedTableSchema(
-    "removed-jobs", MAX_JOB_HISTORIES, 100, bool, bool, is_pinned=bool
+    "removed-jobs", MAX_JOBS, 100, bool, bool, is_pinned=bool
 )
 """The value is False after the job's line has returned."""
 

@@ -4,8 +4,9 @@ from collections import Counter, OrderedDict
 from collections.abc import Iterable
 
 from leader.base import clock
+from leader.base.capacity import MAX_JOBS
 from leader.claims.run_cache import MAX_CACHED_RUNS
-from leader.claims.runs import MAX_JOBS, MAX_STORED_RUNS, RunRecord, RunState
+from leader.claims.runs import MAX_STORED_RUNS, RunRecord, RunState
 from leader.election.rules.events import NS_PER_MS, Instant
 
 COUNTED_STATES = tuple(state for state in RunState if state not in (RunState.RUNNING, RunState.TAKEN))

@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from leader.base.capacity import MAX_JOBS
 from leader.base.clock import MAX_WALL_MS
 from leader.base.sanitize import MAX_NAME_LENGTH
 from leader.claims.tick_claim import JobClaimRequest
@@ -11,7 +12,6 @@ from leader.cron_failover.readiness import CronHandoverBlockReason, CronReadines
 from leader.cron_failover.waiting_calls import (
     ANNOUNCE_AFTER_MS,
     MAX_ANNOUNCED_JOBS,
-    MAX_TRACKED_JOBS,
     CallAnnouncement,
     LocalCallTracker,
     WaitingCall,
@@ -56,12 +56,12 @@ def test_malformed_announcement_raises_value_error(fields: object) -> None:
 def test_many_waiting_calls_are_limited_and_each_is_announced_once() -> None:
     """They take several messages."""
     tracker = LocalCallTracker()
-    for number in range(MAX_TRACKED_JOBS + 10):
+    for number in range(MAX_JOBS + 10):
         tracker.on_call(JobClaimRequest(f"job-{number}", str(number), "a", "default", 0, 0, 0), leads=False)
     assert not tracker.take_waiting_calls(ANNOUNCE_AFTER_MS - 1)
     batches = list(iter(lambda: tracker.take_waiting_calls(ANNOUNCE_AFTER_MS), ()))
     assert set(map(len, batches)) == {MAX_ANNOUNCED_JOBS}
-    assert sum(map(len, batches)) == len(tracker.patterns) == MAX_TRACKED_JOBS
+    assert sum(map(len, batches)) == len(tracker.patterns) == MAX_JOBS
 
 
 def test_blocking_jobs_reach_the_other_nodes() -> None:

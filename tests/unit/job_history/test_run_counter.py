@@ -1,7 +1,8 @@
 """The counts of run outcomes."""
 
+from leader.base.capacity import MAX_JOBS
 from leader.base.clock import now_ns
-from leader.claims.runs import MAX_JOBS, MAX_STORED_RUNS, RunRecord, RunState
+from leader.claims.runs import MAX_STORED_RUNS, RunRecord, RunState
 from leader.election.rules.events import NS_PER_MS
 from leader.job_history.run_counter import COUNTED_STATES, MAX_COUNTED_RUNS, RunOutcomeCounter
 
