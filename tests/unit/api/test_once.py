@@ -58,7 +58,7 @@ def test_claimed_tick_yields_fencing_token_and_reports_result(path: Path, block:
         until(lambda: not served.source.connected, "the agent knows that it has ended")
     (claim,), (run,) = served.source.wishes, served.source.ended
     assert ticks == [ClaimedTick("report", "default", "web-1", 4610, utc_iso(claim.tick_ms))]
-    assert (claim.job, claim.election, claim.gap_ms, claim.wait_ms) == ("report", "default", 45_000, 20_000)
+    assert (claim.job, claim.election, claim.gap_ms, claim.wait_ms) == ("report", "default", 45_000, 30_000)
     assert (claim.overlaps, claim.reruns_interrupted) == (True, False)
     assert (run.state, run.code, run.nonce, run.term) == (RunState.DONE, 0, claim.nonce, 4610)
     assert 0 <= run.duration_ms <= run.age_ms < 30_000
