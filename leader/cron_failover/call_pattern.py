@@ -81,7 +81,10 @@ class JobCallPattern:
             return False
         if self.period_ms:
             return True
-        # A single shared run shows no schedule. The first unanswered call gives the interval for later ones.
+        # Cron has no shorter interval, so this call cannot lie between two of the leader's.
+        if minute_of(tick_ms) - self.shared_minute_ms == MINUTE_MS:
+            return True
+        # Otherwise one shared run shows no schedule. The first unanswered call gives later ones an interval.
         minute_ms, interval_ms = minute_of(tick_ms), self.unanswered_minute_ms - self.shared_minute_ms
         has_interval = self.shared_minute_ms < self.unanswered_minute_ms < minute_ms
         return has_interval and (minute_ms - self.shared_minute_ms) % interval_ms == 0

@@ -46,6 +46,5 @@ def test_leader_without_a_crontab_scan_hands_over_when_its_cron_dies() -> None:
         (follower,) = cluster.others(leader)
         minute = cluster.next_minute()
         wait_for_runs(cluster, minute, leader)
-        wait_for_runs(cluster, minute + 1, leader)
         leader.stop_cron()
-        wait_for_runs(cluster, minute + 2, follower)
+        wait_for_runs(cluster, minute + 1, follower)

@@ -31,7 +31,10 @@ CALL_SCENARIOS = {
         required_runs=(1, 2, 3, 4, 5),
     ),
     "dead cron after one shared run": CallScenario(
-        {"A": cron(1), "B": cron(1, 2, 3)}, leaders="AB", required_runs=(1, 3)
+        {"A": cron(1), "B": cron(1, 3, 5)}, leaders="AB", required_runs=(1, 5)
+    ),
+    "dead cron after one minute": CallScenario(
+        {"A": cron(1), "B": cron(1, 2)}, leaders="AB", required_runs=(1, 2)
     ),
     "hung cron at the first run": CallScenario(
         {"A": (), "B": cron(2)}, dict.fromkeys("AB", (2,)), leaders="AB", required_runs=(2,)
@@ -87,6 +90,7 @@ def _mutant(name: str, scenario: str, file: str, old: str, new: str = "False") -
 
 
 CALL_MUTANTS = (
+    _mutant("a minute is no interval", "dead cron after one minute", PATTERN, "== MINUTE_MS", "< 0"),
     _mutant("the hand-over is too late", "dead cron without a scan", DETECTOR, "= 15_000", "= 35_000"),
     _mutant(
         "the call need not wait", "slow cron", DETECTOR, "values()) >= CALL_TIMEOUT_MS", "values()) >= 0"
