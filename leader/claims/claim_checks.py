@@ -56,7 +56,8 @@ def check_claim(
         # `start` is the interrupted run that this call repeats, so it must not block the call.
         if running is not None and running != start:
             # A reboot may have ended that run. Wait for it to be marked as interrupted instead of skipping.
-            if store.may_be_stale(running, now) and now < tick.deadline:
+            is_restored = store.may_be_stale(running, now) and now < tick.deadline
+            if is_restored or tick.awaits_returned_node(running.node, now):
                 return replace(context, holder=None)
             tick.reject(JobClaimDecision.OVERLAPS, running.to_record(request.job_key))
     return context

@@ -191,6 +191,8 @@ class ScheduledRunClaimer:
         """Starts that an instance reported but that newer runs have evicted from the cache."""
         self._claimed_at: dict[str, set[str]] = {}
         """By nonce, the instances that showed a run as running; reports are written everywhere."""
+        self._absent_nodes: set[str] = set()
+        """The nodes that had a running run of this job, and were gone at some time during this call."""
 
     @property
     def wake_at(self) -> Instant:
@@ -314,6 +316,8 @@ class ScheduledRunClaimer:
         # Grants from an earlier leadership must not count: another leader may have claimed in between.
         if self.decision is None and context.holder != self._holder:
             self._restart_claim(context.holder, now)
+        running_nodes = {k.run.node for k in self._starts() if k.run.state is RunState.RUNNING}
+        self._absent_nodes |= running_nodes - context.recently_seen
         self.decision = self.decision or self._decide(context, now)
         if self.decision is not None:
             return []
@@ -326,6 +330,10 @@ class ScheduledRunClaimer:
     def reject(self, decision: JobClaimDecision, conflicting_run: RunRecord | None = None) -> None:
         """Refuse to start the job for a reason that the caller found, such as the job being disabled."""
         self.decision, self.conflicting_run = decision, conflicting_run
+
+    def awaits_returned_node(self, node: str, now: Instant) -> bool:
+        """Return whether `node` returned during this call, and may yet report its run as interrupted."""
+        return node in self._absent_nodes and now < self.deadline
 
     def report(self, now: Instant) -> ReportRunOutcome | None:
         """Return the Redis operation that records why the job was not started, or None if none is needed.
@@ -385,7 +393,9 @@ class ScheduledRunClaimer:
             # Wait for every responding server. The slowest may be the only one that still stores a start.
             return None if is_pending else JobClaimDecision.YOURS
         if start is None and self.conflicting_run:
-            return JobClaimDecision.OVERLAPS
+            # A skip because of a run that a reboot has ended would hide the loss of this one.
+            waits = context.holder is None and self.awaits_returned_node(self.conflicting_run.node, now)
+            return None if waits else JobClaimDecision.OVERLAPS
         # The deadline never cuts off a first attempt, or a call without a wait could never start its job.
         if now < self.deadline or is_pending:
             return None

@@ -281,7 +281,7 @@ VETO_MUTANTS = (
         "overlap",
         "veto-overlap-after-reboot",
         CHECKS,
-        "if store.may_be_stale(running, now) and now < tick.deadline:",
+        "if is_restored or tick.awaits_returned_node(running.node, now):",
         "if False:",
     ),
     StoryMutant(

@@ -444,6 +444,26 @@ def test_no_overlap_claim_checks_for_running_runs_first() -> None:
         )
 
 
+@pytest.mark.parametrize(
+    ("state", "decision"),
+    [(RunState.INTERRUPTED, JobClaimDecision.MISSED), (RunState.RUNNING, JobClaimDecision.OVERLAPS)],
+)
+def test_no_overlap_call_waits_for_the_report_of_a_returning_node(
+    state: RunState, decision: JobClaimDecision
+) -> None:
+    """A rebooted node registers a moment before it reports its run as interrupted."""
+    driver = ClaimDriver(claim_request(overlaps=False), leads=False)
+    driver.seen_lately = frozenset("a")
+    driver.step()
+    driver.answer(NAMES, RunOperationVerdict.SEEN, other_run(before_ms=100_000))
+    driver.seen_lately = ALL_NODES
+    for wait_ms in (1_000, 19_000):
+        assert not driver.is_decided()
+        driver.pass_ms(wait_ms)
+        driver.answer(NAMES, RunOperationVerdict.SEEN, other_run(state, before_ms=100_000))
+    assert driver.claimer.decision is decision
+
+
 def test_interrupted_run_is_claimed_again_only_if_reruns_are_allowed() -> None:
     """A run is interrupted if it was reported so, or if it is running on a dead node."""
     for run, alive in ((other_run(RunState.INTERRUPTED), ALL_NODES), (other_run(), frozenset({"a"}))):
