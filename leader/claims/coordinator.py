@@ -83,6 +83,8 @@ class JobCoordinator:
         self._guards = guards
         self._event_bus = event_bus
         self._claims: dict[ScheduledRunClaimer, asyncio.Event] = {}
+        self._claims_by_job: dict[JobKey, list[ScheduledRunClaimer]] = {}
+        """An index of `_claims`. Thousands may wait together, so a reply must not search them all."""
         self._active_claims: dict[JobKey, ScheduledRunClaimer] = {}
         """The claim that may currently proceed, by job."""
         self._tasks: set[asyncio.Task[None]] = set()
@@ -120,13 +122,10 @@ class JobCoordinator:
     def on_runs(self, runs: tuple[RunRecord, ...], now: Instant) -> None:
         """Record job runs received from a Redis server, and wake the pending claims for the same jobs."""
         self._history.observe(run for run in runs if not self._is_recorded_locally(run))
-        jobs = {(run.job, run.election) for run in runs}
-        for tick, event in self._claims.items():
-            if tick.request.job_key in jobs:
-                for run in runs:
-                    if (run.job, run.election) == tick.request.job_key:
-                        tick.on_published(run, now)
-                event.set()
+        for run in runs:
+            for tick in self._claims_by_job.get((run.job, run.election), ()):
+                tick.on_published(run, now)
+                self._claims[tick].set()
 
     def _is_recorded_locally(self, run: RunRecord) -> bool:
         """Return whether a job run reported by Redis is this agent's own, and so need not be recorded again.
@@ -167,6 +166,7 @@ class JobCoordinator:
         now = clock.now_ns()
         tick = ScheduledRunClaimer(request, self._voters, self._lease_ms, now, self.runs.cache)
         event = self._claims[tick] = asyncio.Event()
+        self._claims_by_job.setdefault(request.job_key, []).append(tick)
         unregister: Unregister | None = None
         try:
             while not self._is_over(tick):
@@ -251,10 +251,16 @@ class JobCoordinator:
             self._report_not_started(tick)
 
     def _finish_claim(self, tick: ScheduledRunClaimer, unregister: Unregister | None) -> None:
+        job = tick.request.job_key
         del self._claims[tick]
-        if self._active_claims.get(tick.request.job_key) is tick:
-            del self._active_claims[tick.request.job_key]
-            self.wake_claims()
+        self._claims_by_job[job].remove(tick)
+        if self._active_claims.get(job) is tick:
+            del self._active_claims[job]
+            # Only the other calls of this job were waiting for their turn.
+            for other in self._claims_by_job[job]:
+                self._claims[other].set()
+        if not self._claims_by_job[job]:
+            del self._claims_by_job[job]
         if unregister is not None:
             unregister()
         if tick.decision is JobClaimDecision.YOURS:

@@ -204,3 +204,38 @@ async def test_upkeep_task_revives_connected_run_and_counts_its_result() -> None
     jobs.runs.report_end(replace(run, state=RunState.DONE))
     assert display.counts["report"][RunState.DONE] == 1
     assert [view.runs[0].state for view in display.views()] == [RunState.DONE]
+
+
+async def test_reply_and_decision_do_not_touch_claims_of_other_jobs(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Otherwise the work would grow with the square of the calls that wait together."""
+    workers = {name: FakeJobWorker(name, answers=False) for name in NAMES}
+    jobs = make_coordinator(workers, lease_ms=3_600_000)
+    waiting = asyncio.create_task(jobs.claim(claim_request("waiting")))
+    await eventually(lambda: all(worker.claims for worker in workers.values()))
+    for worker in workers.values():
+        worker.may_reply = asyncio.Event()  # the first claim still waits for the old event
+        worker.may_reply.set()
+    used_jobs: set[str] = set()
+
+    def job_key(request: JobClaimRequest) -> tuple[str, str]:
+        used_jobs.add(request.job)
+        return request.job, request.election
+
+    monkeypatch.setattr(JobClaimRequest, "job_key", property(job_key))
+    async with asyncio.timeout(WAIT_TIMEOUT_S):
+        # The second claim gives the waiting one time to run, if the first has woken it.
+        decisions = [(await jobs.claim(claim_request(job))).decision for job in ("first", "second")]
+    assert (decisions, used_jobs) == ([JobClaimDecision.YOURS] * 2, {"first", "second"})
+    waiting.cancel()
+
+
+async def test_cancelled_claim_wakes_the_next_claim_of_its_job() -> None:
+    """With this lease, the next claim would not wake by itself for minutes."""
+    workers = {name: FakeJobWorker(name, answers=False) for name in NAMES}
+    jobs = make_coordinator(workers, lease_ms=3_600_000)
+    request = replace(claim_request("report"), wait_ms=3_600_000)
+    first, second = (asyncio.create_task(jobs.claim(replace(request, nonce=nonce))) for nonce in "12")
+    await eventually(lambda: all(worker.claims for worker in workers.values()))
+    first.cancel()
+    await eventually(lambda: [run.nonce for run in workers["1"].claims] == ["1", "2"])
+    second.cancel()
