@@ -149,10 +149,16 @@ class SharedCallRule:
 
 
 def _continues_shared_runs(call: WaitingCall, pattern: JobCallPattern) -> bool:
-    # After a later call of its own, this node may already have started the run that the caller waits for.
-    is_last_call_shared = minute_of(pattern.last_call_ms) == call.shared_minute_ms
     # The caller has checked its own pattern. Checking this node's too limits what a forged message can do.
-    return bool(call.shared_minute_ms) and is_last_call_shared and pattern.allows(call.tick_ms)
+    if not call.shared_minute_ms or not pattern.allows(call.tick_ms):
+        return False
+    last_minute_ms = minute_of(pattern.last_call_ms)
+    # This node's cron has omitted runs that another leader started, as when it regains the leadership with
+    # cron still dead. Those runs show only the others' schedule, so this node must know its own interval.
+    if last_minute_ms < call.shared_minute_ms:
+        return bool(pattern.period_ms) and last_minute_ms == pattern.shared_minute_ms
+    # After a later call of its own, this node may already have started the run that the caller waits for.
+    return last_minute_ms == call.shared_minute_ms
 
 
 def _lines_by_job(node: NodeCronSnapshot, election: str) -> dict[str, list[GuardedCrontabLine]]:

@@ -36,6 +36,9 @@ CALL_SCENARIOS = {
     "dead cron after one minute": CallScenario(
         {"A": cron(1), "B": cron(1, 2)}, leaders="AB", required_runs=(1, 2)
     ),
+    "dead cron regains the leadership after an hour": CallScenario(
+        {"A": cron(1, 11), "B": cron(*range(1, 92, 10))}, leaders="ABAB", required_runs=(21, 81, 91)
+    ),
     "hung cron at the first run": CallScenario(
         {"A": (), "B": cron(2)}, dict.fromkeys("AB", (2,)), leaders="AB", required_runs=(2,)
     ),
@@ -120,7 +123,13 @@ CALL_MUTANTS = (
         " and self._crontabs_agree(call)",
         "",
     ),
-    _mutant("a later call is ignored", "leader calls earlier", RULE, " and is_last_call_shared", ""),
+    _mutant(
+        "a later call is ignored",
+        "leader calls earlier",
+        RULE,
+        "last_minute_ms == call.shared_minute_ms",
+        "True",
+    ),
     _mutant("a running job is ignored", "cron skips a running job", RULE, "None or is_running", "None"),
     _mutant(
         "one shared run is a schedule",

@@ -8,15 +8,19 @@ from leader.base.capacity import MAX_JOBS
 from leader.base.clock import MAX_WALL_MS
 from leader.base.sanitize import MAX_NAME_LENGTH
 from leader.claims.tick_claim import JobClaimRequest
+from leader.cron_failover.call_pattern import JobCallPattern
 from leader.cron_failover.readiness import CronHandoverBlockReason, CronReadiness, CronReadinessReport
 from leader.cron_failover.waiting_calls import (
     ANNOUNCE_AFTER_MS,
     MAX_ANNOUNCED_JOBS,
     CallAnnouncement,
     LocalCallTracker,
+    SharedCallRule,
     WaitingCall,
 )
 from leader.cron_failover.wire import decode_calls, decode_readiness, encode_calls, encode_readiness
+from leader.inventory.model import NodeCronSnapshot
+from leader.inventory.schedule import MINUTE_MS
 from leader.redis_client.connection import MAX_MESSAGE_BYTES
 
 
@@ -62,6 +66,27 @@ def test_many_waiting_calls_are_limited_and_each_is_announced_once() -> None:
     batches = list(iter(lambda: tracker.take_waiting_calls(ANNOUNCE_AFTER_MS), ()))
     assert set(map(len, batches)) == {MAX_ANNOUNCED_JOBS}
     assert sum(map(len, batches)) == len(tracker.patterns) == MAX_JOBS
+
+
+@pytest.mark.parametrize(
+    ("shared_minutes", "last_call_minute", "is_evidence"),
+    [
+        pytest.param((10, 20), 20, True, id="cron is still dead"),
+        pytest.param((20,), 20, False, id="own interval is unknown"),
+        pytest.param((20, 80), 80, False, id="own interval is longer"),
+        pytest.param((10, 20), 25, False, id="last call was not shared"),
+    ],
+)
+def test_waiting_call_after_runs_that_only_the_caller_made(
+    shared_minutes: tuple[int, ...], last_call_minute: int, *, is_evidence: bool
+) -> None:
+    """Without a scan, a node with a dead cron can regain the leadership after an hour."""
+    pattern = JobCallPattern(last_call_ms=last_call_minute * MINUTE_MS)
+    for minute in shared_minutes:
+        pattern.on_started(minute * MINUTE_MS, minute * MINUTE_MS)
+    call = WaitingCall("job", tick_ms=100 * MINUTE_MS, shared_minute_ms=90 * MINUTE_MS)
+    rule = SharedCallRule("default", NodeCronSnapshot("a"), NodeCronSnapshot("b"))
+    assert rule.applies(call, pattern, is_running=False) is is_evidence
 
 
 def test_blocking_jobs_reach_the_other_nodes() -> None:
