@@ -15,6 +15,8 @@ from leader.inventory.model import CronGuardCommand, GuardedCrontabLine, NodeCro
 
 ANNOUNCE_AFTER_MS = 10_000
 """Earlier than the hand-over, so that the leader can choose among all nodes that wait."""
+ANNOUNCE_UNTIL_MS = 25_000
+"""Announcements are repeated until then, because Pub/Sub loses them while a connection is down."""
 MAX_ANNOUNCED_JOBS = 200
 """The limit for each list in an announcement. It keeps the message below the size limit of Pub/Sub."""
 
@@ -48,7 +50,7 @@ class LocalCallTracker:
         """By job, least recently called first."""
         self._open_nonces: set[str] = set()
         self._unanswered: dict[str, int] = {}
-        """By job, the time of its oldest call that is neither answered nor announced."""
+        """By job, the time of its oldest call that is unanswered and still to be announced."""
         self._called_jobs: set[str] = set()
 
     @property
@@ -90,12 +92,14 @@ class LocalCallTracker:
             pattern.on_started(request.tick_ms, claim.conflicting_run.tick_ms)
 
     def take_waiting_calls(self, wall_ms: int) -> tuple[WaitingCall, ...]:
-        """Return the calls that have been unanswered for long enough to announce them, each only once."""
+        """Return the calls that have been unanswered for long enough to announce them."""
         # A call in the future, after the clock was set back, must not stay here until that time.
         due = (item for item in self._unanswered.items() if not 0 <= wall_ms - item[1] < ANNOUNCE_AFTER_MS)
         calls = []
         for job, tick_ms in list(islice(due, MAX_ANNOUNCED_JOBS)):
             del self._unanswered[job]
+            if 0 <= wall_ms - tick_ms < ANNOUNCE_UNTIL_MS:
+                self._unanswered[job] = tick_ms  # at the end, so that the other calls get their turn
             pattern = self.patterns[job]
             calls.append(
                 WaitingCall(job, tick_ms, pattern.shared_minute_ms if pattern.predicts(tick_ms) else 0)

@@ -12,6 +12,7 @@ from leader.cron_failover.call_pattern import JobCallPattern
 from leader.cron_failover.readiness import CronHandoverBlockReason, CronReadiness, CronReadinessReport
 from leader.cron_failover.waiting_calls import (
     ANNOUNCE_AFTER_MS,
+    ANNOUNCE_UNTIL_MS,
     MAX_ANNOUNCED_JOBS,
     CallAnnouncement,
     LocalCallTracker,
@@ -57,15 +58,23 @@ def test_malformed_announcement_raises_value_error(fields: object) -> None:
         decode_calls(json.dumps(fields))
 
 
-def test_many_waiting_calls_are_limited_and_each_is_announced_once() -> None:
+def test_many_waiting_calls_are_limited_and_announced_in_turn() -> None:
     """They take several messages."""
     tracker = LocalCallTracker()
     for number in range(MAX_JOBS + 10):
         tracker.on_call(JobClaimRequest(f"job-{number}", str(number), "a", "default", 0, 0, 0), leads=False)
     assert not tracker.take_waiting_calls(ANNOUNCE_AFTER_MS - 1)
-    batches = list(iter(lambda: tracker.take_waiting_calls(ANNOUNCE_AFTER_MS), ()))
+    batches = [tracker.take_waiting_calls(ANNOUNCE_AFTER_MS) for _ in range(MAX_JOBS // MAX_ANNOUNCED_JOBS)]
     assert set(map(len, batches)) == {MAX_ANNOUNCED_JOBS}
-    assert sum(map(len, batches)) == len(tracker.patterns) == MAX_JOBS
+    assert len({call.job for batch in batches for call in batch}) == len(tracker.patterns) == MAX_JOBS
+
+
+def test_waiting_call_is_announced_repeatedly_for_a_limited_time() -> None:
+    """A single lost message must not lose the run."""
+    tracker = LocalCallTracker()
+    tracker.on_call(JobClaimRequest("job", "nonce", "a", "default", 0, 0, 0), leads=False)
+    times = ANNOUNCE_AFTER_MS, ANNOUNCE_AFTER_MS + 1000, ANNOUNCE_UNTIL_MS, ANNOUNCE_UNTIL_MS + 1000
+    assert [len(tracker.take_waiting_calls(wall_ms)) for wall_ms in times] == [1, 1, 1, 0]
 
 
 @pytest.mark.parametrize(
