@@ -91,6 +91,7 @@ def test_runs_past_the_connection_limit_stay_running(cluster: Cluster) -> None:
         assert run_job(node, jobs[-1], overlap="skip") == "overlaps"
 
 
+@pytest.mark.saturating
 def test_history_and_claims_hold_a_job_for_every_accepted_line(cluster: Cluster, tmp_path: Path) -> None:
     """The first job fails and all others succeed. Nothing is evicted, and there is no warning."""
     tree, jobs = CrontabTree(tmp_path), [f"job{number}" for number in range(MAX_LINES)]
@@ -117,6 +118,7 @@ def stored_histories(server: redis.Redis) -> set[bytes]:
 
 
 @pytest.mark.needs("git")
+@pytest.mark.saturating
 def test_agent_with_lower_limits_causes_no_repeated_writes(cluster: Cluster, tmp_path: Path) -> None:
     """It joins a cluster that exceeds them. When it has gone, the servers get all histories back."""
     new, count = cluster.settle(instances=1), OLD_MAX_JOB_HISTORIES + 100

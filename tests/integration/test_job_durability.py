@@ -80,6 +80,7 @@ def test_job_history_survives_replacing_each_node_and_server(cluster: Cluster) -
 
 
 @pytest.mark.slow
+@pytest.mark.saturating
 @pytest.mark.timeout(300)
 def test_job_limit_evicts_only_unimportant_jobs_and_warns(cluster: Cluster) -> None:
     """Gap and overlap hold although the servers have evicted those runs."""

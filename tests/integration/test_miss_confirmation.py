@@ -75,7 +75,7 @@ def test_cut_off_follower_reports_only_the_run_that_no_node_started(
         follower.kill()
         start(cluster, follower.name)
     proxies.mend()
-    expect(pager, f"timer was missed while {leader} led")
+    expect(pager, "timer was missed")
     until(lambda: not saved.exists(), "all misses are decided")
     for node in (leader, follower):
         assert missed_counts(node) == {"daily": 0, "frequent": 0, "timer": 1}

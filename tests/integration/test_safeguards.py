@@ -1,6 +1,7 @@
 """The safeguards of real agents: each fault is visible on the other node, and its remedy ends it."""
 
 import json
+import re
 import sys
 from collections.abc import Iterator
 from dataclasses import replace
@@ -151,6 +152,11 @@ def test_scan_that_is_no_longer_complete_warns_on_the_other_node_also_after_a_re
     complete = crontab.read_text()
     crontab.write_text(complete + unresolved)
     wait_for_alert(cluster, "the crontab scan on a is no longer complete: the guard at /etc/cron.d/jobs:4")
+    # If the record of the delivery died with node a, no resolution would be due.
+    records = b.state / "records-test.log"
+    until(
+        lambda: re.search(r'node-alerts/.*"deliveries":\{"', records.read_text()), "b knows of the delivery"
+    )
     a.kill()
     start_with_short_minutes(a)
     until(lambda: has_problem(a, "scan-incomplete") and has_problem(b, "scan-incomplete"), "it still warns")
