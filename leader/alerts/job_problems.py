@@ -64,7 +64,7 @@ def _describe_miss(state: ClusterState, job: JobHistory, run: JobHistoryEntry) -
     causes += [fault.state.describe(leader, election) for fault in faults]
     node = state.inventories.get(leader)
     is_comparable = node is not None and node.is_known and job.key in state.lines
-    if node and is_comparable and all(line.job != job.key[0] for line in node.lines(election)):
+    if node and is_comparable and not node.job_lines(*job.key):
         causes.append(f"no crontab on {leader} has this job")
     return f" while {leader} led" + next((f" ({cause})" for cause in causes if cause), "")
 

@@ -48,7 +48,7 @@ def check_crontabs(miss: UnconfirmedMiss, nodes: Mapping[str, NodeCronSnapshot])
     run, own = miss.run, nodes[miss.run.node]
     if is_false_miss(miss.job_key, run.tick_ms, own, nodes.get(miss.leader)):
         return None
-    times = {line.first_pass_ms(run.tick_ms) for line in own.lines(run.election) if line.job == run.job}
+    times = {line.first_pass_ms(run.tick_ms) for line in own.job_lines(*miss.job_key)}
     # If any of the job's lines is also due in the repeated hour, the call is a run of its own.
     repeats_ms = times.pop() if len(times) == 1 else None
     return replace(miss, needs_crontab_check=False, repeats_ms=repeats_ms)

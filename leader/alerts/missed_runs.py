@@ -4,7 +4,7 @@ While a crontab is rolled out, a run can be due on a follower but not on the lea
 leader ran its own version of the line, or if the line is gone by the end of the drift period.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import cache, partial
 from typing import NamedTuple
 
@@ -55,13 +55,17 @@ def check_schedule(
         return [], checkpoint  # advancing it during a rescan would skip runs for good
     due = _surely_due(nodes, election, checkpoint.checked_ms, until_ms)
     missed, deferred, deferred_jobs = [], list[DueRun](), set[str]()
-    for run in dict.fromkeys((*checkpoint.deferred, *due)):
+    runs = dict.fromkeys((*checkpoint.deferred, *due))
+    since_ms = min((run.due_ms for run in runs), default=until_ms)
+    # Searching all histories for each run would block the event loop when thousands are missed together.
+    unlisted_calls = cache(partial(_unlisted_calls, state, election, since_ms))
+    for run in runs:
         with state.isolate_job((run.job, election)):
             sources = due.get(run) or _find_sources(nodes, election, run)
             if (
                 not sources
                 or _is_accounted_for(state, run, sources)
-                or _has_other_version_run(state, run, sources)
+                or _has_other_version_run(state, run, sources, unlisted_calls)
             ):
                 continue
             is_rollout = run not in due or _leader_has_other_lines(state, run, sources)
@@ -117,8 +121,8 @@ def _find_sources(nodes: Sequence[NodeCronSnapshot], election: str, run: DueRun)
     return {
         node.node: line
         for node in nodes
-        for line in node.lines(election)
-        if line.job == run.job and any(line.due_times(run.due_ms - 1, run.due_ms))
+        for line in node.job_lines(run.job, election)
+        if any(line.due_times(run.due_ms - 1, run.due_ms))
     }
 
 
@@ -166,28 +170,40 @@ def _may_skip_silently(state: ClusterState, call: JobHistoryEntry, due_ms: int) 
     return inventory is None or inventory.skips_running_lines
 
 
-def _has_other_version_run(state: ClusterState, run: DueRun, sources: Sources) -> bool:
+def _has_other_version_run(
+    state: ClusterState, run: DueRun, sources: Sources, unlisted_calls: Callable[[str], list[JobHistoryEntry]]
+) -> bool:
     """Return whether `run` only seems missed because the nodes have different versions of the crontab.
 
     That is the case if a node with another version ran the job at another time or under another name.
-    `sources` maps node names to the crontab lines that scheduled `run`.
+    `sources` maps node names to the crontab lines that scheduled `run`. `unlisted_calls` returns the calls of
+    the jobs that a node's crontabs lack.
     """
     name, line = next(iter(sources.items()))
+    for call in unlisted_calls(name):
+        if call.node not in sources and _is_call_for(call, line, run.due_ms):
+            return True
     # An incomplete scan is enough: the node's own call shows that it has another version of the line.
     others = {node.node for node in state.inventories.values() if node.are_lines_reliable} - sources.keys()
-    shared_jobs = {other.job for other in state.inventories[name].lines(line.election)} - {run.job}
-    for job, election in state.jobs:
-        if election != line.election or job in shared_jobs:
-            continue
-        for call in state.jobs[job, election].runs:
-            if call.state == RunState.MISSED or call.is_manual or not call.in_crontab or call.node in sources:
-                continue
-            if job != run.job and _is_call_for(call, line, run.due_ms):
-                return True
-            is_near = job == run.job and abs(call.tick_ms - run.due_ms) < DRIFT_PERIOD_MS
-            if is_near and call.node in others and _leader_has_other_lines(state, run, sources):
-                return True
-    return False
+    job = state.jobs.get((run.job, line.election))
+    calls = filter(_is_cron_call, job.runs if job else ())
+    is_near = any(call.node in others and abs(call.tick_ms - run.due_ms) < DRIFT_PERIOD_MS for call in calls)
+    return is_near and _leader_has_other_lines(state, run, sources)
+
+
+def _unlisted_calls(state: ClusterState, election: str, since_ms: int, node: str) -> list[JobHistoryEntry]:
+    """Return the calls of jobs that `node` has no line for, if they may count for a run from `since_ms`."""
+    return [
+        call
+        for key, history in state.jobs.items()
+        if key[1] == election and not state.inventories[node].job_lines(*key)
+        for call in history.runs
+        if _is_cron_call(call) and call.tick_ms + max(call.gap_ms, DEFAULT_GAP_MS) > since_ms
+    ]
+
+
+def _is_cron_call(call: JobHistoryEntry) -> bool:
+    return call.in_crontab and call.state != RunState.MISSED and not call.is_manual
 
 
 def _leader_has_other_lines(state: ClusterState, run: DueRun, sources: Sources) -> bool:
@@ -211,7 +227,7 @@ def is_false_miss(
     A run that really was due is still reported when `check_schedule` compares schedules with job histories.
     """
     job, election = key
-    lines = [line for line in own.lines(election) if line.job == job]
+    lines = own.job_lines(job, election)
     # This needs a complete scan, because a line that was not understood may call the same job.
     if lines and own.is_known and all(_is_surely_not_due(own, line, called_ms) for line in lines):
         return True
@@ -219,12 +235,12 @@ def is_false_miss(
         return False
     if not lines:  # the line may have been replaced while the call waited
         is_replaced = own.status.changed_ms > called_ms - MINUTE_MS and bool(own.has_lines(election))
-        return is_replaced and all(line.job != job for line in leader.lines(election))
+        return is_replaced and not leader.job_lines(job, election)
     if called_ms - max(own.status.changed_ms, leader.status.changed_ms) >= DRIFT_PERIOD_MS:
         return False
     settled = {
         line.key
-        for line in leader.lines(election)
+        for line in leader.job_lines(job, election)
         if leader.installed_ms.get(line.key, leader.status.changed_ms) <= called_ms - MINUTE_MS
     }
     return any(line.key not in settled for line in lines)

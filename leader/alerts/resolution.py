@@ -55,7 +55,8 @@ def _may_be_evicted(state: ClusterState, problem: Problem) -> bool:
     key = problem.job, problem.election
     job = state.jobs.get(key)
     if job is None:
-        return key in state.lines or bool(state.limit_warning)
+        # A removed job never runs again, so waiting for its result would keep the alert open.
+        return key in state.lines or (bool(state.limit_warning) and key not in state.removed_jobs)
     # The next start creates a new history, which shows no recovery until a run has succeeded.
     has_outcome = job.last_success is not None or _is_cleared(job, problem) or state.is_removed(job)
     return bool(state.limit_warning) and not has_outcome

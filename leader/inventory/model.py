@@ -177,6 +177,15 @@ class CrontabInventory:
         return by_zone
 
     @cached_property
+    def lines_by_job(self) -> Mapping[tuple[str, str], list[GuardedCrontabLine]]:
+        """The authorized lines, by job name and election."""
+        by_job: dict[tuple[str, str], list[GuardedCrontabLine]] = {}
+        for line in self.lines:
+            if line.may_claim:
+                by_job.setdefault((line.job, line.election), []).append(line)
+        return by_job
+
+    @cached_property
     def uses_is_leader(self) -> bool:
         """Whether any crontab line is guarded by `leader is-leader`."""
         return any(line.guard == CronGuardCommand.IS_LEADER for line in self.lines)
@@ -244,6 +253,10 @@ class NodeCronSnapshot:
         """Return the crontab lines of users authorized to run cluster jobs, for one election or for all."""
         lines = self.inventory.lines if self.inventory else ()
         return [line for line in lines if line.may_claim and election in (None, line.election)]
+
+    def job_lines(self, job: str, election: str) -> list[GuardedCrontabLine]:
+        """Return one job's authorized lines, without searching all lines."""
+        return self.inventory.lines_by_job.get((job, election), []) if self.inventory else []
 
     def possibly_due_lines(self, election: str, after_ms: int, until_ms: int) -> Iterator[GuardedCrontabLine]:
         """Yield the election's `once` lines whose minute and hour occur in (`after_ms`, `until_ms`]."""

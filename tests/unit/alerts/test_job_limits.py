@@ -5,10 +5,11 @@ from dataclasses import replace
 import pytest
 
 from leader.alerts import missed_runs
-from leader.alerts.missed_runs import MissedRunCheckpoint, check_schedule
+from leader.alerts.missed_runs import DueRun, MissedRunCheckpoint, check_schedule
 from leader.alerts.notification_policy import AlertResolution
 from leader.alerts.problems import Problem, ProblemKind
 from leader.alerts.resolution import find_resolution
+from leader.inventory.model import NodeCronSnapshot
 from leader.inventory.schedule import MINUTE_MS
 from leader.job_history.history import JobHistory, JobHistoryEntry
 from tests.simulation.alert_cluster import AlertCluster, CronEntry
@@ -48,3 +49,30 @@ def test_rollout_with_too_many_deferred_runs_reports_no_miss(monkeypatch: pytest
     assert missed == []
     assert len(checkpoint.deferred) <= 2 * len(lines)
     assert {run.job for run in checkpoint.deferred} == {f"job-{number}" for number in range(3)}
+
+
+def test_alert_of_evicted_job_is_resolved_once_its_line_is_removed() -> None:
+    """The job never runs again, so no result could resolve the alert."""
+    state, key = AlertCluster([CronEntry("other", 1)]).state("a"), ("removed", "default")
+    state = replace(state, jobs={}, limit_warning="full", removed_jobs={key})
+    problem = Problem(ProblemKind.FAILED, "", election="default", job="removed")
+    assert find_resolution(state, problem) == AlertResolution.REMOVED
+
+
+@pytest.mark.parametrize("is_deferred", [False, True])
+def test_schedule_check_does_not_list_all_lines_for_each_missed_run(
+    monkeypatch: pytest.MonkeyPatch, *, is_deferred: bool
+) -> None:
+    """With 2,000 missed runs, that would block the event loop for seconds."""
+    lines = [CronEntry(f"job-{number}", 1) for number in range(50)]
+    cluster = AlertCluster(lines, "ab")
+    due_ms = cluster.now_ms + 2 * MINUTE_MS
+    state = replace(cluster.state("a"), now_ms=due_ms + missed_runs.CALL_TIMEOUT_MS)
+    checkpoint = MissedRunCheckpoint(due_ms - 1)
+    if is_deferred:
+        checkpoint = MissedRunCheckpoint(due_ms, tuple(DueRun(line.job, due_ms) for line in lines))
+    listings, list_lines = [], NodeCronSnapshot.lines
+    monkeypatch.setattr(NodeCronSnapshot, "lines", lambda *args: listings.append(args) or list_lines(*args))
+    missed, checkpoint = check_schedule(state, "default", checkpoint)
+    assert len(checkpoint.deferred if is_deferred else missed) == len(lines)
+    assert len(listings) <= len(state.inventories)
