@@ -9,15 +9,17 @@ from typing import Any
 
 from leader.alerts.miss_confirmation import UnconfirmedMiss
 from leader.base import clock
+from leader.base.capacity import MAX_JOBS
 from leader.base.files import read_limited, replace
 from leader.base.logs import log
 from leader.base.scheduling import run_in_thread
 from leader.base.validators import require_name
 from leader.claims.gap import MAX_GAP_MS
-from leader.claims.runs import RunRecord, RunState
+from leader.claims.runs import MAX_STORED_RUNS, RunRecord, RunState
 
 FILE = "unconfirmed-misses.json"
-MAX_FILE_BYTES = 5_000_000
+MAX_MISS_BYTES = 600
+MAX_FILE_BYTES = MAX_JOBS * MAX_STORED_RUNS * MAX_MISS_BYTES
 """More than the maximum number of misses needs."""
 SAVE_INTERVAL_S = 1.0
 CLOSE_TIMEOUT_S = 0.5

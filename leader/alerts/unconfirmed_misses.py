@@ -21,6 +21,8 @@ from leader.records.store import SharedRecordStore
 
 RETRY_INTERVAL_S = 1.0
 SYNC_TIMEOUT_S = 10.0
+REFRESH_TIMEOUT_NS = clock.MINUTE_NS
+"""How long a miss waits, beyond one lease, for servers that answer heartbeats but return no claims."""
 
 
 class UnconfirmedMissQueue:
@@ -39,6 +41,7 @@ class UnconfirmedMissQueue:
     ) -> None:
         """Load the saved misses. `inventories` returns None while the crontabs are unknown."""
         self._voters = config.quorum.voters()
+        self._lease_ns = config.quorum.held_lease_ms * clock.MILLISECOND_NS
         self._history = history
         self._records = records
         self._runs = runs
@@ -93,20 +96,34 @@ class UnconfirmedMissQueue:
         self, miss: UnconfirmedMiss, history: JobHistory, now_ms: int
     ) -> UnconfirmedMiss | None:
         with self._faults.contain(miss.run.job):
+            if miss.needs_history_check and self._history.may_have_evicted(miss.job_key, miss.run.tick_ms):
+                return None
             disable = self._history.disable_of(miss.job_key, miss.run.tick_ms)
             return check_history(miss, history, disable, now_ms)
         # The same fault may be what keeps the job from starting, so it must not hide the miss too.
         return replace(miss, needs_history_check=False)
 
     async def _read_history(self) -> bool:
-        """Update the job histories from the Redis servers; return whether a majority replied."""
-        if self._voters.spare_votes(self._responding()) < 0:
+        """Update the job histories from the Redis servers; return False if no majority responds."""
+        if not self._has_majority():
             return False
         self._records.request_sync()
         # A timeout is no obstacle, or servers that refuse the shared records would hide every miss.
         await self._records.wait_replicated(SYNC_TIMEOUT_S)
+        # A node that is cut off notices it within a lease.
+        deadline = clock.now_ns() + self._lease_ns + REFRESH_TIMEOUT_NS
         # Every start is claimed on a majority, even if its node died before it wrote the history.
-        return self._voters.spare_votes(await self._runs.refresh()) >= 0
+        while self._voters.spare_votes(await self._runs.refresh()) < 0:
+            if not self._has_majority():
+                return False
+            # Servers that refuse the claims keep every job from starting, so they must not hide the misses.
+            if clock.now_ns() >= deadline:
+                break
+            await asyncio.sleep(RETRY_INTERVAL_S)
+        return True
+
+    def _has_majority(self) -> bool:
+        return self._voters.spare_votes(self._responding()) >= 0
 
     def _decide(self, key: JobKey, covered: Collection[str]) -> None:
         """Make the possible checks of a job's misses. `covered` has the IDs of those before the last read."""

@@ -35,7 +35,8 @@ class RecentRunDisplay:
 
     def views(self, only: str = "", limit: int = MAX_STORED_RUNS) -> tuple[JobView, ...]:
         """Return all jobs, or those named `only`, sorted by name, each with up to `limit` scheduled runs."""
-        alive, now_ms = self._alive(), clock.wall_ms()
+        now_ms = clock.wall_ms()
+        alive = self._alive() if self._history.has_majority else None
         views = []
         for key in sorted(key for key in self._history.jobs() if only in ("", key[0])):
             with self._faults.contain(key[0]):
@@ -47,7 +48,7 @@ class RecentRunDisplay:
         return tuple(views)
 
 
-def _job_view(history: JobHistory, alive: Collection[str], now_ms: int, limit: int) -> JobView | None:
+def _job_view(history: JobHistory, alive: Collection[str] | None, now_ms: int, limit: int) -> JobView | None:
     """Summarize a job's history for `/v1/jobs`, with up to `limit` runs; return None if it has none.
 
     That format has no place for skipped and manual runs.

@@ -92,7 +92,8 @@ class JobManagementService:
 
         If `only` is given, return just the jobs with that name, and include their runs.
         """
-        now_ms, alive = clock.wall_ms(), self._alive()
+        now_ms = clock.wall_ms()
+        alive = self._alive() if self.history.has_majority else None
         keys = self.history.jobs() | self._current_lines().keys()
         all_known = all(node.is_known for node in self._inventories().values())
         jobs = []
@@ -107,7 +108,13 @@ class JobManagementService:
         return JobStatusReport(self._node, now_ms, tuple(jobs), self._records.has_synced, *problems)
 
     def _status(
-        self, key: JobKey, alive: frozenset[str], now_ms: int, *, are_inventories_known: bool, with_runs: bool
+        self,
+        key: JobKey,
+        alive: frozenset[str] | None,
+        now_ms: int,
+        *,
+        are_inventories_known: bool,
+        with_runs: bool,
     ) -> JobStatus | None:
         """Return a job's status, or None if the job has expired."""
         history, lines = self.history.get(key), self._lines.get(key, ())

@@ -23,17 +23,19 @@ def run_status(run: JobHistoryEntry) -> JobRunSummary:
 
 
 def displayed_history(
-    history: JobHistory, alive: Collection[str]
+    history: JobHistory, alive: Collection[str] | None
 ) -> tuple[JobHistory, list[JobHistoryEntry]]:
     """Return the history as displays show it, and its runs without the claims that lost to another run.
 
-    An unfinished run is shown as interrupted if its node is not in `alive`.
+    An unfinished run is shown as interrupted if its node is not in `alive`. `alive` is None without a
+    majority, because this node then cannot tell whether the others are dead or it is cut off.
     """
-    history = history.with_lost_runs_interrupted(alive)
+    if alive is not None:
+        history = history.with_lost_runs_interrupted(alive)
     return history, [run for run in history.runs if run.state != RunState.TAKEN]
 
 
-def job_status(history: JobHistory, alive: Collection[str], *, with_runs: bool) -> JobStatus:
+def job_status(history: JobHistory, alive: Collection[str] | None, *, with_runs: bool) -> JobStatus:
     """Summarize a job's history for `/v1/job-status` and the tables. `with_runs` adds the list of runs."""
     history, runs = displayed_history(history, alive)
     result = next((run for run in runs if run.state in FINISHED_STATES), None)

@@ -88,6 +88,11 @@ class JobHistoryStore:
         """Whether the job histories have been read from Redis since this agent started."""
         return self._records is None or self._records.has_synced
 
+    @property
+    def has_majority(self) -> bool:
+        """Whether a majority of the Redis servers responds, so that a silent node can be taken for dead."""
+        return self._records is None or self._records.has_majority
+
     async def wait_synced(self) -> None:
         """Wait briefly until the job histories have been read from Redis for the first time."""
         if self._records is not None and not self.has_synced:
@@ -148,6 +153,11 @@ class JobHistoryStore:
     def _may_evict_protected_jobs(self) -> bool:
         # The margin covers the time until a run is checked, in which some jobs may lose their protection.
         return self._table.is_full and self._is_near_limit(MAX_JOBS)
+
+    def may_have_evicted(self, key: JobKey, at_ms: int) -> bool:
+        """Return whether a job's run from `at_ms` may be absent only because the store is full."""
+        # An evicted history is lost as a whole, so any earlier run shows that it was kept.
+        return self._may_evict_protected_jobs() and all(run.tick_ms >= at_ms for run in self.get(key).runs)
 
     def running(self) -> list[tuple[JobKey, JobHistoryEntry]]:
         """Return the runs on all nodes that have not ended."""
@@ -235,11 +245,9 @@ class JobHistoryStore:
 
     def record_missed(self, key: JobKey, due_ms: int, node: str) -> None:
         """Record a scheduled run that no node attempted. It is dropped if an attempt turns up later."""
-        if self._may_evict_protected_jobs():
-            with self._faults.contain(key[0]):
-                # The run may have been evicted. Only a history that reaches back further shows its absence.
-                if all(run.tick_ms >= due_ms for run in self.get(key).runs):
-                    return
+        with self._faults.contain(key[0]):
+            if self.may_have_evicted(key, due_ms):
+                return
         run = RunRecord(key[0], f"{UNCALLED_NONCE_PREFIX}{due_ms}", RunState.MISSED, node, key[1], 0, due_ms)
         self.record(run, DEFAULT_GAP_MS)
 

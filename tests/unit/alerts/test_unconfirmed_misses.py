@@ -16,17 +16,23 @@ from leader.agent.runtime_files import AgentDirectories
 from leader.alerts import unconfirmed_misses
 from leader.alerts.miss_confirmation import UnconfirmedMiss
 from leader.alerts.missed_runs import DRIFT_PERIOD_MS
-from leader.alerts.unconfirmed_miss_file import FILE, UnconfirmedMissFile
+from leader.alerts.unconfirmed_miss_file import FILE, MAX_FILE_BYTES, UnconfirmedMissFile
 from leader.alerts.unconfirmed_misses import UnconfirmedMissQueue
 from leader.base import clock
-from leader.claims.gap import DEFAULT_GAP_MS
+from leader.base.capacity import MAX_JOBS
+from leader.base.sanitize import MAX_NAME_LENGTH
+from leader.claims.gap import DEFAULT_GAP_MS, MAX_GAP_MS
 from leader.claims.runs import MAX_STORED_RUNS, ReportRunOutcome, RunRecord, RunState
 from leader.config.load import from_document
+from leader.election.worker import RedisElectionWorker
+from leader.job_history import store as store_module
+from leader.job_history.records import HISTORY_SCHEMA
 from leader.redis_client.factory import make_instances
 from tests.support.inventories import CrontabTree
 from tests.support.polling import eventually
 
 JOBS = "never-due", "timer"
+READ_HISTORY = UnconfirmedMissQueue._read_history
 
 
 class FakeReads:
@@ -146,3 +152,70 @@ def test_damaged_or_foreign_file_is_ignored(tmp_path: Path, old: str, new: str) 
     assert file.load() == saved
     (tmp_path / FILE).write_text((tmp_path / FILE).read_text().replace(old, new))
     assert file.load() == []
+
+
+def test_file_of_a_full_queue_is_within_the_size_limit(tmp_path: Path) -> None:
+    """A larger file would be ignored, with all of its misses."""
+    name, at_ms = "x" * MAX_NAME_LENGTH, clock.MAX_WALL_MS
+    run = RunRecord(name, name, RunState.MISSED, name, name, 2**53, at_ms)
+    longest = UnconfirmedMiss(
+        run, MAX_GAP_MS, name, needs_crontab_check=False, needs_history_check=False, repeats_ms=at_ms
+    )
+    UnconfirmedMissFile(tmp_path, name, name, lambda: [longest]).close()
+    assert (tmp_path / FILE).stat().st_size * MAX_JOBS * MAX_STORED_RUNS <= MAX_FILE_BYTES
+
+
+async def test_call_is_not_missed_if_its_start_may_have_been_evicted(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The history has room for one job. That job's history reaches back far enough to confirm a miss."""
+    monkeypatch.setattr(store_module, "HISTORY_SCHEMA", replace(HISTORY_SCHEMA, max_records=1))
+    monkeypatch.setattr(store_module, "MAX_JOBS", 1)
+    async with running_agent(tmp_path) as agent:
+        history = agent.job_service.history
+        history.is_in_crontab = lambda _key: True
+        for job, ms_ago in (("never-due", 0), ("timer", 10 * clock.MINUTE_MS)):
+            history.record(replace(miss(job, ms_ago).run, nonce="start", state=RunState.DONE), DEFAULT_GAP_MS)
+            history.write_due()
+        assert set(history.jobs()) == {("timer", "default")}
+        assert all(agent.jobs.hold_miss(miss(job, term=7)) for job in JOBS)
+        await eventually(lambda: "timer" in missed_jobs(agent))
+        assert missed_jobs(agent) == ["timer"]
+
+
+@pytest.mark.parametrize("is_cut_off", [False, True])
+async def test_miss_is_recorded_if_responding_servers_return_no_claims(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, is_cut_off: bool
+) -> None:
+    """Such servers keep every job from starting. A node that is cut off during the read keeps waiting."""
+    heartbeat_checks, has_refreshed = [], asyncio.Event()
+
+    async def refresh() -> tuple[str, ...]:
+        has_refreshed.set()
+        return ()
+
+    def is_responding(*_: object) -> bool:
+        heartbeat_checks.append(not (is_cut_off and has_refreshed.is_set()))
+        return heartbeat_checks[-1]
+
+    monkeypatch.setattr(UnconfirmedMissQueue, "_read_history", READ_HISTORY)
+    monkeypatch.setattr(RedisElectionWorker, "is_responding", is_responding)
+    monkeypatch.setattr(unconfirmed_misses, "SYNC_TIMEOUT_S", 0)
+    monkeypatch.setattr(unconfirmed_misses, "REFRESH_TIMEOUT_NS", -clock.SECOND_NS)  # offsets the 1 s lease
+    async with running_agent(tmp_path) as agent:
+        monkeypatch.setattr(agent.jobs.runs, "refresh", refresh)
+        assert agent.jobs.hold_miss(miss("timer", term=7))
+        await eventually(lambda: missed_jobs(agent) or heartbeat_checks.count(False) > 5)
+        assert missed_jobs(agent) == ([] if is_cut_off else ["timer"])
+
+
+@pytest.mark.parametrize(("is_responding", "state"), [(True, "interrupted"), (False, "running")])
+async def test_run_on_silent_node_is_shown_as_interrupted_only_with_a_majority(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, state: str, *, is_responding: bool
+) -> None:
+    """A node that is cut off sees no other node."""
+    monkeypatch.setattr(RedisElectionWorker, "is_responding", lambda *_: is_responding)
+    async with running_agent(tmp_path) as agent:
+        agent.job_service.history.observe([replace(miss("timer").run, state=RunState.RUNNING, node="b")])
+        (status,), (view,) = agent.job_service.report().jobs, agent.features.job_views()
+        assert (status.recent, view.runs[0].state) == ((state,), state)
