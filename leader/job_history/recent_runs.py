@@ -36,7 +36,7 @@ class RecentRunDisplay:
     def views(self, only: str = "", limit: int = MAX_STORED_RUNS) -> tuple[JobView, ...]:
         """Return all jobs, or those named `only`, sorted by name, each with up to `limit` scheduled runs."""
         now_ms = clock.wall_ms()
-        alive = self._alive() if self._history.has_majority else None
+        alive = self._alive() if self._history.has_majority() else None
         views = []
         for key in sorted(key for key in self._history.jobs() if only in ("", key[0])):
             with self._faults.contain(key[0]):

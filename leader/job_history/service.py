@@ -93,7 +93,7 @@ class JobManagementService:
         If `only` is given, return just the jobs with that name, and include their runs.
         """
         now_ms = clock.wall_ms()
-        alive = self._alive() if self.history.has_majority else None
+        alive = self._alive() if self.history.has_majority() else None
         keys = self.history.jobs() | self._current_lines().keys()
         all_known = all(node.is_known for node in self._inventories().values())
         jobs = []

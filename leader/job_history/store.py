@@ -88,10 +88,9 @@ class JobHistoryStore:
         """Whether the job histories have been read from Redis since this agent started."""
         return self._records is None or self._records.has_synced
 
-    @property
     def has_majority(self) -> bool:
-        """Whether a majority of the Redis servers responds, so that a silent node can be taken for dead."""
-        return self._records is None or self._records.has_majority
+        """Return whether a majority of the Redis servers responds. Only then is a silent node dead."""
+        return self._records is None or self._records.has_majority()
 
     async def wait_synced(self) -> None:
         """Wait briefly until the job histories have been read from Redis for the first time."""

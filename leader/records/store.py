@@ -147,9 +147,8 @@ class SharedRecordStore:
         """The reason why this node cannot save or has not loaded its records, or an empty string."""
         return self._file.problem if self.loaded.is_set() else LOADING_MESSAGE
 
-    @property
     def has_majority(self) -> bool:
-        """Whether a majority of the Redis servers currently answers heartbeats."""
+        """Return whether a majority of the Redis servers currently answers heartbeats."""
         return self._voters.spare_votes(self._responding()) >= 0
 
     async def run(self) -> None:

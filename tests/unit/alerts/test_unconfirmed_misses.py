@@ -174,8 +174,9 @@ async def test_call_is_not_missed_if_its_start_may_have_been_evicted(
     async with running_agent(tmp_path) as agent:
         history = agent.job_service.history
         history.is_in_crontab = lambda _key: True
-        for job, ms_ago in (("never-due", 0), ("timer", 10 * clock.MINUTE_MS)):
-            history.record(replace(miss(job, ms_ago).run, nonce="start", state=RunState.DONE), DEFAULT_GAP_MS)
+        # The longer gap decides which history stays, because both may be written in the same millisecond.
+        for job, ms_ago, gap_ms in (("never-due", 0, DEFAULT_GAP_MS), ("timer", 600_000, 120_000)):
+            history.record(replace(miss(job, ms_ago).run, nonce="start", state=RunState.DONE), gap_ms)
             history.write_due()
         assert set(history.jobs()) == {("timer", "default")}
         assert all(agent.jobs.hold_miss(miss(job, term=7)) for job in JOBS)
