@@ -207,7 +207,6 @@ class FeatureWiring:
             history=agent.job_service.history,
             records=agent.records,
             runs=agent.jobs.runs,
-            responding=agent.cluster.responding,
             inventories=self._known_inventories,
         )
         scope.add_task(misses.run)

@@ -28,7 +28,7 @@ REFRESH_TIMEOUT_NS = clock.MINUTE_NS
 class UnconfirmedMissQueue:
     """The calls for which this node saw no start. Only those that the cluster confirms are recorded."""
 
-    def __init__(  # noqa: PLR0913 - keyword arguments
+    def __init__(
         self,
         config: Config,
         directory: Path,
@@ -36,7 +36,6 @@ class UnconfirmedMissQueue:
         history: JobHistoryStore,
         records: SharedRecordStore,
         runs: JobRunTracker,
-        responding: Callable[[], Collection[str]],
         inventories: Callable[[], Mapping[str, NodeCronSnapshot] | None],
     ) -> None:
         """Load the saved misses. `inventories` returns None while the crontabs are unknown."""
@@ -45,7 +44,6 @@ class UnconfirmedMissQueue:
         self._history = history
         self._records = records
         self._runs = runs
-        self._responding = responding
         self._inventories = inventories
         self._faults = FaultLog("a missed run of job %s cannot be confirmed")
         self._misses: dict[JobKey, dict[str, UnconfirmedMiss]] = {}
@@ -105,7 +103,7 @@ class UnconfirmedMissQueue:
 
     async def _read_history(self) -> bool:
         """Update the job histories from the Redis servers; return False if no majority responds."""
-        if not self._has_majority():
+        if not self._records.has_majority():
             return False
         self._records.request_sync()
         # A timeout is no obstacle, or servers that refuse the shared records would hide every miss.
@@ -114,16 +112,13 @@ class UnconfirmedMissQueue:
         deadline = clock.now_ns() + self._lease_ns + REFRESH_TIMEOUT_NS
         # Every start is claimed on a majority, even if its node died before it wrote the history.
         while self._voters.spare_votes(await self._runs.refresh()) < 0:
-            if not self._has_majority():
+            if not self._records.has_majority():
                 return False
             # Servers that refuse the claims keep every job from starting, so they must not hide the misses.
             if clock.now_ns() >= deadline:
                 break
             await asyncio.sleep(RETRY_INTERVAL_S)
         return True
-
-    def _has_majority(self) -> bool:
-        return self._voters.spare_votes(self._responding()) >= 0
 
     def _decide(self, key: JobKey, covered: Collection[str]) -> None:
         """Make the possible checks of a job's misses. `covered` has the IDs of those before the last read."""
