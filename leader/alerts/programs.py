@@ -3,6 +3,7 @@
 A false result would warn on every node, so only programs that the shell is certain to need are checked.
 """
 
+import os
 import re
 import shutil
 from collections.abc import Iterator
@@ -10,15 +11,17 @@ from pathlib import PurePosixPath
 
 from leader.cron.shell_parser import ShellSyntaxError, SimpleShellCommand, parse
 
+DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+"""The search path of a systemd service, and of dash if `PATH` is unset. Source: systemd.exec(5)."""
 ASSIGNMENT = re.compile(r"[A-Za-z_]\w*=")
 PROGRAM_NAME = re.compile(r"[\w.+-]{1,40}", re.ASCII)
 SHELL_BUILTINS = frozenset(
     re.findall(
         r"\S+",
         """
-        . : [ [[ alias bg break builtin cd command continue declare echo eval exec exit export false fc fg
-        function getopts hash jobs kill let local printf pwd read readonly return set shift shopt source test
-        time times trap true type typeset ulimit umask unalias unset wait
+        . : [ [[ alias bg break builtin cd chdir command continue declare echo eval exec exit export false fc
+        fg function getopts hash jobs kill let local printf pwd read readonly return set shift shopt source
+        test time times trap true type typeset ulimit umask unalias unset wait
         """,
     )
 )
@@ -30,6 +33,9 @@ def missing_program_error(command: str, search_path: str | None = None) -> str:
 
     `search_path` defaults to this process's `PATH`.
     """
+    if search_path is None:
+        # Without `PATH`, Python would search fewer directories than the shell does.
+        search_path = os.environ.get("PATH", DEFAULT_PATH)
     for program in _required_programs(command):
         if shutil.which(program, path=search_path) is None:
             # Every user of every node can read the error. The word may be a misplaced URL with a token.

@@ -2,13 +2,10 @@
 
 import os
 
-from leader.alerts.programs import missing_program_error
+from leader.alerts.programs import DEFAULT_PATH, missing_program_error
 from leader.config.model import Config
 from leader.safeguards.model import Safeguard, SafeguardName, SafeguardState, reason_on
 from leader.safeguards.rules import crash_survival
-
-SERVICE_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-"""The search path of a systemd service. Source: systemd.exec(5)."""
 
 
 def check_configured_safeguards(config: Config) -> list[Safeguard]:
@@ -20,7 +17,7 @@ def check_configured_safeguards(config: Config) -> list[Safeguard]:
 def check_alert_programs(config: Config) -> Safeguard:
     """Return the alert delivery as off if this machine lacks a program of `on_trouble`."""
     # The agent's search path is unknown here, so a program must be missing from both likely ones.
-    path = os.pathsep.join((SERVICE_PATH, *os.get_exec_path()))
+    path = os.pathsep.join((DEFAULT_PATH, *os.get_exec_path()))
     remedy = "install it, then run there: leader config test-alert"
     reasons = tuple(
         reason_on([config.node.name], f"on_trouble command {number} {error}", remedy)

@@ -39,6 +39,7 @@ def test_missing_program_is_named(command: str, search_path: str) -> None:
         "PATH=/opt/bin; apprise",
         ". /etc/profile && apprise",
         "cd /opt && ./apprise",
+        "chdir /opt && ./apprise",
         "bin/apprise",
         '"$HOME"/apprise',
         "~/apprise",
@@ -68,3 +69,13 @@ def test_file_without_execute_permission_is_missing(search_path: str) -> None:
 def test_misplaced_url_is_not_quoted(command: str, search_path: str) -> None:
     """Every user of every node can read the error."""
     assert "hunter2" not in missing_program_error(command, search_path)
+
+
+def test_default_search_path_is_used_if_path_is_unset(
+    search_path: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The shell then also searches /usr/local/bin, where pip installs programs."""
+    monkeypatch.delenv("PATH")
+    monkeypatch.setattr("leader.alerts.programs.DEFAULT_PATH", search_path)
+    assert missing_program_error("send") == ""
+    assert missing_program_error("apprise") == "lacks the program apprise"
