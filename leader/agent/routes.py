@@ -91,7 +91,10 @@ def _register_features(router: Router, agent: Agent, permissions: ApiPermissions
     job_list.register(job_routes)
     alerts = AlertRoutes(features.alerts.require, partial(_refresh_runs, agent), permissions)
     alerts.register(routes_of(features.alerts))
-    register_safeguard_route(routes_of(features.safeguards), lambda: features.safeguards.require().report())
+    register_safeguard_route(
+        routes_of(features.safeguards),
+        lambda if_paused: features.safeguards.require().report(if_paused=if_paused),
+    )
     register_inventory_routes(routes_of(features.inventory), agent.config.node.name, features.inventories)
     register_uncertain_run_routes(
         routes_of(features.cron_failover), lambda: features.cron_failover.require().uncertain_runs

@@ -22,6 +22,7 @@ CONTROL_TIMEOUT = "10s"
 """The timeout for control requests, which write to disk or contact every Redis server."""
 QUERY_TIMEOUT = "1s"
 SUCCESSOR_TIMEOUT_S = 1.0
+SAFEGUARD_TIMEOUT_S = 1.0
 
 SocketOption = Annotated[str, typer.Option("--socket", help="The agent's socket.", metavar="PATH")]
 TimeoutOption = Annotated[str, typer.Option("--timeout", help="How long to wait for the agent.", metavar="D")]
@@ -131,11 +132,17 @@ def pause(
     timeout: TimeoutOption = CONTROL_TIMEOUT,
 ) -> None:
     """Hand over all leadership, and keep this node from leading until `leader resume`."""
+    from leader.cli.problems import fetch_safeguards_lost_by_pause  # noqa: PLC0415 - only needed here
+
     for_ms = parse_duration_option("--for", for_)
     if for_ms == 0:
         raise UsageError("--for is empty or zero: leave it out for a pause that lasts until `leader resume`")
     agent = make_client(socket, timeout)
+    # The short timeout keeps a mere warning from delaying the pause.
+    lost = fetch_safeguards_lost_by_pause(Client(socket or None, min(agent.timeout, SAFEGUARD_TIMEOUT_S)))
     done = agent.pause(reason, for_ms, timeout=agent.timeout)
+    for safeguard in lost:  # printed only now, because a refused pause switches nothing off
+        print(f"leader: warning: with this pause, {safeguard.describe()}", file=sys.stderr)
     left = "until `leader resume`" if for_ms is None else f"for {for_}"
     print(f"this node is paused {left}, even across restarts")
     if done["warning"]:

@@ -9,7 +9,7 @@ from leader.base import clock
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView, StallOrClockJumpView
 from leader.errors import AgentUnreachable, Refused
-from leader.safeguards.model import SafeguardReport
+from leader.safeguards.model import Safeguard, SafeguardReport, SafeguardState
 from leader.tui.decode import read_agent, read_history, read_job
 
 TEST_TIMEOUT_NS = 40 * clock.SECOND_NS
@@ -49,12 +49,21 @@ def _fetch_failed_features(agent: ReadOnlyAgentClient) -> list[str]:
         return []
 
 
-def fetch_safeguards(agent: ReadOnlyAgentClient) -> SafeguardReport | None:
+def fetch_safeguards(agent: ReadOnlyAgentClient, query: str = "") -> SafeguardReport | None:
     """Fetch the state of the safeguards; return None if the agent cannot report it."""
     try:
-        return SafeguardReport.from_json(fetch_document(agent, "/v1/safeguards"))
+        return SafeguardReport.from_json(fetch_document(agent, f"/v1/safeguards{query}"))
     except (AgentUnreachable, ValueError):
         return None
+
+
+def fetch_safeguards_lost_by_pause(agent: ReadOnlyAgentClient) -> list[Safeguard]:
+    """Fetch the safeguards that a pause of this node would switch off; none if the agent cannot tell."""
+    before = fetch_safeguards(agent)
+    if before is None or (after := fetch_safeguards(agent, "?if-paused")) is None:
+        return []
+    working = {safeguard.name for safeguard in before.with_state(SafeguardState.ON)}
+    return [safeguard for safeguard in after.with_state(SafeguardState.OFF) if safeguard.name in working]
 
 
 def send_test_alert(socket: str) -> bool:

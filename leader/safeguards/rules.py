@@ -1,6 +1,8 @@
 """The rules that turn the cluster's state into the state of each safeguard."""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import replace
+from itertools import islice
 from typing import NamedTuple
 
 from leader.alerts.cluster_state import ClusterState
@@ -8,7 +10,7 @@ from leader.alerts.node_problems import DOCTOR, TEST_ALERT, describe_scan_error,
 from leader.base.durations import format_duration
 from leader.base.snapshot import NodeView
 from leader.cron_failover.readiness import CronHandoverBlock, CronHandoverBlockReason, CronReadiness
-from leader.inventory.model import CrontabIssue
+from leader.inventory.model import CronGuardCommand, CrontabIssue, GuardedCrontabLine
 from leader.safeguards.model import (
     Safeguard,
     SafeguardName,
@@ -22,6 +24,7 @@ MAX_SAFE_LEASE_MS = 20_000
 """After a crash, the followers' calls must still be waiting when the next leader is elected."""
 MAX_REASONS = 50
 READ_LOG = "read the agent's log there: journalctl -u leader"
+PREDICTABLE_LINE_REMEDY = "start the line with its guard, on a fixed schedule that is longer than the gap"
 HANDOVER_REMEDIES = {
     CronHandoverBlockReason.OPERATOR: "repair cron on {leader}, or run there: leader step-down {election}",
     CronHandoverBlockReason.HOOKS: "give the cron jobs an election without hooks",
@@ -60,6 +63,14 @@ def evaluate_safeguards(state: ClusterState, checks: CronFailoverChecks) -> Safe
         _alert_delivery(state),
     )
     return SafeguardReport(state.view.node, state.now_ms, safeguards)
+
+
+def assume_paused(state: ClusterState) -> ClusterState:
+    """Return the state just after a pause of this node, when it has given up its leaderships."""
+    view = state.view
+    nodes = tuple(replace(node, paused=True) if node.name == view.node else node for node in view.nodes)
+    elections = tuple(replace(e, leader="") if e.leader == view.node else e for e in view.elections)
+    return replace(state, view=replace(view, nodes=nodes, elections=elections))
 
 
 def unknown_safeguards(node: str, now_ms: int, feature: str) -> SafeguardReport:
@@ -106,12 +117,40 @@ def _missed_run_detection(state: ClusterState) -> Safeguard:
             reason_on(names, describe_scan_error(error), f"run there: {DOCTOR}")
             for error, names in nodes_by_error.items()
         ),
+        *islice(_uncovered_lines(state), MAX_REASONS),
     ]
     unscanned = [node for node in nodes if node not in scans]
     doubts = [reason_on(unscanned, "the crontabs have not been scanned")] if unscanned else []
     if not (faults or doubts or state.lines):
         return _unused(SafeguardName.MISSED_RUNS, "no crontab has a guarded line")
     return _conclude(SafeguardName.MISSED_RUNS, faults, doubts)
+
+
+def _uncovered_lines(state: ClusterState) -> Iterator[SafeguardReason]:
+    """Yield a reason for each line that the scan understood, but whose runs are never surely due."""
+    nodes_by_line: dict[GuardedCrontabLine, list[str]] = {}
+    priorities = {node.name: node.priority for node in state.view.nodes}
+    for node in state.live_inventories:
+        priority = priorities.get(node.node, {})
+        for line in node.inventory.lines if node.inventory else ():
+            if priority.get(line.election) and _is_uncovered(line):
+                nodes_by_line.setdefault(line, []).append(node.node)
+    for line, nodes in nodes_by_line.items():
+        if line.may_claim:
+            cause, remedy = "an unpredictable run time", PREDICTABLE_LINE_REMEDY
+        else:
+            cause, remedy = f"the unauthorized user {line.user}", "if trusted, add the user to [jobs] users"
+        yield reason_on(nodes, f"{line.job} ({line.location}) has {cause}", remedy)
+
+
+def _is_uncovered(line: GuardedCrontabLine) -> bool:
+    # A random schedule has no known minutes either, but unlike `@reboot` it has runs that can be missed.
+    if not line.schedule.minutes and "~" not in line.schedule.text:
+        return False
+    if not line.may_claim:
+        # Anyone may ask for the leader. The other guards refuse such a user, which is a problem of its own.
+        return line.guard == CronGuardCommand.IS_LEADER
+    return not line.is_predictable
 
 
 def _cron_failover(state: ClusterState, checks: CronFailoverChecks) -> Safeguard:
@@ -173,9 +212,18 @@ def _obstacle(state: ClusterState, node: NodeView, election: str) -> SafeguardRe
         message, remedy = f"{name} cannot become leader", "run there: leader status"
     elif cron is not None:
         message, remedy = cron.state.describe(name, election), CRON_REMEDIES[cron.state]
+    elif _lacks_crontab(state, name, election):  # without `follow_cron`, a node reports no cron fault
+        message = CronReadiness.NO_LINES.describe(name, election)
+        remedy = CRON_REMEDIES[CronReadiness.NO_LINES]
     else:
         return None
     return SafeguardReason(message, (name,), remedy)
+
+
+def _lacks_crontab(state: ClusterState, name: str, election: str) -> bool:
+    """Return whether a node is known to have no line of an election, although another candidate has one."""
+    has_lines = {node.node: node.has_lines(election) for node in state.candidates(election)}
+    return has_lines.get(name) is False and any(has_lines.values())
 
 
 def crash_survival(lease_ms: int) -> Safeguard:

@@ -14,7 +14,7 @@ from leader.election.rules.elector import Elector
 from leader.node.registry_entry import ALERTS
 from leader.records.model import ReplicatedTableSchema
 from leader.safeguards.model import SafeguardReport
-from leader.safeguards.rules import CronFailoverCheck, evaluate_safeguards, unknown_safeguards
+from leader.safeguards.rules import CronFailoverCheck, assume_paused, evaluate_safeguards, unknown_safeguards
 from leader.server.http import json_response
 from leader.server.router import FeatureRoutes
 
@@ -42,13 +42,13 @@ class SafeguardService:
         self._handover_block = handover_block
         self._has_jobs = has_jobs
 
-    def report(self) -> SafeguardReport:
-        """Return the current state of the safeguards. This uses no I/O."""
+    def report(self, *, if_paused: bool = False) -> SafeguardReport:
+        """Return the current state of the safeguards, or that after a pause of this node. It uses no I/O."""
         state = self._cluster_state()
         if state is None:
             return unknown_safeguards(self._config.node.name, clock.wall_ms(), ALERTS)
         shared = {name: check for name in self._electors if (check := self._checks.get(name))}
-        return evaluate_safeguards(state, shared | self._own_checks())
+        return evaluate_safeguards(assume_paused(state) if if_paused else state, shared | self._own_checks())
 
     async def run(self, heartbeats: RedisHeartbeatSchedule) -> None:
         """Publish each change of this leader's checks, until cancelled."""
@@ -74,9 +74,9 @@ class SafeguardService:
         return block and CronHandoverBlock(block.reason, block.jobs[: MAX_NAMED_JOBS + 1])
 
 
-def register_safeguard_route(routes: FeatureRoutes, report: Callable[[], SafeguardReport]) -> None:
-    """Register `/v1/safeguards`."""
-    routes.get("/v1/safeguards", lambda _request: json_response(200, report()))
+def register_safeguard_route(routes: FeatureRoutes, report: Callable[[bool], SafeguardReport]) -> None:
+    """Register `/v1/safeguards`. `report` gets whether the request has the query `?if-paused`."""
+    routes.get("/v1/safeguards", lambda request: json_response(200, report(request.query == "if-paused")))
 
 
 def _encode_check(check: CronFailoverCheck) -> object:

@@ -229,7 +229,7 @@ def fake_router(source: "FakeSource") -> Router:
     JobControlRoutes(lambda: jobs, permissions).register(router.feature("job_control"))
     AlertRoutes(lambda: alerts, source.jobs, permissions).register(router.feature("alerts"))
     safeguards = SafeguardReport(source.node, NOW_MS, tuple(map(Safeguard, SafeguardName)))
-    register_safeguard_route(router.feature("safeguards"), lambda: safeguards)
+    register_safeguard_route(router.feature("safeguards"), lambda _if_paused: safeguards)
     inventories = {source.node: NodeCronSnapshot(source.node)}
     register_inventory_routes(router.feature("inventory"), source.node, lambda: inventories)
     register_uncertain_run_routes(router.feature("cron_failover"), lambda: SimpleNamespace(reports=tuple))

@@ -35,6 +35,16 @@ def with_node(state: ClusterState, name: str, **changes: object) -> ClusterState
     )
 
 
+def with_lines(state: ClusterState, names: str, **changes: object) -> ClusterState:
+    """Change fields of these nodes' crontab lines."""
+    inventories = dict(state.inventories)
+    for name in names:
+        inventory = inventories[name].inventory
+        lines = tuple(replace(line, **changes) for line in inventory.lines)
+        inventories[name] = replace(inventories[name], inventory=replace(inventory, lines=lines))
+    return replace(state, inventories=inventories)
+
+
 def with_scan_errors(state: ClusterState, names: str, *errors: CrontabIssue) -> ClusterState:
     """Give these nodes an incomplete scan."""
     old = state.inventories

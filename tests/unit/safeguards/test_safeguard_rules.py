@@ -13,7 +13,8 @@ from leader.cron_failover.readiness import (
     CronReadiness,
     NodeCronReadinessFault,
 )
-from leader.inventory.model import NodeCronSnapshot
+from leader.inventory.model import CronGuardCommand, CrontabInventory, NodeCronSnapshot
+from leader.inventory.schedule import Schedule
 from leader.safeguards.model import SafeguardReport
 from leader.safeguards.rules import CronFailoverCheck
 from leader.safeguards.service import CRON_FAILOVER_CHECK_SCHEMA
@@ -25,6 +26,7 @@ from tests.unit.safeguards.examples import (
     UNRESOLVED,
     healthy_state,
     report_of,
+    with_lines,
     with_node,
     with_scan_errors,
     with_view,
@@ -51,6 +53,21 @@ CASES = {
         ("missed-run-detection", "/etc/cron.d/app:7", ("a", "b"), "leader doctor"),
         [],
     ),
+    "unpredictable line": (
+        with_lines(HEALTHY, "ab", is_predictable=False, file="/etc/crontab", number=3),
+        ("missed-run-detection", "sync (/etc/crontab:3) has an unpredictable", ("a", "b"), "its guard"),
+        [],
+    ),
+    "random schedule": (
+        with_lines(HEALTHY, "ab", is_predictable=False, schedule=Schedule("~ * * * *", minutes=0)),
+        ("missed-run-detection", "unpredictable", ("a", "b"), "fixed schedule"),
+        [],
+    ),
+    "is-leader line of an unauthorized user": (
+        with_lines(HEALTHY, "ab", guard=CronGuardCommand.IS_LEADER, user="deploy", may_claim=False),
+        ("missed-run-detection", "unauthorized user deploy", ("a", "b"), "[jobs] users"),
+        [],
+    ),
     "failed inventory": (
         with_conditions(failed_features=("inventory",)),
         ("missed-run-detection", "inventory is down", ("b",), "journalctl"),
@@ -72,6 +89,14 @@ CASES = {
     "dead spare": (replace(HEALTHY, alive={"a"}), ("spare-leader", "b is down", ("b",), "start leader"), []),
     "spare without crontab": (
         replace(HEALTHY, cron_faults=[NO_CRONTAB]),
+        ("spare-leader", "no crontab on b", ("b",), "install the crontab"),
+        [],
+    ),
+    "spare without crontab and without follow_cron": (
+        replace(
+            HEALTHY,
+            inventories={**HEALTHY.inventories, "b": NodeCronSnapshot("b", inventory=CrontabInventory())},
+        ),
         ("spare-leader", "no crontab on b", ("b",), "install the crontab"),
         [],
     ),
@@ -118,7 +143,8 @@ def test_fault_switches_one_safeguard_off_with_reason_node_and_remedy(case: str)
     """Only the faults that no healthy cluster has are also problems."""
     state, (name, message, nodes, remedy), problem_kinds = CASES[case]
     report = report_of(state)
-    assert not_on(report) == {name: "off"}
+    assert [safeguard.name for safeguard in report.with_state("off", "unknown")] == [name]
+    assert not_on(report)[name] == "off"
     ((reason,),) = [safeguard.reasons for safeguard in report.safeguards if safeguard.name == name]
     assert (message in reason.message, reason.nodes, remedy in reason.remedy) == (True, nodes, True)
     assert [problem.kind for problem in find_problems(state)] == problem_kinds
@@ -147,6 +173,14 @@ def test_scan_errors_of_observers_and_dead_nodes_are_ignored() -> None:
     state = with_scan_errors(healthy_state("abc"), "c", UNRESOLVED)
     assert not_on(report_of(with_node(state, "c", priority={"default": 0}))) == {}
     assert not_on(report_of(replace(state, alive={"a", "b"}))) == {}
+
+
+def test_unpredictable_lines_without_scheduled_runs_are_ignored() -> None:
+    """These are `@reboot` lines, and the lines of an observer."""
+    at_boot = with_lines(HEALTHY, "ab", is_predictable=False, schedule=Schedule("@reboot", minutes=0))
+    assert not_on(report_of(at_boot)) == {}
+    state = with_lines(healthy_state("abc"), "c", is_predictable=False)
+    assert not_on(report_of(with_node(state, "c", priority={"default": 0}))) == {}
 
 
 def test_missed_run_detection_is_unknown_before_a_scan() -> None:

@@ -1,0 +1,51 @@
+"""`leader pause` warns if it leaves the cluster without a spare leader."""
+
+import json
+
+import pytest
+
+from leader.alerts.cluster_state import ClusterState
+from leader.api.client import Client
+from leader.cli import problems
+from leader.cli.main import main
+from leader.errors import AgentUnreachable
+from leader.safeguards.rules import assume_paused
+from leader.server.http import json_line
+from tests.unit.safeguards.examples import healthy_state, report_of, with_node
+
+WARNING = "leader: warning: with this pause, spare leader is off: "
+
+
+@pytest.mark.parametrize(
+    ("state", "stderr"),
+    [
+        pytest.param(healthy_state("ab", seen_by="b"), f"{WARNING}b is paused\n", id="last spare"),
+        pytest.param(healthy_state("ab"), f"{WARNING}a is paused\n", id="leader with one spare"),
+        pytest.param(healthy_state("abc", seen_by="b"), "", id="one of two spares"),
+        pytest.param(healthy_state("abc"), "", id="leader with two spares"),
+        pytest.param(with_node(healthy_state("ab", seen_by="b"), "b", fit=False), "", id="already off"),
+        pytest.param(None, "", id="older agent"),
+    ],
+)
+def test_pause_warns_only_if_it_switches_the_spare_leader_off(
+    state: ClusterState | None,
+    stderr: str,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    """The exit code and the standard output are the same in all cases."""
+
+    def fetch_document(_agent: object, path: str) -> object:
+        if state is None:
+            raise AgentUnreachable("no such route")
+        return json.loads(
+            json_line(report_of(assume_paused(state) if path.endswith("?if-paused") else state))
+        )
+
+    monkeypatch.setattr(problems, "fetch_document", fetch_document)
+    monkeypatch.setattr(Client, "pause", lambda *_arguments, **_options: {"warning": ""})
+    assert main(["pause"]) == 0
+    assert capsys.readouterr() == (
+        "this node is paused until `leader resume`, even across restarts\n",
+        stderr,
+    )
