@@ -258,7 +258,8 @@ def test_pause_survives_a_crash_and_status_shows_its_reason(quorum: LocalRedisSe
         other = cluster.others(leader)[0]
         wait_until_eligible(leader, other)
         paused = leader.run("pause", "--reason", "new disk")
-        assert (paused.code, paused.stderr) == (0, "")
+        warning = f"leader: warning: with this pause, spare leader is off: {leader.name} is paused\n"
+        assert (paused.code, paused.stderr) == (0, warning)
         assert cluster.wait_for_leader(other_than=leader) is other
         leader.kill()
         leader.start()
