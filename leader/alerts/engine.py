@@ -67,8 +67,13 @@ ALERT_DELAY_MINUTES: dict[str, int] = {
     **dict.fromkeys(NODE_FAULT_KINDS, 10),
 }
 """How long a problem must last to raise an alert. Other kinds raise none."""
-LISTED_AFTER_DELAY = (ProblemKind.LEADER_NOT_READY, ProblemKind.CRON_DOWN, ProblemKind.DRIFT)
-"""These are normal during a deploy or reboot. All other kinds are listed at once."""
+LISTED_AFTER_DELAY = (
+    ProblemKind.LEADER_NOT_READY,
+    ProblemKind.CRON_DOWN,
+    ProblemKind.DRIFT,
+    ProblemKind.QUORUM_CHANGE,
+)
+"""These are normal during a deploy, a reboot or `leader quorum`. All other kinds are listed at once."""
 OUTAGE_KINDS = (ProblemKind.NO_MAJORITY, ProblemKind.NO_LEADER)
 LOCAL_KINDS = (ProblemKind.NO_MAJORITY, ProblemKind.STORAGE)
 """Only the affected node sees these, and it sends them without Redis."""

@@ -56,7 +56,8 @@ def report_from_status(
     # The status does not give the reason for a rejection as a value, so the usual one is assumed.
     is_rejected = any(entry.barred for entry in view.elections)
     rejection = LeaseClaimBlockReason.OTHER_CONFIGURATION if is_rejected else ""
-    own = NodeConditions(rejection, bool(view.changes), tuple(failed_features))
+    # A quorum change is left out, because the status does not show whether it is still running.
+    own = NodeConditions(rejection, failed_features=tuple(failed_features))
     state = ClusterState(view, now_ms, {view.node, *alive}, histories, incidents, conditions={view.node: own})
     return ProblemReport(view.node, now_ms, (*find_problems(state), *unexplained))
 

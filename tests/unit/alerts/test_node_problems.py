@@ -47,12 +47,18 @@ def cluster_with(kind: str) -> AlertCluster:
 
 @pytest.mark.parametrize("kind", NODE_FAULT_KINDS)
 def test_fault_is_listed_on_every_node_and_alerts_once_after_ten_minutes(kind: str) -> None:
-    """Its end is reported too."""
+    """Its end is reported too. A running quorum change is normal, so it is listed only with its alert."""
     cluster = cluster_with(kind)
-    for name, machine in cluster.machines.items():
-        assert [problem.kind for problem in machine.engine.report(cluster.state(name), 0).problems] == [kind]
+
+    def listed_kinds() -> list[list[str]]:
+        reports = (m.engine.report(cluster.state(name), 0) for name, m in cluster.machines.items())
+        return [[problem.kind for problem in report.problems] for report in reports]
+
+    at_once = [] if kind == "quorum-change" else [kind]
+    assert listed_kinds() == [at_once] * len(cluster.machines)
     assert sent(cluster, 10) == []
     assert sent(cluster, 1) == [kind]
+    assert listed_kinds() == [[kind]] * len(cluster.machines)
     assert sent(cluster, 70) == []
     cluster.overrides = {}
     set_scan_errors(cluster)
@@ -123,7 +129,7 @@ def test_own_faults_are_derived_from_the_status_while_alerts_are_down() -> None:
     state = healthy_state()
     view = with_view(state, changes="lease 10s to 20s").view
     problems = report_from_status(view, (), (), state.now_ms, ["alerts"]).problems
-    assert [problem.kind for problem in problems] == ["quorum-change", "feature-down"]
+    assert [problem.kind for problem in problems] == ["feature-down"]
 
 
 @pytest.mark.parametrize(
