@@ -1,5 +1,6 @@
 """The commands, configurations and make targets in the README and the guide are valid."""
 
+import os
 import re
 import subprocess
 import sys
@@ -40,13 +41,15 @@ def completed(text: str) -> str:
 
 
 @pytest.mark.needs("openssl")
-def test_every_documented_configuration_passes_check(tmp_path: Path) -> None:
-    """There is no warning either, once the files that it names exist."""
+def test_every_documented_configuration_passes_check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """There is no warning either, once the files and programs that it names exist."""
     file = tmp_path / "leader.toml"
     Authority(tmp_path).issue("client")
     (tmp_path / "password").write_text("sesame")
     for secret in ("password", "client.key"):
         (tmp_path / secret).chmod(0o600)
+    (tmp_path / "apprise").touch(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
     for text in blocks("toml"):
         file.write_text(completed(text).replace("/etc/leader", str(tmp_path)))
         command = [sys.executable, "-m", "leader", "config", "check", "--config", str(file)]
