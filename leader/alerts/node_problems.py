@@ -159,4 +159,8 @@ def find_scan_resolution(state: ClusterState, node: str) -> AlertResolution | No
     snapshot = state.inventories.get(node)
     if snapshot is None or snapshot.inventory is None:  # as after a restart of its agent
         return None
-    return AlertResolution.RECOVERED if snapshot.inventory.is_complete else AlertResolution.REMOVED
+    history = state.scan_histories.get(node)
+    # The history and the inventory travel separately, so either may show the repair first.
+    if snapshot.inventory.is_complete or (history is not None and history.incomplete_since_ms is None):
+        return AlertResolution.RECOVERED
+    return AlertResolution.REMOVED

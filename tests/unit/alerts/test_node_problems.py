@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from leader.alerts.cluster_state import DeliveryFailure, NodeConditions, ScanHistory
-from leader.alerts.node_problems import SCAN_WARNING_MS, update_scan_history
+from leader.alerts.node_problems import SCAN_WARNING_MS, find_scan_resolution, update_scan_history
 from leader.alerts.notification_policy import Alert
 from leader.alerts.problem_rules import find_problems, report_from_status
 from leader.alerts.problems import NODE_FAULT_KINDS, Problem
@@ -161,3 +161,10 @@ def test_incomplete_scan_is_not_reported_as_recovered_after_a_restart_or_a_week(
     assert (find_problems(restarted), find_resolution(restarted, problem)) == ([], None)
     later = replace(state, now_ms=state.now_ms + SCAN_WARNING_MS)
     assert (find_problems(later), find_resolution(later, problem)) == ([], "removed")
+
+
+def test_scan_is_recovered_if_the_history_arrives_before_the_repaired_inventory() -> None:
+    """Otherwise the alert would end as "no longer monitored"."""
+    state = replace(cluster_with("scan-incomplete").state("a"), scan_histories={"b": ScanHistory("1")})
+    assert find_problems(state) == []
+    assert find_scan_resolution(state, "b") == "recovered"
