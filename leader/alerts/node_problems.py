@@ -48,8 +48,17 @@ def _rejections(state: ClusterState) -> Iterator[Problem]:
             cause = "an address leads to different Redis servers there and on another node"
         else:
             cause = "the Redis servers reject its [quorum] settings, which another node can replace"
-        message = f"{node} cannot become leader: {cause}"
-        yield Problem(ProblemKind.BARRED, message, node=node, command=_rejection_command(node, rejection))
+        command, elections = _rejection_command(node, rejection), _elections_of(state, node)
+        # Released programs read this problem's election, so there is one problem for each.
+        for election in elections:
+            role = f"leader of {election}" if len(elections) > 1 else "leader"
+            message = f"{node} cannot become {role}: {cause}"
+            yield Problem(ProblemKind.BARRED, message, election=election, node=node, command=command)
+
+
+def _elections_of(state: ClusterState, node: str) -> list[str]:
+    published = next((view.roles for view in state.view.nodes if view.name == node), ())
+    return sorted(published or (entry.election for entry in state.view.elections))
 
 
 def _rejection_command(node: str, rejection: str) -> str:

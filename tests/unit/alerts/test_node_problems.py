@@ -54,28 +54,29 @@ def test_fault_is_listed_on_every_node_and_alerts_once_after_ten_minutes(kind: s
         reports = (m.engine.report(cluster.state(name), 0) for name, m in cluster.machines.items())
         return [[problem.kind for problem in report.problems] for report in reports]
 
-    at_once = [] if kind == "quorum-change" else [kind]
+    listed = [kind] * (2 if kind == "barred" else 1)  # one for each election
+    at_once = [] if kind == "quorum-change" else listed
     assert listed_kinds() == [at_once] * len(cluster.machines)
     assert sent(cluster, 10) == []
-    assert sent(cluster, 1) == [kind]
-    assert listed_kinds() == [[kind]] * len(cluster.machines)
+    assert sent(cluster, 1) == listed
+    assert listed_kinds() == [listed] * len(cluster.machines)
     assert sent(cluster, 70) == []
     cluster.overrides = {}
     set_scan_errors(cluster)
-    assert sent(cluster, 3) == ["recovered"]
+    assert sent(cluster, 3) == ["recovered"] * len(listed)
 
 
 def test_alert_is_sent_by_a_current_node_while_an_older_one_leads() -> None:
     """The older one does not detect the fault."""
     cluster = cluster_with("barred")
     cluster.overrides["nodes_without_safeguards"] = {"a"}
-    (problem,) = find_problems(cluster.state("a"))
+    problem, _ = find_problems(cluster.state("a"))
     cluster.run(1)
     senders = [
         name for name, m in cluster.machines.items() if m.engine.is_sender(cluster.state(name), problem)
     ]
     assert senders == ["b"]
-    assert sent(cluster, 10) == ["barred"]
+    assert sent(cluster, 10) == ["barred", "barred"]
 
 
 def test_alerts_of_node_faults_are_stored_apart() -> None:
@@ -112,7 +113,10 @@ def test_outdated_generation_of_rejected_or_dead_node_is_no_quorum_change() -> N
     rejected = replace(
         state, conditions={"b": NodeConditions("other-configuration", is_changing_quorum=True)}
     )
-    assert [problem.kind for problem in find_problems(rejected)] == ["barred"]
+    assert [(problem.kind, problem.election) for problem in find_problems(rejected)] == [
+        ("barred", "default"),
+        ("barred", "reports"),
+    ]
     assert find_problems(replace(state, alive={"a", "c"})) == []
 
 

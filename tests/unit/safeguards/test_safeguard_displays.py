@@ -104,7 +104,7 @@ def test_doctor_warns_about_the_faults_that_health_warns_about() -> None:
     state = replace(
         HEALTHY, delivery_failures=[failure], conditions={"b": NodeConditions("other-configuration")}
     )
-    delivery, rejection = check_safeguards(report_of(state).safeguards, find_problems(state))
+    delivery, rejection, _ = check_safeguards(report_of(state).safeguards, find_problems(state))
     assert (delivery.severity, "apprise on c" in delivery.what) == ("warning", True)
     assert (rejection.severity, rejection.remedy) == ("warning", "leader quorum --ssh USER@b")
 

@@ -108,7 +108,7 @@ CASES = {
     "rejected spare": (
         with_conditions(rejection="other-configuration", contends=False),
         ("spare-leader", "reject b", ("b",), "leader quorum --ssh USER@b"),
-        ["barred"],
+        ["barred", "barred"],  # one for each election
     ),
     "long lease": (
         with_view(HEALTHY, lease_ms=20_001),
