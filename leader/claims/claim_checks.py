@@ -57,7 +57,7 @@ def check_claim(
         if running is not None and running != start:
             # A reboot may have ended that run. Wait for it to be marked as interrupted instead of skipping.
             is_restored = store.may_be_stale(running, now) and now < tick.deadline
-            if is_restored or tick.awaits_returned_node(running.node, now):
+            if is_restored or tick.awaits_returned_node(running.node, context, now):
                 return replace(context, holder=None)
             tick.reject(JobClaimDecision.OVERLAPS, running.to_record(request.job_key))
     return context

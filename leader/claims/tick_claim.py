@@ -331,9 +331,9 @@ class ScheduledRunClaimer:
         """Refuse to start the job for a reason that the caller found, such as the job being disabled."""
         self.decision, self.conflicting_run = decision, conflicting_run
 
-    def awaits_returned_node(self, node: str, now: Instant) -> bool:
+    def awaits_returned_node(self, node: str, context: JobClaimClusterState, now: Instant) -> bool:
         """Return whether `node` returned during this call, and may yet report its run as interrupted."""
-        return node in self._absent_nodes and now < self.deadline
+        return node in self._absent_nodes & context.recently_seen and now < self.deadline
 
     def report(self, now: Instant) -> ReportRunOutcome | None:
         """Return the Redis operation that records why the job was not started, or None if none is needed.
@@ -394,7 +394,9 @@ class ScheduledRunClaimer:
             return None if is_pending else JobClaimDecision.YOURS
         if start is None and self.conflicting_run:
             # A skip because of a run that a reboot has ended would hide the loss of this one.
-            waits = context.holder is None and self.awaits_returned_node(self.conflicting_run.node, now)
+            waits = context.holder is None and self.awaits_returned_node(
+                self.conflicting_run.node, context, now
+            )
             return None if waits else JobClaimDecision.OVERLAPS
         # The deadline never cuts off a first attempt, or a call without a wait could never start its job.
         if now < self.deadline or is_pending:

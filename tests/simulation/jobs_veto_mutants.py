@@ -281,7 +281,7 @@ VETO_MUTANTS = (
         "overlap",
         "veto-overlap-after-reboot",
         CHECKS,
-        "if is_restored or tick.awaits_returned_node(running.node, now):",
+        "if is_restored or tick.awaits_returned_node(running.node, context, now):",
         "if False:",
     ),
     StoryMutant(
@@ -305,7 +305,7 @@ VETO_MUTANTS = (
         "overlap",
         "veto-overlap-after-restart",
         CHECKS,
-        " and now < tick.deadline:",
-        ":",
+        " and now < tick.deadline",
+        "",
     ),
 )
