@@ -57,6 +57,9 @@ def _rejections(state: ClusterState) -> Iterator[Problem]:
 
 
 def _elections_of(state: ClusterState, node: str) -> list[str]:
+    barred = {entry.election for entry in state.view.elections if entry.barred}
+    if node == state.view.node and barred:
+        return sorted(barred)
     published = next((view.roles for view in state.view.nodes if view.name == node), ())
     return sorted(published or (entry.election for entry in state.view.elections))
 
