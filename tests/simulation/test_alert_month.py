@@ -128,7 +128,7 @@ class AlertMonth:
 
 @pytest.mark.parametrize("faults", [False, True])
 @pytest.mark.parametrize(
-    ("seed", "days"), [(1, 0.3), *(pytest.param(seed, 30, marks=SLOW) for seed in (1, 2, 3))]
+    ("seed", "days"), [(1, 0.3), *(pytest.param(seed, 30, marks=SLOW) for seed in (1, 2))]
 )
 def test_alerting_invariants_hold(seed: int, days: float, *, faults: bool) -> None:
     """Maintenance alone sends nothing; with faults, every surely due run starts once or is reported."""

@@ -6,7 +6,12 @@ import pytest
 
 from tests.simulation.parameters import DRAIN, RELOAD
 from tests.simulation.soak import EVERYTHING
-from tests.simulation.trials import ENOUGH_SEEDS, assert_deterministic, assert_invariants_hold
+from tests.simulation.trials import (
+    ENOUGH_SEEDS,
+    SEEDS_TIMEOUT_S,
+    assert_deterministic,
+    assert_invariants_hold,
+)
 
 SEED_DIVISOR = 15
 """This test runs the configured number of seeds divided by this."""
@@ -17,7 +22,7 @@ MUST_HAPPEN = (
 )
 
 
-@pytest.mark.timeout(600)
+@pytest.mark.timeout(SEEDS_TIMEOUT_S)
 def test_invariants_hold_with_all_features_combined(seeds: int, figures: Callable[[str], None]) -> None:
     """Each tick starts at most once, even on joint quorums with agents at adjacent steps of a change."""
     summary = assert_invariants_hold(EVERYTHING, max(1, seeds // SEED_DIVISOR), figures)
@@ -25,7 +30,7 @@ def test_invariants_hold_with_all_features_combined(seeds: int, figures: Callabl
     assert seeds < ENOUGH_SEEDS or not_reached == []
 
 
-@pytest.mark.timeout(600)
+@pytest.mark.timeout(SEEDS_TIMEOUT_S)
 @pytest.mark.extended
 def test_combined_simulation_is_deterministic() -> None:
     """Two runs of one seed have the same transcript."""

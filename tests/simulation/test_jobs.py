@@ -7,7 +7,12 @@ import pytest
 from tests.simulation.jobs_parameters import MID_CLAIM_FAULTS
 from tests.simulation.jobs_summary import VETOES_MUST_HAPPEN
 from tests.simulation.soak import TICKS
-from tests.simulation.trials import ENOUGH_SEEDS, assert_deterministic, assert_invariants_hold
+from tests.simulation.trials import (
+    ENOUGH_SEEDS,
+    SEEDS_TIMEOUT_S,
+    assert_deterministic,
+    assert_invariants_hold,
+)
 
 SEED_DIVISOR = 2
 """This test runs the configured number of seeds divided by this."""
@@ -21,7 +26,7 @@ MUST_HAPPEN = (
 )
 
 
-@pytest.mark.timeout(600)
+@pytest.mark.timeout(SEEDS_TIMEOUT_S)
 def test_every_tick_starts_once_or_is_reported(seeds: int, figures: Callable[[str], None]) -> None:
     """Every fault, verdict and decision must also occur at least once."""
     summary = assert_invariants_hold(TICKS, max(1, seeds // SEED_DIVISOR), figures)

@@ -15,7 +15,7 @@ from tests.simulation.lease_files import SCRIPT, LeaseFileAgent, lease_file_simu
 from tests.simulation.promises import InvariantViolation
 from tests.simulation.seeds import settle
 from tests.simulation.timeline import LEASE_NS
-from tests.simulation.trials import ENOUGH_SEEDS
+from tests.simulation.trials import ENOUGH_SEEDS, SEEDS_TIMEOUT_S
 
 pytestmark = pytest.mark.needs("dash")
 
@@ -44,7 +44,7 @@ def run(
     return checker.counts
 
 
-@pytest.mark.timeout(600)
+@pytest.mark.timeout(SEEDS_TIMEOUT_S)
 @pytest.mark.extended
 def test_shell_never_reports_leadership_falsely(seeds: int, figures: Callable[[str], None]) -> None:
     """The file's agent is alive and leads, or it cannot remove the file and no other node leads yet."""

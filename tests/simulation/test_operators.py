@@ -7,7 +7,7 @@ import pytest
 from tests.simulation.fault_schedule import HANDOVER_KINDS
 from tests.simulation.parameters import DRAIN, JOB, OPERATORS, RELOAD
 from tests.simulation.soak import OPERATORS as RUNNER
-from tests.simulation.trials import ENOUGH_SEEDS, assert_invariants_hold
+from tests.simulation.trials import ENOUGH_SEEDS, SEEDS_TIMEOUT_S, assert_invariants_hold
 
 SEED_DIVISOR = 5
 """This test runs the configured number of seeds divided by this."""
@@ -21,7 +21,7 @@ MUST_HAPPEN = (
 )
 
 
-@pytest.mark.timeout(600)
+@pytest.mark.timeout(SEEDS_TIMEOUT_S)
 def test_invariants_hold_during_operator_commands(seeds: int, figures: Callable[[str], None]) -> None:
     """Leaderless periods are short, two nodes never lead, and each preemption is justified and delayed."""
     summary = assert_invariants_hold(RUNNER, max(1, seeds // SEED_DIVISOR), figures)

@@ -5,10 +5,15 @@ from collections.abc import Callable
 import pytest
 
 from tests.simulation.soak import LEASES
-from tests.simulation.trials import ENOUGH_SEEDS, assert_deterministic, assert_invariants_hold
+from tests.simulation.trials import (
+    ENOUGH_SEEDS,
+    SEEDS_TIMEOUT_S,
+    assert_deterministic,
+    assert_invariants_hold,
+)
 
 
-@pytest.mark.timeout(600)
+@pytest.mark.timeout(SEEDS_TIMEOUT_S)
 def test_invariants_hold_for_every_seed(seeds: int, figures: Callable[[str], None]) -> None:
     """There is at most one leader, terms increase, and a leader is elected soon after the faults."""
     summary = assert_invariants_hold(LEASES, seeds, figures)
