@@ -135,7 +135,8 @@ def test_agent_with_lower_limits_causes_no_repeated_writes(cluster: Cluster, tmp
 
     with redis.Redis.from_url(cluster.quorum.urls[0]) as server:
         # Any write applies the limit, so the test need not wait for the next refresh.
-        run_job(new, f"job{count - 1}")
+        # A run without a gap makes its job the first to be evicted, so the commands use another job.
+        run_job(new, "job1")
         assert server.hlen(f"leader:{CLUSTER}:jobs") == OLD_CLAIM_TABLE_LIMIT.kept_jobs
         until(lambda: sync(old) and len(stored_histories(server)) == OLD_MAX_JOB_HISTORIES, "b has evicted")
         kept = stored_histories(server)
