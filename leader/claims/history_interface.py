@@ -17,6 +17,10 @@ class RecordedRun(Protocol):
     """A run in a job's history."""
 
     @property
+    def node(self) -> str:
+        """The node that started the run."""
+
+    @property
     def nonce(self) -> str:
         """The run's ID."""
 
