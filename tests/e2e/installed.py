@@ -52,6 +52,9 @@ def build_wheel(directory: Path, project: Path = PROJECT) -> Path:
 
 
 def run(command: list[str], project: Path = PROJECT) -> None:
-    """Run a command in the project directory, and show its output if it fails."""
-    done = subprocess.run(command, cwd=project, capture_output=True, text=True, timeout=120, check=False)
+    """Run a build step in the project directory, and show its output if it fails.
+
+    Only the test's timeout applies: a build is CPU-bound, so its duration depends on the other workers.
+    """
+    done = subprocess.run(command, cwd=project, capture_output=True, text=True, check=False)
     assert done.returncode == 0, f"{command}\n{done.stdout}{done.stderr}"
