@@ -191,6 +191,7 @@ def test_data_loss_on_one_server_gives_only_redlock_two_leaders(
     assert (simulation.account.twice_led_ns > 0) is twice
 
 
+@pytest.mark.extended
 def test_random_restarts_with_data_loss_give_only_redlock_two_leaders() -> None:
     """The same restarts, at the same moments."""
     line = measure(row("restart, data lost"), 3)
