@@ -57,6 +57,8 @@ from leader.node.watchdog import WatchdogController, configured_device
 from leader.records.store import SharedRecordStore
 from leader.redis_client.client import RedisServerClient
 
+FINAL_REPLICATION_TIMEOUT_S = 0.5
+
 
 async def _no_clients() -> None:
     """Do nothing: an agent without an API server has no clients to disconnect."""
@@ -306,6 +308,9 @@ class Agent:
         await shut_down(plan, self.driver, self._servers.wait_for_replies, stop_serving)
         if not plan.kept_elections:
             await self._servers.deregister(was_leader=was_leader)
+            # The successor needs the last `is-leader` checkpoint. Without a majority the wait would time out.
+            if was_leader and self.records.has_majority():
+                await self.records.wait_replicated(FINAL_REPLICATION_TIMEOUT_S)
 
     async def _close(self, plan: ShutdownPlan) -> None:
         """Close all timers, files and connections."""

@@ -20,6 +20,8 @@ from leader.inventory.schedule import MINUTE_MS, YEAR_MS
 from leader.records.model import ReplicatedTableSchema
 
 MAX_ELECTIONS, MAX_RECORD_CHARS = 1000, 1000
+CONFIRMATION_DELAY_MS = 10_000
+"""How far into the minute a leader confirms it. Cron may be that late on a busy machine, which then fails."""
 
 
 @immutable
@@ -34,7 +36,8 @@ class IsLeaderCheckpoint:
 
     def is_current(self, term: int, now_ms: int) -> bool:
         """Return whether the leader of `term` has no further minute to confirm yet."""
-        return term == self.term and self.checked_ms // MINUTE_MS >= (now_ms - MAX_CALL_DELAY_MS) // MINUTE_MS
+        last_minute = (now_ms - CONFIRMATION_DELAY_MS) // MINUTE_MS
+        return term == self.term and self.checked_ms // MINUTE_MS >= last_minute
 
 
 @immutable
@@ -50,6 +53,8 @@ class LocalLeadership:
     """Since when this node's cron has been able to start jobs, or None while it is down."""
     is_reloaded: bool = False
     """Whether this process was started by a reload, during which `leader is-leader` keeps answering."""
+    is_ending: bool = False
+    """Whether a planned hand-over or a reload leaves no time to wait for `CONFIRMATION_DELAY_MS`."""
 
 
 def advance_checkpoint(
@@ -62,11 +67,12 @@ def advance_checkpoint(
     if leadership.cron_since_ms is None:
         # The minutes without cron stay unconfirmed. They are reported when cron or the leader changes.
         unconfirmed_until_ms = checked_ms = led_since_ms
-        if checkpoint is not None and checkpoint.term == leadership.term:
-            checked_ms = max(checked_ms, checkpoint.checked_ms)
     else:
         unconfirmed_until_ms = max(led_since_ms, leadership.cron_since_ms)
-        checked_ms = max(unconfirmed_until_ms, now_ms - MAX_CALL_DELAY_MS)
+        delay_ms = MAX_CALL_DELAY_MS if leadership.is_ending else CONFIRMATION_DELAY_MS
+        checked_ms = max(unconfirmed_until_ms, now_ms - delay_ms)
+    if checkpoint is not None and checkpoint.term == leadership.term:
+        checked_ms = max(checked_ms, checkpoint.checked_ms)
     advanced = IsLeaderCheckpoint(leadership.term, node.node, checked_ms, _digest(node, leadership.election))
     if checkpoint is None:
         return advanced, None

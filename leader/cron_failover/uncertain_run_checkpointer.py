@@ -1,6 +1,7 @@
 """Keep the shared checkpoints of `is-leader` runs. `uncertain_run_checkpoint.py` has the rules."""
 
 from collections.abc import Callable, Collection, Mapping
+from dataclasses import replace
 
 from leader.base import clock
 from leader.config.model import Config
@@ -18,13 +19,15 @@ from leader.election.rules.events import NS_PER_MS
 from leader.inventory.cron_interruptions import CRON_STARTUP_MS
 from leader.inventory.local_inventory import LocalCrontabInventory
 from leader.inventory.model import SCAN_TIMEOUT_S, NodeCronSnapshot
-from leader.inventory.schedule import MINUTE_MS
 from leader.node.membership import NodeRegistry
 from leader.node.registry_entry import IS_LEADER_CHECKPOINT
 from leader.records.table import ReplicatedRecordTable
 
 MAX_SCAN_WAIT_NS = 2 * SCAN_TIMEOUT_S * clock.SECOND_NS
 """A leader whose lines stay unknown for longer is not expected to confirm runs."""
+
+PeriodReporter = Callable[[NodeCronSnapshot, str, LeaderlessPeriod], None]
+"""Reports a node's `is-leader` lines of one election that were due in a period."""
 
 
 class IsLeaderCheckpointer:
@@ -50,6 +53,8 @@ class IsLeaderCheckpointer:
         self._alive = alive
         self._is_synced = is_synced
         self._lines_reliable_at = 0
+        self._leaderships: dict[str, LocalLeadership] = {}
+        """By election, those that the last update was able to confirm."""
 
     @property
     def needs_updates(self) -> bool:
@@ -66,12 +71,6 @@ class IsLeaderCheckpointer:
         checkpoint = self._get(election)
         return checkpoint is not None and checkpoint.checked_ms + MAX_CALL_DELAY_MS >= period.until_ms
 
-    def next_confirmation_ns(self) -> int | None:
-        """Return the time until this node can confirm the next minute, or None if it confirms nothing."""
-        if not (self._led_terms() and is_leader_lines(self._inventory.current)):
-            return None
-        return (MINUTE_MS - (clock.wall_ms() - MAX_CALL_DELAY_MS) % MINUTE_MS) * NS_PER_MS
-
     def refresh_cron_status(self, now_ms: int) -> None:
         """Check cron if a confirmation is due, because it may have died since the inventory's last poll."""
         for election, term in self._led_terms().items():
@@ -87,12 +86,7 @@ class IsLeaderCheckpointer:
             self._table.put(election, skip_reported_period(checkpoint, period, node, election))
 
     def update(
-        self,
-        report: Callable[[NodeCronSnapshot, str, LeaderlessPeriod], None],
-        now_ms: int,
-        *,
-        is_reloaded: bool,
-        is_final: bool = False,
+        self, report: PeriodReporter, now_ms: int, *, is_reloaded: bool, is_final: bool = False
     ) -> None:
         """Confirm the minutes up to `now_ms`, and call `report` with each period that nobody confirmed.
 
@@ -101,6 +95,7 @@ class IsLeaderCheckpointer:
         node = self._inventory.current
         if node.are_lines_reliable:
             self._lines_reliable_at = clock.now_ns()
+        self._leaderships.clear()
         if not self._is_synced():
             return  # the first checkpoint would overwrite one that this node has not received yet
         if self._has_older_agent():
@@ -112,16 +107,32 @@ class IsLeaderCheckpointer:
             if not (node.are_lines_reliable and is_leader_lines(node, election)):
                 self._remove_if_unable_to_confirm(election)
                 continue
+            leadership = self._leaderships[election] = self._leadership(
+                election, term, is_reloaded=is_reloaded
+            )
             checkpoint = self._get(election)
-            if checkpoint is not None and checkpoint.is_current(term, now_ms) and not is_final:
-                continue
-            leadership = self._leadership(election, term, is_reloaded=is_reloaded)
-            backdated = backdate_lines(node, election, checkpoint, now_ms)
-            checkpoint, period = advance_checkpoint(checkpoint, leadership, backdated, now_ms)
-            if period is not None:
-                # The report comes first, so that a crash repeats it instead of losing it.
-                report(backdated, election, period)
-            self._table.put(election, checkpoint)
+            if is_final or checkpoint is None or not checkpoint.is_current(term, now_ms):
+                self._advance(replace(leadership, is_ending=is_final), report, now_ms)
+
+    def on_planned_handover(self, report: PeriodReporter, election: str, term: int, now_ms: int) -> None:
+        """Confirm the current minute early, because this node has just stopped leading on purpose."""
+        leadership, node = self._leaderships.pop(election, None), self._inventory.current
+        if leadership is None or leadership.term != term:
+            return
+        if not (node.are_lines_reliable and is_leader_lines(node, election)):
+            return  # the crontab has changed since the last update
+        self._inventory.check_cron()  # it may have died since the inventory's last poll
+        leadership = replace(leadership, cron_since_ms=self._cron_since_ms(election), is_ending=True)
+        self._advance(leadership, report, now_ms)
+
+    def _advance(self, leadership: LocalLeadership, report: PeriodReporter, now_ms: int) -> None:
+        election, checkpoint = leadership.election, self._get(leadership.election)
+        node = backdate_lines(self._inventory.current, election, checkpoint, now_ms)
+        checkpoint, period = advance_checkpoint(checkpoint, leadership, node, now_ms)
+        if period is not None:
+            # The report comes first, so that a crash repeats it instead of losing it.
+            report(node, election, period)
+        self._table.put(election, checkpoint)
 
     def _get(self, election: str) -> IsLeaderCheckpoint | None:
         checkpoint = self._table.get(election)

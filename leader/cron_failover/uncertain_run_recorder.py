@@ -59,6 +59,13 @@ MAX_FILE_BYTES = 2_000_000
 """More than all reports need, and too little to delay the agent's start."""
 STALL_RECOVERY_NS = 500 * NS_PER_MS
 """The time after a stall in which a frozen cron makes its late calls, and the agent steps down if it must."""
+PLANNED_CAUSES = (
+    LeadershipEndCause.RELEASED,
+    LeadershipEndCause.HANDED_OVER,
+    LeadershipEndCause.PREEMPTED,
+    LeadershipEndCause.PAUSED,
+)
+"""The causes that imply no fault of the leader or its cron."""
 
 
 class PossiblyMissedRunRecorder:
@@ -143,14 +150,12 @@ class PossiblyMissedRunRecorder:
                 has_stalled = False
 
     async def _sleep(self, heartbeats: RedisHeartbeatSchedule, *, has_stalled: bool) -> bool:
-        """Sleep until the next heartbeat or confirmation; return whether this process stalled meanwhile."""
-        started_at, interval_ns = clock.now_ns(), min(heartbeats.interval_ns, POLL_INTERVAL_NS)
-        sleep_ns = STALL_RECOVERY_NS if has_stalled else self._checkpointer.next_confirmation_ns()
-        if sleep_ns is not None and sleep_ns < interval_ns:
-            # A confirmation must precede a planned hand-over, which may come before the next heartbeat.
+        """Sleep until the next heartbeat, and return whether this process stalled meanwhile."""
+        started_at, sleep_ns = clock.now_ns(), STALL_RECOVERY_NS
+        if has_stalled:
             await asyncio.sleep(sleep_ns / clock.SECOND_NS)
         else:
-            sleep_ns = await heartbeats.sleep(interval_ns)
+            sleep_ns = await heartbeats.sleep(min(heartbeats.interval_ns, POLL_INTERVAL_NS))
         return clock.now_ns() - started_at - sleep_ns > self._min_stall_ns
 
     def on_shutdown(self) -> None:
@@ -186,6 +191,10 @@ class PossiblyMissedRunRecorder:
                 self._wakeup.set()  # a leader without `is-leader` lines must remove the checkpoint
             case {"event": "lost", "election": str(election), "term": int(term)}:
                 self._trackers[election].on_end(term, clock.wall_ms())
+                if event["cause"] in PLANNED_CAUSES:
+                    self._checkpointer.on_planned_handover(
+                        self._report_unconfirmed, election, term, clock.wall_ms()
+                    )
             case {"event": "leader-changed", "election": str(election)}:
                 self._observe(election)
             case {"event": "frozen" | "suspended"}:

@@ -96,3 +96,17 @@ def test_reload_across_minute_causes_no_report(cluster: CronCluster) -> None:
     until(lambda: has_saved(follower, f'"node":"{follower}","checked_ms"'), "it continues the checkpoint")
     assert follower.stop() == 0
     assert EVENT not in cluster.logs()
+
+
+def test_only_planned_handover_confirms_minute_early(cluster: CronCluster) -> None:
+    """A stop that waited for the due line causes no report. A crash at the same second of a minute does."""
+    leader, follower, minute = start(cluster)
+    cluster.sleep_until(minute, -1)
+    assert leader.stop() == 0
+    until(lambda: has_saved(follower, f'"node":"{follower}","checked_ms"'), "it continues the checkpoint")
+    assert EVENT not in cluster.logs()
+
+    leader.start()
+    cluster.sleep_until(minute + 1, 5)
+    follower.kill()
+    leader.wait_for_log(EVENT)

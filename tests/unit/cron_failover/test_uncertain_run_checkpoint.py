@@ -56,8 +56,9 @@ class VirtualCluster:
         follow_cron: bool = True,
         is_reloaded: bool = False,
         reloads: bool = False,
+        hands_over: bool = False,
     ) -> IsLeaderCheckpointer:
-        """Run one agent process as the leader. It crashes at `until_s`, unless it `reloads`."""
+        """Run one agent process as the leader. By default it crashes at `until_s`."""
         cron = None if cron_started_s is None else CronDaemonObservation(1, at_ms(cron_started_s), 0)
         status = NodeCronStatus(changed_ms=at_ms(installed_s), cron_running=cron is not None)
         node = NodeCronSnapshot("a", status, inventory)
@@ -74,7 +75,7 @@ class VirtualCluster:
             config,
             self.table,
             electors={"default": elector},
-            inventory=SimpleNamespace(current=node, cron_daemon=cron),
+            inventory=SimpleNamespace(current=node, cron_daemon=cron, check_cron=lambda: None),
             registry=SimpleNamespace(nodes=lambda: entries),
             alive=lambda: self.alive,
             is_synced=lambda: self.is_synced,
@@ -84,6 +85,8 @@ class VirtualCluster:
             checkpointer.update(self._report, clock.wall_ms(), is_reloaded=is_reloaded)
         if reloads:
             checkpointer.update(self._report, clock.wall_ms(), is_reloaded=is_reloaded, is_final=True)
+        if hands_over:
+            checkpointer.on_planned_handover(self._report, "default", term, clock.wall_ms())
         return checkpointer
 
     def _report(self, node: NodeCronSnapshot, _election: str, period: LeaderlessPeriod) -> None:
@@ -105,10 +108,10 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> VirtualCluster:
     [
         pytest.param(100, 310, [120, 180, 240, 300], id="long outage"),
         pytest.param(122, 128, [120], id="crash while cron may still call"),
-        pytest.param(122.5, 128, [], id="crash after the calls"),
+        pytest.param(129.5, 135, [120], id="crash while the cron of a busy machine may still call"),
+        pytest.param(130, 135, [], id="crash after the calls"),
         pytest.param(119, 120.5, [120], id="successor too late"),
-        pytest.param(117, 117.5, [], id="planned hand-over before the minute"),
-        pytest.param(125, 125.5, [], id="planned hand-over after the minute"),
+        pytest.param(117, 117.5, [], id="successor in time"),
     ],
 )
 @pytest.mark.parametrize("term", [1, 2], ids=["resumed", "new term"])
@@ -117,6 +120,29 @@ def test_next_leader_reports_unconfirmed_runs_once(cluster, term, ended_s, next_
     cluster.lead(1, 10, ended_s)
     cluster.lead(term, next_s, 500)
     assert cluster.reported_s == reported_s
+
+
+@pytest.mark.parametrize(
+    ("ended_s", "reported_s"), [(117, []), (122, [120]), (122.5, []), (125, []), (135, [])]
+)
+def test_planned_handover_confirms_minute_early(cluster, ended_s, reported_s):
+    """It usually waits until 5 s into the minute, which is before the regular confirmation."""
+    cluster.lead(1, 10, ended_s, hands_over=True)
+    cluster.lead(2, ended_s + 0.5, 200)
+    assert cluster.reported_s == reported_s
+
+
+@pytest.mark.parametrize(
+    ("resumed_s", "cron_started_s"),
+    [(121, -1000), (119.5, 121), (119.5, None)],
+    ids=["agent was down", "cron was down", "cron is down"],
+)
+def test_planned_handover_does_not_hide_preceding_fault(cluster, resumed_s, cron_started_s):
+    """The fault and the hand-over both precede the regular confirmation."""
+    cluster.lead(1, 10, 119)
+    cluster.lead(1, resumed_s, 125, cron_started_s=cron_started_s, hands_over=True)
+    cluster.lead(2, 125.5, 200)
+    assert cluster.reported_s == [120]
 
 
 @pytest.mark.parametrize(
@@ -141,7 +167,7 @@ def test_new_crontab_file_hides_outage_only_if_its_lines_are_new(cluster, old_jo
 def test_successor_confirms_minute_right_after_taking_over(cluster):
     """The wait for the cause of a loss must not delay confirmations."""
     cluster.lead(1, 10, 118)
-    cluster.lead(2, 119, 123)
+    cluster.lead(2, 119, 123, hands_over=True)
     cluster.lead(3, 123.5, 150)
     assert cluster.reported_s == []
 
