@@ -17,7 +17,7 @@ from random import Random
 from typing import Self
 from urllib.parse import urlsplit
 
-DRIBBLE_BYTES = 7
+DRIBBLE_PIECES = 7
 TRICKLE_S = 0.005
 _Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
@@ -35,18 +35,13 @@ class Fault(Enum):
     REFUSE = auto()
     """Open connections are cut and new ones closed at once."""
     DRIBBLE = auto()
-    """Replies come back in many small pieces, one after the other."""
+    """Replies come back in several pieces, one after the other."""
     TRICKLE = auto()
     """Replies arrive byte by byte and take seconds, though no single read times out."""
     HOLD_REQUESTS = auto()
     """Requests are buffered until the fault ends, then delivered even if the client has given up."""
     HOLD_REPLIES = auto()
     """Requests are executed; replies are buffered until the fault ends."""
-
-
-WHOLE = (65_536, 0.0)
-PIECES = {Fault.DRIBBLE: (DRIBBLE_BYTES, 0.0), Fault.TRICKLE: (1, TRICKLE_S)}
-"""Bytes per write and the pause after it in seconds, by fault."""
 
 
 class Direction(Enum):
@@ -201,8 +196,7 @@ class Proxy:
                 swallows = swallows or passage.half_open or fault in way.value
                 if swallows:
                     continue
-                size, pause_s = PIECES.get(fault, WHOLE) if way is Direction.TO_CLIENT else WHOLE
-                await _write(sink, chunk, size, pause_s)
+                await _write(sink, chunk, fault if way is Direction.TO_CLIENT else Fault.NONE)
         passage.cut()
 
 
@@ -214,7 +208,13 @@ async def connect(url: str) -> _Streams:
     return await asyncio.open_connection(parts.hostname, parts.port)
 
 
-async def _write(sink: asyncio.StreamWriter, chunk: bytes, size: int, pause_s: float) -> None:
+async def _write(sink: asyncio.StreamWriter, chunk: bytes, fault: Fault) -> None:
+    size, pause_s = len(chunk), 0.0
+    if fault is Fault.TRICKLE:
+        size, pause_s = 1, TRICKLE_S
+    elif fault is Fault.DRIBBLE:
+        # With a fixed size, a large reply would take so many writes that it times out on a busy machine.
+        size = max(1, len(chunk) // DRIBBLE_PIECES)
     for begin in range(0, len(chunk), size):
         sink.write(chunk[begin : begin + size])
         await sink.drain()
