@@ -9,7 +9,7 @@ from leader.base import clock
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView, StallOrClockJumpView
 from leader.errors import AgentUnreachable, Refused
-from leader.safeguards.model import Safeguard, SafeguardReport, SafeguardState
+from leader.safeguards.model import Safeguard, SafeguardReport
 from leader.tui.decode import read_agent, read_history, read_job
 
 TEST_TIMEOUT_NS = 40 * clock.SECOND_NS
@@ -62,8 +62,7 @@ def fetch_safeguards_lost_by_pause(agent: ReadOnlyAgentClient) -> list[Safeguard
     before = fetch_safeguards(agent)
     if before is None or (after := fetch_safeguards(agent, "?if-paused")) is None:
         return []
-    working = {safeguard.name for safeguard in before.with_state(SafeguardState.ON)}
-    return [safeguard for safeguard in after.with_state(SafeguardState.OFF) if safeguard.name in working]
+    return after.switched_off_since(before)
 
 
 def send_test_alert(socket: str) -> bool:

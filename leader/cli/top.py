@@ -93,10 +93,10 @@ class DashboardSocketClient:
             return await self._request("/v1/problems")
         return None
 
-    async def safeguards(self) -> Mapping[str, Any] | None:
+    async def safeguards(self, *, if_paused: bool = False) -> Mapping[str, Any] | None:
         """Fetch the state of the safeguards; return None if the agent is too old or that feature is down."""
         with suppress(AgentRejectedRequestError):
-            return await self._request("/v1/safeguards")
+            return await self._request("/v1/safeguards?if-paused" if if_paused else "/v1/safeguards")
         return None
 
     async def job_action(self, job: str, election: str, action: str) -> Mapping[str, Any]:

@@ -5,6 +5,7 @@ All displayed data comes from `model.DashboardStateCache`. The caller supplies t
 
 from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import replace
+from functools import partial
 from itertools import islice
 from typing import Any, ClassVar
 
@@ -31,6 +32,7 @@ from leader.tui.top.following import (
     AgentRejectedRequestError,
     DashboardAgentClient,
     DashboardAgentPoller,
+    fetch_safeguards_lost_by_pause,
 )
 from leader.tui.top.job_dialog import JobDialog
 from leader.tui.top.lines import ScreenLine
@@ -403,8 +405,12 @@ ModalScreen { align: center middle; background: ansi_default; }
         """Pause this node after confirmation."""
         view = self.state.view
         if view is not None:
-            message = f"{view.node} is paused; u resumes it"
-            self._confirm_and_send(dialogs.pause_prompt(view), self._agent.pause, lambda _: message)
+            # Exclusive, so that a second key press during the requests opens no second dialog.
+            self.run_worker(partial(self._confirm_pause, view), group="pause", exclusive=True)
+
+    async def _confirm_pause(self, view: ClusterStatusView) -> None:
+        prompt = dialogs.pause_prompt(view, await fetch_safeguards_lost_by_pause(self._agent))
+        self._confirm_and_send(prompt, self._agent.pause, lambda _: f"{view.node} is paused; u resumes it")
 
     def action_resume(self) -> None:
         """Resume this node after confirmation."""

@@ -1,6 +1,6 @@
 """The modal dialogs of `leader top`, with their confirmation prompts and help text."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import ClassVar
 
 from rich.console import RenderableType
@@ -14,7 +14,7 @@ from textual.widgets import Static
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView, ElectionRole, ElectionView
 from leader.job_history.status import JobStatus
-from leader.safeguards.model import SafeguardReport
+from leader.safeguards.model import Safeguard, SafeguardReport
 from leader.tui.job_list import RUN_MARKS_LEGEND
 from leader.tui.safeguards import safeguard_table
 from leader.tui.terminal import TerminalReportRenderer
@@ -42,11 +42,12 @@ def step_down_prompt(view: ClusterStatusView, election: ElectionView) -> str:
     )
 
 
-def pause_prompt(view: ClusterStatusView) -> str:
-    """Return the confirmation prompt for pausing this node."""
+def pause_prompt(view: ClusterStatusView, lost: Iterable[Safeguard]) -> str:
+    """Return the confirmation prompt for pausing this node, which switches the `lost` safeguards off."""
     led = [election.election for election in view.elections if election.role is ElectionRole.HOLDER]
     hand_over = f"hands over {', '.join(led)}, and " if led else ""
-    return f"{view.node} {hand_over}leads nothing until it is resumed, also after a restart."
+    warnings = "".join(f"\n\nWarning: with this pause, {safeguard.describe()}." for safeguard in lost)
+    return f"{view.node} {hand_over}leads nothing until it is resumed, also after a restart.{warnings}"
 
 
 def resume_prompt(view: ClusterStatusView) -> str:

@@ -10,6 +10,7 @@ from typing import Any, Protocol
 
 from leader.base.clock import SECOND_NS
 from leader.job_history.status import JobStatusReport
+from leader.safeguards.model import Safeguard, SafeguardReport
 from leader.tui.jobs import CrontabCommands
 from leader.tui.top.model import DashboardStateCache
 
@@ -53,8 +54,11 @@ class DashboardAgentClient(Protocol):
     async def problems(self) -> Mapping[str, Any] | None:
         """Request the cluster's current problems; return None if the agent cannot report them."""
 
-    async def safeguards(self) -> Mapping[str, Any] | None:
-        """Request the state of the safeguards; return None if the agent cannot report it."""
+    async def safeguards(self, *, if_paused: bool = False) -> Mapping[str, Any] | None:
+        """Request the state of the safeguards; return None if the agent cannot report it.
+
+        With `if_paused`, it is the state that a pause of this node would cause.
+        """
 
     async def job_action(self, job: str, election: str, action: str) -> Mapping[str, Any]:
         """Ask the agent to perform an action on a job.
@@ -76,6 +80,15 @@ class DashboardAgentClient(Protocol):
 
     async def resume(self) -> Mapping[str, Any]:
         """Allow this node to lead again."""
+
+
+async def fetch_safeguards_lost_by_pause(agent: DashboardAgentClient) -> list[Safeguard]:
+    """Fetch the safeguards that a pause of this node would switch off; none if the agent cannot tell."""
+    # A mere warning must not prevent the pause.
+    with contextlib.suppress(AgentOfflineError, AgentRejectedRequestError, ValueError):
+        if (before := await agent.safeguards()) and (after := await agent.safeguards(if_paused=True)):
+            return SafeguardReport.from_json(after).switched_off_since(SafeguardReport.from_json(before))
+    return []
 
 
 class DashboardAgentPoller:

@@ -43,6 +43,7 @@ class FakeAgent:
         self.refusal = ""
         self.job_report: JobStatusReport | None = None
         self.safeguard_report: SafeguardReport | None = None
+        self.safeguard_report_if_paused: SafeguardReport | None = None
         self.calls: list[str] = []
         self.past = LeadershipHistoryView((), ())
         self._queue: asyncio.Queue[Mapping[str, Any] | None] = asyncio.Queue()
@@ -71,8 +72,11 @@ class FakeAgent:
     async def problems(self) -> None:
         """Let top derive the problems from `view`."""
 
-    async def safeguards(self) -> Mapping[str, Any] | None:
-        return self.safeguard_report and asdict(self.safeguard_report)
+    async def safeguards(self, *, if_paused: bool = False) -> Mapping[str, Any] | None:
+        if self.is_offline:
+            raise AgentOfflineError("nobody")
+        report = self.safeguard_report_if_paused if if_paused else self.safeguard_report
+        return report and asdict(report)
 
     async def job_action(self, job: str, election: str, action: str) -> Mapping[str, Any]:
         return self._done(f"{action} {job} {election}", {"changed": True, "warning": ""})
