@@ -64,6 +64,8 @@ class ClusterState:
     """The past leaderships, newest first. They are costly to list and rarely needed."""
     inventories: Mapping[str, NodeCronSnapshot] = field(default_factory=dict)
     """The inventories of all registered nodes, alive or not."""
+    recently_seen: Collection[str] = ()
+    """The nodes that were alive a few minutes ago or later, including those that have deregistered."""
     disables: Mapping[JobKey, JobDisableRecord] = field(default_factory=dict)
     removed_jobs: Container[JobKey] = ()
     """The jobs that were in no crontab when all crontabs were last known."""

@@ -26,7 +26,9 @@ def find_resolution(state: ClusterState, problem: Problem) -> AlertResolution | 
     if problem.job:
         return _find_job_resolution(state, problem)
     if problem.node and problem.node not in state.alive:
-        return None if problem.node in state.inventories else AlertResolution.REMOVED
+        # A node also deregisters for a restart, a reboot or a reload with new quorum settings.
+        may_return = problem.node in state.inventories or problem.node in state.recently_seen
+        return None if may_return else AlertResolution.REMOVED
     if problem.kind == ProblemKind.SCAN_INCOMPLETE:
         return find_scan_resolution(state, problem.node)
     if problem.kind not in (ProblemKind.NO_LEADER, ProblemKind.LEADER_NOT_READY):

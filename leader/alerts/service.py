@@ -41,6 +41,9 @@ from leader.node.registry_entry import (
 from leader.records.store import SharedRecordStore
 from leader.records.table import ReplicatedRecordTable
 
+NODE_RETURN_TIMEOUT_NS = 5 * clock.MINUTE_NS
+"""How long the alerts of a deregistered node stay open. It allows for a reboot."""
+
 
 def full_check_interval_s() -> float:
     """Return the time within which a new service has run all checks. The one for missed runs comes last."""
@@ -296,6 +299,7 @@ class AlertService:
             incidents=self._incidents(),
             leaderships=cache(self._leaderships),
             inventories=self._inventories(),
+            recently_seen=self._registry.seen_since(clock.now_ns() - NODE_RETURN_TIMEOUT_NS),
             disables={(job, election): disable for (job, _, election), disable in disables if disable},
             removed_jobs=self._jobs.removed_jobs,
             unconfirmed_misses=self._unconfirmed_misses(),

@@ -118,8 +118,7 @@ def test_rejected_spare_is_visible_on_the_leader_and_the_named_command_repairs_i
     provide_ssh(cluster, leader, follower)
     assert "Done" in run(leader, *command.split()[1:])
     until(lambda: safeguard(leader, "spare-leader")["state"] == "on", "the spare is back")
-    # The alert ends as "no longer monitored" if the leader checks while the other agent reloads.
-    wait_for_alert(cluster, f": {follower} cannot become leader")
+    wait_for_alert(cluster, f"resolved: {follower} cannot become leader")
 
 
 def test_unfinished_quorum_change_is_visible_on_the_forgotten_node(cluster: Cluster) -> None:

@@ -172,3 +172,13 @@ def test_scan_is_recovered_if_the_history_arrives_before_the_repaired_inventory(
     state = replace(cluster_with("scan-incomplete").state("a"), scan_histories={"b": ScanHistory("1")})
     assert find_problems(state) == []
     assert find_scan_resolution(state, "b") == "recovered"
+
+
+@pytest.mark.parametrize("kind", ["barred", "undelivered", "feature-down", "scan-incomplete"])
+def test_alert_of_deregistered_node_stays_open_while_the_node_may_be_restarting(kind: str) -> None:
+    """It ends as "no longer monitored" only when the node stays away."""
+    state = cluster_with(kind).state("a")
+    problem = find_problems(state)[0]
+    deregistered = replace(state, alive={"a", "c"}, inventories={n: state.inventories[n] for n in "ac"})
+    assert find_resolution(replace(deregistered, recently_seen={"a", "b", "c"}), problem) is None
+    assert find_resolution(replace(deregistered, recently_seen={"a", "c"}), problem) == "removed"
