@@ -27,8 +27,8 @@ from redis.exceptions import InvalidResponse, RedisError, ResponseError
 from leader.redis_client.endpoint import RedisCredentials, RedisEndpoint
 from leader.redis_client.resolver import CachingDnsResolver
 
-MAX_REPLY_BYTES = 4_194_304
-"""Twice the size of all job runs that a server can store."""
+MAX_REPLY_BYTES = 5_242_880
+"""Enough for the largest reply: the stamps of all shared records, with full tables and the longest names."""
 
 MAX_MESSAGE_BYTES = 65_536
 """Limit for one Pub/Sub message. A record or a run takes less than 1,000 bytes."""

@@ -1,5 +1,6 @@
 """The limits agree: everything on the path of a job has room for all lines that the scanner accepts."""
 
+import importlib
 import json
 import re
 from pathlib import Path
@@ -25,6 +26,7 @@ from leader.inventory.schedule import UTC, Schedule
 from leader.inventory.wire import decode_inventory, encode_inventory
 from leader.job_history.history import JobHistory, JobHistoryEntry
 from leader.job_history.records import DISABLE_SCHEMA, HISTORY_SCHEMA, OUTPUT_SCHEMA
+from leader.job_history.removed_jobs import REMOVAL_SCHEMA
 from leader.job_history.store import MAX_UNWRITTEN_JOBS, WARNING_PERCENT
 from leader.records.file import MAX_FILE_BYTES
 from leader.records.model import STAMP_DIGITS, ReplicatedTableSchema
@@ -35,8 +37,8 @@ from leader.server.limits import TCP_LIMITS, HttpServerLimits
 
 PROJECT = Path(__file__).parents[2]
 LONG_NAME = "x" * MAX_NAME_LENGTH
-JOB_SCHEMAS = (HISTORY_SCHEMA, DISABLE_SCHEMA, OUTPUT_SCHEMA)
-ALERT_SCHEMAS = [value for value in vars(alert_records).values() if isinstance(value, ReplicatedTableSchema)]
+JOB_SCHEMAS = (HISTORY_SCHEMA, DISABLE_SCHEMA, OUTPUT_SCHEMA, REMOVAL_SCHEMA)
+ALERT_SCHEMAS = (alert_records.ALERT_SCHEMA, alert_records.NODE_ALERT_SCHEMA)
 BULK_STRING_OVERHEAD = len("$999\r\n\r\n")
 JOINT_INSTANCES = 2 * MAX_INSTANCES
 
@@ -64,6 +66,14 @@ def long_name(number: int) -> str:
 def max_records(schema: ReplicatedTableSchema) -> int:
     """Return the most records that a table can hold."""
     return schema.max_records + schema.max_active
+
+
+def find_table_schemas() -> set[ReplicatedTableSchema]:
+    """Return the schemas of all shared tables. They are searched for, so that a new one is not overlooked."""
+    files = (file for file in PROJECT.glob("leader/**/*.py") if "ReplicatedTableSchema(" in file.read_text())
+    names = (".".join(file.relative_to(PROJECT).with_suffix("").parts) for file in files)
+    values = (value for name in names for value in vars(importlib.import_module(name)).values())
+    return {value for value in values if isinstance(value, ReplicatedTableSchema)}
 
 
 @pytest.mark.parametrize("name", CAPACITIES)
@@ -100,8 +110,9 @@ def test_digests_of_a_full_claim_table_can_be_read() -> None:
 def test_stamps_of_all_full_tables_fit_into_one_reply() -> None:
     """Otherwise every sync would fail."""
     key_chars = {schema.name: 2 * MAX_NAME_LENGTH + 1 for schema in JOB_SCHEMAS}
-    key_chars[alert_records.ALERT_SCHEMA.name] = len(alert_key(Problem(ProblemKind.FAILED, "")))
-    schemas, overhead = (*JOB_SCHEMAS, *ALERT_SCHEMAS), STAMP_DIGITS + 2 * BULK_STRING_OVERHEAD
+    key_chars |= {schema.name: len(alert_key(Problem(ProblemKind.FAILED, ""))) for schema in ALERT_SCHEMAS}
+    schemas, overhead = find_table_schemas(), STAMP_DIGITS + 2 * BULK_STRING_OVERHEAD
+    assert schemas > {*JOB_SCHEMAS, *ALERT_SCHEMAS}
     sizes = (
         max_records(schema)
         * (len(f"{schema.name}/") + key_chars.get(schema.name, MAX_NAME_LENGTH) + overhead)
