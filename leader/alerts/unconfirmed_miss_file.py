@@ -12,6 +12,7 @@ from leader.base import clock
 from leader.base.capacity import MAX_JOBS
 from leader.base.files import read_limited, replace
 from leader.base.logs import log
+from leader.base.save_failure_log import SaveFailureLog
 from leader.base.scheduling import run_in_thread
 from leader.base.validators import require_name
 from leader.claims.gap import MAX_GAP_MS
@@ -39,7 +40,7 @@ class UnconfirmedMissFile:
         self._changed = asyncio.Event()
         self._lock = threading.Lock()
         self._text = self._saved_text = ""
-        self._is_failing = False
+        self._save_failures = SaveFailureLog(str(self._path))
 
     def load(self) -> list[UnconfirmedMiss]:
         """Return the saved misses; none if the file is missing, is damaged or belongs to another cluster."""
@@ -86,13 +87,10 @@ class UnconfirmedMissFile:
                 replace(self._path, text, durably=durably)
             elif self._saved_text and not text:
                 self._path.unlink(missing_ok=True)
-            self._saved_text, self._is_failing = text, False
+            self._saved_text = text
+            self._save_failures.on_success()
         except OSError as error:
-            if not self._is_failing:
-                log.warning(
-                    "%s cannot be saved (%s): free up space, or make it writable", self._path, error.strerror
-                )
-            self._is_failing = True
+            self._save_failures.on_failure(error)
         finally:
             self._lock.release()
 

@@ -21,6 +21,7 @@ from leader.base import clock
 from leader.base.event_bus import AgentEvent, AgentEventBus
 from leader.base.files import read_limited, replace
 from leader.base.logs import log
+from leader.base.save_failure_log import SaveFailureLog
 from leader.base.scheduling import RedisHeartbeatSchedule, run_in_thread
 from leader.config.model import Config
 from leader.cron_failover.handover import is_leader_lines
@@ -115,7 +116,7 @@ class PossiblyMissedRunRecorder:
         self._checked_inventory: NodeCronSnapshot | None = None
         self._is_reloaded = False
         self._is_dirty = False
-        self._save_fails = False
+        self._save_failures = SaveFailureLog(str(self._path))
         self._wakeup = asyncio.Event()
 
     def reports(self) -> tuple[PossiblyMissedRunsReport, ...]:
@@ -362,13 +363,9 @@ class PossiblyMissedRunRecorder:
         try:
             replace(self._path, text, durably=False)
         except OSError as error:
-            if not self._save_fails:
-                log.warning(
-                    "%s cannot be saved (%s): free up space, or make it writable", self._path, error.strerror
-                )
-            self._save_fails = True
+            self._save_failures.on_failure(error)
         else:
-            self._save_fails = False
+            self._save_failures.on_success()
 
 
 def _progress(leader: LastKnownLeader) -> tuple[int, int]:

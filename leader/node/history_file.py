@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 
 from leader.base.files import open_regular_file, replace
-from leader.base.logs import log
+from leader.base.save_failure_log import SaveFailureLog
 from leader.base.scheduling import run_in_thread
 
 FILE = "history.jsonl"
@@ -38,7 +38,7 @@ class LeadershipHistoryFile:
         self.length = 0
         """The number of lines in the file, including pending ones."""
         self._wakeup = asyncio.Event()
-        self._failing = False
+        self._failures = SaveFailureLog(f"the history in {self._path}")
 
     def read(self) -> list[HistoryLine]:
         """Return the valid lines in order, without the oldest ones of an oversized file."""
@@ -47,7 +47,7 @@ class LeadershipHistoryFile:
         except FileNotFoundError:
             return []
         except OSError as error:
-            self._log_failure(error)
+            self._failures.on_failure(error)
             return []
         self.length = len(texts)
         return [line for text in texts[-MAX_PARSED_LINES:] if (line := _parse_line(text)) is not None]
@@ -78,16 +78,16 @@ class LeadershipHistoryFile:
             try:
                 await run_in_thread(self._prepare_write())
             except OSError as error:
-                self._log_failure(error)
+                self._failures.on_failure(error)
             else:
-                self._failing = False
+                self._failures.on_success()
 
     def close(self) -> None:
         """Write the pending lines synchronously."""
         try:
             self._prepare_write()()
         except OSError as error:
-            self._log_failure(error)
+            self._failures.on_failure(error)
 
     def _prepare_write(self) -> Callable[[], None]:
         """Take all pending changes and return a blocking function that writes them."""
@@ -108,15 +108,6 @@ class LeadershipHistoryFile:
             size = file.tell()
             is_torn = size > 0 and os.pread(file.fileno(), 1, size - 1) != b"\n"
             file.write((b"\n" if is_torn else b"") + text.encode())
-
-    def _log_failure(self, error: OSError) -> None:
-        if not self._failing:
-            log.warning(
-                "the history in %s cannot be saved (%s): free up space, or make it writable",
-                self._path,
-                error.strerror,
-            )
-        self._failing = True
 
 
 def _encode_lines(lines: Iterable[HistoryLine]) -> str:
