@@ -9,24 +9,20 @@ that instead of its own observations of the lease, which have a hole wherever th
 
 import asyncio
 import dataclasses
-import json
 import logging
 from collections import deque
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 from leader.base import clock
 from leader.base.event_bus import AgentEvent, AgentEventBus
-from leader.base.files import read_limited, replace
-from leader.base.logs import log
-from leader.base.save_failure_log import SaveFailureLog
 from leader.base.scheduling import RedisHeartbeatSchedule, run_in_thread
 from leader.config.model import Config
 from leader.cron_failover.handover import is_leader_lines
 from leader.cron_failover.readiness import CronReadiness
 from leader.cron_failover.uncertain_run_checkpointer import IsLeaderCheckpointer
+from leader.cron_failover.uncertain_run_file import MAX_REPORTS, UncertainRunFile
 from leader.cron_failover.uncertain_run_reports import (
     build_report,
     describe_change,
@@ -54,10 +50,6 @@ from leader.inventory.schedule import MINUTE_MS
 from leader.node.history_recorder import last_renewal, sees_majority
 from leader.node.membership import NodeRegistry
 
-FILE = "uncertain-runs.json"
-MAX_REPORTS = 100
-MAX_FILE_BYTES = 2_000_000
-"""More than all reports need, and too little to delay the agent's start."""
 STALL_RECOVERY_NS = 500 * NS_PER_MS
 """The time after a stall in which a frozen cron makes its late calls, and the agent steps down if it must."""
 PLANNED_CAUSES = (
@@ -88,8 +80,8 @@ class PossiblyMissedRunRecorder:
         is_restart: bool,
     ) -> None:
         """Load the saved reports. `is_restart` means that a recorder in this process has failed."""
-        self._node, self._cluster = config.node.name, config.cluster
-        self._path = directory / FILE
+        self._node = config.node.name
+        self._file = UncertainRunFile(directory, config.cluster)
         self._driver = driver
         self._inventory = inventory
         self._event_bus = event_bus
@@ -97,7 +89,7 @@ class PossiblyMissedRunRecorder:
         self._checkpointer = checkpointer
         # A stall that ends the leadership lasts 5/12 of a lease, of which a sleep may hide a third.
         self._min_stall_ns = config.quorum.held_lease_ms * NS_PER_MS // 12
-        leaders, reports = _load(self._path, self._cluster)
+        leaders, reports = self._file.load()
         if is_restart:
             # The agent kept running, so the time that was not observed is no sign of a missing leader.
             leaders = {}
@@ -116,7 +108,6 @@ class PossiblyMissedRunRecorder:
         self._checked_inventory: NodeCronSnapshot | None = None
         self._is_reloaded = False
         self._is_dirty = False
-        self._save_failures = SaveFailureLog(str(self._path))
         self._wakeup = asyncio.Event()
 
     def reports(self) -> tuple[PossiblyMissedRunsReport, ...]:
@@ -142,7 +133,7 @@ class PossiblyMissedRunRecorder:
             self._report_all(may_confirm=not has_stalled)
             # A slow disk must not pause the observation.
             if self._is_dirty and (saving is None or saving.done()):
-                saving, self._is_dirty = run_in_thread(partial(self._save, self._encode())), False
+                saving, self._is_dirty = run_in_thread(partial(self._file.save, self._encode())), False
             if is_needed or self._is_dirty or self._checkpointer.needs_updates:
                 has_stalled = await self._sleep(heartbeats, has_stalled=has_stalled)
             else:
@@ -167,7 +158,7 @@ class PossiblyMissedRunRecorder:
         """Save the reports and last known leaders to disk, if a local cron job uses `leader is-leader`."""
         self._report_pending()
         if is_leader_lines(self._inventory.current):
-            self._save(self._encode())
+            self._file.save(self._encode())
 
     # Observations.
 
@@ -353,19 +344,8 @@ class PossiblyMissedRunRecorder:
         return is_outdated
 
     def _encode(self) -> str:
-        leaders = {
-            name: dataclasses.asdict(tracker.last) for name, tracker in self._trackers.items() if tracker.last
-        }
-        reports = [dataclasses.asdict(report) for report in self._reports]
-        return json.dumps({"cluster": self._cluster, "leaders": leaders, "reports": reports})
-
-    def _save(self, text: str) -> None:
-        try:
-            replace(self._path, text, durably=False)
-        except OSError as error:
-            self._save_failures.on_failure(error)
-        else:
-            self._save_failures.on_success()
+        leaders = {name: tracker.last for name, tracker in self._trackers.items() if tracker.last}
+        return self._file.encode(leaders, self._reports)
 
 
 def _progress(leader: LastKnownLeader) -> tuple[int, int]:
@@ -380,26 +360,3 @@ def _progress(leader: LastKnownLeader) -> tuple[int, int]:
 def _released_holders(elector: Elector) -> list[LeaseHolder]:
     records = (tracker.record for tracker in elector.election_state.trackers.values())
     return [r.holder for r in records if r is not None and r.holder and r.state is LeaseState.RELEASED]
-
-
-def _load(path: Path, cluster: str) -> tuple[dict[str, LastKnownLeader], list[PossiblyMissedRunsReport]]:
-    """Read the last known leaders and the reports of possibly skipped jobs from a file.
-
-    Both are empty if the file is missing, is damaged or belongs to another cluster.
-    """
-    try:
-        saved = json.loads(read_limited(path, MAX_FILE_BYTES))
-        if saved["cluster"] == cluster:
-            leaders = {name: _decode_leader(values) for name, values in saved["leaders"].items()}
-            reports = saved["reports"][-MAX_REPORTS:]
-            return leaders, [PossiblyMissedRunsReport.from_json(values) for values in reports]
-    except FileNotFoundError:
-        pass
-    except (OSError, ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError) as error:
-        log.warning("%s cannot be read and is ignored (%s)", path, error)
-    return {}, []
-
-
-def _decode_leader(values: dict[str, Any]) -> LastKnownLeader:
-    until_ms = min(max(0, int(values["until_ms"])), clock.wall_ms())
-    return LastKnownLeader(int(values["term"]), str(values["node"]), until_ms, bool(values["has_ended"]))

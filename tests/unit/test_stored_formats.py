@@ -15,8 +15,8 @@ from leader.alerts.engine import alert_key
 from leader.alerts.notifications import AlertCommandRunner
 from leader.alerts.records import ALERT_SCHEMA, BASELINE_SCHEMA, CHECKPOINT_SCHEMA
 from leader.base import clock
-from leader.cron_failover import uncertain_run_recorder as uncertain_runs
 from leader.cron_failover.state_file import CronFailoverStateFile
+from leader.cron_failover.uncertain_run_file import UncertainRunFile
 from leader.election.store import TermStore
 from leader.inventory.schedule import HOUR_MS, MINUTE_MS
 from leader.inventory.wire import decode_inventory, digest_of, encode_inventory
@@ -219,7 +219,7 @@ def test_cron_failover_state_loads_in_the_same_boot(commit: str, tmp_path: Path)
 def test_uncertain_runs_file_loads_leaders_and_reports(commit: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """The reader limits times to the present, so the clock is set after them."""
     monkeypatch.setattr(clock, "wall_ms", lambda: clock.MAX_WALL_MS)
-    leaders, reports = uncertain_runs._load(SAMPLES / commit / "state/uncertain-runs.json", "test")
+    leaders, reports = UncertainRunFile(SAMPLES / commit / "state", "test").load()
     stored = read_json(commit, "state/uncertain-runs.json")
     assert_same_json({election: asdict(leader) for election, leader in leaders.items()}, stored["leaders"])
     assert_same_json([asdict(report) for report in reports], stored["reports"])
