@@ -25,7 +25,7 @@ def package_to_test(kind: str, factory: pytest.TempPathFactory) -> Path:
 def build(kind: str, directory: Path, *options: str) -> Path:
     """Build a package in that directory; uncompressed by default, which saves CPU time."""
     command = [sys.executable, "packaging/build.py", kind, "--to", directory, "--compression=none", *options]
-    done = subprocess.run(command, cwd=PROJECT, capture_output=True, text=True, timeout=300, check=False)
+    done = subprocess.run(command, cwd=PROJECT, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     return Path(done.stdout.strip().splitlines()[-1])
 

@@ -15,7 +15,7 @@ from tests.support.polling import until
 
 pytestmark = [
     pytest.mark.needs("root", "systemctl", "unshare", "nsenter", "dpkg", "redis-server", "cron"),
-    pytest.mark.timeout(300),
+    pytest.mark.timeout(600),  # lintian or a second build shares two cores with five other tests
 ]
 NEXT = "9.9.9"
 PACKAGES = "usr/lib/leader/lib/python3*/site-packages"
@@ -147,7 +147,7 @@ def test_build_is_reproducible(deb: Path, rebuilt: Path) -> None:
 def test_lintian_finds_no_error(rebuilt: Path) -> None:
     """Apart from those explained in lintian-overrides."""
     command = ["lintian", "--fail-on", "error", "--allow-root", str(rebuilt)]
-    checked = subprocess.run(command, capture_output=True, text=True, timeout=240, check=False)
+    checked = subprocess.run(command, capture_output=True, text=True, check=False)
     assert checked.returncode == 0, checked.stdout + checked.stderr
 
 
