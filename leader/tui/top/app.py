@@ -5,12 +5,12 @@ All displayed data comes from `model.DashboardStateCache`. The caller supplies t
 
 from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import replace
-from functools import partial
 from itertools import islice
 from typing import Any, ClassVar
 
 from rich.console import RenderableType
 from rich.text import Text
+from textual import work
 from textual.app import App, ComposeResult
 from textual.binding import Binding, BindingType
 from textual.filter import LineFilter
@@ -405,9 +405,10 @@ ModalScreen { align: center middle; background: ansi_default; }
         """Pause this node after confirmation."""
         view = self.state.view
         if view is not None:
-            # Exclusive, so that a second key press during the requests opens no second dialog.
-            self.run_worker(partial(self._confirm_pause, view), group="pause", exclusive=True)
+            self._confirm_pause(view)
 
+    # Exclusive, so that a second key press during the requests opens no second dialog.
+    @work(group="pause", exclusive=True)
     async def _confirm_pause(self, view: ClusterStatusView) -> None:
         prompt = dialogs.pause_prompt(view, await fetch_safeguards_lost_by_pause(self._agent))
         self._confirm_and_send(prompt, self._agent.pause, lambda _: f"{view.node} is paused; u resumes it")

@@ -125,7 +125,7 @@ class DashboardAgentPoller:
                 self._refresh(status, REFRESH_S, [(self._status, self._state.update_status), problems])
             )
             tasks.create_task(self._refresh(jobs, REFRESH_S, [job_status]))
-            requests = [
+            requests: list[tuple[Callable[[], Awaitable[Any]], Callable[[Any, int], None]]] = [
                 (self._agent.history, self._state.update_history),
                 (self._agent.jobs, self._state.update_jobs),
                 (self._agent.safeguards, self._state.update_safeguards),
