@@ -332,8 +332,12 @@ class ScheduledRunClaimer:
         self.decision, self.conflicting_run = decision, conflicting_run
 
     def awaits_returned_node(self, node: str, context: JobClaimClusterState, now: Instant) -> bool:
-        """Return whether `node` returned during this call, and may yet report its run as interrupted."""
-        return node in self._absent_nodes & context.recently_seen and now < self.deadline
+        """Return whether `node` returned during this call, and may yet report its run as interrupted.
+
+        Only a leader skips at the deadline. Any other call ends as missed, which the leader's skip refutes.
+        """
+        has_returned = node in self._absent_nodes & context.recently_seen
+        return has_returned and (now < self.deadline or context.holder is None)
 
     def report(self, now: Instant) -> ReportRunOutcome | None:
         """Return the Redis operation that records why the job was not started, or None if none is needed.
@@ -397,7 +401,8 @@ class ScheduledRunClaimer:
             waits = context.holder is None and self.awaits_returned_node(
                 self.conflicting_run.node, context, now
             )
-            return None if waits else JobClaimDecision.OVERLAPS
+            if not waits:
+                return JobClaimDecision.OVERLAPS
         # The deadline never cuts off a first attempt, or a call without a wait could never start its job.
         if now < self.deadline or is_pending:
             return None

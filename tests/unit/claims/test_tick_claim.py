@@ -444,14 +444,9 @@ def test_no_overlap_claim_checks_for_running_runs_first() -> None:
         )
 
 
-@pytest.mark.parametrize(
-    ("state", "decision"),
-    [(RunState.INTERRUPTED, JobClaimDecision.MISSED), (RunState.RUNNING, JobClaimDecision.OVERLAPS)],
-)
-def test_no_overlap_call_waits_for_the_report_of_a_returning_node(
-    state: RunState, decision: JobClaimDecision
-) -> None:
-    """A rebooted node registers a moment before it reports its run as interrupted."""
+@pytest.mark.parametrize("state", [RunState.INTERRUPTED, RunState.RUNNING])
+def test_follower_does_not_skip_because_of_the_run_of_a_returning_node(state: RunState) -> None:
+    """A rebooted node registers before it reports its run as interrupted, perhaps after the deadline."""
     driver = ClaimDriver(claim_request(overlaps=False), leads=False)
     driver.seen_lately = frozenset("a")
     driver.step()
@@ -461,7 +456,7 @@ def test_no_overlap_call_waits_for_the_report_of_a_returning_node(
         assert not driver.is_decided()
         driver.pass_ms(wait_ms)
         driver.answer(NAMES, RunOperationVerdict.SEEN, other_run(state, before_ms=100_000))
-    assert driver.claimer.decision is decision
+    assert driver.claimer.decision is JobClaimDecision.MISSED
 
 
 def test_interrupted_run_is_claimed_again_only_if_reruns_are_allowed() -> None:
