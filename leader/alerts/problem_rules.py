@@ -67,7 +67,7 @@ def _leadership(state: ClusterState) -> Iterator[Problem]:
     if view.tolerates < 0:
         # The jobs' own alerts have no sender until the majority is back.
         jobs = [problem.job for problem in job_problems(state) if problem.kind in FAILURE_KINDS]
-        groups = ("missed or failing", jobs), ("this node saw no start of", list(state.unconfirmed_misses))
+        groups = ("this node saw no start of", list(state.unconfirmed_misses)), ("missed or failing", jobs)
         detail = "; ".join(f"{label}: {list_names(names)}" for label, names in groups if names)
         yield Problem(
             ProblemKind.NO_MAJORITY, view.verdict, CRITICAL, node=view.node, detail=detail, command=STATUS
