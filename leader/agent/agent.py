@@ -293,7 +293,9 @@ class Agent:
             self.jobs.stop()  # a reloading leader claims ticks up to here, since no other node would
             await drain_clients()
 
-        await wait_for_blackouts(self.features.must_wait, self.driver.electors.keys() - plan.kept_elections)
+        # A reload waits too: on a busy machine, the lease file may expire before the new process answers.
+        await wait_for_blackouts(self.features.must_wait, self.driver.electors.keys())
+        self.features.on_shutdown()
         self.driver.flush_terms()
         electors = self.driver.electors
         was_leader = any(elector.tenure is not None for elector in electors.values())

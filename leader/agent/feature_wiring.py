@@ -185,12 +185,6 @@ class FeatureWiring:
             checkpointer=checkpointer,
             is_restart=scope.is_restart,
         )
-
-        async def write_checkpoints_at_shutdown() -> None:
-            await agent.shutdown_signal.wait()
-            uncertain_runs.on_shutdown()
-
-        scope.add_task(write_checkpoints_at_shutdown)
         scope.subscribe(agent.event_bus.subscribe, uncertain_runs.on_event)
         scope.listen(inventory.listeners, uncertain_runs.on_inventory_change)
         scope.add_task(lambda: uncertain_runs.run(agent.heartbeats, is_reloaded=agent.is_reloaded))

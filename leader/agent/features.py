@@ -182,6 +182,10 @@ class AgentFeatures:
 
     # Hand-overs.
 
+    def on_shutdown(self) -> None:
+        """Confirm the `is-leader` runs up to now, because this process is about to end."""
+        self.cron_failover.call(lambda cron: cron.uncertain_runs.on_shutdown(), None)
+
     def open_window(self, election: str) -> HandoverBlackoutWindow | None:
         """Return the blackout window in effect now, if any."""
         return self.cron_failover.call(lambda cron: cron.blackouts.open_window(election), None)

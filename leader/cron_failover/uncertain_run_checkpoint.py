@@ -51,8 +51,6 @@ class LocalLeadership:
     """When this agent process won or resumed the term."""
     cron_since_ms: int | None
     """Since when this node's cron has been able to start jobs, or None while it is down."""
-    is_reloaded: bool = False
-    """Whether this process was started by a reload, during which `leader is-leader` keeps answering."""
     is_ending: bool = False
     """Whether a planned hand-over or a reload leaves no time to wait for `CONFIRMATION_DELAY_MS`."""
 
@@ -61,14 +59,11 @@ def advance_checkpoint(
     checkpoint: IsLeaderCheckpoint | None, leadership: LocalLeadership, node: NodeCronSnapshot, now_ms: int
 ) -> tuple[IsLeaderCheckpoint | None, LeaderlessPeriod | None]:
     """Return the leader's next checkpoint, and the unconfirmed period that it must report first, if any."""
-    led_since_ms = leadership.since_ms
-    if checkpoint is not None and _has_led_across_reload(checkpoint, leadership):
-        led_since_ms = min(led_since_ms, checkpoint.checked_ms)
     if leadership.cron_since_ms is None:
         # The minutes without cron stay unconfirmed. They are reported when cron or the leader changes.
-        unconfirmed_until_ms = checked_ms = led_since_ms
+        unconfirmed_until_ms = checked_ms = leadership.since_ms
     else:
-        unconfirmed_until_ms = max(led_since_ms, leadership.cron_since_ms)
+        unconfirmed_until_ms = max(leadership.since_ms, leadership.cron_since_ms)
         delay_ms = MAX_CALL_DELAY_MS if leadership.is_ending else CONFIRMATION_DELAY_MS
         checked_ms = max(unconfirmed_until_ms, now_ms - delay_ms)
     if checkpoint is not None and checkpoint.term == leadership.term:
@@ -85,13 +80,6 @@ def advance_checkpoint(
     since_ms = min(since_ms, unconfirmed_until_ms)
     period = LeaderlessPeriod(since_ms, unconfirmed_until_ms, checkpoint.node, node.node, leadership.term)
     return advanced, period
-
-
-def _has_led_across_reload(checkpoint: IsLeaderCheckpoint, leadership: LocalLeadership) -> bool:
-    """Return whether the old process wrote the checkpoint, and this one resumed within a lease."""
-    downtime_ms = leadership.since_ms - (checkpoint.checked_ms + MAX_CALL_DELAY_MS)
-    is_same_term = checkpoint.term == leadership.term
-    return leadership.is_reloaded and is_same_term and downtime_ms <= leadership.lease_ms
 
 
 def skip_reported_period(

@@ -85,9 +85,7 @@ class IsLeaderCheckpointer:
             node = backdate_lines(node, election, checkpoint, clock.wall_ms())
             self._table.put(election, skip_reported_period(checkpoint, period, node, election))
 
-    def update(
-        self, report: PeriodReporter, now_ms: int, *, is_reloaded: bool, is_final: bool = False
-    ) -> None:
+    def update(self, report: PeriodReporter, now_ms: int, *, is_final: bool = False) -> None:
         """Confirm the minutes up to `now_ms`, and call `report` with each period that nobody confirmed.
 
         `is_final` writes the checkpoints even within a minute, so that a reloaded agent can continue them.
@@ -107,9 +105,7 @@ class IsLeaderCheckpointer:
             if not (node.are_lines_reliable and is_leader_lines(node, election)):
                 self._remove_if_unable_to_confirm(election)
                 continue
-            leadership = self._leaderships[election] = self._leadership(
-                election, term, is_reloaded=is_reloaded
-            )
+            leadership = self._leaderships[election] = self._leadership(election, term)
             checkpoint = self._get(election)
             if is_final or checkpoint is None or not checkpoint.is_current(term, now_ms):
                 self._advance(replace(leadership, is_ending=is_final), report, now_ms)
@@ -167,10 +163,10 @@ class IsLeaderCheckpointer:
         older.discard(self._config.node.name)
         return bool(older) and not older.isdisjoint(self._alive())
 
-    def _leadership(self, election: str, term: int, *, is_reloaded: bool) -> LocalLeadership:
+    def _leadership(self, election: str, term: int) -> LocalLeadership:
         since_ms = clock.wall_ms() - (clock.now_ns() - self._electors[election].role_since) // NS_PER_MS
         lease_ms = self._config.quorum.held_lease_ms
-        return LocalLeadership(election, term, lease_ms, since_ms, self._cron_since_ms(election), is_reloaded)
+        return LocalLeadership(election, term, lease_ms, since_ms, self._cron_since_ms(election))
 
     def _cron_since_ms(self, election: str) -> int | None:
         if daemon := self._inventory.cron_daemon:

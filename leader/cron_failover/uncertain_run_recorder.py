@@ -257,9 +257,7 @@ class PossiblyMissedRunRecorder:
             self._report_interruptions()
             self._is_dirty |= self._is_file_outdated()
         if may_confirm:
-            self._checkpointer.update(
-                self._report_unconfirmed, now_ms, is_reloaded=self._is_reloaded, is_final=is_final
-            )
+            self._checkpointer.update(self._report_unconfirmed, now_ms, is_final=is_final)
 
     def _report_pending(self) -> None:
         """Report the jobs scheduled during the queued leaderless periods."""

@@ -81,14 +81,15 @@ def test_run_lost_to_unpublished_cron_failure_is_reported(cluster: CronCluster) 
     assert_loss_is_reported(cluster, follower, minute)
 
 
-def test_reload_across_minute_causes_no_report(cluster: CronCluster) -> None:
-    """The reloaded leader confirms the minute, so its successor has nothing to report either."""
-    settings = replace(cluster.settings, lease="10s")  # a reload that outlasts the lease is reported
+def test_reload_waits_for_due_line_and_causes_no_report(cluster: CronCluster) -> None:
+    """The leader confirms the minute before it reloads, so its successor has nothing to report either."""
+    settings = replace(cluster.settings, lease="10s")  # so that the term survives a slow reload
     for node in cluster.nodes.values():
         node.configure(settings)
     leader, follower, minute = start(cluster, minute_in_s=30)
     cluster.sleep_until(minute, -0.1)
     leader.reload()
+    leader.wait_for_log("the hand-over waits until")
     until(lambda: confirmed_ms(follower) >= minute * MINUTE_S * 1000, "the minute is confirmed")
     assert leader.leads()
     assert leader.stop() == 0

@@ -54,7 +54,6 @@ class VirtualCluster:
         inventory: CrontabInventory | None = EVERY_MINUTE,
         installed_s: float = -1000,
         follow_cron: bool = True,
-        is_reloaded: bool = False,
         reloads: bool = False,
         hands_over: bool = False,
     ) -> IsLeaderCheckpointer:
@@ -82,9 +81,9 @@ class VirtualCluster:
         )
         for step in range(int((until_s - since_s) / STEP_S) + 1):
             self.now_s = since_s + step * STEP_S
-            checkpointer.update(self._report, clock.wall_ms(), is_reloaded=is_reloaded)
+            checkpointer.update(self._report, clock.wall_ms())
         if reloads:
-            checkpointer.update(self._report, clock.wall_ms(), is_reloaded=is_reloaded, is_final=True)
+            checkpointer.update(self._report, clock.wall_ms(), is_final=True)
         if hands_over:
             checkpointer.on_planned_handover(self._report, "default", term, clock.wall_ms())
         return checkpointer
@@ -195,12 +194,14 @@ def test_run_due_before_leaders_cron_started_is_reported(cluster):
 
 
 @pytest.mark.parametrize(
-    ("resumed_s", "reported_s"), [(123, []), (126, [120])], ids=["quick", "over a lease"]
+    ("ended_s", "resumed_s", "reported_s"),
+    [(116.5, 117.5, []), (125, 128, []), (116.5, 121, [120])],
+    ids=["before the minute", "after the calls", "slow, into the minute"],
 )
-def test_reload_across_minute_is_reported_only_if_lease_expired(cluster, resumed_s, reported_s):
-    """`leader is-leader` answers from the lease file meanwhile."""
-    cluster.lead(1, 10, 119.5, reloads=True)
-    cluster.lead(1, resumed_s, 200, is_reloaded=True)
+def test_reload_is_reported_only_if_it_spans_a_due_time(cluster, ended_s, resumed_s, reported_s):
+    """A reload waits while a line is due. If it is slow, the lease file may expire before it ends."""
+    cluster.lead(1, 10, ended_s, reloads=True)
+    cluster.lead(1, resumed_s, 200)
     assert cluster.reported_s == reported_s
 
 
@@ -208,7 +209,7 @@ def test_reload_does_not_hide_preceding_crash(cluster):
     """All three processes lead in the same term."""
     cluster.lead(1, 10, 119)
     cluster.lead(1, 123, 124, reloads=True)
-    cluster.lead(1, 125, 200, is_reloaded=True)
+    cluster.lead(1, 125, 200)
     assert cluster.reported_s == [120]
 
 
