@@ -13,7 +13,6 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any, Self
 
-from leader.base.durations import parse_duration_ms
 from leader.base.process_group import KillOnExitProcessGroup
 from leader.demo.local_servers import LocalRedisServers
 from tests.support.node import (
@@ -183,35 +182,38 @@ class Cluster:
         """Start stopped nodes; return the leader once it holds `instances` servers and discovery is done."""
         self._start_stopped_nodes()
 
-        def settled() -> Node | None:
+        def settled() -> Node:
+            """Raise LookupError with the unmet condition, which `until` reports at its deadline."""
             leader = self.leader()
-            if leader is None or sum(self._is_renewed(vote, leader) for vote in leader.votes()) < instances:
-                return None
+            if leader is None:
+                raise LookupError("no node leads")
+            status, votes = leader.status(), leader.votes()
+            lease_ms = status["lease_ms"]  # a test may have given the nodes another lease than the cluster's
+            if sum(self._is_renewed(vote, leader, lease_ms) for vote in votes) < instances:
+                raise LookupError(f"too few recent renewals: {votes}")
             if not self._servers_hold_lease(instances):
-                return None
+                raise LookupError("too few servers hold the lease")
             known = [node.leadership() for node in self.nodes.values()]
             if not all(answer and answer.holder == leader.name for answer in known):
-                return None
-            ready = {entry["name"] for entry in leader.status()["nodes"] if self._is_ready(entry)}
-            is_discovered = ready >= self.nodes.keys() and self._nodes_see_each_other()
-            return leader if is_discovered and self._all_listen() else None
+                raise LookupError(f"not all nodes know that {leader} leads: {known}")
+            entries = status["nodes"]
+            ready = {entry["name"] for entry in entries if self._is_ready(entry, lease_ms)}
+            if not (ready >= self.nodes.keys() and self._nodes_see_each_other()):
+                raise LookupError(f"not all nodes are ready and see each other: {entries}")
+            if not self._all_listen():
+                raise LookupError("not all nodes are subscribed to all servers")
+            return leader
 
-        return until(
-            settled, "one node leads with all instances, and all know each other", poll_s=SETTLE_POLL_S
-        )
+        return until(settled, "the cluster settles", poll_s=SETTLE_POLL_S)
 
-    @property
-    def _lease_ms(self) -> int:
-        return parse_duration_ms(self.settings.lease)
-
-    def _is_ready(self, entry: dict[str, Any]) -> bool:
+    def _is_ready(self, entry: dict[str, Any], lease_ms: int) -> bool:
         """Return whether a node has registered recently and sees a majority."""
-        return bool(entry["sees_majority"] and entry["seen_ms_ago"] < self._lease_ms * 3 / 4)
+        return bool(entry["sees_majority"] and entry["seen_ms_ago"] < lease_ms * 3 / 4)
 
-    def _is_renewed(self, vote: dict[str, Any], leader: Node) -> bool:
+    def _is_renewed(self, vote: dict[str, Any], leader: Node, lease_ms: int) -> bool:
         """Return whether an instance has recently renewed the leader's lease."""
         held = vote["state"] == "held" and vote["holder"] == leader.name
-        return bool(held and vote["standing_ms"] < self._lease_ms / 2)
+        return bool(held and vote["standing_ms"] < lease_ms / 2)
 
     def _servers_hold_lease(self, instances: int) -> bool:
         """Ask the servers themselves, since an agent may still show a vote from before their restart."""
