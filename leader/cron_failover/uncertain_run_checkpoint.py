@@ -21,7 +21,7 @@ from leader.records.model import ReplicatedTableSchema
 
 MAX_ELECTIONS, MAX_RECORD_CHARS = 1000, 1000
 CONFIRMATION_DELAY_MS = 10_000
-"""How far into the minute a leader confirms it. Cron may be that late on a busy machine, which then fails."""
+"""How far into the minute a leader confirms it. On a busy machine, cron may call that late."""
 
 
 @immutable
