@@ -75,7 +75,7 @@ def step_down(
     """Hand leadership over to the best candidate or the named node.
 
     This node then does not run for leader for one lease period. If a cron job that uses `leader is-leader` is
-    due, the handover waits up to 8 s. Jobs under `leader run` are stopped first. --drain instead waits for
+    due, the handover waits up to 13 s. Jobs under `leader run` are stopped first. --drain instead waits for
     them and for the running `leader once` jobs; scheduled jobs still start meanwhile. The command fails if
     this node is not the leader or no other node can take over.
     """

@@ -13,8 +13,12 @@ from leader.inventory.schedule import MINUTE_MS
 
 BEFORE_DUE_MS = 3_000
 """Covers a successor whose clock is 2 s ahead, and the hand-over itself."""
-AFTER_DUE_MS = 5_000
-"""Covers a successor whose clock is 2 s behind, and a cron that calls up to 2 s into the minute."""
+AFTER_DUE_MS = 10_000
+"""How late a busy machine's cron may call, or 2 s less for a successor whose clock is behind.
+
+The leader confirms a minute at the same time (`uncertain_run_checkpoint.py`), so a planned hand-over
+leaves no due run unconfirmed.
+"""
 
 
 @immutable

@@ -13,15 +13,13 @@ from typing import Any
 
 from leader.base.immutable import immutable
 from leader.base.validators import MAX_EXACT_INTEGER, require_name
-from leader.cron_failover.handover import is_leader_lines
+from leader.cron_failover.handover import AFTER_DUE_MS, is_leader_lines
 from leader.cron_failover.uncertain_runs import MAX_CALL_DELAY_MS, LeaderlessPeriod, find_uncertain_runs
 from leader.inventory.model import NodeCronSnapshot
 from leader.inventory.schedule import MINUTE_MS, YEAR_MS
 from leader.records.model import ReplicatedTableSchema
 
 MAX_ELECTIONS, MAX_RECORD_CHARS = 1000, 1000
-CONFIRMATION_DELAY_MS = 10_000
-"""How far into the minute a leader confirms it. On a busy machine, cron may call that late."""
 
 
 @immutable
@@ -36,7 +34,7 @@ class IsLeaderCheckpoint:
 
     def is_current(self, term: int, now_ms: int) -> bool:
         """Return whether the leader of `term` has no further minute to confirm yet."""
-        last_minute = (now_ms - CONFIRMATION_DELAY_MS) // MINUTE_MS
+        last_minute = (now_ms - AFTER_DUE_MS) // MINUTE_MS
         return term == self.term and self.checked_ms // MINUTE_MS >= last_minute
 
 
@@ -51,8 +49,6 @@ class LocalLeadership:
     """When this agent process won or resumed the term."""
     cron_since_ms: int | None
     """Since when this node's cron has been able to start jobs, or None while it is down."""
-    is_ending: bool = False
-    """Whether a planned hand-over or a reload leaves no time to wait for `CONFIRMATION_DELAY_MS`."""
 
 
 def advance_checkpoint(
@@ -64,8 +60,7 @@ def advance_checkpoint(
         unconfirmed_until_ms = checked_ms = leadership.since_ms
     else:
         unconfirmed_until_ms = max(leadership.since_ms, leadership.cron_since_ms)
-        delay_ms = MAX_CALL_DELAY_MS if leadership.is_ending else CONFIRMATION_DELAY_MS
-        checked_ms = max(unconfirmed_until_ms, now_ms - delay_ms)
+        checked_ms = max(unconfirmed_until_ms, now_ms - AFTER_DUE_MS)
     if checkpoint is not None and checkpoint.term == leadership.term:
         checked_ms = max(checked_ms, checkpoint.checked_ms)
     advanced = IsLeaderCheckpoint(leadership.term, node.node, checked_ms, _digest(node, leadership.election))

@@ -108,17 +108,17 @@ class IsLeaderCheckpointer:
             leadership = self._leaderships[election] = self._leadership(election, term)
             checkpoint = self._get(election)
             if is_final or checkpoint is None or not checkpoint.is_current(term, now_ms):
-                self._advance(replace(leadership, is_ending=is_final), report, now_ms)
+                self._advance(leadership, report, now_ms)
 
     def on_planned_handover(self, report: PeriodReporter, election: str, term: int, now_ms: int) -> None:
-        """Confirm the current minute early, because this node has just stopped leading on purpose."""
+        """Confirm the minutes up to `now_ms`, because this node has just stopped leading on purpose."""
         leadership, node = self._leaderships.pop(election, None), self._inventory.current
         if leadership is None or leadership.term != term:
             return
         if not (node.are_lines_reliable and is_leader_lines(node, election)):
             return  # the crontab has changed since the last update
         self._inventory.check_cron()  # it may have died since the inventory's last poll
-        leadership = replace(leadership, cron_since_ms=self._cron_since_ms(election), is_ending=True)
+        leadership = replace(leadership, cron_since_ms=self._cron_since_ms(election))
         self._advance(leadership, report, now_ms)
 
     def _advance(self, leadership: LocalLeadership, report: PeriodReporter, now_ms: int) -> None:

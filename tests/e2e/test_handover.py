@@ -21,6 +21,7 @@ from tests.support.schemas import check
 
 pytestmark = [needs_cron_cluster, pytest.mark.slow, pytest.mark.timeout(180)]
 CRONTAB = "* * * * * root leader is-leader && record job\n"
+WINDOW_END_S = 10
 WAITING = "the hand-over waits until"
 EVENT = "scheduled jobs may not have run"
 
@@ -59,10 +60,10 @@ def test_planned_handover_waits_for_due_cron_line(cluster: CronCluster, command:
         ended = leader.run(*command.split())
         assert ended.code == 0
         assert "/etc/cron.d/jobs:1 is due now" in ended.stderr
-    assert cluster.time() >= minute * MINUTE_S + 5
+    assert cluster.time() >= minute * MINUTE_S + WINDOW_END_S
     cluster.wait_for_leader(other_than=leader)
     leader.stop_cron()  # as for maintenance
-    cluster.sleep_until(minute, 15)
+    cluster.sleep_until(minute, 20)
     assert [run.node for run in cluster.runs("job") if run.minute == minute] == [leader.name]
     assert not any(reports(node) for node in cluster.nodes.values() if node.runs)
 
@@ -84,7 +85,7 @@ def test_handover_wait_for_due_line_can_be_interrupted(cluster: CronCluster, int
     leader.wait_for_log(WAITING)
     INTERRUPTIONS[interruption](leader)
     leader.wait()
-    assert cluster.time() < minute * MINUTE_S + 5
+    assert cluster.time() < minute * MINUTE_S + WINDOW_END_S
 
 
 def test_preemption_waits_for_due_cron_line(cluster: CronCluster) -> None:
@@ -101,7 +102,7 @@ def test_preemption_waits_for_due_cron_line(cluster: CronCluster) -> None:
     cluster.sleep_until(minute, -3)
     preferred.client(5).resume()
     until(preferred.leads, "the preferred node takes over")
-    assert cluster.time() >= minute * MINUTE_S + 5
+    assert cluster.time() >= minute * MINUTE_S + WINDOW_END_S
     until(lambda: minute in [run.minute for run in cluster.runs("job")], "the job records its run")
     assert [run.node for run in cluster.runs("job") if run.minute == minute] == [leader.name]
 

@@ -99,8 +99,8 @@ def test_reload_waits_for_due_line_and_causes_no_report(cluster: CronCluster) ->
     assert EVENT not in cluster.logs()
 
 
-def test_only_planned_handover_confirms_minute_early(cluster: CronCluster) -> None:
-    """A stop that waited for the due line causes no report. A crash at the same second of a minute does."""
+def test_stop_confirms_the_minute_and_crash_does_not(cluster: CronCluster) -> None:
+    """A stop that waited for the due line causes no report. A crash before the wait would end does."""
     leader, follower, minute = start(cluster)
     cluster.sleep_until(minute, -1)
     assert leader.stop() == 0

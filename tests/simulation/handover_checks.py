@@ -33,6 +33,7 @@ NODE = NodeCronSnapshot("b", NodeCronStatus(cron_running=True), CrontabInventory
 LEASE_MS, HEARTBEAT_MS, HANDOVER_MS = 9_000, 3_000, 200
 SKEWS_MS = (-2_000, 0, 2_000)
 CALL_DELAYS_MS = (0, 1_000, 2_200)
+BUSY_CALL_DELAY_MS = 7_900
 
 
 def handover_time(node: NodeCronSnapshot, requested_ms: int) -> int:
@@ -61,15 +62,22 @@ def is_reported(period: LeaderlessPeriod | None, node: NodeCronSnapshot = NODE) 
 
 def check_planned_handover() -> None:
     """Check that for any request time, `is-leader` succeeds on exactly one node and nothing is reported."""
-    for requested, skew in product(range(DUE - 9_000, DUE + 9_000, 100), SKEWS_MS):
+    for requested, skew in product(range(DUE - 9_000, DUE + 14_000, 100), SKEWS_MS):
         released = handover_time(NODE, requested)
-        assert released - requested <= 8_000
+        assert released - requested <= 13_000
         gained = released + HANDOVER_MS + skew  # by the successor's clock
-        for old_delay, new_delay in product(CALL_DELAYS_MS, repeat=2):
+        for old_delay, new_delay in product((*CALL_DELAYS_MS, BUSY_CALL_DELAY_MS), repeat=2):
             assert (DUE + old_delay < released) + (DUE + new_delay >= gained) == 1
         tracker = follower(released + skew - HEARTBEAT_MS)
         tracker.on_end(1, released + skew)
         assert not is_reported(tracker.on_leading(2, gained))
+
+
+def check_release_after_calls() -> None:
+    """Check that the time between the last renewal and a release counts as led."""
+    tracker = follower(DUE)
+    tracker.on_end(1, DUE + HEARTBEAT_MS)
+    assert not is_reported(tracker.on_leading(2, DUE + HEARTBEAT_MS + HANDOVER_MS))
 
 
 def check_needless_waits() -> None:

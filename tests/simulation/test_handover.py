@@ -22,10 +22,10 @@ class HandoverMutant(NamedTuple):
 
 MUTANTS = (
     HandoverMutant("planned_handover", HANDOVER, "BEFORE_DUE_MS = 3_000", "BEFORE_DUE_MS = 2_000"),
-    HandoverMutant("planned_handover", HANDOVER, "AFTER_DUE_MS = 5_000", "AFTER_DUE_MS = 4_000"),
+    HandoverMutant("planned_handover", HANDOVER, "AFTER_DUE_MS = 10_000", "AFTER_DUE_MS = 9_000"),
     HandoverMutant("planned_handover", HANDOVER, "(now_ms - AFTER_DUE_MS)", "now_ms"),
     HandoverMutant("planned_handover", HANDOVER, "self.start_ms <= now_ms", "now_ms"),
-    HandoverMutant("planned_handover", UNCERTAIN, " + self._lease_ms // 2", ""),
+    HandoverMutant("release_after_calls", UNCERTAIN, " + self._lease_ms // 2", ""),
     HandoverMutant("needless_waits", HANDOVER, "node.status.cron_running is False", "False"),
     HandoverMutant("needless_waits", HANDOVER, "cron_running is False", "cron_running is not True"),
     HandoverMutant("needless_waits", HANDOVER, " if line.guard == CronGuardCommand.IS_LEADER", ""),

@@ -56,6 +56,7 @@ class VirtualCluster:
         follow_cron: bool = True,
         reloads: bool = False,
         hands_over: bool = False,
+        lease_s: int = LEASE_S,
     ) -> IsLeaderCheckpointer:
         """Run one agent process as the leader. By default it crashes at `until_s`."""
         cron = None if cron_started_s is None else CronDaemonObservation(1, at_ms(cron_started_s), 0)
@@ -63,7 +64,7 @@ class VirtualCluster:
         node = NodeCronSnapshot("a", status, inventory)
         config = SimpleNamespace(
             node=SimpleNamespace(name="a"),
-            quorum=SimpleNamespace(held_lease_ms=LEASE_S * 1000),
+            quorum=SimpleNamespace(held_lease_ms=lease_s * 1000),
             elections={"default": SimpleNamespace(follow_cron=follow_cron)},
         )
         elector = SimpleNamespace(
@@ -122,10 +123,10 @@ def test_next_leader_reports_unconfirmed_runs_once(cluster, term, ended_s, next_
 
 
 @pytest.mark.parametrize(
-    ("ended_s", "reported_s"), [(117, []), (122, [120]), (122.5, []), (125, []), (135, [])]
+    ("ended_s", "reported_s"), [(117, []), (122, [120]), (129.9, [120]), (130, []), (135, [])]
 )
-def test_planned_handover_confirms_minute_early(cluster, ended_s, reported_s):
-    """It usually waits until 5 s into the minute, which is before the regular confirmation."""
+def test_planned_handover_confirms_minute_only_after_its_wait(cluster, ended_s, reported_s):
+    """A forced hand-over does not wait, and a busy cron may call after it."""
     cluster.lead(1, 10, ended_s, hands_over=True)
     cluster.lead(2, ended_s + 0.5, 200)
     assert cluster.reported_s == reported_s
@@ -137,10 +138,10 @@ def test_planned_handover_confirms_minute_early(cluster, ended_s, reported_s):
     ids=["agent was down", "cron was down", "cron is down"],
 )
 def test_planned_handover_does_not_hide_preceding_fault(cluster, resumed_s, cron_started_s):
-    """The fault and the hand-over both precede the regular confirmation."""
+    """The hand-over waits for the due line, which the fault has already lost."""
     cluster.lead(1, 10, 119)
-    cluster.lead(1, resumed_s, 125, cron_started_s=cron_started_s, hands_over=True)
-    cluster.lead(2, 125.5, 200)
+    cluster.lead(1, resumed_s, 130, cron_started_s=cron_started_s, hands_over=True)
+    cluster.lead(2, 130.5, 200)
     assert cluster.reported_s == [120]
 
 
@@ -166,8 +167,8 @@ def test_new_crontab_file_hides_outage_only_if_its_lines_are_new(cluster, old_jo
 def test_successor_confirms_minute_right_after_taking_over(cluster):
     """The wait for the cause of a loss must not delay confirmations."""
     cluster.lead(1, 10, 118)
-    cluster.lead(2, 119, 123, hands_over=True)
-    cluster.lead(3, 123.5, 150)
+    cluster.lead(2, 119, 130, hands_over=True, lease_s=30)
+    cluster.lead(3, 130.5, 150)
     assert cluster.reported_s == []
 
 
@@ -195,7 +196,7 @@ def test_run_due_before_leaders_cron_started_is_reported(cluster):
 
 @pytest.mark.parametrize(
     ("ended_s", "resumed_s", "reported_s"),
-    [(116.5, 117.5, []), (125, 128, []), (116.5, 121, [120])],
+    [(116.5, 117.5, []), (130, 133, []), (116.5, 121, [120])],
     ids=["before the minute", "after the calls", "slow, into the minute"],
 )
 def test_reload_is_reported_only_if_it_spans_a_due_time(cluster, ended_s, resumed_s, reported_s):
@@ -208,8 +209,8 @@ def test_reload_is_reported_only_if_it_spans_a_due_time(cluster, ended_s, resume
 def test_reload_does_not_hide_preceding_crash(cluster):
     """All three processes lead in the same term."""
     cluster.lead(1, 10, 119)
-    cluster.lead(1, 123, 124, reloads=True)
-    cluster.lead(1, 125, 200)
+    cluster.lead(1, 123, 130, reloads=True)
+    cluster.lead(1, 131, 200)
     assert cluster.reported_s == [120]
 
 
