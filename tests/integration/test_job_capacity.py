@@ -138,8 +138,13 @@ def test_agent_with_lower_limits_causes_no_repeated_writes(cluster: Cluster, tmp
         # A run without a gap makes its job the first to be evicted, so the commands use another job.
         run_job(new, "job1")
         assert server.hlen(f"leader:{CLUSTER}:jobs") == OLD_CLAIM_TABLE_LIMIT.kept_jobs
-        until(lambda: sync(old) and len(stored_histories(server)) == OLD_MAX_JOB_HISTORIES, "b has evicted")
-        kept = stored_histories(server)
+
+        def histories_after_eviction() -> set[bytes] | None:
+            """The history of that run is written in a later batch, and then replaces another one."""
+            paths = stored_histories(server) if sync(new) and sync(old) else set()
+            return paths if len(paths) == OLD_MAX_JOB_HISTORIES and b"history/job1:default" in paths else None
+
+        kept = until(histories_after_eviction, "b has evicted")
         for node in (new, old, new):
             operate(node, f"job{count - 1}", "enable")
             assert stored_histories(server) == kept
