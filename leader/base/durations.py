@@ -4,26 +4,39 @@ This module is on the fast path, so it imports nothing.
 """
 
 _UNITS_MS = {"d": 86_400_000, "h": 3_600_000, "m": 60_000, "s": 1_000, "ms": 1}
-_MAX_LENGTH = 32
+"""The units that `format_duration` writes."""
+_SPELLINGS = (
+    (7 * _UNITS_MS["d"], ("w", "wk", "wks", "week", "weeks")),
+    (_UNITS_MS["d"], ("d", "day", "days")),
+    (_UNITS_MS["h"], ("h", "hr", "hrs", "hour", "hours")),
+    (_UNITS_MS["m"], ("m", "min", "mins", "minute", "minutes")),
+    (_UNITS_MS["s"], ("s", "sec", "secs", "second", "seconds")),
+    (_UNITS_MS["ms"], ("ms", "msec", "msecs", "millisecond", "milliseconds")),
+)
+_LETTERS = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
+_MAX_LENGTH = 48
 
 
 def parse_duration_ms(text: str) -> int:
-    """Parse a duration such as `500ms`, `1.5s` or `1h30m` into milliseconds.
+    """Parse a duration such as `500ms`, `1.5s`, `1h30m` or `4 min` into milliseconds.
 
-    Units go from large to small, each at most once: d, h, m, s, ms.
+    Units go from large to small, each at most once: w, d, h, m, s, ms. They may be spelled out, in upper or
+    lower case. Only zero needs no unit.
 
     Raises:
         ValueError: the text is not a duration; the message gives examples.
     """
     if len(text) > _MAX_LENGTH:
         raise _not_a_duration(text)
-    total_ms, smallest, rest = 0, None, text
-    while rest or not text:
-        number, unit, rest = _first_part(text, rest)
-        if smallest is not None and _UNITS_MS[unit] >= smallest:
+    total_ms, previous_unit_ms, rest = 0, None, text.strip(" ")
+    if rest == "0":
+        return 0
+    while rest or previous_unit_ms is None:
+        number, unit_ms, rest = _first_part(text, rest)
+        if previous_unit_ms is not None and unit_ms >= previous_unit_ms:
             raise _not_a_duration(text)
-        smallest = _UNITS_MS[unit]
-        total_ms += _exact_ms(text, number, smallest)
+        previous_unit_ms = unit_ms
+        total_ms += _exact_ms(text, number, unit_ms)
     return total_ms
 
 
@@ -37,12 +50,17 @@ def format_duration(milliseconds: int) -> str:
     return "".join(parts) or "0s"
 
 
-def _first_part(text: str, rest: str) -> tuple[str, str, str]:
+def _first_part(text: str, rest: str) -> tuple[str, int, str]:
+    """Split `rest` into its first number, that number's unit in milliseconds, and the remaining text."""
     number = _leading(rest, "0123456789.")
-    unit = _leading(rest[len(number) :], "dhms")
-    if not number or unit not in _UNITS_MS:
-        raise _not_a_duration(text)
-    return number, unit, rest[len(number) + len(unit) :]
+    rest = rest[len(number) :].lstrip(" ")
+    unit = _leading(rest, _LETTERS)
+    # A capital M means months to systemd, and minutes to other programs.
+    if number and unit != "M":
+        for unit_ms, spellings in _SPELLINGS:
+            if unit.lower() in spellings:
+                return number, unit_ms, rest[len(unit) :].lstrip(" ")
+    raise _not_a_duration(text)
 
 
 def _leading(text: str, alphabet: str) -> str:
@@ -62,4 +80,4 @@ def _exact_ms(text: str, number: str, unit_ms: int) -> int:
 
 def _not_a_duration(text: str) -> ValueError:
     shown = text if len(text) <= _MAX_LENGTH else text[:_MAX_LENGTH] + "…"
-    return ValueError(f"{shown!r} is not a duration such as 500ms, 10s, 2m or 1h30m")
+    return ValueError(f"{shown!r} is not a duration such as 500ms, 10s, 2m, 1h30m or 7d")

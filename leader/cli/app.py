@@ -11,7 +11,7 @@ from leader import __version__
 from leader.cli.main import COMMANDS
 from leader.errors import UsageError
 
-DURATIONS = "D is a duration, such as 500ms, 10s, 2m or 1h30m."
+DURATIONS = "D is a duration, such as 500ms, 10s, 2m, 1h30m or 7d."
 
 
 def run(arguments: list[str], names: Iterable[str]) -> object:

@@ -15,6 +15,7 @@ from leader.cron.time_zones import named_zone
 from leader.inventory.model import CronGuardCommand, GuardedCrontabLine
 from leader.inventory.schedule import Schedule, TimeZone
 from leader.jobs.line_name import job_name_for_line
+from leader.jobs.options import CATCH_UP
 
 
 class UnresolvableCronLineError(Exception):
@@ -32,6 +33,7 @@ class _CronLineGuardSettings:
     socket: str
     is_unconditional: bool
     gap_ms: int = DEFAULT_GAP_MS
+    catch_up_ms: int = 0
 
 
 def inventory_lines(
@@ -71,6 +73,7 @@ def inventory_lines(
             entry.number,
             may_claim=crontab.host.may_claim(user),
             is_predictable=is_exact and guard.is_unconditional and period_ms > guard.gap_ms,
+            catch_up_ms=guard.catch_up_ms,
         )
         yield guard.socket, guarded
 
@@ -113,7 +116,12 @@ def _guards(line: CrontabLine, user: str, cron: CronDialect) -> Iterator[_CronLi
             return
         election, socket = line.job.values["--election"], line.job.values["--socket"]
         yield _CronLineGuardSettings(
-            CronGuardCommand.LEADER_ONCE, line.job.names[0], election, socket, cron.supports_shell
+            CronGuardCommand.LEADER_ONCE,
+            line.job.names[0],
+            election,
+            socket,
+            cron.supports_shell,
+            catch_up_ms=CATCH_UP.from_options(line.job.values),
         )
     elif not line.calls:
         raise UnresolvableCronLineError
@@ -127,7 +135,10 @@ def _guards(line: CrontabLine, user: str, cron: CronDialect) -> Iterator[_CronLi
         if call.name == "once":
             gap_ms = call.gap_ms if "--gap" in call.parsed.values else DEFAULT_GAP_MS
             job = (*call.parsed.names, "")[0]
-            yield _CronLineGuardSettings(CronGuardCommand.ONCE, job, call.election, socket, is_first, gap_ms)
+            catch_up_ms = CATCH_UP.from_options(call.parsed.values)
+            yield _CronLineGuardSettings(
+                CronGuardCommand.ONCE, job, call.election, socket, is_first, gap_ms, catch_up_ms
+            )
         elif call.name == "is-leader" and line.shell != ONCE_SHELL:
             election = (*call.parsed.names, "")[0]
             job = job_name_for_line(user, election, os.fsencode(line.script.text.text))

@@ -32,6 +32,7 @@ from leader.cron.syntax import (
 )
 from leader.jobs.crontab_shell import FROM_CRONTAB
 from leader.jobs.line_name import leading_assignments
+from leader.jobs.options import JOB_SETTINGS
 
 USER = re.compile(r"[a-z_][a-z0-9_.-]*+", re.IGNORECASE)
 ARGUMENT_START = re.compile(r"-|\d*[<>]|[&|;]")
@@ -42,6 +43,9 @@ ONCE_SHELL = "leader-once"
 
 CRONTAB_VARIABLES = ("LEADER_JOB", *FROM_CRONTAB)
 """The settings that leader-once accepts."""
+
+JOB_SETTING_OPTIONS = {setting.variable: setting.option for setting in JOB_SETTINGS}
+"""The option of `leader once` that corresponds to each job setting."""
 
 MENTIONS_LEADER = re.compile(r"(?<![\w.-])leader(?:[-_]on\w*)?(?![\w./@-])")
 """Finds the program names and typos of leader-once, but not directories or mail addresses."""

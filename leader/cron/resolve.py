@@ -79,11 +79,11 @@ def _resolve_job(
 
 
 def _check_once(args: ParsedArguments) -> str:
+    once.OnceCommandOptions(args)
     if args.command and requires_shell(args.command[0]):
         return shell_required_message((*args.positionals, "JOB")[0], args.command[0])
     if "-c" in args.values:
         check_line(args.values["-c"])
-    once.OnceCommandOptions(args)
     validate_name(once.job_argument(args), "job")
     validate_name(args.values.get("--election", "default"), "election")
     return ""

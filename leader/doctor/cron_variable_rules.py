@@ -12,7 +12,7 @@ from leader.cron.guarded_lines import (
     ParsedShellLine,
     simple_commands,
 )
-from leader.cron.parser import CRONTAB_VARIABLES, ONCE_SHELL, ParsedCrontab
+from leader.cron.parser import CRONTAB_VARIABLES, JOB_SETTING_OPTIONS, ONCE_SHELL, ParsedCrontab
 from leader.cron.shell_parser import (
     ShellToken,
     TextEdit,
@@ -24,9 +24,8 @@ from leader.doctor.cron_problem import (
     CrontabProblem,
 )
 
-ONCE_VARIABLES = ("LEADER_JOB", "LEADER_MAX_RUN", "LEADER_OVERLAP", "LEADER_SHELL")
+ONCE_VARIABLES = ("LEADER_JOB", "LEADER_SHELL", *JOB_SETTING_OPTIONS)
 """Variables that only leader-once reads."""
-ONCE_OPTIONS = {"LEADER_MAX_RUN": "--max-run", "LEADER_OVERLAP": "--overlap"}
 KNOWN_VARIABLES = {
     *CRONTAB_VARIABLES,
     *VARIABLES,
@@ -132,7 +131,7 @@ def check_variable_names(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def check_variables_without_shell(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report LEADER_MAX_RUN and LEADER_OVERLAP settings that a job will ignore.
+    """Report settings such as LEADER_MAX_RUN that a job will ignore.
 
     These variables work only for jobs that run under SHELL=leader-once.
     """
@@ -141,9 +140,9 @@ def check_variables_without_shell(crontab: ParsedCrontab) -> Iterator[CrontabPro
     if others and ONCE_SHELL not in crontab.text:
         names += [(setting.number, setting.name) for setting in crontab.crontab.settings]
     for number, name in names:
-        if name in ONCE_OPTIONS:
+        if name in JOB_SETTING_OPTIONS:
             summary, impact = f"{name} does nothing here", "only leader-once reads it"
-            remedy = f"pass {ONCE_OPTIONS[name]} to leader once instead"
+            remedy = f"pass {JOB_SETTING_OPTIONS[name]} to leader once instead"
             yield CrontabProblem(WARNING, "crontab-setting-ignored", number, summary, impact, remedy)
 
 

@@ -85,6 +85,8 @@ class GuardedCrontabLine:
     """Whether the user may claim jobs. Other users' lines are only displayed."""
     is_predictable: bool = True
     """Whether the guard is the unconditional first command, on a fixed schedule longer than the gap."""
+    catch_up_ms: int = 0
+    """How late a missed run may start: LEADER_CATCH_UP or `--catch-up`. 0 means never."""
 
     @property
     def key(self) -> LineKey:

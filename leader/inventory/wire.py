@@ -50,6 +50,7 @@ def encode_inventory(inventory: CrontabInventory) -> str:
             (
                 *(line.job, line.election, line.guard, schedules[line.schedule], zones[line.zone]),
                 *(line.user, files[line.file], line.number, line.may_claim, line.is_predictable),
+                *_optional_items(line),
             )
             for line in inventory.lines
         ],
@@ -103,10 +104,16 @@ def _positions(items: Iterable[_Item]) -> dict[_Item, int]:
     return {item: position for position, item in enumerate(dict.fromkeys(items))}
 
 
+def _optional_items(line: GuardedCrontabLine) -> tuple[int, ...]:
+    """Return the end of a line's row. Defaults are omitted, so that older agents compute the same digest."""
+    return (line.catch_up_ms,) if line.catch_up_ms else ()
+
+
 def _line(
     row: Sequence[Any], schedules: Sequence[Schedule], zones: Sequence[TimeZone], files: Sequence[str]
 ) -> GuardedCrontabLine:
-    job, election, guard, schedule, zone, user, file, number, may_claim, is_predictable, *_ = row
+    job, election, guard, schedule, zone, user, file, number, may_claim, is_predictable, *optional = row
+    catch_up_ms, *_ = *optional, 0
     return GuardedCrontabLine(
         _name(job),
         _name(election),
@@ -118,6 +125,7 @@ def _line(
         _integer(number),
         bool(may_claim),
         bool(is_predictable),
+        _integer(catch_up_ms),
     )
 
 

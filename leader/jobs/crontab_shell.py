@@ -11,12 +11,11 @@ import pwd
 import stat
 
 from leader.base import clock
-from leader.base.durations import parse_duration_ms
 from leader.base.paths import client_socket
 from leader.errors import LeaderError, Refused, UsageError, suppress
 from leader.jobs.line_name import is_once_call, job_name_for_line, leading_assignments
-from leader.jobs.once import UNDECIDED, exit_code_for, once, parse_overlap
-from leader.jobs.options import ParsedArguments
+from leader.jobs.once import UNDECIDED, exit_code_for, once
+from leader.jobs.options import JOB_SETTINGS, ParsedArguments
 from leader.jobs.start import SHELL, exec_or_report, open_standard_streams, print_error, shell_argv
 
 PROGRAM = "leader-once"
@@ -29,8 +28,7 @@ WAIT = "30s"
 """The claim timeout; independent of the lease, so that all nodes tolerate the same clock skew."""
 FROM_CRONTAB = (
     "LEADER_ELECTION",
-    "LEADER_MAX_RUN",
-    "LEADER_OVERLAP",
+    *(setting.variable for setting in JOB_SETTINGS),
     "LEADER_SHELL",
     "LEADER_RUNTIME_DIR",
     "LEADER_SOCKET",
@@ -85,7 +83,6 @@ def args_for_line(line: bytes, environ: dict[str, str], user: str = "") -> Parse
     settings = {name: environ.get(name, "") for name in FROM_CRONTAB}
     settings |= leading_assignments(line)
     election = settings["LEADER_ELECTION"] or "default"
-    may_overlap = parse_overlap(settings["LEADER_OVERLAP"] or "allow", "LEADER_OVERLAP")
     args = ParsedArguments()
     args.positionals = [
         settings.get("LEADER_JOB") or job_name_for_line(user or current_user(), election, line)
@@ -93,28 +90,14 @@ def args_for_line(line: bytes, environ: dict[str, str], user: str = "") -> Parse
     args.values = {
         "--election": election,
         "--wait": WAIT,
-        "--overlap": may_overlap,
         "--socket": client_socket(environ | settings),
     }
-    if settings["LEADER_MAX_RUN"]:
-        args.values["--max-run"] = validate_max_run(settings["LEADER_MAX_RUN"])
+    for setting in JOB_SETTINGS:
+        if text := settings[setting.variable]:
+            setting.parse(text, setting.variable)  # validate it here, so that an error names the variable
+            args.values[setting.option] = text
     args.command = shell_argv(os.fsdecode(line), resolve_shell(settings["LEADER_SHELL"]))
     return args
-
-
-def validate_max_run(text: str) -> str:
-    """Validate and return the value of LEADER_MAX_RUN.
-
-    Raises:
-        UsageError: it is not a duration, or it is zero, which would stop every run at once.
-    """
-    try:
-        milliseconds = parse_duration_ms(text)
-    except ValueError as error:
-        raise UsageError(f"LEADER_MAX_RUN: {error}") from None
-    if not milliseconds:
-        raise UsageError('LEADER_MAX_RUN must be longer than 0: for no limit, write LEADER_MAX_RUN=""')
-    return text
 
 
 def current_user() -> str:

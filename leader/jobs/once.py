@@ -24,7 +24,16 @@ from leader.claims.gap import DEFAULT_GAP_MS, MAX_GAP_MS, max_wait_ms
 from leader.errors import AgentUnreachable, LeaderError, Refused, UsageError
 from leader.fastpath import NOT_LEADING, LeadershipUnknownError, request_leadership
 from leader.jobs.late_result import retry_in_process
-from leader.jobs.options import ParsedArguments, parse_job_arguments
+from leader.jobs.options import (
+    CATCH_UP,
+    JOB_SETTINGS,
+    MAX_RUN,
+    OVERLAP,
+    RETRIES,
+    RETRY_DELAY,
+    ParsedArguments,
+    parse_job_arguments,
+)
 from leader.jobs.processes import ignored_signals
 from leader.jobs.start import (
     NOT_FOUND,
@@ -56,8 +65,8 @@ KILL_GRACE_NS = 10_000_000_000
 REPORT_TIMEOUT_NS = 30_000_000_000
 """Time for the supervisor to kill the job and report, before it counts as hung."""
 WITH_VALUE = (
-    *("--election", "--gap", "--wait", "--overlap"),
-    *("--max-run", "--skipped-exit", "--socket", "-c"),
+    *("--election", "--gap", "--wait", "--skipped-exit", "--socket", "-c"),
+    *(setting.option for setting in JOB_SETTINGS),
 )
 FLAGS = ("--rerun-interrupted", "--stop-on-loss", "--manual")
 
@@ -76,11 +85,14 @@ class OnceCommandOptions:
         """
         self.program = program
         self.gap_ms, self.wait_ms = parse_gap_and_wait(args)
-        self.max_run_ms = args.milliseconds("--max-run")
+        self.max_run_ms = MAX_RUN.from_options(args.values)
+        self.retries = RETRIES.from_options(args.values)
+        self.retry_delay_ms = RETRY_DELAY.from_options(args.values)
+        self.catch_up_ms = CATCH_UP.from_options(args.values)
         self.skipped_exit = args.exit_code("--skipped-exit", 0)
         self.stops_on_loss = "--stop-on-loss" in args.values
         self.claim_options: RequestFields = {
-            "overlap": parse_overlap(args.values.get("--overlap", "allow"), "--overlap"),
+            "overlap": "skip" if OVERLAP.from_options(args.values) else "allow",
             "rerun_interrupted": "--rerun-interrupted" in args.values,
         }
 
@@ -203,19 +215,6 @@ def parse_gap_and_wait(args: ParsedArguments) -> tuple[int, int | None]:
     return gap_ms, wait_ms
 
 
-def parse_overlap(value: str, source: str) -> str:
-    """Validate and return the setting for whether a job may start while its previous run is still active.
-
-    `source` is the name of the option or variable that supplied `value`, for the error message.
-
-    Raises:
-        UsageError: the value is neither `allow` nor `skip`.
-    """
-    if value not in ("allow", "skip"):
-        raise UsageError(f"{source} is {value!r}: use allow or skip")
-    return value
-
-
 def run_claimed_job(
     call: JobInvocation, response: Headers, args: ParsedArguments, options: OnceCommandOptions
 ) -> int:
@@ -300,7 +299,7 @@ def create_policy(
             lease.close_guard()
             return None
         policy = lease.create_policy(guard.lease_ms)
-    if options.max_run_ms is not None:
+    if options.max_run_ms:
         policy.ends_by_ns = now_ns() + options.max_run_ms * MILLISECOND_NS
     return policy, lease
 

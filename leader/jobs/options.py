@@ -1,14 +1,92 @@
-"""A minimal parser for options, positional arguments and the command after `--`.
+"""The options of the job commands: a minimal parser, and the options that are also crontab settings.
 
 Loading the full CLI parser takes longer than starting a job. For the same reason this package avoids
 dataclasses, typing, pathlib, contextlib and enum. It uses `_signal`, which is `signal` without the enums, and
 `_collections_abc`, which is `collections.abc` without `collections`.
 """
 
-from leader.base.durations import parse_duration_ms
+from _collections_abc import Callable, Mapping
+
+from leader.base.durations import format_duration, parse_duration_ms
 from leader.errors import UsageError
 
 MAX_EXIT_CODE = 254
+MAX_RETRIES = 100
+MAX_RETRY_DELAY_MS = 3_600_000
+MAX_CATCH_UP_MS = 31 * 86_400_000
+
+
+class JobSetting:
+    """A job setting that is both a crontab variable of `leader-once` and an option of `leader once`.
+
+    The guard, the scanner and the doctor all read it through this class, so they accept the same values.
+    `parse` converts a value, or raises ValueError. An absent or empty value selects `default`.
+    """
+
+    def __init__(self, variable: str, option: str, parse: "Callable[[str], int]", default: int = 0) -> None:
+        self.variable, self.option, self.default = variable, option, default
+        self._parse = parse
+
+    def from_options(self, values: "Mapping[str, str]") -> int:
+        """Return the setting's value, given the options of `leader once`.
+
+        Raises:
+            UsageError: the value is invalid.
+        """
+        return self.parse(values.get(self.option, ""), self.option)
+
+    def parse(self, text: str, source: str) -> int:
+        """Convert a value; `source` is the variable or option that an error message names.
+
+        Raises:
+            UsageError: the value is invalid.
+        """
+        try:
+            return self._parse(text.strip()) if text.strip() else self.default
+        except ValueError as error:
+            raise UsageError(f"{source}: {error}") from None
+
+
+def _parse_overlap(text: str) -> bool:
+    if text.lower() not in ("allow", "skip"):
+        raise ValueError(f"{text!r} is unknown: use allow or skip")
+    return text.lower() == "skip"
+
+
+def _parse_max_run(text: str) -> int:
+    milliseconds = parse_duration_ms(text)
+    if not milliseconds:  # it could mean "no limit" or "stop at once"
+        raise ValueError('the limit must be longer than 0: for no limit, use the empty value ""')
+    return milliseconds
+
+
+def _parse_retries(text: str) -> int:
+    if (text.lstrip("0") or "0") not in map(str, range(MAX_RETRIES + 1)):
+        raise ValueError(f"{text!r} is not a number from 0 to {MAX_RETRIES}")
+    return int(text.lstrip("0") or "0")
+
+
+def _duration_parser(max_ms: int) -> "Callable[[str], int]":
+    def parse(text: str) -> int:
+        milliseconds = parse_duration_ms(text)
+        if milliseconds > max_ms:
+            raise ValueError(f"{text!r} is too long: use at most {format_duration(max_ms)}")
+        return milliseconds
+
+    return parse
+
+
+OVERLAP = JobSetting("LEADER_OVERLAP", "--overlap", _parse_overlap)
+"""True if a run is skipped while the previous one is active."""
+MAX_RUN = JobSetting("LEADER_MAX_RUN", "--max-run", _parse_max_run)
+"""The time limit of each attempt in milliseconds; 0 means none."""
+RETRIES = JobSetting("LEADER_RETRIES", "--retries", _parse_retries)
+"""The maximum number of attempts after the first."""
+RETRY_DELAY = JobSetting("LEADER_RETRY_DELAY", "--retry-delay", _duration_parser(MAX_RETRY_DELAY_MS), 30_000)
+"""The delay before the first retry in milliseconds."""
+CATCH_UP = JobSetting("LEADER_CATCH_UP", "--catch-up", _duration_parser(MAX_CATCH_UP_MS))
+"""How late a missed run may start, in milliseconds; 0 means never."""
+JOB_SETTINGS = (OVERLAP, MAX_RUN, RETRIES, RETRY_DELAY, CATCH_UP)
 
 
 class ParsedArguments:

@@ -19,6 +19,12 @@ from leader.base.durations import format_duration, parse_duration_ms
         ("0s", 0),
         ("1.5s", 1_500),
         ("0.25h", 900_000),
+        ("0", 0),
+        ("4min", 240_000),
+        (" 4 Minutes ", 240_000),
+        ("4H", 14_400_000),
+        ("1w", 604_800_000),
+        ("1 hour 30 min", 5_400_000),
     ],
 )
 def test_duration_is_parsed_to_milliseconds(text: str, milliseconds: int) -> None:
@@ -34,8 +40,10 @@ def test_duration_is_parsed_to_milliseconds(text: str, milliseconds: int) -> Non
         "s",
         "-1s",
         "+1s",
-        "1 s",
-        "1s ",
+        " ",
+        "1 0s",
+        "1m1min",
+        "1month",
         "30m1h",
         "1s1s",
         "1x",
@@ -44,7 +52,7 @@ def test_duration_is_parsed_to_milliseconds(text: str, milliseconds: int) -> Non
         "1.2.3s",
         "0.0001ms",
         "\u0661s",
-        "1S",
+        "4M",
     ],
 )
 def test_invalid_duration_error_shows_example(text: str) -> None:

@@ -74,6 +74,16 @@ def test_scanner_finds_guards_with_their_election_and_predictability(
     assert inventory.is_complete
 
 
+def test_scanned_line_carries_catch_up_setting(tree: CrontabTree) -> None:
+    """It comes from the option, the line or the crontab, and an empty value switches it off."""
+    tree.write(
+        "@daily root leader once a --catch-up 2h -- true\n"
+        f"{SHELL}@daily root LEADER_CATCH_UP=3h b\n"
+        'LEADER_CATCH_UP=4h\n@daily root c\n@daily root LEADER_CATCH_UP="" d\n'
+    )
+    assert [line.catch_up_ms for line in scan(tree).lines] == [2 * HOUR_MS, 3 * HOUR_MS, 4 * HOUR_MS, 0]
+
+
 def test_job_names_depend_on_user_and_do_not_reveal_arguments(tree: CrontabTree) -> None:
     """Findings quote no command either."""
     tree.write(f"{SHELL}@daily daemon backup --key hunter2\n@daily root echo 'hunter2%\n")

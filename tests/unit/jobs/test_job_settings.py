@@ -1,0 +1,65 @@
+"""Job settings: the crontab variable and the option of `leader once` accept and refuse the same values."""
+
+import shlex
+
+import pytest
+
+from leader.cron.resolve import resolve_call, resolve_line
+from leader.jobs.options import CATCH_UP, MAX_RUN, OVERLAP, RETRIES, RETRY_DELAY, JobSetting
+
+
+@pytest.fixture(autouse=True)
+def restore_shell_variable(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Resolving a line sets SHELL."""
+    monkeypatch.setenv("SHELL", "/usr/bin/leader-once")
+
+
+@pytest.mark.parametrize(
+    ("setting", "text", "expected"),
+    [
+        (OVERLAP, "Skip", True),
+        (OVERLAP, "ALLOW", False),
+        (OVERLAP, "", False),
+        (MAX_RUN, "4 min", 240_000),
+        (MAX_RUN, "1w", 604_800_000),
+        (MAX_RUN, "", 0),
+        (RETRIES, "0", 0),
+        (RETRIES, "03", 3),
+        (RETRIES, "100", 100),
+        (RETRY_DELAY, "", 30_000),
+        (RETRY_DELAY, "0", 0),
+        (RETRY_DELAY, "1H", 3_600_000),
+        (CATCH_UP, "6h", 21_600_000),
+    ],
+)
+def test_variable_and_option_accept_same_value(setting: JobSetting, text: str, expected: int) -> None:
+    """An empty value selects the default."""
+    line = resolve_line(f"{setting.variable}={shlex.quote(text)} true", {}, "root")
+    call = resolve_call("once", ["job", setting.option, text, "--", "true"])
+    assert line is not None
+    assert (line.error, call.error) == ("", "")
+    assert setting.from_options(line.values) == setting.from_options(call.values) == expected
+
+
+@pytest.mark.parametrize(
+    ("setting", "text"),
+    [
+        (OVERLAP, "never"),
+        (MAX_RUN, "0s"),
+        (MAX_RUN, "4M"),
+        (MAX_RUN, "30"),
+        (RETRIES, "-1"),
+        (RETRIES, "101"),
+        (RETRIES, "three"),
+        (RETRY_DELAY, "2h"),
+        (CATCH_UP, "yes"),
+        (CATCH_UP, "5w"),
+    ],
+)
+def test_variable_and_option_refuse_same_value(setting: JobSetting, text: str) -> None:
+    """The two messages differ only in the name of the setting."""
+    line = resolve_line("true", {setting.variable: text}, "root")
+    call = resolve_call("once", ["job", setting.option, text, "--", "true"])
+    assert line is not None
+    assert line.error.startswith(f"{setting.variable}: ")
+    assert call.error == line.error.replace(setting.variable, setting.option)
