@@ -29,6 +29,7 @@ from leader.cron_failover.routes import register_uncertain_run_routes
 from leader.election.driver import ElectionDriver
 from leader.election.leadership_status import leadership
 from leader.inventory.routes import register_inventory_routes
+from leader.job_history.attempt_routes import JobAttemptRoutes
 from leader.job_history.routes import JobControlRoutes, JobListRoutes
 from leader.job_history.status import JobStatusReport
 from leader.node.routes import OperatorRoutes, history_view, register_history_routes
@@ -73,6 +74,9 @@ def _register_core(router: Router, agent: Agent, permissions: ApiPermissions) ->
     OperatorRoutes(agent.controller, driver.electors, permissions).register(router.feature("node"))
     job_control = RoutesAfterLoading("job_control", router, nullcontext, agent.records.loaded)
     JobControlRoutes(lambda: agent.job_service, permissions).register(job_control)
+    history, run_control = agent.job_service.history, agent.job_service.run_control
+    attempts = JobAttemptRoutes(history, run_control, driver, partial(_leader_term, agent), permissions)
+    attempts.register(job_control)
 
 
 def _register_features(router: Router, agent: Agent, permissions: ApiPermissions) -> None:
@@ -111,14 +115,21 @@ def _leadership(driver: ElectionDriver, election: str) -> LeadershipStatus:
     return leadership(driver.electors[election], clock.now_ns())
 
 
+def _leader_term(agent: Agent, election: str) -> int | None:
+    holder = agent.cluster.holder(election)
+    return holder.term if holder else None
+
+
 def _claim_callbacks(agent: Agent) -> ClaimRouteCallbacks:
-    async def start_manual_run(request: JobClaimRequest) -> RunRecord:
-        return await agent.job_service.start_manual_run(request)
+    async def start_manual_run(request: JobClaimRequest, *, force: bool) -> RunRecord:
+        return await agent.job_service.start_manual_run(request, force=force)
 
     def store_output(run: RunRecord, data: bytes, peer: PeerCredentials, *, truncated: bool) -> None:
         agent.job_service.store_output(run, data, peer, truncated=truncated)
 
-    return ClaimRouteCallbacks(partial(_explain_unclaimed, agent), start_manual_run, store_output)
+    return ClaimRouteCallbacks(
+        partial(_explain_unclaimed, agent), start_manual_run, store_output, agent.job_service.run_control
+    )
 
 
 def _explain_unclaimed(agent: Agent, election: str) -> str:

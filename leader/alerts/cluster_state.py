@@ -69,6 +69,8 @@ class ClusterState:
     disables: Mapping[JobKey, JobDisableRecord] = field(default_factory=dict)
     removed_jobs: Container[JobKey] = ()
     """The jobs that were in no crontab when all crontabs were last known."""
+    surviving_runs: Callable[[JobKey], Container[str]] = lambda _key: ()
+    """Returns the IDs of a job's runs that had a process which could not be killed."""
     unconfirmed_misses: Sequence[str] = ()
     """The names of the jobs that were called on this node, which has seen no start and cannot tell why."""
     started_ms: int = 0

@@ -79,6 +79,13 @@ def _describe_missing_leader(state: ClusterState, election: str, at_ms: int) -> 
 
 
 def _stuck_run(state: ClusterState, job: JobHistory) -> Iterator[Problem]:
+    # A run that survives its time limit stays running, so no failure would ever report it.
+    for survivor in job.running:
+        if survivor.nonce in state.surviving_runs(job.key) and survivor.order_ms > job.cleared_ms:
+            outcome = f"is stuck on {survivor.node}: a process of another user could not be killed"
+            problem = _job_problem(state, job, survivor, ProblemKind.STUCK, outcome)
+            yield replace(problem, at_ms=survivor.tick_ms)
+            return
     if not job.running or job.skips_in_a_row < STUCK_SKIPS:
         return
     run = job.running[-1]

@@ -1,4 +1,4 @@
-"""Requests for the status and output of jobs, and for disabling, enabling and clearing them."""
+"""Requests for the status and output of jobs, and for stopping, disabling, enabling and clearing them."""
 
 import json
 from collections.abc import Mapping
@@ -20,7 +20,7 @@ from leader.job_history.status import JobOutputView, JobStatus, JobStatusReport,
 
 METHOD_NOT_ALLOWED = 405
 Model = TypeVar("Model")
-JobAction = Literal["disable", "enable", "clear"]
+JobAction = Literal["disable", "enable", "clear", "stop"]
 
 
 class UnknownJobError(UsageError):
@@ -33,11 +33,18 @@ class OutdatedAgentError(Refused):
 
 @immutable
 class JobChangeResult:
-    """The outcome of disabling, enabling or clearing a job."""
+    """The outcome of stopping, disabling, enabling or clearing a job."""
 
     changed: bool
     warning: str
     jobs: tuple[JobStatus, ...]
+
+
+@immutable
+class JobAttempts:
+    """The number of attempts of a job's retried runs, by run ID."""
+
+    attempts: Mapping[str, int]
 
 
 def fetch_job_status(client: AgentClientBase, job: str = "") -> JobStatusReport:
@@ -59,6 +66,18 @@ def fetch_job_output(client: AgentClientBase, job: str, election: str | None = N
     return _request(client, JobOutputView, f"/v1/jobs/{quote(job)}/logs", {"election": election})
 
 
+def fetch_job_attempts(client: AgentClientBase, job: str) -> Mapping[str, int]:
+    """Fetch the number of attempts of the job's retried runs, by run ID. An older agent knows none.
+
+    Raises:
+        LeaderError: the agent is unreachable.
+    """
+    try:
+        return _request(client, JobAttempts, f"/v1/job-attempts/{quote(job)}").attempts
+    except OutdatedAgentError:
+        return {}
+
+
 def change_job(
     client: AgentClientBase,
     action: JobAction,
@@ -68,7 +87,7 @@ def change_job(
     reason: str | None = None,
     for_ms: int | None = None,
 ) -> JobChangeResult:
-    """Ask the agent to disable a job, enable it or clear its alert, according to `action`.
+    """Ask the agent to stop, disable or enable a job, or to clear its alert, according to `action`.
 
     Without an `election`, this applies to the jobs of that name in all elections. `reason` and `for_ms` say
     why and for how long a job is disabled. The request may take 5 seconds.

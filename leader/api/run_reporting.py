@@ -21,7 +21,7 @@ from leader.api.claims import (
     sleep_blocking,
 )
 from leader.base.clock import MILLISECOND_NS, SECOND_NS, now_ns
-from leader.claims.gap import MAX_OUTPUT_BYTES
+from leader.claims.gap import MAX_OUTPUT_BYTES, STOP_EVENT
 from leader.errors import (
     AgentUnreachable,
     suppress,
@@ -44,6 +44,8 @@ LATE_REPORT_TIMEOUT_NS = 24 * 3600 * SECOND_NS
 """How long the report is then retried in the background."""
 RECONNECT_INTERVAL_NS = 1_000 * MILLISECOND_NS
 """Interval between attempts to reconnect to the agent."""
+STOP_MARKER = f'"event": "{STOP_EVENT}"'.encode()
+"""The part of the agent's stream that asks the guard to stop its command."""
 
 
 class JobRunReportBuilder:
@@ -55,6 +57,8 @@ class JobRunReportBuilder:
         self.output: bytes | None = None
         """The end of the job's output, which is reported if the run fails."""
         self.output_truncated = False
+        self.needs_majority = True
+        """Whether the result is resent until a majority has stored it, or only until the agent has it."""
         self.retry_in_background = _retry_in_thread
         self._call = call
         self._term = term
@@ -133,7 +137,8 @@ async def report_end_with_retries(
     while True:
         with suppress(AgentUnreachable):
             status = read_head(run.path, await send(run.path, request, deadline_ns))[0]
-        if status in (OK, BAD_REQUEST, FORBIDDEN) or now_ns() >= deadline_ns:
+        is_unconfirmed = status == ACCEPTED and run.needs_majority
+        if (status in FINAL_STATUSES and not is_unconfirmed) or now_ns() >= deadline_ns:
             break
         await pause(RETRY_DELAY_S)
     if status not in FINAL_STATUSES:
@@ -147,6 +152,9 @@ class JobRunLivenessConnection:
         self._run = run
         self._socket: _socket.socket | None = None
         self._try_at_ns = 0
+        self._received = b""
+        self.is_stop_requested = False
+        """Whether the agent has asked to stop the job. `maintain` updates it."""
 
     @property
     def poll_timeout_ms(self) -> int:
@@ -167,12 +175,13 @@ class JobRunLivenessConnection:
                 self._connect()
         return -1 if self._socket is None else self._socket.fileno()
 
-    @staticmethod
-    def _is_closed(sock: _socket.socket) -> bool:
-        """Discard pending data and return whether the agent has closed the stream."""
+    def _is_closed(self, sock: _socket.socket) -> bool:
+        """Search pending data for a stop request, and return whether the agent has closed the stream."""
         try:
-            while sock.recv(READ_BYTES):
-                pass
+            while chunk := sock.recv(READ_BYTES):
+                # The marker may be split between two reads.
+                self._received = self._received[-len(STOP_MARKER) :] + chunk
+                self.is_stop_requested = self.is_stop_requested or STOP_MARKER in self._received
         except BlockingIOError:
             return False
         except OSError:

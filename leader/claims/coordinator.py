@@ -310,25 +310,27 @@ class JobCoordinator:
             self._history.record(report.run, report.gap_ms)
             self.runs.report(report, tick.called_at)
 
-    def start_manual_run(self, request: JobClaimRequest) -> RunRecord:
+    def start_manual_run(self, request: JobClaimRequest, *, force: bool = False) -> RunRecord:
         """Record that an operator is starting a job manually, and return the new run.
 
-        If the job is already running and may not overlap, return the existing run instead.
+        If the job is already running and may not overlap, return the existing run instead. With `force`, this
+        node need not lead, and only its own runs count. A run without a leadership has the term 0.
 
         Raises:
             Refused: this node does not lead, or the agent is stopping.
         """
         holder = self._cluster.holder(request.election)
         # Only the leader knows of claims in flight, so a manual run elsewhere could overlap with one.
-        if holder is None or self._stopping:
+        if (holder is None and not force) or self._stopping:
             raise Refused(f"{request.node} does not lead {request.election}: run the job on the leader")
         if not request.overlaps:
-            if running := self._history.overlapping_run(request, self._cluster.recently_seen()):
+            nodes = {request.node} if force else self._cluster.recently_seen()
+            if running := self._history.overlapping_run(request, nodes):
                 return running.to_record(request.job_key)
             # A scheduled run that is being claimed is not in the history yet, but may start at any moment.
             if (claim := self._active_claims.get(request.job_key)) and claim.is_in_flight:
                 return claim.request.run(RunState.RUNNING, claim.term)
-        run = request.run(RunState.RUNNING, holder.term)
+        run = request.run(RunState.RUNNING, holder.term if holder else 0)
         self.runs.add_local(run, request.called_at)
         self._history.record(run, gap_ms=0)
         self._event_bus.publish(

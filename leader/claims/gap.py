@@ -1,4 +1,4 @@
-"""Limits that `once` shares with the agent: the gap between two runs, the wait timeout and the output.
+"""Limits that `once` shares with the agent: the gap between two runs, the wait timeout, retries and output.
 
 This module is on the fast path, so it imports nothing.
 """
@@ -12,6 +12,9 @@ MIN_DEFAULT_WAIT_MS = 30_000
 MANUAL_NONCE_PREFIX = "leader.manual-"
 """Marks a manual run, to which no gap applies. Even a restarted agent recognizes it this way."""
 MAX_OUTPUT_BYTES = 8192
+MAX_RETRIES = 100
+STOP_EVENT = "stop"
+"""The event with which the agent asks a guard to stop its command."""
 
 
 def max_wait_ms(gap_ms: int) -> int:

@@ -3,7 +3,8 @@
 from dataclasses import replace
 
 from leader.base import clock
-from leader.claims.runs import RunRecord
+from leader.claims.gap import DEFAULT_GAP_MS
+from leader.claims.runs import RunRecord, RunState
 from leader.claims.tick_claim import JobClaimRequest
 from leader.server.http import HttpResponse, error_response, json_response, sanitize_header
 
@@ -22,7 +23,7 @@ def conflict_response(request: JobClaimRequest, decision: str, other: RunRecord 
     """Build the response to a claim that another run prevents, with the details of that run if known."""
     if other is None:
         return claim_response(request, decision)
-    return claim_response(
+    response = claim_response(
         request,
         decision,
         node=other.node,
@@ -30,6 +31,18 @@ def conflict_response(request: JobClaimRequest, decision: str, other: RunRecord 
         tick=clock.utc_iso(other.tick_ms),
         state=str(other.state),
     )
+    if is_retry_of_failed_run(request, other):
+        return replace(response, headers=(*response.headers, ("Leader-Failed-Code", str(other.code))))
+    return response
+
+
+def is_retry_of_failed_run(request: JobClaimRequest, run: RunRecord) -> bool:
+    """Return whether a call looks like its caller's retry of `run`, as after `Restart=on-failure`."""
+    # On another node, the call is that node's share of the same tick.
+    if run.node != request.node or run.state not in (RunState.FAILED, RunState.STOPPED):
+        return False
+    # A long gap also covers later scheduled calls, which must stay silent.
+    return request.tick_ms - (run.tick_ms + run.duration_ms) < DEFAULT_GAP_MS
 
 
 def claim_response(request: JobClaimRequest, claim: str, **details: str | int) -> HttpResponse:

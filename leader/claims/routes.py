@@ -13,7 +13,9 @@ from typing import Protocol
 
 from leader.base import clock
 from leader.base.durations import format_duration
+from leader.base.event_bus import EventListener
 from leader.base.immutable import immutable
+from leader.base.scheduling import wait_for_event
 from leader.claims.coordinator import JobCoordinator
 from leader.claims.gap import (
     DEFAULT_GAP_MS,
@@ -21,6 +23,7 @@ from leader.claims.gap import (
     MAX_CLOCK_LAG_MS,
     MAX_GAP_MS,
     MAX_OUTPUT_BYTES,
+    STOP_EVENT,
     default_wait_ms,
     max_wait_ms,
 )
@@ -33,7 +36,7 @@ from leader.errors import Refused
 from leader.server.http import (
     HttpRequest,
     HttpResponse,
-    error_response,
+    Unsubscribe,
     json_line,
     json_response,
     no_such_election,
@@ -59,18 +62,38 @@ class StoreOutput(Protocol):
         """Store the output, if the configuration allows it."""
 
 
+class StartManualRun(Protocol):
+    """A function that starts a run outside of the schedule."""
+
+    async def __call__(self, request: JobClaimRequest, *, force: bool) -> RunRecord:
+        """Record a manual run and return it, or return the run that prevents it."""
+
+
+class RunStopRequests(Protocol):
+    """The requests of `leader job stop`; see `leader/job_history/run_control.py`."""
+
+    def is_stop_requested(self, run: RunRecord) -> bool:
+        """Return whether an operator has asked to stop this run."""
+
+    def subscribe(self, run: RunRecord, listener: EventListener) -> Unsubscribe:
+        """Send `listener` an event when the run must stop."""
+
+    def clear_requested_stop(self, run: RunRecord) -> asyncio.Event | None:
+        """Clear a run that was stopped on request; the event is set once that is stored."""
+
+
 @immutable
 class ClaimRouteCallbacks:
     """The functions of other features that the claim routes call.
 
     Attributes:
         explain_unclaimed: Explains why no node claimed a scheduled run in the given election.
-        start_manual_run: Records a manual run and returns it, or returns the run that prevents it.
     """
 
     explain_unclaimed: Callable[[str], str]
-    start_manual_run: Callable[[JobClaimRequest], Awaitable[RunRecord]]
+    start_manual_run: StartManualRun
     store_output: StoreOutput
+    stop_requests: RunStopRequests
 
 
 class ClaimRoutes:
@@ -131,12 +154,12 @@ class ClaimRoutes:
         request = self._parse_claim(job, body, MANUAL_NONCE_PREFIX)
         if request.election not in self._driver.electors:
             return no_such_election(self._driver.electors, request.election)
-        return _deferred_job_response(partial(self._start_manual_run, request))
+        return _deferred_job_response(partial(self._start_manual_run, request, force=body.flag("force")))
 
-    async def _start_manual_run(self, request: JobClaimRequest) -> HttpResponse:
+    async def _start_manual_run(self, request: JobClaimRequest, *, force: bool) -> HttpResponse:
         await self._driver.wait_resumed(request.election)
         try:
-            running = await self._callbacks.start_manual_run(request)
+            running = await self._callbacks.start_manual_run(request, force=force)
         except Refused as error:
             return job_error_response(409, str(error))
         if running.nonce == request.nonce:
@@ -233,25 +256,36 @@ class ClaimRoutes:
         """Handle a client's report that it is running `job`.
 
         The response is a stream that stays open, so that the agent notices when the client disconnects.
+        It also carries a request to stop the job.
 
         Raises:
             BadRequestError: the body is invalid.
         """
         found = self._parse_run(job, body, RunState.RUNNING)
+        stop_requests = self._callbacks.stop_requests
+
+        def subscribe(listener: EventListener) -> Unsubscribe:
+            disconnect, unsubscribe = self._jobs.runs.connect(found), stop_requests.subscribe(found, listener)
+
+            def close() -> None:
+                disconnect()
+                unsubscribe()
+
+            return close
 
         def on_full(limit: int) -> HttpResponse:
             self._jobs.runs.on_poll(found, limit)
+            content = {"error": f"all {limit} connections for running jobs are in use: retry every second"}
+            # A client that polls has no stream on which the request could arrive.
+            if stop_requests.is_stop_requested(found):
+                content["event"] = STOP_EVENT
             # Clients ignore the status, and retry only after the connection has closed.
-            return error_response(
-                503,
-                f"all {limit} connections for running jobs are in use: retry every second",
-                (("Connection", "close"),),
-            )
+            return json_response(503, content, (("Connection", "close"),))
 
         return HttpResponse(
             200,
             json_line({"event": "running", "job": job}),
-            subscribe=lambda _listener: self._jobs.runs.connect(found),
+            subscribe=subscribe,
             is_for_job=True,
             on_job_slots_full=on_full,
         )
@@ -273,10 +307,14 @@ class ClaimRoutes:
             return written
 
         async def record_and_wait() -> HttpResponse:
+            # The other nodes would send an alert if they saw the result before it is cleared.
+            if cleared := self._callbacks.stop_requests.clear_requested_stop(ended):
+                await wait_for_event(cleared, RECORD_TIMEOUT_S)
             return await _await_recorded(record())
 
         def on_full(_limit: int) -> HttpResponse:
             # Only the confirmation needs a slot. A refused result would make the run look interrupted.
+            self._callbacks.stop_requests.clear_requested_stop(ended)
             record()
             return json_response(202, {"recorded": False})
 

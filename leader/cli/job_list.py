@@ -1,10 +1,10 @@
 """`leader jobs`, and the jobs in `leader status`."""
 
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from leader.alerts.problems import Problem
-from leader.api.job_control import OutdatedAgentError, UnknownJobError, fetch_job_status
+from leader.api.job_control import OutdatedAgentError, UnknownJobError, fetch_job_attempts, fetch_job_status
 from leader.api.queries import ReadOnlyAgentClient
 from leader.base.clock import wall_ms
 from leader.base.sanitize import MAX_NAME_LENGTH, printable
@@ -46,11 +46,13 @@ def show_jobs(agent: ReadOnlyAgentClient, name: str, *, as_json: bool) -> None:
     report = _fetch_report(agent, name)
     problems = fetch_problems(agent).problems
     jobs = summarize_jobs(report, problems)
+    attempts = fetch_job_attempts(agent, name) if name else {}
     if not sys.stdout.isatty():
-        show(run_table(*jobs) if name else piped_job_table(jobs))
+        show(run_table(*jobs, attempts=attempts) if name else piped_job_table(jobs))
         return
     warnings = list(cluster_warnings(report, problems))
-    parts = (_details if name else _listing)(jobs, read_commands(report))
+    commands = read_commands(report)
+    parts = _details(jobs, commands, attempts) if name else _listing(jobs, commands)
     show(*warnings, *([BLANK] if warnings else []), *parts)
 
 
@@ -102,10 +104,12 @@ def _listing(jobs: Sequence[JobStatusPresenter], commands: CrontabCommands) -> I
         yield from (BLANK, *notes)
 
 
-def _details(jobs: Sequence[JobStatusPresenter], commands: CrontabCommands) -> Iterator[OutputPart]:
+def _details(
+    jobs: Sequence[JobStatusPresenter], commands: CrontabCommands, attempts: Mapping[str, int]
+) -> Iterator[OutputPart]:
     for index, job in enumerate(jobs):
         if index:
             yield BLANK
-        yield from (*job_details(job, commands), *section(run_table(job)))
+        yield from (*job_details(job, commands), *section(run_table(job, attempts=attempts)))
         if job.status.has_output:
             yield from (BLANK, cell(f"output of the last failure: leader job logs {job.status.job}"))

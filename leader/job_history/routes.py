@@ -1,4 +1,4 @@
-"""Routes that list jobs and their runs, disable, enable and clear jobs, and read their output.
+"""Routes that list jobs and their runs, stop, disable, enable and clear jobs, and read their output.
 
 Output is read with a POST. Browsers add an Origin header to every POST, and those are rejected, so no web
 page can read it even through a proxy to the Unix socket.
@@ -172,6 +172,13 @@ async def _clear(
     return _change_result(service, jobs, warning, changed=changed)
 
 
+async def _stop(
+    service: JobManagementService, jobs: Sequence[JobStatus], _body: JsonRequestBody, peer: PeerCredentials
+) -> object:
+    warning = await service.stop(jobs, peer)
+    return _change_result(service, jobs, warning, changed=any(job.running for job in jobs))
+
+
 async def _logs(
     service: JobManagementService, jobs: Sequence[JobStatus], _body: JsonRequestBody, peer: PeerCredentials
 ) -> object:
@@ -186,4 +193,10 @@ def _change_result(
     return {"changed": changed, "warning": warning, "jobs": current}
 
 
-ACTIONS: dict[str, JobAction] = {"disable": _disable, "enable": _enable, "clear": _clear, "logs": _logs}
+ACTIONS: dict[str, JobAction] = {
+    "disable": _disable,
+    "enable": _enable,
+    "clear": _clear,
+    "stop": _stop,
+    "logs": _logs,
+}

@@ -1,4 +1,4 @@
-"""Job operations for API clients: status, manual runs, disable, enable, clear and output."""
+"""Job operations for API clients: status, manual runs, stop, disable, enable, clear and output."""
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
@@ -18,6 +18,7 @@ from leader.job_history.history import FAILURE_STATES, JobHistoryEntry
 from leader.job_history.older_agents import OlderAgents
 from leader.job_history.records import OUTPUT_SCHEMA, FailedRunOutput, record_key
 from leader.job_history.removed_jobs import REMOVAL_SCHEMA, RemovedJobs
+from leader.job_history.run_control import JobRunControl
 from leader.job_history.status import (
     JobCrontabLineView,
     JobDisableRecord,
@@ -29,6 +30,7 @@ from leader.job_history.status import (
 from leader.job_history.status_builder import job_status, lines_by_job, run_status
 from leader.job_history.store import JobHistoryStore
 from leader.node.membership import NodeRegistry
+from leader.node.registry_entry import JOB_STOP
 from leader.records.store import LOADING_MESSAGE, SharedRecordStore
 from leader.server.peers import PeerCredentials, control_denial_reason, user_name
 
@@ -39,7 +41,7 @@ CLOSE_TIMEOUT_S = 0.5
 
 
 class JobManagementService:
-    """Serve API requests to list, disable, enable, clear and manually run jobs, and to read their output."""
+    """Serve API requests to list, run, stop, disable, enable and clear jobs, and to read their output."""
 
     def __init__(  # noqa: PLR0913 - keyword arguments
         self,
@@ -56,6 +58,7 @@ class JobManagementService:
         self.history = history
         self.history.is_in_crontab = self._is_in_crontab
         self.removed_jobs = RemovedJobs(records.table(REMOVAL_SCHEMA))
+        self.run_control = JobRunControl(history, records)
         self._config = config
         self._keeps_output = config.jobs.keep_output
         self._node = config.node.name
@@ -147,9 +150,9 @@ class JobManagementService:
             self._crontab_jobs = frozenset((line.job, line.election) for line in lines)
         return key in self._crontab_jobs
 
-    def _outdated_nodes(self) -> tuple[str, ...]:
+    def _outdated_nodes(self, feature: str = JOB_CONTROL_FEATURE) -> tuple[str, ...]:
         alive, nodes = self._alive() - {self._node}, self._registry.nodes()
-        return tuple(sorted(node for node in alive if JOB_CONTROL_FEATURE not in nodes[node][1].features))
+        return tuple(sorted(node for node in alive if feature not in nodes[node][1].features))
 
     def limit_warning(self) -> str:
         """Return a warning if the jobs are near or past a limit, or else an empty string."""
@@ -197,16 +200,57 @@ class JobManagementService:
             self._publish("job-cleared", "a job's alert was cleared", job, peer)
         return await self._commit()
 
-    async def start_manual_run(self, request: JobClaimRequest) -> RunRecord:
+    async def stop(self, jobs: Sequence[JobStatus], peer: PeerCredentials) -> str:
+        """Ask the guards of the jobs' running runs to stop them, without waiting for that.
+
+        Return a warning if the request could not be stored, or else "".
+        """
+        _require_once(jobs, "be stopped")
+        nodes = {run.node for job in jobs for run in job.running}
+        # A request for this node's own runs needs no Redis server, so it also works during an outage.
+        if nodes != {self._node}:
+            await self._sync()
+        current = self.report(jobs[0].job).jobs
+        running = [job for job in current if job.running and job.election in {j.election for j in jobs}]
+        nodes = {run.node for job in running for run in job.running}
+        if outdated := sorted(nodes.intersection(self._outdated_nodes(JOB_STOP))):
+            raise Refused(
+                f"the older version of leader on {', '.join(outdated)} cannot stop a run: kill it there"
+            )
+        for job in running:
+            self.run_control.request_stop((job.job, job.election), (run.id for run in job.running))
+            self._publish("job-stop-requested", "a job was asked to stop", job, peer)
+        return await self._commit()
+
+    async def start_manual_run(self, request: JobClaimRequest, *, force: bool) -> RunRecord:
         """Record that an operator is starting a job manually, and return the new run.
 
-        If the job is already running and may not overlap, return the existing run instead.
+        If the job is already running and may not overlap, return the existing run instead. With `force`,
+        neither the leadership nor a majority is needed.
+
+        Raises:
+            Refused: the run may not start on this node.
         """
-        await self._sync()
-        self._require_current_nodes("cannot see a manual run")
-        run = self._jobs.start_manual_run(request)
+        if force:
+            return await self._start_forced_run(request)
+        try:
+            await self._sync()
+            self._require_current_nodes("cannot see a manual run")
+            run = self._jobs.start_manual_run(request)
+        except Refused as error:
+            raise Refused(f"{error}; to run it here anyway, add --force") from None
         self.history.write_due()
         await self._records.wait_replicated(WRITE_TIMEOUT_S)
+        return run
+
+    async def _start_forced_run(self, request: JobClaimRequest) -> RunRecord:
+        # A partly loaded history may lack a run that is still active on this node.
+        if not self.history.is_loaded:
+            raise Refused(f"{LOADING_MESSAGE}, so nothing was done: try again")
+        run = self._jobs.start_manual_run(request, force=True)
+        self.history.write_due()
+        # Without a majority, only this node's disk remembers the run until the Redis servers are back.
+        await self._records.wait_saved(WRITE_TIMEOUT_S)
         return run
 
     def _set_disable(self, job: JobStatus, disable: JobDisableRecord | None) -> None:

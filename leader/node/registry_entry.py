@@ -72,7 +72,8 @@ LINE_HISTORY = "line-history"
 IS_LEADER_CHECKPOINT = "is-leader-checkpoint"
 JOB_CAPACITY = "job-capacity"
 WAITING_CALLS = "waiting-calls"
-FEATURES = (JOB_CONTROL, LINE_HISTORY, IS_LEADER_CHECKPOINT, JOB_CAPACITY, WAITING_CALLS)
+JOB_STOP = "job-stop"
+FEATURES = (JOB_CONTROL, LINE_HISTORY, IS_LEADER_CHECKPOINT, JOB_CAPACITY, WAITING_CALLS, JOB_STOP)
 """The features of this version that other nodes must check for, because older agents lack them."""
 
 SAFEGUARDS = "safeguards"

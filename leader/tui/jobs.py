@@ -129,10 +129,11 @@ def job_details(job: JobStatusPresenter, commands: CrontabCommands) -> list[Outp
     return parts
 
 
-def run_table(*jobs: JobStatusPresenter) -> TableData:
+def run_table(*jobs: JobStatusPresenter, attempts: Mapping[str, int] | None = None) -> TableData:
     """Build a table of the jobs' recent runs, grouped by job and newest first within each job.
 
-    Several jobs are passed when the same job name exists in more than one election.
+    Several jobs are passed when the same job name exists in more than one election. `attempts` has the
+    number of attempts of each retried run, by run ID.
     """
     table = TableData(
         TableColumn("STARTED", piped_title="TICK"),
@@ -140,12 +141,17 @@ def run_table(*jobs: JobStatusPresenter) -> TableData:
         TableColumn("TERM", rank=4),
         TableColumn("MANUAL", rank=1),
         TableColumn("ELECTION", rank=1),
+        TableColumn("ATTEMPTS", rank=1),
     )
     for job in jobs:
         election = cell(job.status.election if len(jobs) > 1 else "")
         for run in job.status.runs:
             term, manual = cell(str(run.term or "")), cell("yes" if run.manual else "")
-            table.add_row(cell(utc_iso(run.started_ms)), *_run_cells(job, run), term, manual, election)
+            started, attempt_count = (
+                cell(utc_iso(run.started_ms)),
+                cell(str((attempts or {}).get(run.id, ""))),
+            )
+            table.add_row(started, *_run_cells(job, run), term, manual, election, attempt_count)
     return table
 
 

@@ -27,6 +27,7 @@ from leader.inventory.wire import decode_inventory, encode_inventory
 from leader.job_history.history import JobHistory, JobHistoryEntry
 from leader.job_history.records import DISABLE_SCHEMA, HISTORY_SCHEMA, OUTPUT_SCHEMA
 from leader.job_history.removed_jobs import REMOVAL_SCHEMA
+from leader.job_history.run_control import RUN_DETAILS_SCHEMA, STOP_REQUEST_SCHEMA
 from leader.job_history.store import MAX_UNWRITTEN_JOBS, WARNING_PERCENT
 from leader.records.file import MAX_FILE_BYTES
 from leader.records.model import STAMP_DIGITS, ReplicatedTableSchema
@@ -37,7 +38,14 @@ from leader.server.limits import TCP_LIMITS, HttpServerLimits
 
 PROJECT = Path(__file__).parents[2]
 LONG_NAME = "x" * MAX_NAME_LENGTH
-JOB_SCHEMAS = (HISTORY_SCHEMA, DISABLE_SCHEMA, OUTPUT_SCHEMA, REMOVAL_SCHEMA)
+JOB_SCHEMAS = (
+    HISTORY_SCHEMA,
+    DISABLE_SCHEMA,
+    OUTPUT_SCHEMA,
+    REMOVAL_SCHEMA,
+    STOP_REQUEST_SCHEMA,
+    RUN_DETAILS_SCHEMA,
+)
 ALERT_SCHEMAS = (alert_records.ALERT_SCHEMA, alert_records.NODE_ALERT_SCHEMA)
 BULK_STRING_OVERHEAD = len("$999\r\n\r\n")
 JOINT_INSTANCES = 2 * MAX_INSTANCES
@@ -129,7 +137,8 @@ def test_full_job_tables_fit_into_the_record_file() -> None:
     history = JobHistory((LONG_NAME, LONG_NAME), (run,) * 3 * MAX_STORED_RUNS)
     history_bytes = len(json.dumps(HISTORY_SCHEMA.encode(history)))
     total = max_records(HISTORY_SCHEMA) * history_bytes + max_records(OUTPUT_SCHEMA) * 2 * MAX_OUTPUT_BYTES
-    total += max_records(DISABLE_SCHEMA) * DISABLE_SCHEMA.max_chars
+    for schema in (DISABLE_SCHEMA, STOP_REQUEST_SCHEMA, RUN_DETAILS_SCHEMA):
+        total += max_records(schema) * schema.max_chars
     assert 2 * total < MAX_FILE_BYTES
 
 

@@ -164,14 +164,14 @@ class FakeJobService:
     def report(self, _only: str = "") -> JobStatusReport:
         return JobStatusReport(self.source.node, NOW_MS)
 
-    async def start_manual_run(self, request: JobClaimRequest) -> RunRecord:
+    async def start_manual_run(self, request: JobClaimRequest, *, force: bool) -> RunRecord:
         return RunRecord(
             request.job,
             request.nonce,
             RunState.RUNNING,
             request.node,
             request.election,
-            self.source.term,
+            0 if force else self.source.term,
             request.tick_ms,
         )
 
@@ -221,7 +221,9 @@ def fake_router(source: "FakeSource") -> Router:
     election.register(router.feature("election"))
     StatusRoutes(status=source, event_bus=source).register(router.feature("status"))
     register_feature_state_route(router.feature("status"), lambda: {"alerts": True})
-    callbacks = ClaimRouteCallbacks("nobody leads {}".format, jobs.start_manual_run, jobs.store_output)
+    callbacks = ClaimRouteCallbacks(
+        "nobody leads {}".format, jobs.start_manual_run, jobs.store_output, source.run_control
+    )
     claims = ClaimRoutes(config, driver, FakeCoordinator(source), permissions, callbacks)
     claims.register(router.feature("claims"))
     OperatorRoutes(source.operator, source.names, permissions).register(router.feature("node"))

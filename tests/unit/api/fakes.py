@@ -28,6 +28,8 @@ from leader.base.snapshot import (
 )
 from leader.claims.runs import RunRecord
 from leader.claims.tick_claim import JobClaimDecision, JobClaimRequest
+from leader.job_history.run_control import JobRunControl
+from leader.job_history.store import JobHistoryStore
 from leader.server.binding import bind_socket
 from leader.server.http import HttpRequest, HttpResponse
 from leader.server.limits import HttpServerLimits
@@ -68,6 +70,7 @@ class FakeSource:
     outputs: list[tuple[bytes, bool]] = field(default_factory=list)
     job_views: tuple[JobView, ...] = ()
     writes: bool = True
+    run_control: JobRunControl = field(default_factory=lambda: JobRunControl(JobHistoryStore()))
     past: LeadershipHistoryView = field(default_factory=lambda: LeadershipHistoryView((), ()))
     counted: AgentMetricCounters = field(default_factory=AgentMetricCounters)
     operator: FakeControl = field(default_factory=FakeControl)

@@ -81,7 +81,7 @@ class ReadCountingJobsSource(FakeSource):
 
 
 @pytest.mark.parametrize(
-    ("action", "status"), [("disable", 403), ("enable", 403), ("clear", 403), ("logs", 404)]
+    ("action", "status"), [("disable", 403), ("enable", 403), ("clear", 403), ("stop", 403), ("logs", 404)]
 )
 async def test_job_actions_except_logs_need_control_permission(path: Path, action: str, status: int) -> None:
     """A job's own user may read its output, so that request reaches the service, which has no such job."""

@@ -1,0 +1,51 @@
+"""The agent's rules for whether a failed run may make another attempt.
+
+The guard adds the rules that only it can check, in `leader/jobs/retries.py`.
+"""
+
+from leader.base.immutable import immutable
+from leader.claims.runs import RunState
+from leader.job_history.history import SKIP_STATES, JobHistory, JobHistoryEntry
+from leader.job_history.status import JobDisableRecord
+
+
+@immutable
+class RetryConditions:
+    """The state of a job and its election, as the node of the failed run sees it."""
+
+    history: JobHistory
+    leader_term: int | None
+    """The term in which this node leads, or None if it does not."""
+    is_draining: bool = False
+    is_stop_requested: bool = False
+    disable: JobDisableRecord | None = None
+
+
+def retry_denial_reason(run: JobHistoryEntry, conditions: RetryConditions) -> str:
+    """Return why `run` may not make another attempt, or "" if it may."""
+    if conditions.is_stop_requested:
+        return "an operator stopped the run"
+    # A manual run may start while its job is disabled, so only a later disable applies to it.
+    disable = conditions.disable
+    if disable is not None and (not run.is_manual or disable.since_ms >= run.tick_ms):
+        return "the job was disabled"
+    # In another term, another node may have led in between, and the job's LEADER_TERM is outdated.
+    if conditions.leader_term != run.term:
+        return "this node has lost the leadership in which the run began"
+    # The run would keep the drain waiting for the whole delay.
+    if conditions.is_draining:
+        return "this node is handing over its leadership"
+    # The history's entry has the run's position, which a wrong clock does not affect.
+    recorded = conditions.history.find(run.nonce) or run
+    if any(_is_later_start(other, recorded) for other in conditions.history.runs):
+        return "a later run of the job has started"
+    return ""
+
+
+def _is_later_start(other: JobHistoryEntry, run: JobHistoryEntry) -> bool:
+    if other.state in (RunState.MISSED, RunState.TAKEN, *SKIP_STATES):
+        return False
+    # A failed claim of the same tick shows as interrupted, and its node's clock may be ahead.
+    if other.state == RunState.INTERRUPTED and other.is_same_tick(run):
+        return False
+    return other.order_ms > run.order_ms

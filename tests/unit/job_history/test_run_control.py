@@ -1,0 +1,101 @@
+"""Stop requests, and the details of retried and surviving runs."""
+
+from dataclasses import replace
+
+import pytest
+
+from leader.base.clock import wall_ms
+from leader.base.event_bus import AgentEvent
+from leader.base.sanitize import MAX_NAME_LENGTH
+from leader.claims.runs import RunRecord, RunState
+from leader.job_history.history import MAX_RUNNING_RUNS
+from leader.job_history.run_control import (
+    MAX_DETAILED_RUNS,
+    RUN_DETAILS_SCHEMA,
+    JobRunControl,
+    RunDetails,
+)
+from leader.job_history.store import JobHistoryStore
+from leader.records.model import SharedRecord
+from leader.records.table import ReplicatedRecordTable
+
+KEY = "backup", "default"
+RUN = RunRecord("backup", "first", RunState.RUNNING, "a", "default", 7, wall_ms())
+STOP = {"event": "stop"}
+
+
+def test_stop_request_from_another_node_reaches_only_named_run() -> None:
+    """A run that starts after the request is not affected."""
+    requester, control = JobRunControl(JobHistoryStore()), JobRunControl(JobHistoryStore())
+    named, later = list[AgentEvent](), list[AgentEvent]()
+    control.subscribe(RUN, named.append)
+    control.subscribe(replace(RUN, nonce="second"), later.append)
+    requester.request_stop(KEY, [RUN.nonce])
+    control.stop_requests.receive(requester.stop_requests.records["backup:default"])
+    assert (named, later) == ([STOP], [])
+
+
+def test_guard_that_connects_after_stop_request_gets_it() -> None:
+    """This happens after an agent restart."""
+    control, events = JobRunControl(JobHistoryStore()), list[AgentEvent]()
+    control.request_stop(KEY, [RUN.nonce])
+    control.subscribe(RUN, events.append)
+    assert events == [STOP]
+
+
+def test_closing_old_connection_keeps_new_subscription() -> None:
+    """A guard may reconnect before the agent has noticed the end of its old connection."""
+    control, old, new = JobRunControl(JobHistoryStore()), list[AgentEvent](), list[AgentEvent]()
+    close_old = control.subscribe(RUN, old.append)
+    control.subscribe(RUN, new.append)
+    close_old()
+    control.request_stop(KEY, [RUN.nonce])
+    assert (old, new) == ([], [STOP])
+
+
+@pytest.mark.parametrize(
+    ("state", "is_requested", "is_cleared"),
+    [(RunState.STOPPED, True, True), (RunState.STOPPED, False, False), (RunState.FAILED, True, False)],
+)
+async def test_only_run_stopped_on_request_is_cleared(
+    state: RunState, *, is_requested: bool, is_cleared: bool
+) -> None:
+    """A time limit, and a failure of the command itself, still raise their alerts."""
+    history = JobHistoryStore()
+    control, ended = JobRunControl(history), replace(RUN, state=state, duration_ms=90_000, code=75)
+    history.record(RUN, gap_ms=45_000)
+    control.request_stop(KEY, [RUN.nonce if is_requested else "other"])
+    control.clear_requested_stop(ended)
+    history.record(ended)
+    assert [run.state for run in history.get(KEY).runs] == [state]
+    assert (history.get(KEY).failure is None) == is_cleared
+
+
+async def test_details_keep_attempts_and_survivor_and_drop_forgotten_runs() -> None:
+    """The details of a run that has left the history are removed at the next change."""
+    history = JobHistoryStore()
+    control = JobRunControl(history)
+    history.record(RUN, gap_ms=45_000)
+    control.record_attempt(KEY, "forgotten", 2)
+    control.record_attempt(KEY, RUN.nonce, 3)
+    control.record_survivor(KEY, RUN.nonce)
+    assert control.details(KEY) == (RunDetails(RUN.nonce, 3, survived_kill=True),)
+    assert control.surviving_runs(KEY) == {RUN.nonce}
+
+
+def test_largest_stop_request_and_details_fit_into_their_records() -> None:
+    """An oversized value would raise an error."""
+    nonces = [str(number).rjust(MAX_NAME_LENGTH, "x") for number in range(MAX_RUNNING_RUNS + 1)]
+    control, table = JobRunControl(JobHistoryStore()), ReplicatedRecordTable(RUN_DETAILS_SCHEMA)
+    control.request_stop(KEY, nonces)
+    table.put("backup:default", tuple(RunDetails(nonce, 101) for nonce in nonces[:MAX_DETAILED_RUNS]))
+    assert len(control.stop_requests["backup:default"]) == MAX_RUNNING_RUNS
+    assert len(table["backup:default"]) == MAX_DETAILED_RUNS
+
+
+@pytest.mark.parametrize("text", ['[["a",0,false]]', '[["a","2",false]]', '[["a b",2,false]]', "[[]]", "{}"])
+def test_invalid_details_record_is_rejected(text: str) -> None:
+    """Records from Redis are untrusted."""
+    record = SharedRecord.create("run-details/backup:default", 1, text, pinned=False)
+    with pytest.raises(ValueError, match="invalid record"):
+        ReplicatedRecordTable(RUN_DETAILS_SCHEMA).receive(record)
