@@ -1,14 +1,17 @@
-"""`leader job`: read a job's output, or run, disable, enable or clear it."""
+"""`leader job`: read a job's output, or run, stop, disable, enable or clear it."""
 
 import json
 import re
 import sys
+import time
 from dataclasses import asdict
 from typing import Annotated
 
 import typer
 
-from leader.api.job_control import JobChangeResult, change_job, fetch_job_output
+from leader.api.client import Client
+from leader.api.job_control import JobChangeResult, change_job, fetch_job_output, fetch_job_status
+from leader.base.clock import MILLISECOND_NS, now_ns
 from leader.claims.gap import MAX_OUTPUT_BYTES
 from leader.cli.control import (
     CONTROL_TIMEOUT,
@@ -19,13 +22,14 @@ from leader.cli.control import (
 )
 from leader.cli.job_run import describe_run, print_note, run_job
 from leader.cron.job_lines import job_line_text
-from leader.errors import UsageError
+from leader.errors import Refused, UsageError
 from leader.inventory.model import CronGuardCommand
 from leader.job_history.status import JobStatus
 from leader.jobs.line_name import ALPHABET, HASH_LENGTH
 
 job = typer.Typer(rich_markup_mode=None)
 
+STOP_POLL_S = 0.2
 GENERATED_NAME = re.compile(rf".+-[{ALPHABET}]{{{HASH_LENGTH}}}")
 
 
@@ -46,10 +50,10 @@ ElectionOption = Annotated[
 
 @job.callback(invoke_without_command=True)
 def group(context: typer.Context) -> None:
-    """Read a job's output, or run, disable, enable or clear it.
+    """Read a job's output, or run, stop, disable, enable or clear it.
 
-    `leader jobs` lists the jobs. Disable, enable and clear apply to the whole cluster, and need root or the
-    group in [api] group.
+    `leader jobs` lists the jobs. Stop, disable, enable and clear apply to the whole cluster, and need root or
+    the group in [api] group.
     """
     if context.invoked_subcommand is None:
         print(context.get_help())
@@ -90,6 +94,9 @@ def run(
     line: str = typer.Option(
         "", "--line", help="The line to run, if the job has several or shares one.", metavar="LOCATION"
     ),
+    force: bool = typer.Option(
+        False, "--force", help="Run it here without a leader or a majority; another node may run it too."
+    ),
     socket: SocketOption = "",
     timeout: TimeoutOption = CONTROL_TIMEOUT,
 ) -> None:
@@ -99,7 +106,42 @@ def run(
     run is recorded as manual and does not replace a scheduled run. The command exits with the job's exit
     code, or with 75 if the job did not start, for example because its previous run is still active.
     """
-    raise typer.Exit(run_job(make_client(socket, timeout), name, election, line))
+    raise typer.Exit(run_job(make_client(socket, timeout), name, election, line, force=force))
+
+
+@job.command(short_help="End a job's running run.")
+def stop(
+    name: JobArgument,
+    wait: str = typer.Option("30s", "--wait", help="Wait this long for the run to end.", metavar="D"),
+    election: ElectionOption = None,
+    socket: SocketOption = "",
+    timeout: TimeoutOption = CONTROL_TIMEOUT,
+) -> None:
+    """End a job's running runs on any node, with SIGTERM and then SIGKILL, as a time limit does.
+
+    No retry follows. The run is recorded as stopped and raises no alert. Later scheduled runs still start.
+    The command exits 1 if a run is still active after --wait.
+    """
+    agent, wait_ms = make_client(socket, timeout), parse_duration_option("--wait", wait) or 0
+    result = change_job(agent, "stop", name, election)
+    requested = {run.id for status in result.jobs for run in status.running}
+    if nodes := _wait_for_end(agent, name, requested, wait_ms):
+        _print_result(result, f"{name} was asked to stop")
+        raise Refused(
+            f"{name} is still running on {', '.join(nodes)} after {wait}: check its processes there"
+        )
+    _print_result(result, f"{name} is stopped" if result.changed or requested else f"{name} is not running")
+
+
+def _wait_for_end(agent: Client, name: str, run_ids: set[str], wait_ms: int) -> list[str]:
+    """Wait until these runs of a job have ended; return the nodes on which one is still running."""
+    deadline_ns = now_ns() + wait_ms * MILLISECOND_NS
+    while True:
+        running = (run for status in fetch_job_status(agent, name).jobs for run in status.running)
+        nodes = sorted({run.node for run in running if run.id in run_ids})
+        if not nodes or now_ns() >= deadline_ns:
+            return nodes
+        time.sleep(STOP_POLL_S)
 
 
 @job.command(short_help="Skip a job's scheduled runs on all nodes.")
@@ -119,7 +161,9 @@ def disable(
     period = f"for {for_}" if for_ms else f"until `leader job enable {name}`"
     _print_result(result, f"{name} is disabled on all nodes {period}")
     if nodes := sorted({run.node for status in result.jobs for run in status.running}):
-        print_note(f"its run on {', '.join(nodes)} continues")
+        print_note(
+            f"its run on {', '.join(nodes)} continues, without retries: `leader job stop {name}` ends it"
+        )
     if any(map(_has_generated_name, result.jobs)):
         print_note(
             "warning: editing the crontab line renames this job, and it then runs again: "

@@ -13,9 +13,9 @@ from leader.cron.job_lines import LocalJobCrontabLine, read_job_lines
 from leader.cron.manual_run import run_line
 from leader.errors import LeaderError, Refused, UsageError
 from leader.inventory.model import CronGuardCommand
-from leader.job_history.status import JobRunSummary, JobStatus
+from leader.job_history.status import JobRunSummary, JobStatus, JobStatusReport
 from leader.jobs.crontab_shell import current_user
-from leader.jobs.once import UNDECIDED
+from leader.jobs.once import FORCE_WARNING, UNDECIDED
 from leader.tui.formatting import short_duration
 
 RESULT_VERBS: dict[str, str] = {
@@ -25,24 +25,27 @@ RESULT_VERBS: dict[str, str] = {
 }
 
 
-def run_job(agent: Client, name: str, election: str | None, location: str) -> int:
+def run_job(agent: Client, name: str, election: str | None, location: str, *, force: bool) -> int:
     """Run a job's crontab line now and return the exit code. `location` selects one of several lines.
+
+    With `force`, the line runs even if this node does not lead.
 
     Raises:
         LeaderError: the job is unknown or ambiguous, or this user cannot run it on this node.
     """
     report = fetch_job_status(agent, name)
     job = _select_job(report.jobs, election)
-    if report.outdated_nodes:
-        nodes = ", ".join(report.outdated_nodes)
-        raise Refused(f"the older version of leader on {nodes} cannot see a manual run: upgrade it")
     options = [f"--{key}={value}" for key, value in (("election", election), ("line", location)) if value]
-    _require_leadership(agent, job, shlex.join(["leader", "job", "run", name, *options]))
+    command = shlex.join(["leader", "job", "run", name, *options])
+    if not force and (refusal := _cluster_refusal(agent, report, job, command)):
+        raise Refused(f"{refusal}; to run it here anyway, add --force")
     local = _select_line(_runnable_lines(job, report.node, agent.socket_path), location)
     if local.line.stray_percents or local.line.character_fixes:
         raise Refused(f"cron does not run {local.guard.location} as it is meant: see `leader doctor`")
+    if force:
+        print_note(f"warning: {FORCE_WARNING}")
     print_note(f"running {local.guard.location} as {local.guard.user}")
-    return _report_result(agent, job, run_line(local))
+    return _report_result(agent, job, run_line(local, "--force" if force else "--manual"))
 
 
 def describe_run(name: str, run: JobRunSummary) -> str:
@@ -64,7 +67,7 @@ def _select_job(jobs: tuple[JobStatus, ...], election: str | None) -> JobStatus:
     if not scheduled:
         raise Refused(
             f"{name} is in no crontab that the agents can read: "
-            f"run `leader once --manual {name} -- COMMAND` on the leader"
+            f"run `leader once --manual {name} -- COMMAND` on the leader, or with --force on any node"
         )
     selected = [job for job in scheduled if election in (None, job.election)]
     if len(selected) != 1:
@@ -77,13 +80,17 @@ def _select_job(jobs: tuple[JobStatus, ...], election: str | None) -> JobStatus:
     return selected[0]
 
 
-def _require_leadership(agent: Client, job: JobStatus, command: str) -> None:
+def _cluster_refusal(agent: Client, report: JobStatusReport, job: JobStatus, command: str) -> str:
+    """Return why the state of the cluster forbids a manual run on this node, or "" if it allows one."""
+    if report.outdated_nodes:
+        nodes = ", ".join(report.outdated_nodes)
+        return f"the older version of leader on {nodes} cannot see a manual run: upgrade it"
     leadership = agent.leadership(job.election)
     if leadership.leader:
-        return
+        return ""
     if leadership.holder:
-        raise Refused(f"{leadership.holder} leads {job.election}, so run this there: {command}")
-    raise Refused(f"this node sees no leader for {job.election}, so no job can start: see `leader status`")
+        return f"{leadership.holder} leads {job.election}, so run this there: {command}"
+    return f"this node sees no leader for {job.election}, so no job can start: see `leader status`"
 
 
 def _runnable_lines(job: JobStatus, node: str, socket: str) -> list[LocalJobCrontabLine]:
@@ -108,7 +115,7 @@ def _runnable_lines(job: JobStatus, node: str, socket: str) -> list[LocalJobCron
         and os.path.realpath(local.socket) == os.path.realpath(socket)
     ]
     if not lines:
-        raise Refused(f"{allowed[0].file} no longer has a line for {job.job}: see `leader jobs`")
+        raise Refused(f"{allowed[0].file} has no valid line for {job.job}: see `leader doctor`")
     return lines
 
 

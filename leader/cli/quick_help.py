@@ -95,8 +95,9 @@ def once(  # noqa: PLR0913, PLR0917 - one for each option
         False, "--stop-on-loss", help="Stop the command when leadership is lost."
     ),
     manual: bool = typer.Option(False, "--manual", help="Run it now on the leader, outside of the schedule."),
+    force: bool = typer.Option(False, "--force", help="As --manual, but here, even without a leader."),
     max_run: str = typer.Option("", "--max-run", help="Stop each attempt after this time.", metavar="D"),
-    retries: str = typer.Option("0", "--retries", help="Retry a failed command up to N times.", metavar="N"),
+    retries: str = typer.Option("0", "--retries", help="Retry a failed -c LINE up to N times.", metavar="N"),
     retry_delay: str = typer.Option(
         "30s", "--retry-delay", help="Delay before the first retry; it doubles, up to 1h.", metavar="D"
     ),

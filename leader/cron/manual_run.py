@@ -26,11 +26,11 @@ from leader.jobs.supervisor import SIGNALLED, TERMINATING_SIGNALS
 CRON_UMASK = 0o022
 
 
-def run_line(local: LocalJobCrontabLine) -> int:
+def run_line(local: LocalJobCrontabLine, option: str = "--manual") -> int:
     """Run a crontab line now, as cron would, and return its exit code.
 
     The command runs in a new session, connected only through pipes, so that another user's code cannot
-    reach the caller's terminal.
+    reach the caller's terminal. `option` marks its guards: `--manual` or `--force`.
 
     Raises:
         Refused: the line's user does not exist, its shell cannot be started, or its output was lost.
@@ -40,9 +40,9 @@ def run_line(local: LocalJobCrontabLine) -> int:
     except KeyError:
         raise Refused(f"the user {local.guard.user} of {local.guard.location} does not exist") from None
     environment = cron_environment(local, account)
-    command, stdin = split_command(local)
+    command, stdin = split_command(local, option)
     shell, home = environment["SHELL"], environment["HOME"]
-    options = ["--manual", local.line.job.names[0]] if local.line.job else []
+    options = [option, local.line.job.names[0]] if local.line.job else []
     decoder = codecs.getincrementaldecoder("utf-8")("backslashreplace")
     is_root = os.geteuid() == 0
     try:
@@ -70,14 +70,14 @@ def run_line(local: LocalJobCrontabLine) -> int:
     return process.returncode if process.returncode >= 0 else SIGNALLED - process.returncode
 
 
-def split_command(local: LocalJobCrontabLine) -> tuple[str, str]:
+def split_command(local: LocalJobCrontabLine, option: str = "--manual") -> tuple[str, str]:
     """Split a crontab line into its command and its standard input, which is the text after `%`.
 
-    `--manual` is added to each `leader once` in the command, to mark the run as started by hand.
+    `option` is added to each `leader once` in the command, to mark the run as started by hand.
     """
     entry, cron = local.line.entry, local.cron
     calls = [(script, call) for script, call in local.line.calls if call.name == "once"]
-    edits = [script.text.insert_after(call.command.end, " --manual") for script, call in calls]
+    edits = [script.text.insert_after(call.command.end, f" {option}") for script, call in calls]
     text = entry.line[: entry.end]
     for edit in sorted(edits, key=lambda edit: edit.start, reverse=True):
         text = text[: edit.start] + edit.text + text[edit.end :]

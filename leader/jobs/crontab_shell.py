@@ -3,7 +3,7 @@
 It acts as `leader once` with a job name derived from the line, and is silent if another node runs the job.
 Errors that prevent a run are rate-limited to one per hour and job, since cron mails them from every node.
 
-`leader job run` calls it as `leader-once --manual JOB -c LINE`.
+`leader job run` calls it as `leader-once --manual JOB -c LINE`, or with `--force` for `--manual`.
 """
 
 import os
@@ -49,9 +49,9 @@ def main(arguments: list[str]) -> int:
     open_standard_streams()
     match arguments:
         case ["-c", _]:
-            manual_job = None
-        case ["--manual", name, "-c", _]:
-            manual_job = name
+            manual_option, manual_job = "", None
+        case ["--manual" | "--force" as option, name, "-c", _]:
+            manual_option, manual_job = option, name
         case _:
             print_error(PROGRAM, USAGE)
             return EXIT_USAGE
@@ -59,7 +59,7 @@ def main(arguments: list[str]) -> int:
     try:
         args = args_for_line(line, dict(os.environ))
         if manual_job is not None:
-            args.positionals, args.values["--manual"] = [manual_job], ""
+            args.positionals, args.values[manual_option] = [manual_job], ""
         if is_once_call(line):  # run on every node: nested in another claim, it could miss its own tick
             return exec_or_report(PROGRAM, args.command, {})
         return once(args, PROGRAM)

@@ -13,7 +13,9 @@ from leader.api.claims import (
     JobInvocation,
     RequestFields,
     claim_tick,
+    exchange,
     is_claim_granted,
+    read_head,
 )
 from leader.api.lease_policy import NEVER_NS, JobStopPolicy
 from leader.api.run_reporting import JobRunLivenessConnection, JobRunReportBuilder, report_end
@@ -21,7 +23,7 @@ from leader.base.clock import MILLISECOND_NS, now_ns
 from leader.base.durations import format_duration
 from leader.base.paths import client_socket
 from leader.claims.gap import DEFAULT_GAP_MS, MAX_GAP_MS, max_wait_ms
-from leader.errors import AgentUnreachable, LeaderError, Refused, UsageError
+from leader.errors import AgentUnreachable, LeaderError, Refused, Undecided, UsageError
 from leader.fastpath import NOT_LEADING, LeadershipUnknownError, request_leadership
 from leader.jobs.late_result import retry_in_process
 from leader.jobs.options import (
@@ -29,10 +31,9 @@ from leader.jobs.options import (
     JOB_SETTINGS,
     MAX_RUN,
     OVERLAP,
-    RETRIES,
-    RETRY_DELAY,
     ParsedArguments,
     parse_job_arguments,
+    retry_delays_ms,
 )
 from leader.jobs.processes import ignored_signals
 from leader.jobs.start import (
@@ -45,7 +46,7 @@ from leader.jobs.start import (
     shell_argv,
     shell_required_message,
 )
-from leader.jobs.supervisor import ForegroundJobRunner, JobExitStatus
+from leader.jobs.supervisor import TERMINATING_SIGNALS, ForegroundJobRunner, JobExitStatus, SignalPipe
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -64,11 +65,15 @@ KILL_GRACE_NS = 10_000_000_000
 """Time between SIGTERM and SIGKILL after `--max-run`, unless a lease deadline is earlier."""
 REPORT_TIMEOUT_NS = 30_000_000_000
 """Time for the supervisor to kill the job and report, before it counts as hung."""
+POLL_INTERVAL_NS = 1_000_000_000
+"""How often a run checks its state while none of its attempts is running."""
+SERVER_ERROR = 500
+FORCE_WARNING = "--force does not ask the cluster, so another node may be running this job too"
 WITH_VALUE = (
     *("--election", "--gap", "--wait", "--skipped-exit", "--socket", "-c"),
     *(setting.option for setting in JOB_SETTINGS),
 )
-FLAGS = ("--rerun-interrupted", "--stop-on-loss", "--manual")
+FLAGS = ("--rerun-interrupted", "--stop-on-loss", "--manual", "--force")
 
 
 class OnceCommandOptions:
@@ -86,15 +91,26 @@ class OnceCommandOptions:
         self.program = program
         self.gap_ms, self.wait_ms = parse_gap_and_wait(args)
         self.max_run_ms = MAX_RUN.from_options(args.values)
-        self.retries = RETRIES.from_options(args.values)
-        self.retry_delay_ms = RETRY_DELAY.from_options(args.values)
+        self.retry_delays_ms = retry_delays_ms(args.values)
+        # The calling shell opens a redirection once, so `-- pg_dump > file` would join the dumps.
+        if self.retry_delays_ms and program == PROGRAM and "-c" not in args.values:
+            raise UsageError(
+                "--retries needs -c, so that each attempt opens its redirections again, as in: "
+                "-c 'pg_dump shop > shop.sql'"
+            )
         self.catch_up_ms = CATCH_UP.from_options(args.values)
         self.skipped_exit = args.exit_code("--skipped-exit", 0)
         self.stops_on_loss = "--stop-on-loss" in args.values
+        self.is_forced = "--force" in args.values
+        self.is_manual = self.is_forced or "--manual" in args.values
         self.claim_options: RequestFields = {
             "overlap": "skip" if OVERLAP.from_options(args.values) else "allow",
             "rerun_interrupted": "--rerun-interrupted" in args.values,
         }
+        if self.is_forced:
+            self.claim_options["force"] = True
+            # Both depend on a leadership, which a forced run does not have.
+            self.stops_on_loss, self.retry_delays_ms = False, []
 
 
 def main(arguments: list[str]) -> int | None:
@@ -132,16 +148,29 @@ def once(args: ParsedArguments, program: str = PROGRAM) -> int:
     options = OnceCommandOptions(args, program)
     if options.stops_on_loss:
         # Load it before waiting for the claim, during which an upgrade may replace the files.
-        import leader.jobs.lease  # noqa: F401, PLC0415 - too slow to load for every job
+        import leader.jobs.lease  # noqa: PLC0415 - too slow to load for every job
+    if options.retry_delays_ms:
+        import leader.jobs.retries  # noqa: F401, PLC0415 - likewise
     path = client_socket(os.environ, args.values.get("--socket"))
     election = args.values.get("--election", "default")
-    call = JobInvocation(path, job_argument(args), election, manual="--manual" in args.values)
+    call = JobInvocation(path, job_argument(args), election, manual=options.is_manual)
+    if os.isatty(2) and options.is_forced:
+        print_error(program, f"warning: {FORCE_WARNING}")
     if os.isatty(2) and not call.is_manual:
         options.claim_options["by_hand"] = True
         explain_wait(call, program)
     response = claim_tick(JobClaimRetryState(call, options.claim_options, options.gap_ms, options.wait_ms))
-    if is_claim_granted(response):
-        return run_claimed_job(call, response, args, options)
+    try:
+        is_granted = is_claim_granted(response)
+    except Undecided as error:
+        raise Undecided(f"{error}; to run it here anyway: leader job run {call.job} --force") from None
+    if is_granted:
+        return run_claimed_job(ClaimedJobRun(call, response, args.command, options))
+    # Exit code 0 would tell a caller that retries, such as systemd, that the job has now succeeded.
+    if "leader-failed-code" in response and "--skipped-exit" not in args.values:
+        code = int(response["leader-failed-code"])
+        print_error(program, describe_outside_retry(call.job, code, options))
+        return code
     if os.isatty(2):
         print_error(program, f"{call.job} was not started: {skip_reason(call.job, response, options)}")
     return options.skipped_exit
@@ -158,6 +187,15 @@ def skip_reason(job: str, response: Headers, options: OnceCommandOptions) -> str
         return f"{other} is still active, and overlapping runs are skipped"
     advice = "add --manual" if options.program == PROGRAM else f"use `leader job run {job}`"
     return f"{other} is within the gap of {format_duration(options.gap_ms)}; to run it again, {advice}"
+
+
+def describe_outside_retry(job: str, code: int, options: OnceCommandOptions) -> str:
+    """Explain why a call that repeats this node's failed run starts nothing."""
+    setting = "--retries" if options.program == PROGRAM else "LEADER_RETRIES"
+    return (
+        f"{job} was not started: it has just failed here with exit code {code}, and calls within the gap of "
+        f"{format_duration(options.gap_ms)} count as that run; to retry it, use {setting}"
+    )
 
 
 def explain_wait(call: JobInvocation, program: str) -> None:
@@ -215,45 +253,113 @@ def parse_gap_and_wait(args: ParsedArguments) -> tuple[int, int | None]:
     return gap_ms, wait_ms
 
 
-def run_claimed_job(
-    call: JobInvocation, response: Headers, args: ParsedArguments, options: OnceCommandOptions
-) -> int:
-    """Run a job that the agent's `response` has assigned to this node, and report the result to the agent.
+class JobAttempt:
+    """One finished execution of a job's command."""
+
+    def __init__(
+        self, result: JobExitStatus, runner: ForegroundJobRunner, relay: "JobOutputRelay | None"
+    ) -> None:
+        self.exit_code = result.exit_code
+        self.stop_reason = result.stop_reason
+        self.was_killed = bool(result.stop_reason)
+        """Whether all its processes had to end. A command that exits by itself may leave some running."""
+        self.runner = runner
+        self.relay = relay
+
+
+class ClaimedJobRun:
+    """A run that the agent's `response` has assigned to this node. It counts as running while connected."""
+
+    def __init__(
+        self, call: JobInvocation, response: Headers, command: list[str], options: OnceCommandOptions
+    ) -> None:
+        self.call = call
+        self.options = options
+        self.ignored_signals = ignored_signals()
+        self._command = command
+        self._term = int(response["leader-term"])
+        self._keeps_output = "leader-keep-output" in response
+        node, cluster = response["leader-node"], response["leader-cluster"]
+        self.environment = job_environment(call.path, call.election, self._term, node, cluster)
+        self.environment |= {"LEADER_JOB": call.job, "LEADER_TICK": response["leader-tick"]}
+        self.report = JobRunReportBuilder(call, self._term)
+        self.report.retry_in_background = retry_in_process
+        self.report.needs_majority = not options.is_forced
+        self.connection = JobRunLivenessConnection(self.report)
+
+    def run_attempt(self, signals: SignalPipe | None = None) -> JobAttempt | None:
+        """Run the command once. Return None if `--stop-on-loss` is set and this node no longer leads.
+
+        Raises:
+            OSError: the system is out of processes or file descriptors.
+        """
+        limits = create_policy(self.call, self._term, self.options)
+        if limits is None:
+            return None
+        relay = start_relay() if self._keeps_output else None
+        runner = ForegroundJobRunner(self.options.program, self.ignored_signals, *limits, self.connection)
+        if relay is None:
+            result = runner.run(self._command, self.environment, signals)
+        else:
+            with relay:
+                result = runner.run(self._command, self.environment, signals)
+        return JobAttempt(result, runner, relay)
+
+    def wait_for_survivors(self, runner: ForegroundJobRunner) -> None:
+        """Keep the run active until the processes that could not be killed have exited, or a signal arrives.
+
+        Otherwise a job that may not overlap would start again beside them.
+        """
+        print_error(self.options.program, "a process cannot be killed: the run stays active until it exits")
+        is_reported = False
+        with SignalPipe({*TERMINATING_SIGNALS} - self.ignored_signals) as signals:
+            while runner.has_survivors():
+                self.connection.maintain()
+                is_reported = is_reported or self.request("survivor", {}) is not None
+                if signals.wait_for_termination(now_ns() + POLL_INTERVAL_NS):
+                    return
+
+    def request(self, action: str, fields: RequestFields) -> tuple[int, Headers] | None:
+        """Send the agent a request about this run. Return its response, or None if it must be repeated."""
+        request = self.call.request(action, {"term": self._term, **fields})
+        try:
+            head = exchange(self.call.path, request, now_ns() + REQUEST_TIMEOUT_NS)
+            status, headers = read_head(self.call.path, head)
+        except AgentUnreachable:
+            return None
+        return (status, headers) if status < SERVER_ERROR else None
+
+
+def run_claimed_job(run: ClaimedJobRun) -> int:
+    """Run a job with its retries, and report the result to the agent.
 
     Return the job's exit code, or 75 if `leader` stopped the job, for example at its time limit.
 
     Raises:
         OSError: the system is out of processes or file descriptors.
     """
-    term = int(response["leader-term"])
-    node, cluster = response["leader-node"], response["leader-cluster"]
-    environment = job_environment(call.path, call.election, term, node, cluster)
-    environment |= {"LEADER_JOB": call.job, "LEADER_TICK": response["leader-tick"]}
-    limits = create_policy(call, term, options)
-    run = JobRunReportBuilder(call, term)
-    run.retry_in_background = retry_in_process
-    if limits is None:
-        # With --stop-on-loss, the job must not run beside a new leader. The tick stays claimed, so its end is
-        # reported.
-        print_error(options.program, "the command was not started: this node no longer leads")
-        report_end(run, "stopped", UNDECIDED)
-        return UNDECIDED
-    relay = start_relay() if "leader-keep-output" in response else None
-    run_connection = JobRunLivenessConnection(run)
     try:
-        foreground = ForegroundJobRunner(options.program, ignored_signals(), *limits, run_connection)
-        if relay is None:
-            result = foreground.run(args.command, environment)
+        if run.options.retry_delays_ms:
+            from leader.jobs.retries import run_with_retries  # noqa: PLC0415 - preloaded by `once`
+
+            attempt = run_with_retries(run)
         else:
-            with relay:
-                result = foreground.run(args.command, environment)
+            attempt = run.run_attempt()
+        if attempt is not None and attempt.was_killed and attempt.runner.has_survivors():
+            run.wait_for_survivors(attempt.runner)
     except OSError:
         # Without a report, the agent would record the run as interrupted, and it could be rerun.
-        report_end(run, "stopped", UNDECIDED)
+        report_end(run.report, "stopped", UNDECIDED)
         raise
     finally:
-        run_connection.close()
-    return report_result(run, result, options.program, relay)
+        run.connection.close()
+    if attempt is None:
+        # With --stop-on-loss, the job must not run beside a new leader. The tick stays claimed, so its end is
+        # reported.
+        print_error(run.options.program, "the command was not started: this node no longer leads")
+        report_end(run.report, "stopped", UNDECIDED)
+        return UNDECIDED
+    return report_result(run.report, attempt, run.options.program)
 
 
 def start_relay() -> "JobOutputRelay | None":
@@ -304,11 +410,9 @@ def create_policy(
     return policy, lease
 
 
-def report_result(
-    run: JobRunReportBuilder, result: JobExitStatus, program: str, relay: "JobOutputRelay | None"
-) -> int:
-    """Report the job's result to the agent and return the exit code."""
-    code, message = result.exit_code, ""
+def report_result(run: JobRunReportBuilder, result: JobAttempt, program: str) -> int:
+    """Report the result of the job's last attempt to the agent, and return the exit code."""
+    code, message, relay = result.exit_code, "", result.relay
     if result.stop_reason:
         code, message = UNDECIDED, f"the command was stopped: {result.stop_reason}"
     elif relay and relay.write_errno:

@@ -8,10 +8,10 @@ dataclasses, typing, pathlib, contextlib and enum. It uses `_signal`, which is `
 from _collections_abc import Callable, Mapping
 
 from leader.base.durations import format_duration, parse_duration_ms
+from leader.claims.gap import MAX_RETRIES
 from leader.errors import UsageError
 
 MAX_EXIT_CODE = 254
-MAX_RETRIES = 100
 MAX_RETRY_DELAY_MS = 3_600_000
 MAX_CATCH_UP_MS = 31 * 86_400_000
 
@@ -87,6 +87,16 @@ RETRY_DELAY = JobSetting("LEADER_RETRY_DELAY", "--retry-delay", _duration_parser
 CATCH_UP = JobSetting("LEADER_CATCH_UP", "--catch-up", _duration_parser(MAX_CATCH_UP_MS))
 """How late a missed run may start, in milliseconds; 0 means never."""
 JOB_SETTINGS = (OVERLAP, MAX_RUN, RETRIES, RETRY_DELAY, CATCH_UP)
+
+
+def retry_delays_ms(values: "Mapping[str, str]") -> list[int]:
+    """Return the delay before each retry, given the options of `leader once`.
+
+    Raises:
+        UsageError: a value is invalid.
+    """
+    first_ms = RETRY_DELAY.from_options(values)
+    return [min(first_ms << index, MAX_RETRY_DELAY_MS) for index in range(RETRIES.from_options(values))]
 
 
 class ParsedArguments:

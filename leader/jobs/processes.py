@@ -153,6 +153,14 @@ def descendants(pid: int) -> list[int]:
     return found
 
 
+def children() -> set[int]:
+    """Return the pids of this process's direct children, including zombies."""
+    if not has_children():  # the usual case, which needs no search
+        return set()
+    names = os.listdir("/proc")  # noqa: PTH208 - see options.py
+    return {int(name) for name in names if name.isdigit() and _parent(name) == os.getpid()}
+
+
 def _parent(pid: str) -> int | None:
     """Return a process's parent pid, or None if the process is gone."""
     try:

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 
 SIGNALLED = 128
 MAX_POLL_MS = 3_600_000
+REASON_STOP_REQUEST = "an operator stopped it with `leader job stop`"
 TERMINATING_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
 FORWARDED = tuple(
     n for n in HANDLED_SIGNALS if n not in (signal.SIGCHLD, signal.SIGTTIN, signal.SIGTTOU, signal.SIGTSTP)
@@ -70,27 +71,39 @@ def _open_wakeup_pipe() -> tuple[int, int]:
     return ends
 
 
-class _ForwardedSignalPipe:
-    """A context that catches the signals meant for the job, and provides a descriptor to read them from.
+class SignalPipe:
+    """A context that catches signals, and provides the descriptor `reading` to read them from.
 
-    Each byte in the pipe is the number of one received signal.
+    Each byte in the pipe is the number of one received signal. A context inside `outer` shares its pipe, so
+    that no signal is lost when the inner one begins or ends.
     """
 
-    def __init__(self, numbers: set[int]) -> None:
+    def __init__(self, numbers: set[int], outer: "SignalPipe | None" = None) -> None:
         self._numbers = numbers
+        self._outer = outer
+        self.reading: int = outer.reading if outer else -1
 
-    def __enter__(self) -> int:
-        self._reading, self._writing = _open_wakeup_pipe()
-        self._previous_fd = signal.set_wakeup_fd(self._writing, warn_on_full_buffer=False)
+    def __enter__(self) -> "Self":
+        if self._outer is None:
+            self.reading, self._writing = _open_wakeup_pipe()
+            self._previous_fd = signal.set_wakeup_fd(self._writing, warn_on_full_buffer=False)
         self._previous_handlers = {number: signal.signal(number, lambda *_: None) for number in self._numbers}
-        return self._reading
+        return self
 
     def __exit__(self, *_: object) -> None:
         for number, handler in self._previous_handlers.items():
             signal.signal(number, handler)
-        signal.set_wakeup_fd(self._previous_fd)
-        os.close(self._reading)
-        os.close(self._writing)
+        if self._outer is None:
+            signal.set_wakeup_fd(self._previous_fd)
+            os.close(self.reading)
+            os.close(self._writing)
+
+    def wait_for_termination(self, until_ns: int) -> bool:
+        """Wait for a signal until `until_ns`, and return whether a terminating one has arrived."""
+        poll = select.poll()
+        poll.register(self.reading, select.POLLIN)
+        numbers = os.read(self.reading, 256) if poll.poll(_remaining_ms(until_ns)) else b""
+        return any(number in TERMINATING_SIGNALS for number in numbers)
 
 
 def _remaining_ms(until_ns: int) -> int:
@@ -129,9 +142,17 @@ class ForegroundJobRunner:
         self._pending_signals = b""
         """The signals that arrived before the command had begun."""
         self._result: JobExitStatus | None = None
+        self._supervisor = 0
+        """The supervisor's pid, until it has been reaped or killed."""
+        self._unrelated_children: set[int] = set()
+        self._has_forwarded_stop = False
 
-    def run(self, argv: list[str], environment: Mapping[str, str]) -> JobExitStatus:
+    def run(
+        self, argv: list[str], environment: Mapping[str, str], outer_signals: SignalPipe | None = None
+    ) -> JobExitStatus:
         """Run the command under a supervisor and wait for its result.
+
+        Pass `outer_signals` if the caller is already catching signals.
 
         Raises:
             OSError: the system is out of processes or file descriptors.
@@ -139,19 +160,36 @@ class ForegroundJobRunner:
         command = JobCommand(self._program, tuple(argv), environment, self._terminal)
         processes.adopt_orphans()
         forwarded = {*FORWARDED, *(() if self._terminal is None else (signal.SIGTSTP,))} - self._ignored
-        with _Pipe() as control, _Pipe() as report, _ForwardedSignalPipe(forwarded) as signals:
-            if os.fork() == 0:
+        # A shell that executes this program leaves it its own children, as in `leader once ... > >(logger)`.
+        self._unrelated_children = processes.children()
+        with _Pipe() as control, _Pipe() as report, SignalPipe(forwarded, outer_signals) as signals:
+            self._supervisor = os.fork()
+            if self._supervisor == 0:
                 self._run_supervisor(command, control, report)
             control.reading.close()
             report.writing.close()
             if self._lease is not None:
                 self._lease.close_guard()
             try:
-                return self._wait_for_result(report.reading.fileno(), signals)
+                return self._wait_for_result(
+                    report.reading.fileno(), signals.reading, control.writing.fileno()
+                )
             finally:
                 self._take_terminal_back()
                 if self._terminal is not None:
                     os.close(self._terminal)
+
+    def has_survivors(self) -> bool:
+        """Return whether a process of the command is still alive, after `run` has returned."""
+        # The survivors become children of this process only when the supervisor has exited.
+        if self._supervisor:
+            with suppress(ChildProcessError):
+                os.waitpid(self._supervisor, 0)
+            self._supervisor = 0
+        processes.reap()
+        if self._unrelated_children:
+            return bool(processes.children() - self._unrelated_children)
+        return processes.has_children()  # this also finds the processes that `hidepid` hides in /proc
 
     def _run_supervisor(self, command: JobCommand, control: "_Pipe", report: "_Pipe") -> "NoReturn":
         """Run the supervisor in the forked child, reporting OS errors to the parent."""
@@ -165,13 +203,15 @@ class ForegroundJobRunner:
         finally:
             os._exit(1)
 
-    def _wait_for_result(self, report: int, signals: int) -> JobExitStatus:
+    def _wait_for_result(self, report: int, signals: int, control: int) -> JobExitStatus:
         buffer = b""
         poll = select.poll()
         poll.register(report, select.POLLIN)
         poll.register(signals, select.POLLIN)
         while self._result is None:
-            ready = {descriptor for descriptor, _ in self._poll(poll, _remaining_ms(self._deadline_ns))}
+            ready = {
+                descriptor for descriptor, _ in self._poll(poll, _remaining_ms(self._deadline_ns), control)
+            }
             if report not in ready and now_ns() >= self._deadline_ns:
                 # This process may have stalled, so check for reports that arrived meanwhile.
                 ready |= {descriptor for descriptor, _ in poll.poll(0)}
@@ -193,14 +233,19 @@ class ForegroundJobRunner:
         processes.reap()
         return self._result
 
-    def _poll(self, poll: "select.poll", timeout_ms: int) -> list[tuple[int, int]]:
+    def _poll(self, poll: "select.poll", timeout_ms: int, control: int) -> list[tuple[int, int]]:
         """Wait up to `timeout_ms` for events on `poll`, while keeping the connection to the agent open.
 
-        Return early if that connection becomes readable or is due for a reconnect.
+        Return early if that connection becomes readable or is due for a reconnect. A stop request from the
+        agent is forwarded to the supervisor through the pipe `control`.
         """
         if self._run_connection is None:
             return poll.poll(timeout_ms)
         descriptor = self._run_connection.maintain()
+        if self._run_connection.is_stop_requested and not self._has_forwarded_stop:
+            self._has_forwarded_stop = True
+            with suppress(BrokenPipeError):  # the supervisor has just ended
+                os.write(control, b"\n")
         if descriptor >= 0:
             poll.register(descriptor, select.POLLIN)
         try:
@@ -253,6 +298,7 @@ class ForegroundJobRunner:
             set_foreground_group(self._terminal, os.getpgrp())
 
     def _kill_job(self, reason: str) -> None:
+        self._supervisor = 0  # it may be hung, so nothing may wait for it
         if self._group:
             processes.kill_all(self._group)
         self._result = JobExitStatus(int(signal.SIGKILL), reason)
@@ -273,8 +319,9 @@ class JobSupervisor:
     def run(self, command: JobCommand, ignored: frozenset[int], *, control: int, report: int) -> "NoReturn":
         """Start the job, supervise it until it ends, and exit this process.
 
-        `control` is a pipe that closes when the parent process dies, which kills the job. `report` is the
-        pipe for status messages to the parent. The job keeps ignoring the signals in `ignored`.
+        `control` is a pipe that closes when the parent process dies, which kills the job. Data on it asks to
+        stop the job. `report` is the pipe for status messages to the parent. The job keeps ignoring the
+        signals in `ignored`.
         """
         self._report = report
         os.set_blocking(report, False)
@@ -344,12 +391,21 @@ class JobSupervisor:
             poll.register(descriptor, select.POLLIN)
         ready = {descriptor for descriptor, _ in poll.poll(_remaining_ms(until_ns))}
         if control in ready:
-            self._kill()  # the process that started it was killed
+            self._read_control(control)
         if self._wakeup_pipe[0] in ready:
             os.read(self._wakeup_pipe[0], 4096)
         if guard is not None and guard.fileno() in ready:
             self._read_guard()
         self._reap()
+
+    def _read_control(self, control: int) -> None:
+        if not os.read(control, 1):
+            self._kill()  # the process that started it was killed
+        elif self._policy.stop_reason is None:  # a job that is already ending keeps its deadline
+            # A time limit that ends now gives the job the usual grace period.
+            self._policy.ends_by_ns = min(self._policy.ends_by_ns, now_ns())
+            self._policy.end(REASON_STOP_REQUEST)
+            self._send_report(f"sure {self._policy.deadline_ns}")
 
     def _reap(self) -> None:
         for pid, status in processes.reap().items():
@@ -408,5 +464,5 @@ class JobSupervisor:
         if not processes.kill_all(self._pid):
             self._done = True
             reason = self._policy.stop_reason or ""
-            reason += "; something that it started belongs to another user and still runs"
+            reason += "; something that it started belongs to another user and could not be killed"
             self._policy.stop_reason = reason.lstrip("; ")
