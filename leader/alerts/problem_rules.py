@@ -8,7 +8,15 @@ from collections.abc import Iterable, Iterator, Sequence
 from leader.alerts.cluster_state import ClusterState, NodeConditions
 from leader.alerts.job_problems import WARNING_WINDOW_MS, job_problems
 from leader.alerts.node_problems import DOCTOR, node_problems
-from leader.alerts.problems import CRITICAL, FAILURE_KINDS, Problem, ProblemKind, ProblemReport, list_names
+from leader.alerts.problems import (
+    CRITICAL,
+    FAILURE_KINDS,
+    REFUSAL_CODES,
+    Problem,
+    ProblemKind,
+    ProblemReport,
+    list_names,
+)
 from leader.base.snapshot import ClusterStatusView, JobView, StallOrClockJumpView
 from leader.election.rules.events import LeaseClaimBlockReason
 from leader.inventory.model import CrontabIssue, NodeCronSnapshot
@@ -102,6 +110,7 @@ def _this_node(state: ClusterState) -> Iterator[Problem]:
 
 def _crontabs(state: ClusterState) -> Iterator[Problem]:
     findings: dict[CrontabIssue, list[str]] = {}
+    refused_jobs: dict[str, set[str]] = {}
     for node in state.live_inventories:
         if node.inventory is None or node.inventory.has_failed:
             continue
@@ -110,10 +119,18 @@ def _crontabs(state: ClusterState) -> Iterator[Problem]:
             yield Problem(ProblemKind.CRON_DOWN, message, node=node.node, command=DOCTOR)
         for finding in node.inventory.findings:
             findings.setdefault(finding, []).append(node.node)
+        for line in node.inventory.refused_lines:
+            refused_jobs.setdefault(line.file, set()).add(line.job)
     for finding, nodes in findings.items():
+        message = f"leader doctor reports {finding.code} on {list_names(nodes)}"
+        # All refused lines of a file share one alert, so its message names all their jobs.
+        if finding.code in REFUSAL_CODES and (jobs := refused_jobs.get(finding.file)):
+            message = (
+                f"{list_names(sorted(jobs))} cannot start on {list_names(nodes)}: a crontab line is refused"
+            )
         yield Problem(
             ProblemKind.USER_REFUSED if finding.code == "crontab-user-refused" else ProblemKind.CRONTAB,
-            f"leader doctor reports {finding.code} on {list_names(nodes)}",
+            message,
             subject=f"{finding.code} {finding.file[-MAX_SUBJECT_CHARS:]}",
             location=finding.location,
             command=DOCTOR,

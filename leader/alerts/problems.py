@@ -12,6 +12,8 @@ from leader.base.immutable import immutable
 
 WARNING, CRITICAL = "warning", "critical"
 MAX_LISTED_NAMES = 3
+REFUSAL_CODES = ("crontab-refused", "crontab-no-command")
+"""The doctor's findings for a line that its guard rejects. A problem's `subject` begins with the code."""
 
 
 class ProblemKind(StrEnum):

@@ -148,6 +148,8 @@ class CrontabInventory:
     """The doctor's critical findings."""
     skips_running_lines: bool = False
     """Whether this cron does not start a line whose previous run has not ended."""
+    refused_lines: tuple[GuardedCrontabLine, ...] = ()
+    """The lines whose guard rejects a setting or option. They are only displayed, and never due."""
 
     @property
     def is_complete(self) -> bool:

@@ -39,25 +39,29 @@ def digest_of(text: str) -> str:
 
 def encode_inventory(inventory: CrontabInventory) -> str:
     """Serialize a crontab inventory as ASCII. Equal inventories give equal text."""
-    zones = _positions([inventory.zone, *(line.zone for line in inventory.lines)])
-    schedules = _positions(line.schedule for line in inventory.lines)
-    files = _positions(line.file for line in inventory.lines)
+    all_lines = (*inventory.lines, *inventory.refused_lines)
+    zones = _positions([inventory.zone, *(line.zone for line in all_lines)])
+    schedules = _positions(line.schedule for line in all_lines)
+    files = _positions(line.file for line in all_lines)
+
+    def row(line: GuardedCrontabLine) -> tuple[object, ...]:
+        return (
+            *(line.job, line.election, line.guard, schedules[line.schedule], zones[line.zone]),
+            *(line.user, files[line.file], line.number, line.may_claim, line.is_predictable),
+            *_optional_items(line),
+        )
+
     document = {
         "zones": [astuple(zone) for zone in zones],
         "schedules": [astuple(schedule) for schedule in schedules],
         "files": list(files),
-        "lines": [
-            (
-                *(line.job, line.election, line.guard, schedules[line.schedule], zones[line.zone]),
-                *(line.user, files[line.file], line.number, line.may_claim, line.is_predictable),
-                *_optional_items(line),
-            )
-            for line in inventory.lines
-        ],
+        "lines": list(map(row, inventory.lines)),
         "scan_errors": [astuple(issue) for issue in inventory.scan_errors],
         "findings": [astuple(issue) for issue in inventory.findings],
         "skips_running_lines": inventory.skips_running_lines,
     }
+    if inventory.refused_lines:  # otherwise omitted, so that older agents compute the same digest
+        document["refused_lines"] = list(map(row, inventory.refused_lines))
     return json.dumps(document, separators=(",", ":"))
 
 
@@ -70,12 +74,14 @@ def decode_inventory(text: str) -> CrontabInventory | None:
         zones = [_zone(row) for row in _list(document["zones"], MAX_LINES + 1)]
         schedules = [_schedule(row) for row in _list(document["schedules"], MAX_LINES)]
         files = [_text(name) for name in _list(document["files"], MAX_LINES)]
+        refused_rows = _list(document.get("refused_lines", []), MAX_ISSUES)
         return CrontabInventory(
             tuple(_line(row, schedules, zones, files) for row in _list(document["lines"], MAX_LINES)),
             zones[0],
             _issues(document["scan_errors"]),
             _issues(document["findings"]),
             bool(document["skips_running_lines"]),
+            tuple(_line(row, schedules, zones, files) for row in refused_rows),
         )
     except (ValueError, LookupError, TypeError, RecursionError):
         return None

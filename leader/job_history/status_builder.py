@@ -64,7 +64,8 @@ def lines_by_job(
     for node in nodes:
         if node.inventory is not None:
             identity = node.status.digest or id(node.inventory)
-            by_inventory.setdefault(identity, (node.inventory.lines, []))[1].append(node.node)
+            lines = node.inventory.lines + node.inventory.refused_lines
+            by_inventory.setdefault(identity, (lines, []))[1].append(node.node)
     jobs: dict[JobKey, dict[JobCrontabLineView, list[str]]] = {}
     for lines, names in by_inventory.values():
         for line in lines:

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from leader.alerts.problems import FAILURE_KINDS, Problem, ProblemKind
+from leader.alerts.problems import FAILURE_KINDS, REFUSAL_CODES, Problem, ProblemKind
 from leader.base.clock import SECOND_MS
 from leader.base.snapshot import JobView
 from leader.job_history.status import JobRunSummary, JobStatus, JobStatusReport
@@ -70,6 +70,8 @@ class JobStatusPresenter(NamedTuple):
     def result(self) -> StyledText:
         """Return the text for the job's result column, such as "failed (1)", "stuck" or "never run"."""
         run = self.displayed_run
+        if self.problem and self.problem.kind == ProblemKind.CRONTAB:
+            return StyledText("refused", "bold red")
         if run is None:
             return StyledText("unknown" if self.is_untracked else "never run", "dim")
         if self.problem and self.problem.kind == ProblemKind.STUCK:
@@ -143,10 +145,18 @@ def summarize_jobs(report: JobStatusReport, problems: Iterable[Problem] = ()) ->
 
     Jobs with problems come first, followed by disabled jobs, healthy jobs and removed jobs.
     """
-    by_job = {(problem.job, problem.election): problem for problem in problems}
-    jobs = [
-        JobStatusPresenter(job, by_job.get((job.job, job.election)), report.now_ms) for job in report.jobs
-    ]
+    by_job, refusals = {}, {}
+    for problem in problems:
+        by_job[problem.job, problem.election] = problem
+        if problem.subject.startswith(REFUSAL_CODES):
+            refusals[problem.location] = problem
+
+    def problem_of(job: JobStatus) -> Problem | None:
+        # A refused line is never due. Another node may have a valid line at the same location.
+        locations = (f"{line.file}:{line.number}" for line in job.lines if line.next_run_ms is None)
+        return next(filter(None, map(refusals.get, locations)), by_job.get((job.job, job.election)))
+
+    jobs = [JobStatusPresenter(job, problem_of(job), report.now_ms) for job in report.jobs]
     return sorted(jobs, key=lambda job: (not job.problem, not job.status.disabled, job.status.removed))
 
 

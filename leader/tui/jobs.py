@@ -86,7 +86,8 @@ def piped_job_table(jobs: Iterable[JobStatusPresenter]) -> TableData:
 def job_notes(jobs: Sequence[JobStatusPresenter]) -> Iterator[StyledText]:
     """Yield the job table's footnotes on problems, disabled jobs and jobs without run history."""
     for job in jobs:
-        if job.problem and job.problem.kind not in ("failed", "stopped", "interrupted"):
+        # A refused line is already among the warnings above the table.
+        if job.problem and job.problem.kind not in ("failed", "stopped", "interrupted", "crontab"):
             yield cell(job.problem.message, "red")
         if job.status.disabled:
             yield cell(f"{job.status.job} is {job.describe_disable()}", "yellow")

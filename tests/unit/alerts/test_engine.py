@@ -53,6 +53,15 @@ def test_repeated_failure_is_notified_immediately_and_its_recovery_delayed(clust
         assert sent(cluster, minutes) == expected
 
 
+def test_run_that_survives_kill_raises_stuck_alert_without_skips(cluster: AlertCluster) -> None:
+    """The run stays running, so no failure would report that it has exceeded its time limit."""
+    started_ms = cluster.now_ms
+    cluster.record("manual-work", "running", started_ms)
+    assert sent(cluster, 1) == []
+    cluster.overrides["surviving_runs"] = lambda _key: {f"run-{started_ms}"}
+    assert sent(cluster, 1) == ["stuck"]
+
+
 def test_repeated_failure_is_notified_even_if_recovery_delivery_failed(cluster: AlertCluster) -> None:
     """A command that timed out may have delivered its message."""
     for state, is_up in (("failed", True), ("done", False), ("failed", True)):
