@@ -1,5 +1,6 @@
 """Convert a parsed crontab line to inventory entries, leaving out its command."""
 
+import contextlib
 import os
 from collections.abc import Iterable, Iterator
 
@@ -12,10 +13,12 @@ from leader.cron.guarded_lines import ASSIGNMENT, ParsedLeaderCommand, ParsedShe
 from leader.cron.parser import ONCE_SHELL, CrontabLine, ParsedCrontab
 from leader.cron.syntax import CronEntry
 from leader.cron.time_zones import named_zone
+from leader.errors import UsageError
 from leader.inventory.model import CronGuardCommand, GuardedCrontabLine
 from leader.inventory.schedule import Schedule, TimeZone
+from leader.jobs import once
 from leader.jobs.line_name import job_name_for_line
-from leader.jobs.options import CATCH_UP
+from leader.jobs.options import CATCH_UP, parse_arguments
 
 
 class UnresolvableCronLineError(Exception):
@@ -76,6 +79,50 @@ def inventory_lines(
             catch_up_ms=guard.catch_up_ms,
         )
         yield guard.socket, guarded
+
+
+def refused_lines(
+    crontab: ParsedCrontab, line: CrontabLine, machine_zone: TimeZone
+) -> Iterator[GuardedCrontabLine]:
+    """Yield an entry for each job that its guard refuses to start from this line, if its name is known."""
+    entry, cron, user = line.entry, crontab.host.cron, line.entry.user or crontab.owner
+    for guard, job, election in _refused_jobs(line, user, cron):
+        if is_valid_name(job) and is_valid_name(election):
+            # The schedule keeps only its text, since the line is never due.
+            schedule = Schedule(to_schedule(entry, cron).text, minutes=0)
+            yield GuardedCrontabLine(
+                job,
+                election,
+                guard,
+                schedule,
+                machine_zone,
+                user,
+                crontab.name,
+                entry.number,
+                is_predictable=False,
+            )
+
+
+def _refused_jobs(
+    line: CrontabLine, user: str, cron: CronDialect
+) -> Iterator[tuple[CronGuardCommand, str, str]]:
+    """Yield the guard, job name and election of each invalid `leader-once` or `leader once` call."""
+    if line.job is not None and line.job.error and line.script is not None:
+        variables = {**(line.entry.settings if cron.supports_variables else {}), **line.assignments}
+        election = variables.get("LEADER_ELECTION") or "default"
+        generated = job_name_for_line(user, election, os.fsencode(line.script.text.text))
+        yield CronGuardCommand.LEADER_ONCE, line.assignments.get("LEADER_JOB") or generated, election
+    for _, call in line.calls:
+        if call.name != "once" or not call.parsed.error:
+            continue
+        words, election = [word.text for word in call.own_arguments], "default"
+        # After an unknown option, only a name that comes first is certain.
+        names = [word for word in words[:1] if not word.startswith("-")]
+        with contextlib.suppress(UsageError):
+            if args := parse_arguments(words, once.WITH_VALUE, once.FLAGS):
+                names, election = args.positionals, args.values.get("--election", election)
+        if names:
+            yield CronGuardCommand.ONCE, names[0], election
 
 
 def to_schedule(entry: CronEntry, cron: CronDialect) -> Schedule:

@@ -20,7 +20,7 @@ from leader.base.paths import CRON_D, CRON_SPOOLS, SYSTEM_CRONTAB
 from leader.cron.crontab_file import decode_crontab, load_crontab
 from leader.cron.dialects import DEBIAN, CronDialect
 from leader.cron.host import MAX_CRONTAB_BYTES
-from leader.cron.inventory_lines import UnresolvableCronLineError, inventory_lines
+from leader.cron.inventory_lines import UnresolvableCronLineError, inventory_lines, refused_lines
 from leader.cron.links import link_problem
 from leader.cron.parser import CronHostEnvironment, ParsedCrontab
 from leader.inventory.model import (
@@ -62,6 +62,7 @@ class CrontabScanner:
     changed_ms: int = 0
     """The latest change of a file with guarded lines."""
     _lines: list[GuardedCrontabLine] = field(default_factory=list)
+    _refused_lines: list[GuardedCrontabLine] = field(default_factory=list)
     _findings: list[CrontabIssue] = field(default_factory=list)
 
     def scan(self) -> CrontabInventory:
@@ -72,12 +73,16 @@ class CrontabScanner:
         self._drop_excess_lines()
         max_lines = min(MAX_LINES, len(self._lines) + MAX_UNPRIVILEGED_LINES)
         self._scan_files([name for name in names if not self._is_privileged(name)], [MAX_UNPRIVILEGED_CPU_S])
+        lines = self._lines[:max_lines]
+        # Both kinds of lines share the lists of schedules and files, whose length readers limit.
+        max_refused = min(MAX_ISSUES, MAX_LINES - len(lines))
         return CrontabInventory(
-            tuple(self._lines[:max_lines]),
+            tuple(lines),
             self.zone,
             tuple(self.errors[:MAX_ISSUES]),
             tuple(self._findings[:MAX_ISSUES]),
             skips_running_lines=self.host.cron.wraps_ranges,
+            refused_lines=tuple(self._refused_lines[:max_refused]),
         )
 
     def _crontab_names(self) -> Iterator[str]:
@@ -160,6 +165,8 @@ class CrontabScanner:
             if not malformed or cron.ignored_on_error != DEBIAN.ignored_on_error:
                 self._lines += _without_malformed(lines, malformed, crontab)
             if self._is_privileged(crontab.name):
+                for line in crontab.guarded:
+                    self._refused_lines += refused_lines(crontab, line, self.zone)
                 changed_ns = max(status.st_ctime_ns, self._path(crontab.name).lstat().st_ctime_ns)
                 self.changed_ms = max(self.changed_ms, changed_ns // MILLISECOND_NS)
         self._findings += [

@@ -84,6 +84,26 @@ def test_scanned_line_carries_catch_up_setting(tree: CrontabTree) -> None:
     assert [line.catch_up_ms for line in scan(tree).lines] == [2 * HOUR_MS, 3 * HOUR_MS, 4 * HOUR_MS, 0]
 
 
+def test_refused_lines_are_listed_by_name_and_never_due(tree: CrontabTree) -> None:
+    """They stay out of `lines`, on which hand-overs and the search for missed runs rely."""
+    tree.write(
+        "@daily root leader once --max-run soon first --election db -- true\n"
+        "@daily root leader once second --unknown -- true\n"
+        "@daily root leader once --unknown nameless -- true\n"
+        f"{SHELL}@daily root LEADER_JOB=third LEADER_RETRIES=many true\n"
+        "LEADER_OVERLAP=never\n@daily root backup\n"
+    )
+    inventory = scan(tree)
+    assert [(line.job, line.election, line.number) for line in inventory.refused_lines] == [
+        ("first", "db", 1),
+        ("second", "default", 2),
+        ("third", "default", 5),
+        (job_name_for_line("root", "default", b"backup"), "default", 7),
+    ]
+    assert {line.next_run_ms(0) for line in inventory.refused_lines} == {None}
+    assert inventory.lines == ()
+
+
 def test_job_names_depend_on_user_and_do_not_reveal_arguments(tree: CrontabTree) -> None:
     """Findings quote no command either."""
     tree.write(f"{SHELL}@daily daemon backup --key hunter2\n@daily root echo 'hunter2%\n")
