@@ -21,6 +21,7 @@ from leader.cron.shell_parser import (
     parse,
     unquote,
 )
+from leader.jobs.options import OVERLAP, retry_delays_ms
 
 COMMANDS = ("is-leader", "run", "once", "wait", "fence", "status", "health", "jobs", "history")
 OTHER_COMMANDS = (
@@ -63,6 +64,16 @@ class LeaderCommandArguments:
 
     shell: str = ""
     """The full path of the shell that `leader-once` gives the line to."""
+
+    @property
+    def skips_overlapping_runs(self) -> bool:
+        """Whether a valid job skips a run while its previous one is active."""
+        return bool(OVERLAP.from_options(self.values))
+
+    @property
+    def retry_delays_ms(self) -> list[int]:
+        """The delay before each retry of a valid job."""
+        return retry_delays_ms(self.values)
 
 
 CallResolver = Callable[[str, Sequence[str]], LeaderCommandArguments]

@@ -133,9 +133,7 @@ def check_overlap(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """
     cron = crontab.host.cron
     lines = [
-        line
-        for line in crontab.guarded
-        if any(job.values.get("--overlap") != "skip" for job in line.once_jobs)
+        line for line in crontab.guarded if any(not job.skips_overlapping_runs for job in line.once_jobs)
     ]
     if lines and not cron.starts_overlapping_runs:
         summary = f"{cron.name} does not start a line that is still running"

@@ -13,6 +13,7 @@ from leader.doctor import (
     cron_file_rules,
     cron_job_rules,
     cron_result_rules,
+    cron_retry_rules,
     cron_shell_rules,
     cron_timing_rules,
     cron_variable_rules,
@@ -27,6 +28,7 @@ RULES = (
     *cron_call_rules.RULES,
     *cron_timing_rules.RULES,
     *cron_result_rules.RULES,
+    *cron_retry_rules.RULES,
     *cron_job_rules.RULES,
 )
 """In the order in which their findings are reported."""
