@@ -10,6 +10,7 @@ from functools import partial
 from leader.base import clock
 from leader.base.clock import SECOND_MS
 from leader.base.immutable import immutable
+from leader.demo.crontab import COMPOUND_LINE, FAILING_ATTEMPTS, RETRIED_LINE
 from leader.demo.stage import (
     EMPTIED,
     FINE_POLL_S,
@@ -75,20 +76,39 @@ def elect_first_leader(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
 def run_without_faults(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
     """Check that a healthy cluster executes each scheduled run exactly once.
 
-    Also check this for a crontab line that consists of several commands.
+    Also check this for a crontab line that consists of several commands, and for one that needs retries.
     """
     leader = cluster.wait_for_leader()
     runs = check_ticks(cluster, leader, first=cluster.crontab.started, ticks=ORDINARY_TICKS)
     cluster.log(f"{runs} ticks of `leader is-leader && job` on every node: each ran once, on {leader.node}")
-    calls = cluster.crontab.start_compound_line()
+    calls = cluster.crontab.start_line(COMPOUND_LINE)
     cluster.wait_until("a line", lambda: all(call.poll() is not None for call in calls), START_TIMEOUT_MS)
-    ran = cluster.crontab.compound_line_nodes()
+    ran = cluster.crontab.recorded_nodes("line")
     if len(ran) != 2 or len(set(ran)) != 1:  # noqa: PLR2004 - the line has two commands
         raise DemoCheckError(
             f"the parts of a line below SHELL=/usr/bin/leader-once ran on: {', '.join(ran) or 'no node'}"
         )
     cluster.log(f"`cd DIR && job; another` below SHELL=/usr/bin/leader-once: all of it ran once, on {ran[0]}")
+    show_retry(cluster)
     return []
+
+
+def show_retry(cluster: DemoCluster) -> None:
+    """Check that a job which fails twice is retried on the same node, and that its run succeeds.
+
+    Raises:
+        DemoCheckError: The attempts or the exit codes differ from that.
+    """
+    calls = cluster.crontab.start_line(RETRIED_LINE)
+    cluster.wait_until("a retry", lambda: all(call.poll() is not None for call in calls), START_TIMEOUT_MS)
+    attempts, codes = cluster.crontab.recorded_nodes("attempts"), [call.returncode for call in calls]
+    if len(attempts) != FAILING_ATTEMPTS + 1 or len(set(attempts)) != 1 or any(codes):
+        raise DemoCheckError(
+            f"a job with retries ran on: {', '.join(attempts) or 'no node'}; exit codes: {codes}"
+        )
+    cluster.log(
+        f"a job with LEADER_RETRIES=3 failed twice on {attempts[0]}; attempt 3 succeeded, so no alert"
+    )
 
 
 def kill_leader(cluster: DemoCluster) -> Sequence[DemoMeasurement]:

@@ -72,6 +72,12 @@ TICK_NS = 250_000_000
 GUARDED_LINE = '"$@" is-leader 2>/dev/null && echo "$NODE $TICK" >>"$FILE"'
 COMPOUND_LINE = 'cd "$PLACE" && echo "$LEADER_NODE" >>line; echo "$LEADER_NODE" >>line'
 """A crontab line with two commands, for `leader-once`."""
+FAILING_ATTEMPTS = 2
+RETRIED_LINE = (
+    "LEADER_JOB=upload LEADER_RETRIES=3 LEADER_RETRY_DELAY=200ms; "
+    f'echo "$LEADER_NODE" >>"$PLACE/attempts"; [ "$LEADER_ATTEMPT" -gt {FAILING_ATTEMPTS} ]'
+)
+"""A crontab line whose first attempts fail, for `leader-once`."""
 MIN_GAP_NS = TICK_NS // 2
 """The minimum time between the end of one tick and the start of the next."""
 TICK_MARGIN_NS = MIN_GAP_NS // 2
@@ -147,15 +153,15 @@ class DemoCronScheduler:
         if self._thread.ident is not None:
             self._thread.join()
 
-    def start_compound_line(self) -> list[subprocess.Popen[bytes]]:
-        """Start a sample crontab line with several commands on all nodes at once, through `leader-once`."""
+    def start_line(self, line: str) -> list[subprocess.Popen[bytes]]:
+        """Start a sample crontab line on all nodes at once, through `leader-once`."""
         shell = script_command("leader-once", "-c", "from leader.__main__ import shell; shell()")
         variables = {"PLACE": str(self._file.parent)}
-        return [self._start([*shell, "-c", COMPOUND_LINE], node, variables) for node in self._nodes]
+        return [self._start([*shell, "-c", line], node, variables) for node in self._nodes]
 
-    def compound_line_nodes(self) -> list[str]:
-        """Return the node that executed each command of the demo's multi-command crontab line."""
-        file = self._file.with_name("line")
+    def recorded_nodes(self, file_name: str) -> list[str]:
+        """Return the node names that a sample crontab line has appended to this file."""
+        file = self._file.with_name(file_name)
         return file.read_text().split() if file.exists() else []
 
     def _run(self) -> None:

@@ -96,6 +96,7 @@ def test_piped_demo_completes_all_chapters_and_cleans_up(place: Path) -> None:
     assert all(row[-1] == "ok" for row in rows.values()), told
     assert all(re.fullmatch(r"\d+ ms|\d+\.\d\d s", rows[what][0]) for what in TIMES)
     assert rows["ticks run twice"][0] == "0"
+    assert "attempt 3 succeeded" in told
     # A slow tick delays the next one, so only the ticks that the chapters wait for are certain.
     assert int(rows["ticks"][0]) > ORDINARY_TICKS
     assert "\x1b" not in told

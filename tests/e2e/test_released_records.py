@@ -130,6 +130,23 @@ def test_job_commands_work_against_the_other_versions_agent(cluster: Cluster, na
     output_of(node, "config", "test-alert")
 
 
+def test_released_agent_keeps_retried_and_stopped_runs_without_failure(cluster: Cluster) -> None:
+    """It ignores the new tables, and knows that a stopped run is cleared when it sees the result."""
+    new, old = cluster.nodes["new"], cluster.nodes["old"]
+    hand_over(cluster, new)
+    output_of(new, "once", "flaky", "--retries", "1", "--retry-delay", "0", "-c", "[ $LEADER_ATTEMPT = 2 ]")
+    new.begin("once", "long", "--", "sleep", "60")
+    until(lambda: status_of(old, "long")["running"], "the released agent sees the run")
+    output_of(new, "job", "stop", "long")
+    for job, state in (("flaky", "done"), ("long", "stopped")):
+        status = until(lambda job=job: (s := status_of(old, job))["last_result"] and s, f"{job} has a result")
+        assert (status["recent"], status["failure"]) == ([state], None)
+    hand_over(cluster, old)
+    old.begin("once", "older", "--", "sleep", "60")
+    until(lambda: status_of(new, "older")["running"], "the current agent sees the run")
+    assert "older version of leader on old cannot stop" in new.run("job", "stop", "older").stderr
+
+
 def test_job_documents_match_the_released_schemas(cluster: Cluster, release: Release) -> None:
     """These documents are newer than the ones that test_released.py checks."""
     node = cluster.nodes["new"]

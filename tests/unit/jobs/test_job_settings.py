@@ -5,7 +5,7 @@ import shlex
 import pytest
 
 from leader.cron.resolve import resolve_call, resolve_line
-from leader.jobs.options import CATCH_UP, MAX_RUN, OVERLAP, RETRIES, RETRY_DELAY, JobSetting
+from leader.jobs.options import CATCH_UP, MAX_RUN, OVERLAP, RETRIES, RETRY_DELAY, JobSetting, retry_delays_ms
 
 
 @pytest.fixture(autouse=True)
@@ -35,7 +35,7 @@ def restore_shell_variable(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_variable_and_option_accept_same_value(setting: JobSetting, text: str, expected: int) -> None:
     """An empty value selects the default."""
     line = resolve_line(f"{setting.variable}={shlex.quote(text)} true", {}, "root")
-    call = resolve_call("once", ["job", setting.option, text, "--", "true"])
+    call = resolve_call("once", ["job", setting.option, text, "-c", "true"])
     assert line is not None
     assert (line.error, call.error) == ("", "")
     assert setting.from_options(line.values) == setting.from_options(call.values) == expected
@@ -59,7 +59,19 @@ def test_variable_and_option_accept_same_value(setting: JobSetting, text: str, e
 def test_variable_and_option_refuse_same_value(setting: JobSetting, text: str) -> None:
     """The two messages differ only in the name of the setting."""
     line = resolve_line("true", {setting.variable: text}, "root")
-    call = resolve_call("once", ["job", setting.option, text, "--", "true"])
+    call = resolve_call("once", ["job", setting.option, text, "-c", "true"])
     assert line is not None
     assert line.error.startswith(f"{setting.variable}: ")
     assert call.error == line.error.replace(setting.variable, setting.option)
+
+
+def test_retry_delay_doubles_up_to_one_hour() -> None:
+    """There is one delay for each retry."""
+    assert retry_delays_ms({}) == []
+    assert retry_delays_ms({"--retries": "3"}) == [30_000, 60_000, 120_000]
+    assert retry_delays_ms({"--retries": "3", "--retry-delay": "20m"}) == [1_200_000, 2_400_000, 3_600_000]
+
+
+def test_retries_option_needs_shell_line() -> None:
+    """A redirection after `--` belongs to the calling shell, which would open it only once."""
+    assert "--retries needs -c" in resolve_call("once", ["job", "--retries", "1", "--", "pg_dump"]).error
