@@ -57,9 +57,9 @@ def test_run_that_survives_kill_raises_stuck_alert_without_skips(cluster: AlertC
     """The run stays running, so no failure would report that it has exceeded its time limit."""
     started_ms = cluster.now_ms
     cluster.record("manual-work", "running", started_ms)
-    assert sent(cluster, 1) == []
+    assert sent(cluster, 2) == []
     cluster.overrides["surviving_runs"] = lambda _key: {f"run-{started_ms}"}
-    assert sent(cluster, 1) == ["stuck"]
+    assert sent(cluster, 2) == ["stuck"]
 
 
 def test_repeated_failure_is_notified_even_if_recovery_delivery_failed(cluster: AlertCluster) -> None:
