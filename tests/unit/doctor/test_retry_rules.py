@@ -14,7 +14,7 @@ REDIRECT = "warning retry-redirect"
     ("text", "expected"),
     [
         (f"{DAILY}{RETRYING} > /srv/dump", REDIRECT),
-        (f"{DAILY}{RETRYING} | gzip > /srv/dump.gz", REDIRECT),
+        (f"{DAILY}{RETRYING} | gzip > /srv/dump.gz", f"critical guard-ends, {REDIRECT}"),
         (f"{DAILY}echo input | {RETRYING}", REDIRECT),
         (f"{DAILY}(cd /srv; {RETRYING}) > dump", REDIRECT),
         (f'{DAILY}sh -c "{RETRYING}" > /srv/dump', REDIRECT),
