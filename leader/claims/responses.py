@@ -42,7 +42,7 @@ def is_retry_of_failed_run(request: JobClaimRequest, run: RunRecord) -> bool:
     if run.node != request.node or run.state not in (RunState.FAILED, RunState.STOPPED):
         return False
     # A long gap also covers later scheduled calls, which must stay silent.
-    return request.tick_ms - (run.tick_ms + run.duration_ms) < DEFAULT_GAP_MS
+    return 0 <= request.tick_ms - (run.tick_ms + run.duration_ms) < DEFAULT_GAP_MS
 
 
 def claim_response(request: JobClaimRequest, claim: str, **details: str | int) -> HttpResponse:

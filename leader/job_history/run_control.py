@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 from leader.base.event_bus import EventListener
-from leader.base.validators import require_list, require_name
+from leader.base.validators import require_name, require_strings
 from leader.claims.gap import MAX_RETRIES, STOP_EVENT
 from leader.claims.runs import MAX_STORED_RUNS, JobKey, RunRecord, RunState
 from leader.job_history.history import MAX_RUNNING_RUNS, JobHistoryEntry
@@ -33,7 +33,7 @@ class RunDetails(NamedTuple):
 
 
 def _decode_nonces(values: object) -> tuple[str, ...]:
-    return tuple(map(require_name, require_list(values)))
+    return tuple(map(require_name, require_strings(values)))
 
 
 def _decode_details(rows: list[Any]) -> tuple[RunDetails, ...]:

@@ -26,8 +26,10 @@ from leader.cron_failover.routes import register_uncertain_run_routes
 from leader.errors import Refused
 from leader.inventory.model import NodeCronSnapshot
 from leader.inventory.routes import register_inventory_routes
+from leader.job_history.attempt_routes import JobAttemptRoutes
 from leader.job_history.routes import JobControlRoutes, JobListRoutes
 from leader.job_history.status import JobStatusReport
+from leader.job_history.store import JobHistoryStore
 from leader.node.operator_commands import HandoverResult, NodePauseResult
 from leader.node.routes import OperatorRoutes, register_history_routes
 from leader.node.step_down import RunningJobsSummary, StepDownRequest
@@ -109,6 +111,7 @@ class FakeDriver:
         self._source = source
         self.electors = dict.fromkeys(source.names)
         self.guards = SimpleNamespace(register=self._register_guard)
+        self.member = SimpleNamespace(is_draining=source.operator.is_draining)
 
     def is_resuming(self, _election: str) -> bool:
         return not self._source.resumed.is_set()
@@ -229,6 +232,10 @@ def fake_router(source: "FakeSource") -> Router:
     OperatorRoutes(source.operator, source.names, permissions).register(router.feature("node"))
     JobListRoutes(lambda: jobs, source.jobs).register(router.feature("job_history"))
     JobControlRoutes(lambda: jobs, permissions).register(router.feature("job_control"))
+    attempts = JobAttemptRoutes(
+        JobHistoryStore(), source.run_control, driver, lambda _: source.term, permissions
+    )
+    attempts.register(router.feature("job_control"))
     AlertRoutes(lambda: alerts, source.jobs, permissions).register(router.feature("alerts"))
     safeguards = SafeguardReport(source.node, NOW_MS, tuple(map(Safeguard, SafeguardName)))
     register_safeguard_route(router.feature("safeguards"), lambda _if_paused: safeguards)

@@ -15,6 +15,7 @@ TICK_MS, DURATION_MS = 1_800_000_000_000, 600_000
         ("a", RunState.FAILED, 5_000, "3"),
         ("a", RunState.STOPPED, 44_999, "3"),
         ("a", RunState.FAILED, 45_000, None),
+        ("a", RunState.FAILED, -1, None),
         ("b", RunState.FAILED, 5_000, None),
         ("a", RunState.DONE, 5_000, None),
         ("a", RunState.RUNNING, 5_000, None),

@@ -88,3 +88,21 @@ async def test_job_actions_except_logs_need_control_permission(path: Path, actio
     async with serving(path, FakeSource(forbidden="adduser you leader")) as source:
         assert (await json_request(path, f"/v1/jobs/report/{action}"))[0] == status
     assert bool(source.operator.denied) == (status == 403)
+
+
+@pytest.mark.parametrize("action", ["retry", "survivor"])
+async def test_attempt_routes_need_permission_to_run_jobs(path: Path, action: str) -> None:
+    """Otherwise any local user could raise an alert about a running job."""
+    async with serving(path, FakeSource(forbidden="adduser you leader")) as source:
+        assert (await json_request(path, f"/v1/jobs/report/{action}", {"nonce": "first"}))[0] == 403
+    assert source.run_control.details(("report", "default")) == ()
+
+
+async def test_retry_is_undecided_while_restarted_agent_resumes_its_leadership(path: Path) -> None:
+    """A denial would end the retries of every job at a reload."""
+    async with serving(path, FakeSource(resumed=asyncio.Event())) as source:
+        body = {"nonce": "first", "term": source.term, "attempt": 2}
+        assert (await json_request(path, "/v1/jobs/report/retry", body))[0] == 503
+        source.resumed.set()
+        assert (await json_request(path, "/v1/jobs/report/retry", body))[0] == 200
+    assert [run.attempts for run in source.run_control.details(("report", "default"))] == [2]
