@@ -46,7 +46,7 @@ from leader.jobs.start import (
     shell_argv,
     shell_required_message,
 )
-from leader.jobs.supervisor import TERMINATING_SIGNALS, ForegroundJobRunner, JobExitStatus, SignalPipe
+from leader.jobs.supervisor import TERMINATING_SIGNALS, ForegroundJobRunner, JobAttempt, SignalPipe
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -65,8 +65,7 @@ KILL_GRACE_NS = 10_000_000_000
 """Time between SIGTERM and SIGKILL after `--max-run`, unless a lease deadline is earlier."""
 REPORT_TIMEOUT_NS = 30_000_000_000
 """Time for the supervisor to kill the job and report, before it counts as hung."""
-POLL_INTERVAL_NS = 1_000_000_000
-"""How often a run checks its state while none of its attempts is running."""
+SURVIVOR_POLL_NS = 1_000_000_000
 SERVER_ERROR = 500
 FORCE_WARNING = "--force does not ask the cluster, so another node may be running this job too"
 WITH_VALUE = (
@@ -253,20 +252,6 @@ def parse_gap_and_wait(args: ParsedArguments) -> tuple[int, int | None]:
     return gap_ms, wait_ms
 
 
-class JobAttempt:
-    """One finished execution of a job's command."""
-
-    def __init__(
-        self, result: JobExitStatus, runner: ForegroundJobRunner, relay: "JobOutputRelay | None"
-    ) -> None:
-        self.exit_code = result.exit_code
-        self.stop_reason = result.stop_reason
-        self.was_killed = bool(result.stop_reason)
-        """Whether all its processes had to end. A command that exits by itself may leave some running."""
-        self.runner = runner
-        self.relay = relay
-
-
 class ClaimedJobRun:
     """A run that the agent's `response` has assigned to this node. It counts as running while connected."""
 
@@ -275,6 +260,7 @@ class ClaimedJobRun:
     ) -> None:
         self.call = call
         self.options = options
+        self.program = options.program
         self.ignored_signals = ignored_signals()
         self._command = command
         self._term = int(response["leader-term"])
@@ -297,7 +283,7 @@ class ClaimedJobRun:
         if limits is None:
             return None
         relay = start_relay() if self._keeps_output else None
-        runner = ForegroundJobRunner(self.options.program, self.ignored_signals, *limits, self.connection)
+        runner = ForegroundJobRunner(self.program, self.ignored_signals, *limits, self.connection)
         if relay is None:
             result = runner.run(self._command, self.environment, signals)
         else:
@@ -310,13 +296,13 @@ class ClaimedJobRun:
 
         Otherwise a job that may not overlap would start again beside them.
         """
-        print_error(self.options.program, "a process cannot be killed: the run stays active until it exits")
+        print_error(self.program, "a process cannot be killed: the run stays active until it exits")
         is_reported = False
         with SignalPipe({*TERMINATING_SIGNALS} - self.ignored_signals) as signals:
             while runner.has_survivors():
                 self.connection.maintain()
                 is_reported = is_reported or self.request("survivor", {}) is not None
-                if signals.wait_for_termination(now_ns() + POLL_INTERVAL_NS):
+                if signals.wait_for_termination(now_ns() + SURVIVOR_POLL_NS):
                     return
 
     def request(self, action: str, fields: RequestFields) -> tuple[int, Headers] | None:
@@ -342,7 +328,7 @@ def run_claimed_job(run: ClaimedJobRun) -> int:
         if run.options.retry_delays_ms:
             from leader.jobs.retries import run_with_retries  # noqa: PLC0415 - preloaded by `once`
 
-            attempt = run_with_retries(run)
+            attempt = run_with_retries(run, run.options.retry_delays_ms)
         else:
             attempt = run.run_attempt()
         if attempt is not None and attempt.was_killed and attempt.runner.has_survivors():
@@ -356,10 +342,10 @@ def run_claimed_job(run: ClaimedJobRun) -> int:
     if attempt is None:
         # With --stop-on-loss, the job must not run beside a new leader. The tick stays claimed, so its end is
         # reported.
-        print_error(run.options.program, "the command was not started: this node no longer leads")
+        print_error(run.program, "the command was not started: this node no longer leads")
         report_end(run.report, "stopped", UNDECIDED)
         return UNDECIDED
-    return report_result(run.report, attempt, run.options.program)
+    return report_result(run.report, attempt, run.program)
 
 
 def start_relay() -> "JobOutputRelay | None":

@@ -8,15 +8,18 @@ that only the guard can check. Only jobs with retries load it.
 import os
 import select
 import stat
+from typing import Protocol
 
-from leader.api.claims import OK
+from leader.api.claims import OK, Headers, JobInvocation, RequestFields
 from leader.api.lease_policy import REASON_TIME_LIMIT
+from leader.api.run_reporting import JobRunLivenessConnection
 from leader.base.clock import MILLISECOND_NS, SECOND_NS, now_ns
 from leader.base.durations import format_duration
-from leader.jobs.once import POLL_INTERVAL_NS, ClaimedJobRun, JobAttempt
 from leader.jobs.start import print_error
-from leader.jobs.supervisor import FORWARDED, REASON_STOP_REQUEST, SignalPipe
+from leader.jobs.supervisor import FORWARDED, REASON_STOP_REQUEST, JobAttempt, SignalPipe
 
+POLL_INTERVAL_NS = SECOND_NS
+"""How often the agent is asked during the delay before a retry."""
 AGENT_TIMEOUT_NS = 30 * SECOND_NS
 """How long a due attempt waits for an agent that does not respond, which covers a restart."""
 INPUT_TIMEOUT_MS = 2000
@@ -26,10 +29,26 @@ KEYBOARD_EXIT_CODES = (130, 131)
 REASON_SIGNAL = "a signal ended the run"
 
 
-def run_with_retries(run: ClaimedJobRun) -> JobAttempt | None:
+class RetriableRun(Protocol):
+    """A run that this node has claimed; `ClaimedJobRun` in `once.py` implements it."""
+
+    call: JobInvocation
+    program: str
+    connection: JobRunLivenessConnection
+    environment: dict[str, str]
+    ignored_signals: frozenset[int]
+
+    def run_attempt(self, signals: SignalPipe) -> JobAttempt | None:
+        """Run the command once, or return None if it may no longer start."""
+
+    def request(self, action: str, fields: RequestFields) -> tuple[int, Headers] | None:
+        """Send the agent a request about this run. Return its response, or None if it must be repeated."""
+
+
+def run_with_retries(run: RetriableRun, delays_ms: list[int]) -> JobAttempt | None:
     """Run attempts until one succeeds or no further one is allowed, and return the last.
 
-    Return None if not even the first could start, as `ClaimedJobRun.run_attempt` does.
+    `delays_ms` has the delay before each retry. Return None if not even the first attempt could start.
 
     Raises:
         OSError: the system is out of processes or file descriptors.
@@ -39,7 +58,7 @@ def run_with_retries(run: ClaimedJobRun) -> JobAttempt | None:
     with SignalPipe({*FORWARDED} - run.ignored_signals) as signals:
         run.environment["LEADER_ATTEMPT"] = "1"
         attempt = run.run_attempt(signals)
-        for number, delay_ms in enumerate(run.options.retry_delays_ms, start=2):
+        for number, delay_ms in enumerate(delays_ms, start=2):
             if attempt is None or not has_failed(attempt):
                 break
             reason = local_denial_reason(attempt, standard_input)
@@ -54,7 +73,7 @@ def run_with_retries(run: ClaimedJobRun) -> JobAttempt | None:
             if run.connection.is_stop_requested:
                 attempt.stop_reason = REASON_STOP_REQUEST
             else:
-                print_error(run.options.program, f"{run.call.job} is not retried: {reason}")
+                print_error(run.program, f"{run.call.job} is not retried: {reason}")
             break
     return attempt
 
@@ -82,18 +101,17 @@ def local_denial_reason(attempt: JobAttempt, standard_input: "RepeatableInput") 
 
 
 def wait_for_retry(
-    run: ClaimedJobRun, failed: JobAttempt, number: int, delay_ms: int, signals: SignalPipe
+    run: RetriableRun, failed: JobAttempt, number: int, delay_ms: int, signals: SignalPipe
 ) -> str:
     """Wait until attempt `number` may start and return "", or return why it may not.
 
-    The agent is asked throughout the delay, so that a run without a future does not delay its alert or a
-    drain.
+    The agent is asked throughout the delay, so that a cancelled retry delays neither the alert nor a drain.
     """
     # Under cron, the note would cause a mail about a job that may yet succeed.
     if os.isatty(2) or run.call.is_manual:
         outcome = "exceeded its time limit" if failed.stop_reason else f"exited with {failed.exit_code}"
         note = f"attempt {number - 1} {outcome}; retrying in {format_duration(delay_ms)}"
-        print_error(run.options.program, note)
+        print_error(run.program, note)
     due_ns, wake_ns = now_ns() + delay_ms * MILLISECOND_NS, 0
     while not signals.wait_for_termination(wake_ns):
         is_due = now_ns() >= due_ns
