@@ -246,7 +246,7 @@ CASES = [
         EVERY + "leader is-leader && a\n" + EVERY + "job && leader is-leader && b\n",
         name="jobs",
     ),
-    Case("refused", EVERY + "leader once a --gap 30min -- job\n", EVERY + "leader once a --gap 30s -- job\n"),
+    Case("refused", EVERY + "leader once a --gap 30M -- job\n", EVERY + "leader once a --gap 30s -- job\n"),
     Case(
         "refused", EVERY + "leader is-leader --quiet && job\n", EVERY + "leader is-leader --for 5s && job\n"
     ),
