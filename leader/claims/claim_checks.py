@@ -38,8 +38,7 @@ def check_claim(
     # A call that is repeated after an agent restart may have been granted, but not if it was missed.
     if own is not None and own.state != RunState.MISSED:
         return context
-    if store.disable_of(request.job_key, request.tick_ms):
-        tick.reject(JobClaimDecision.DISABLED)
+    if _reject_outright(tick, store):
         return context
     # The servers may have lost or evicted this tick's start, and would then grant the tick again.
     if start := store.start_within_gap(request, tick.called_at):
@@ -61,6 +60,19 @@ def check_claim(
                 return replace(context, holder=None)
             tick.reject(JobClaimDecision.OVERLAPS, running.to_record(request.job_key))
     return context
+
+
+def _reject_outright(tick: ScheduledRunClaimer, store: RunVetoes) -> bool:
+    """Apply the vetoes that do not depend on the servers' runs, and return whether one rejects the call."""
+    request = tick.request
+    if store.disable_of(request.job_key, request.tick_ms):
+        tick.reject(JobClaimDecision.DISABLED)
+    elif request.is_late and store.cancels_late_run(request.job_key, request.tick_ms, request.gap_ms):
+        tick.reject(JobClaimDecision.TAKEN)
+    # A cron that was stalled makes up for the missed run itself, just after it has triggered the late start.
+    elif late_start := store.late_start_of_same_tick(request):
+        tick.reject(JobClaimDecision.TAKEN, late_start.to_record(request.job_key))
+    return tick.decision is not None
 
 
 def _is_interrupted(run: RunRecord, context: JobClaimClusterState) -> bool:

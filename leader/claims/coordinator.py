@@ -14,7 +14,7 @@ from leader.base.fault_log import FaultLog
 from leader.base.scheduling import RedisHeartbeatSchedule, wait_for_event
 from leader.claims.claim_checks import check_claim
 from leader.claims.cluster_callbacks import ClusterStateCallbacks
-from leader.claims.history_interface import RunHistory
+from leader.claims.history_interface import RunHistory, SavedStarts
 from leader.claims.run_reports import RedisJobRequestWorker
 from leader.claims.run_tracker import JobRunTracker, Unregister
 from leader.claims.runs import (
@@ -72,6 +72,8 @@ class JobCoordinator:
         """Callbacks for each call of `once` that arrives, before it is decided."""
         self.hold_miss: Callable[[ReportRunOutcome], bool] = lambda _report: False
         """Takes over a miss until the cluster confirms it. If it returns False, the miss is recorded now."""
+        self.saved_starts: SavedStarts | None = None
+        """The record of the starts that must survive a loss of the servers' data (rule R11)."""
         self.decision_listeners: list[Callable[[JobClaimRequest, ScheduledRunClaimer | None], None]] = []
         """Callbacks for the end of each call, with its claim, or None if it was not decided."""
         self._workers = workers
@@ -119,6 +121,10 @@ class JobCoordinator:
         """Return the IDs of the job runs that this node is still claiming."""
         return {tick.request.nonce for tick in self._claims}
 
+    def is_claiming(self, key: JobKey) -> bool:
+        """Return whether a call of the job is waiting for its decision on this node."""
+        return key in self._claims_by_job
+
     def on_runs(self, runs: tuple[RunRecord, ...], now: Instant) -> None:
         """Record job runs received from a Redis server, and wake the pending claims for the same jobs."""
         self._history.observe(run for run in runs if not self._is_recorded_locally(run))
@@ -149,6 +155,9 @@ class JobCoordinator:
 
         Return the attempt with its decision, or None if the agent stops first.
         """
+        # Only one node makes a late call, so it says nothing about whether the nodes' crons work.
+        if request.is_late:
+            return await self._await_decision(request)
         for listener in self.call_listeners:
             listener(request)
         tick = None
@@ -174,9 +183,18 @@ class JobCoordinator:
                 unregister = self._advance(tick, unregister)
                 if not self._is_over(tick):
                     await wait_for_event(event, max(0.001, (tick.wake_at - clock.now_ns()) / 1e9))
+            # Without the saved start, a power failure could make this run look missed, and start it again.
+            if tick.decision is JobClaimDecision.YOURS and not await self.save_start(request):
+                tick.reject(JobClaimDecision.UNSAVED)
         finally:
             self._finish_claim(tick, unregister)
         return tick if tick.decision is not None else None
+
+    async def save_start(self, request: JobClaimRequest) -> bool:
+        """Sync a start to disk if the job may be caught up; return False if that fails."""
+        if self.saved_starts is None or not self.saved_starts.requires_saving(request.job_key):
+            return True
+        return await self.saved_starts.save_start(request.job_key, request.tick_ms)
 
     def _is_over(self, tick: ScheduledRunClaimer) -> bool:
         # A claim in flight is finished even at shutdown. Abandoned, it would take the tick without a run.
@@ -267,7 +285,8 @@ class JobCoordinator:
             self._start_run(tick)
         else:
             self._report_not_started(tick)
-        if tick.decision in SKIP_STATES:
+        # The skip of a late call would replace the record of the miss, and end its alert.
+        if tick.decision in SKIP_STATES and not tick.request.is_late:
             self._record_skip(tick.request, SKIP_STATES[tick.decision])
 
     def _record_skip(self, request: JobClaimRequest, state: str) -> None:
@@ -328,7 +347,7 @@ class JobCoordinator:
             if running := self._history.overlapping_run(request, nodes):
                 return running.to_record(request.job_key)
             # A scheduled run that is being claimed is not in the history yet, but may start at any moment.
-            if (claim := self._active_claims.get(request.job_key)) and claim.is_in_flight:
+            if (claim := self._active_claims.get(request.job_key)) and _may_start(claim):
                 return claim.request.run(RunState.RUNNING, claim.term)
         run = request.run(RunState.RUNNING, holder.term if holder else 0)
         self.runs.add_local(run, request.called_at)
@@ -344,6 +363,11 @@ class JobCoordinator:
         This covers runs that are still being reserved in Redis. It also covers reserved runs whose
         `leader once` process has not yet connected to the agent to report that the job is running.
         """
-        requests = [tick.request for tick in self._claims if tick.is_in_flight]
+        requests = [tick.request for tick in self._claims if _may_start(tick)]
         claiming = {request.job for request in requests if request.election == election}
         return claiming | self.runs.unconnected(election)
+
+
+def _may_start(tick: ScheduledRunClaimer) -> bool:
+    """Return whether a pending claim is in flight, or is won and waits for its start to be saved."""
+    return tick.is_in_flight or tick.decision is JobClaimDecision.YOURS

@@ -11,10 +11,26 @@ MIN_DEFAULT_WAIT_MS = 30_000
 """Long enough for a leader with a failed cron to hand over, however short the lease is."""
 MANUAL_NONCE_PREFIX = "leader.manual-"
 """Marks a manual run, to which no gap applies. Even a restarted agent recognizes it this way."""
+LATE_NONCE_PREFIX = "leader.late-"
+"""Marks a late run. Its delay in seconds follows, because older agents reject new fields in a run."""
+MAX_DELAY_DIGITS = 9
 MAX_OUTPUT_BYTES = 8192
 MAX_RETRIES = 100
 STOP_EVENT = "stop"
 """The event with which the agent asks a guard to stop its command."""
+
+
+def late_nonce_prefix(delay_ms: int) -> str:
+    """Return the start of the ID of a run that is called `delay_ms` after its scheduled time."""
+    return f"{LATE_NONCE_PREFIX}{max(1, delay_ms // 1000)}-"
+
+
+def late_delay_ms(nonce: str) -> int:
+    """Return how long after its scheduled time the run with this ID was called, or 0 if it is not late."""
+    if not nonce.startswith(LATE_NONCE_PREFIX):
+        return 0
+    digits = nonce.removeprefix(LATE_NONCE_PREFIX).partition("-")[0]
+    return int(digits) * 1000 if digits.isdecimal() and len(digits) <= MAX_DELAY_DIGITS else 0
 
 
 def max_wait_ms(gap_ms: int) -> int:

@@ -44,11 +44,27 @@ class RunVetoes(Protocol):
     def start_within_gap(self, request: JobClaimRequest, called_at: Instant) -> RecordedRun | None:
         """Return the job's last scheduled run if it started too recently to allow another run."""
 
+    def cancels_late_run(self, key: JobKey, tick_ms: int, gap_ms: int) -> bool:
+        """Return whether a job's run of `tick_ms` has started, or is superseded, cleared or disabled."""
+
+    def late_start_of_same_tick(self, request: JobClaimRequest) -> RecordedRun | None:
+        """Return the job's last start if it was late and recent, and no other run has been due since."""
+
     def overlapping_run(self, request: JobClaimRequest, nodes: Collection[str]) -> RecordedRun | None:
         """Return another run of the requested job that is still running on one of `nodes`, if any."""
 
     def may_be_stale(self, run: RecordedRun, now: Instant) -> bool:
         """Return whether a run's "running" state was just loaded from disk and may be out of date."""
+
+
+class SavedStarts(Protocol):
+    """The node's durable record of its starts of jobs that may be caught up."""
+
+    def requires_saving(self, key: JobKey) -> bool:
+        """Return whether each start of the job must be on disk before its command runs."""
+
+    async def save_start(self, key: JobKey, tick_ms: int) -> bool:
+        """Sync a start to disk, and return whether that succeeded in time."""
 
 
 class RunHistory(RunVetoes, Protocol):

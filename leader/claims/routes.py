@@ -19,12 +19,14 @@ from leader.base.scheduling import wait_for_event
 from leader.claims.coordinator import JobCoordinator
 from leader.claims.gap import (
     DEFAULT_GAP_MS,
+    LATE_NONCE_PREFIX,
     MANUAL_NONCE_PREFIX,
     MAX_CLOCK_LAG_MS,
     MAX_GAP_MS,
     MAX_OUTPUT_BYTES,
     STOP_EVENT,
     default_wait_ms,
+    late_delay_ms,
     max_wait_ms,
 )
 from leader.claims.responses import claim_response, conflict_response, job_error_response, with_flag
@@ -50,6 +52,10 @@ END_STATES = (RunState.DONE, RunState.FAILED, RunState.STOPPED)
 RECORD_TIMEOUT_S = 2.0
 """How long the response to a result report waits for a majority to store it."""
 MAX_TIMESTAMP_NS = 2**63
+UNSAVED_MESSAGE = (
+    "the job was not started, because the agent cannot save the start, and catching up could repeat it: "
+    "check the disk of its state directory"
+)
 
 JobHandler = Callable[[str, JsonRequestBody, PeerCredentials | None], HttpResponse]
 """Handles an authorized request about the named job; raises `BadRequestError` if it is invalid."""
@@ -88,12 +94,14 @@ class ClaimRouteCallbacks:
 
     Attributes:
         explain_unclaimed: Explains why no node claimed a scheduled run in the given election.
+        check_late_run: Returns the current term if a late run may be claimed in it, or raises `Refused`.
     """
 
     explain_unclaimed: Callable[[str], str]
     start_manual_run: StartManualRun
     store_output: StoreOutput
     stop_requests: RunStopRequests
+    check_late_run: Callable[[JobClaimRequest], Awaitable[int]]
 
 
 class ClaimRoutes:
@@ -117,6 +125,7 @@ class ClaimRoutes:
     def register(self, routes: FeatureRoutes) -> None:
         """Register the routes."""
         routes.post("/v1/jobs/{job}/claim", partial(self._authorize, self._claim))
+        routes.post("/v1/jobs/{job}/late", partial(self._authorize, self._claim_late))
         routes.post("/v1/jobs/{job}/start", partial(self._authorize, self._start))
         routes.post("/v1/jobs/{job}/run", partial(self._authorize, self._run))
         routes.post("/v1/jobs/{job}/end", partial(self._authorize, self._end))
@@ -145,6 +154,28 @@ class ClaimRoutes:
             return no_such_election(self._driver.electors, request.election)
         return _deferred_job_response(partial(self._await_decision, request))
 
+    def _claim_late(self, job: str, body: JsonRequestBody, _peer: PeerCredentials | None) -> HttpResponse:
+        """Handle a request to start the missed run of `job` that was due at `tick_ms`.
+
+        Raises:
+            BadRequestError: the body is invalid.
+        """
+        if not late_delay_ms(body.name("nonce", "missing")):
+            raise BadRequestError(f"the nonce must begin with {LATE_NONCE_PREFIX}SECONDS- for a late run")
+        request = self._parse_claim(job, body, LATE_NONCE_PREFIX)
+        if request.election not in self._driver.electors:
+            return no_such_election(self._driver.electors, request.election)
+        # A shorter gap could overlook a start from a slow clock, and an interrupted run may have started.
+        request = replace(request, gap_ms=max(request.gap_ms, DEFAULT_GAP_MS), reruns_interrupted=False)
+        return _deferred_job_response(partial(self._await_late_decision, request))
+
+    async def _await_late_decision(self, request: JobClaimRequest) -> HttpResponse:
+        try:
+            term = await self._callbacks.check_late_run(request)
+        except Refused as error:
+            return job_error_response(409, str(error))
+        return await self._await_decision(replace(request, checked_term=term))
+
     def _start(self, job: str, body: JsonRequestBody, _peer: PeerCredentials | None) -> HttpResponse:
         """Validate a request to run a job manually, and respond with whether the run may start.
 
@@ -163,15 +194,16 @@ class ClaimRoutes:
         except Refused as error:
             return job_error_response(409, str(error))
         if running.nonce == request.nonce:
+            # It cancels a catch-up. The history has it too, so a failing disk need not stop an operator.
+            await self._jobs.save_start(request)
             return self._granted_response(request, running.term)
         return conflict_response(request, JobClaimDecision.OVERLAPS, running)
 
     def _parse_claim(self, job: str, body: JsonRequestBody, nonce_prefix: str = "") -> JobClaimRequest:
         nonce = body.name("nonce", nonce_prefix + token_hex(16))
-        if nonce.startswith(MANUAL_NONCE_PREFIX) != bool(nonce_prefix):
-            raise BadRequestError(
-                f"the nonce must begin with {MANUAL_NONCE_PREFIX} for a manual run, and only then"
-            )
+        for prefix, kind in ((MANUAL_NONCE_PREFIX, "manual"), (LATE_NONCE_PREFIX, "late")):
+            if nonce.startswith(prefix) != (prefix == nonce_prefix):
+                raise BadRequestError(f"the nonce must begin with {prefix} for a {kind} run, and only then")
         gap_ms = body.number("gap_ms", DEFAULT_GAP_MS, MAX_GAP_MS)
         by_hand = body.flag("by_hand")
         wait_ms = body.number("wait_ms", default_wait_ms(gap_ms, self._lease_ms, by_hand=by_hand), MAX_GAP_MS)
@@ -207,6 +239,8 @@ class ClaimRoutes:
             return self._granted_response(request, tick.term)
         if tick.decision is JobClaimDecision.DISABLED:  # older clients would treat a new decision as an error
             return with_flag(claim_response(request, JobClaimDecision.TAKEN), "Leader-Disabled")
+        if tick.decision is JobClaimDecision.UNSAVED:
+            return claim_response(request, decision, error=UNSAVED_MESSAGE)
         if tick.decision is JobClaimDecision.MISSED:
             waited, reason = (
                 format_duration(_rounded(request.wait_ms)),

@@ -10,12 +10,15 @@ the same time even if the clocks differ. An instance's report of a start's age i
 set between the start and the first read, unnoticed by an agent that was restarted, frozen or partitioned.
 Only the nodes' clocks are required to be nearly right. One bound overrides both: no run was called after this
 agent first saw it.
+
+A late call, which catches up a missed run, follows rule R11 in DESIGN.md instead.
 """
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
 from leader.base.immutable import immutable
+from leader.claims.gap import late_delay_ms
 from leader.claims.run_cache import CachedRun, RunCache
 from leader.claims.runs import (
     FOREVER,
@@ -99,11 +102,16 @@ class JobClaimDecision(StrEnum):
     """The wait timed out and no claim was seen."""
     DISABLED = "disabled"
     """An operator has disabled the job."""
+    UNSAVED = "unsaved"
+    """The claim was won, but the start could not be saved to disk, which this job requires."""
 
 
 @immutable
 class JobClaimRequest:
-    """A `leader once` process's request to start a scheduled run; `tick_ms` is when it was invoked."""
+    """A `leader once` process's request to start a scheduled run; `tick_ms` is when it was invoked.
+
+    For a late call, `tick_ms` is the scheduled time of the missed run.
+    """
 
     job: str
     nonce: str
@@ -118,6 +126,13 @@ class JobClaimRequest:
     """When `once` was called, on the clock it shares with the agent; 0 means now."""
     by_hand: bool = False
     """Whether a user sees the outcome at a terminal, so an unclaimed tick needs no alert."""
+    checked_term: int = 0
+    """For a late call, the term in which this node has checked that no start can have been lost."""
+
+    @property
+    def is_late(self) -> bool:
+        """Whether the call catches up a missed run."""
+        return late_delay_ms(self.nonce) > 0
 
     @property
     def job_key(self) -> JobKey:
@@ -222,7 +237,7 @@ class ScheduledRunClaimer:
         for run in result.runs:
             if run.nonce == self.request.nonce:
                 self.term = max(self.term, run.term)
-            elif run.state.is_start and self._cache.find(run) is None:
+            elif run.state.is_start and self._cache.find(run) is None and not self._forbids_late_call(run):
                 # The claim must list this start too, or the server would refuse it forever.
                 self._evicted.add(run.nonce)
             if run.state is RunState.RUNNING:
@@ -276,8 +291,11 @@ class ScheduledRunClaimer:
         """Return whether `known` and this request are for the same scheduled run of the job.
 
         They are if they were invoked less than `request.gap_ms` apart. An interrupted run that this request
-        may retry does not count.
+        may retry does not count. A late call also conflicts with all later starts.
         """
+        # The time at which this agent first saw a start says nothing about a tick of hours ago.
+        if self.request.is_late:
+            return self._forbids_late_call(known.run)
         # Use the callers' clocks. A server's clock may have been set, and would make this tick's start look
         # old enough to repeat.
         by_callers = self.called_at - (self.request.tick_ms - known.run.tick_ms) * NS_PER_MS
@@ -285,6 +303,9 @@ class ScheduledRunClaimer:
         since = min(by_callers, known.first_seen_at)
         is_near = abs(since - self.called_at) < self.request.gap_ms * NS_PER_MS
         return is_near and known.run.nonce not in self._rerunnable
+
+    def _forbids_late_call(self, start: RunRecord) -> bool:
+        return self.request.is_late and start.tick_ms > self.request.tick_ms - self.request.gap_ms
 
     def _conflicting_start(self) -> RunRecord | None:
         """Return the record showing that another process has started this scheduled run, if any.
@@ -313,6 +334,9 @@ class ScheduledRunClaimer:
 
         Once it is known whether the job may start, `decision` is set and no more requests are returned.
         """
+        # Under any other term, another leader may have started the run since the check.
+        if self.request.is_late and context.holder and context.holder.term != self.request.checked_term:
+            context = replace(context, holder=None)
         # Grants from an earlier leadership must not count: another leader may have claimed in between.
         if self.decision is None and context.holder != self._holder:
             self._restart_claim(context.holder, now)
@@ -355,8 +379,8 @@ class ScheduledRunClaimer:
         state = RunState.MISSED
         if is_written:
             state = RunState.TAKEN if self._is_run_by_another() else RunState.INTERRUPTED
-        elif self.request.by_hand:
-            # The user sees the error at the terminal. A missed run would raise a needless alert.
+        elif self.request.by_hand or self.request.is_late:
+            # The user sees the error at the terminal, or the miss is already recorded.
             return None
         return ReportRunOutcome(self.request.run(state, self.term, self._age_ms(now)), self.request.gap_ms)
 
@@ -393,7 +417,9 @@ class ScheduledRunClaimer:
         # One start outweighs a majority of grants, because the granting servers may have lost their data.
         if start is not None and not self._may_be_rerun(start):
             return JobClaimDecision.TAKEN
-        if start is None and self._tally.is_won(leads=context.holder is not None):
+        # The next leader's check for a lost late start relies on all its grants being from this term.
+        may_win = context.holder is not None or not self.request.is_late
+        if start is None and may_win and self._tally.is_won(leads=context.holder is not None):
             # Wait for every responding server. The slowest may be the only one that still stores a start.
             return None if is_pending else JobClaimDecision.YOURS
         if start is None and self.conflicting_run:
@@ -464,8 +490,10 @@ class ScheduledRunClaimer:
         if context.holder is not None and (self.request.overlaps or self.has_read_majority()):
             self.term = context.holder.term
             run = self.request.run(RunState.RUNNING, self.term, self._age_ms(now))
+            # A server deletes the misses within this distance of the call, which must reach a late run's own.
+            reach_ms = self.request.gap_ms + late_delay_ms(run.nonce)
             operation = ClaimScheduledRun(
-                context.holder, run, self.request.gap_ms, tuple(sorted(self._cleared_nonces()))
+                context.holder, run, reach_ms, tuple(sorted(self._cleared_nonces()))
             )
         # The leader's read is no attempt, or the deadline could pass before it has claimed at all.
         if context.holder is None or isinstance(operation, ClaimScheduledRun):

@@ -11,7 +11,7 @@ from functools import cached_property
 from typing import NamedTuple
 
 from leader.base.immutable import immutable
-from leader.claims.gap import DEFAULT_GAP_MS, MANUAL_NONCE_PREFIX
+from leader.claims.gap import DEFAULT_GAP_MS, MANUAL_NONCE_PREFIX, late_delay_ms
 from leader.claims.runs import DISABLED, MAX_STORED_RUNS, SKIPPED, JobKey, RunRecord, RunState
 
 SKIP_STATES = (SKIPPED, DISABLED)
@@ -42,7 +42,7 @@ class JobHistoryEntry(NamedTuple):
     term: int
     tick_ms: int
     order_ms: int
-    """The position in the history: `tick_ms`, or later if a wrong clock has left runs in the future."""
+    """The position in the history: `started_ms`, or later if a wrong clock has left runs in the future."""
     duration_ms: int = 0
     """For a running or interrupted run, how long it is known to have lasted."""
     code: int = 0
@@ -55,7 +55,7 @@ class JobHistoryEntry(NamedTuple):
     @classmethod
     def from_record(cls, run: RunRecord) -> "JobHistoryEntry":
         """Create a history entry from a run record that was read from Redis."""
-        times = run.tick_ms, run.tick_ms, run.duration_ms
+        times = run.tick_ms, run.tick_ms + late_delay_ms(run.nonce), run.duration_ms
         return cls(run.nonce, run.state, run.node, run.term, *times, run.code)
 
     def to_record(self, key: JobKey) -> RunRecord:
@@ -75,7 +75,17 @@ class JobHistoryEntry(NamedTuple):
     @property
     def wall_end_ms(self) -> int:
         """The run's end time by its own node's clock, for display and for comparisons with other times."""
-        return self.tick_ms + self.duration_ms
+        return self.started_ms + self.duration_ms
+
+    @property
+    def started_ms(self) -> int:
+        """The time of the call by its node's clock. For a late run, `tick_ms` is the scheduled time."""
+        return self.tick_ms + late_delay_ms(self.nonce)
+
+    @property
+    def is_late(self) -> bool:
+        """Whether the run catches up a missed one."""
+        return late_delay_ms(self.nonce) > 0
 
     @property
     def is_manual(self) -> bool:
@@ -196,6 +206,14 @@ class JobHistory:
         skips = sum(run.state in SKIP_STATES for run in later)
         # `trimmed_ms` ignores skips, and the runs of an older leader that left the Redis servers unseen.
         return max(skips, len(later) - skips) < MAX_STORED_RUNS
+
+    def cancels_late_run(self, tick_ms: int, gap_ms: int) -> bool:
+        """Return whether the run that was due at `tick_ms` has started, or is superseded or cleared."""
+        # A manual run replaces no scheduled run that follows it, so no gap applies.
+        return self.cleared_ms >= tick_ms or any(
+            run.state != RunState.MISSED and run.tick_ms > tick_ms - (0 if run.is_manual else gap_ms)
+            for run in self.runs
+        )
 
     def find(self, nonce: str) -> JobHistoryEntry | None:
         """Return the run whose ID is `nonce`, or None."""

@@ -82,7 +82,7 @@ class JobHistoryMaintainer:
                 if not self._looks_abandoned(key, run, liveness):
                     seen_at, alive_ms = now, clock.wall_ms() if run.node in liveness.alive else alive_ms
                 elif now - seen_at > ABANDON_TIMEOUT_NS:
-                    self._history.interrupt(key, run.nonce, alive_ms - run.tick_ms)
+                    self._history.interrupt(key, run.nonce, alive_ms - run.started_ms)
                     continue
                 self._last_seen[run.nonce] = seen_at, alive_ms
 

@@ -57,6 +57,7 @@ class JobManagementService:
     ) -> None:
         self.history = history
         self.history.is_in_crontab = self._is_in_crontab
+        self.history.may_be_due = self._may_be_due
         self.removed_jobs = RemovedJobs(records.table(REMOVAL_SCHEMA))
         self.run_control = JobRunControl(history, records)
         self._config = config
@@ -149,6 +150,14 @@ class JobManagementService:
             lines = (line for inventory in inventories.values() if inventory for line in inventory.lines)
             self._crontab_jobs = frozenset((line.job, line.election) for line in lines)
         return key in self._crontab_jobs
+
+    def _may_be_due(self, key: JobKey, after_ms: int, until_ms: int) -> bool:
+        """Return False only if this node's lines certainly had no run due in (`after_ms`, `until_ms`]."""
+        own = self._inventories().get(self._node)
+        lines = own.job_lines(*key) if own and own.are_lines_reliable else []
+        return not lines or any(
+            not line.is_predictable or any(line.due_times(after_ms, until_ms)) for line in lines
+        )
 
     def _outdated_nodes(self, feature: str = JOB_CONTROL_FEATURE) -> tuple[str, ...]:
         alive, nodes = self._alive() - {self._node}, self._registry.nodes()

@@ -104,11 +104,33 @@ class JobOutputView:
     text: str
 
 
+@immutable
+class MissedRunStatus:
+    """A missed run that may still start late, and the crontab and user of its line on this node."""
+
+    job: str
+    election: str
+    tick_ms: int
+    file: str
+    user: str
+    obstacle: str
+    """The reason why this node may not start it now, or an empty string."""
+
+
+@immutable
+class CatchUpReport:
+    """The JSON of `/v1/catch-up`."""
+
+    node: str
+    missed_runs: tuple[MissedRunStatus, ...] = ()
+
+
 Model = TypeVar("Model")
 FIELD_MODELS: dict[str, type] = {
     "jobs": JobStatus,
     "lines": JobCrontabLineView,
     "disabled": JobDisableRecord,
+    "missed_runs": MissedRunStatus,
     **dict.fromkeys(("failure", "running", "last_result", "run", "runs"), JobRunSummary),
 }
 """The dataclass of each field that holds objects."""

@@ -18,7 +18,7 @@ def run_status(run: JobHistoryEntry) -> JobRunSummary:
     """Convert a job history entry to the form used in status output."""
     duration_ms, code = (run.duration_ms, run.code) if run.state in FINISHED_STATES else (None, None)
     return JobRunSummary(
-        run.nonce, run.state, run.node, run.term, run.tick_ms, duration_ms, code, run.is_manual
+        run.nonce, run.state, run.node, run.term, run.started_ms, duration_ms, code, run.is_manual
     )
 
 

@@ -14,11 +14,12 @@ from leader.base import clock
 from leader.base.capacity import MAX_JOBS
 from leader.base.fault_log import FaultLog
 from leader.base.scheduling import CoalescingTimer
-from leader.claims.gap import DEFAULT_GAP_MS, MANUAL_NONCE_PREFIX
+from leader.claims.gap import DEFAULT_GAP_MS, MANUAL_NONCE_PREFIX, MAX_CLOCK_LAG_MS
 from leader.claims.history_interface import RecordedRun
 from leader.claims.runs import JobKey, RunRecord, RunState
 from leader.claims.tick_claim import JobClaimRequest
 from leader.election.rules.events import Instant
+from leader.inventory.model import CLOCK_CHANGE_MARGIN_MS
 from leader.job_history.history import SKIP_STATES, UNCALLED_NONCE_PREFIX, JobHistory, JobHistoryEntry
 from leader.job_history.records import DISABLE_SCHEMA, HISTORY_SCHEMA, OLD_MAX_JOB_HISTORIES, record_key
 from leader.job_history.status import JobDisableRecord
@@ -45,6 +46,8 @@ class JobHistoryStore:
     def __init__(self, records: SharedRecordStore | None = None) -> None:
         """Open the job history tables in the replicated store `records`, or only in memory if it is None."""
         self.is_in_crontab: Callable[[JobKey], bool] = lambda _key: False
+        self.may_be_due: Callable[[JobKey, int, int], bool] = lambda _key, _after_ms, _until_ms: True
+        """Returns whether this node's cron may have had a run of the job due between two times."""
         self._faults = FaultLog("the history of job %s cannot be updated")
         schema = replace(HISTORY_SCHEMA, is_pinned=self.is_protected)
         self.disables = records.table(DISABLE_SCHEMA) if records else ReplicatedRecordTable(DISABLE_SCHEMA)
@@ -197,6 +200,22 @@ class JobHistoryStore:
         _, seen_at = self._last_starts.get(request.job_key, ("", called_at))
         return start if called_at - seen_at < request.gap_ms * clock.MILLISECOND_NS else None
 
+    def cancels_late_run(self, key: JobKey, tick_ms: int, gap_ms: int) -> bool:
+        """Return whether a job's run of `tick_ms` has started, or is superseded, cleared or disabled."""
+        # Enabling a job overwrites its disable, so only the record's version shows that there was one.
+        record = self.disables.records.get(record_key(key))
+        was_disabled = record is not None and (record.version >= tick_ms or self.disable_of(key, tick_ms))
+        return bool(was_disabled) or self.get(key).cancels_late_run(tick_ms, gap_ms)
+
+    def late_start_of_same_tick(self, request: JobClaimRequest) -> JobHistoryEntry | None:
+        """Return the job's last start if it was late and recent, and no other run has been due since."""
+        start = self.get(request.job_key).last_start
+        if start is None or not start.is_late:
+            return None
+        until_ms = request.tick_ms + MAX_CLOCK_LAG_MS  # the call of the next run may be slightly early
+        is_recent = start.tick_ms <= request.tick_ms < start.started_ms + CLOCK_CHANGE_MARGIN_MS
+        return start if is_recent and not self.may_be_due(request.job_key, start.tick_ms, until_ms) else None
+
     def may_be_stale(self, run: RecordedRun, now: Instant) -> bool:
         """Return whether a job run's "running" state was just loaded from disk and may be out of date.
 
@@ -348,7 +367,7 @@ class JobHistoryStore:
         entry = JobHistoryEntry.from_record(run)._replace(gap_ms=gap_ms)
         # The run is recorded even if these details fail, because later vetoes need it.
         with self._faults.contain(run.job):
-            order_ms = self.get(key).next_order_ms(run.tick_ms, max(run.tick_ms, clock.wall_ms()))
+            order_ms = self.get(key).next_order_ms(entry.started_ms, max(entry.started_ms, clock.wall_ms()))
             entry = entry._replace(order_ms=order_ms)
         with self._faults.contain(run.job):
             return entry._replace(in_crontab=self.is_in_crontab(key))
