@@ -74,7 +74,7 @@ def replace(path: Path, text: str | Iterable[str], *, durably: bool, mode: int =
             os.fsync(file.fileno())
     new.replace(path)
     if durably:
-        _sync(path.parent)
+        sync_directory(path.parent)
 
 
 def remove_durably(path: Path) -> None:
@@ -84,10 +84,11 @@ def remove_durably(path: Path) -> None:
         OSError: the file cannot be deleted.
     """
     path.unlink(missing_ok=True)
-    _sync(path.parent)
+    sync_directory(path.parent)
 
 
-def _sync(directory: Path) -> None:
+def sync_directory(directory: Path) -> None:
+    """Sync a directory to disk, so that the creation or deletion of its files survives a crash."""
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         os.fsync(descriptor)

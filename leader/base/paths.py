@@ -12,6 +12,8 @@ if TYPE_CHECKING:  # importing collections.abc takes longer than this whole modu
     from collections.abc import Mapping
 
 SOCKET_NAME = "leader.sock"
+CATCH_UP_SUFFIX = ".catch-up"
+"""The file named after the socket with this suffix exists while a missed run may start late."""
 SYSTEM_RUNTIME_DIR = "/run/leader"
 SYSTEM_STATE_DIR = "/var/lib/leader"
 MAX_SOCKET_PATH_BYTES = 107

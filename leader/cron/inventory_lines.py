@@ -65,6 +65,7 @@ def inventory_lines(
             or set("$`") & set(guard.socket)
         ):
             raise UnresolvableCronLineError
+        is_predictable = is_exact and guard.is_unconditional and period_ms > guard.gap_ms
         guarded = GuardedCrontabLine(
             guard.job,
             guard.election,
@@ -75,8 +76,9 @@ def inventory_lines(
             crontab.name,
             entry.number,
             may_claim=crontab.host.may_claim(user),
-            is_predictable=is_exact and guard.is_unconditional and period_ms > guard.gap_ms,
+            is_predictable=is_predictable,
             catch_up_ms=guard.catch_up_ms,
+            can_start_late=bool(guard.catch_up_ms) and is_predictable and _has_single_guard(line),
         )
         yield guard.socket, guarded
 
@@ -190,6 +192,17 @@ def _guards(line: CrontabLine, user: str, cron: CronDialect) -> Iterator[_CronLi
             election = (*call.parsed.names, "")[0]
             job = job_name_for_line(user, election, os.fsencode(line.script.text.text))
             yield _CronLineGuardSettings(CronGuardCommand.IS_LEADER, job, election, socket, is_first)
+
+
+def _has_single_guard(line: CrontabLine) -> bool:
+    """Return whether a late start of the line would run nothing but the job of its first guard."""
+    calls = sum(call.name == "once" for _, call in line.calls)
+    if line.job is not None:
+        return not calls  # a nested guard would take the late call for a run of its own
+    if calls != 1 or line.script is None:
+        return False
+    first, *others = line.script.tree.pipelines
+    return not others and len(first.parts) == 1 and first.operator != "&"
 
 
 def _assignments(script: ParsedShellLine) -> dict[str, str]:

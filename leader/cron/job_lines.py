@@ -21,7 +21,7 @@ from leader.cron.parser import CrontabLine
 from leader.cron.scanner import has_valid_name, has_valid_permissions, spool_owner
 from leader.errors import Refused
 from leader.inventory.model import GuardedCrontabLine
-from leader.inventory.schedule import TimeZone
+from leader.inventory.schedule import UTC, TimeZone
 from leader.job_history.status import JobStatus
 from leader.jobs.crontab_shell import current_user
 
@@ -54,6 +54,16 @@ def read_job_lines(file: str, job: JobStatus) -> list[LocalJobCrontabLine]:
     Raises:
         Refused: the file is unreadable, or cron would not load it.
     """
+    lines = read_guarded_lines(file, UTC)
+    return [local for local in lines if (local.guard.job, local.guard.election) == (job.job, job.election)]
+
+
+def read_guarded_lines(file: str, zone: TimeZone) -> list[LocalJobCrontabLine]:
+    """Read the crontab `file` and return the lines of all jobs. `zone` is cron's time zone.
+
+    Raises:
+        Refused: the file is unreadable, or cron would not load it.
+    """
     host, found = local_host(), []
     try:
         crontab = load_crontab(file, decode_crontab(_read_crontab(file, host.cron)), host)
@@ -65,8 +75,7 @@ def read_job_lines(file: str, job: JobStatus) -> list[LocalJobCrontabLine]:
         with contextlib.suppress(UnresolvableCronLineError, ValueError):
             found += [
                 LocalJobCrontabLine(line, guard, socket, host.cron)
-                for socket, guard in inventory_lines(crontab, line, TimeZone())
-                if (guard.job, guard.election) == (job.job, job.election)
+                for socket, guard in inventory_lines(crontab, line, zone)
             ]
     return found
 

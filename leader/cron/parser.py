@@ -53,6 +53,8 @@ MENTIONS_LEADER = re.compile(r"(?<![\w.-])leader(?:[-_]on\w*)?(?![\w./@-])")
 MENTIONS_GUARD = re.compile(r"\bleader(?:-once -c| is-leader| once| run)\b")
 """Finds guards in places that are not parsed, such as `$(…)`."""
 
+LAUNCHER_CALL = re.compile(r"(?:^|[\s/;&|])leader\s+job\s+catch-up(?:$|[\s;&|>])")
+
 QUOTED = re.compile(r"""'[^']*'|"(?:[^"\\]|\\.)*"|\\.""")
 PASTED_CHARACTERS = {
     "\N{NO-BREAK SPACE}": " ",
@@ -175,6 +177,12 @@ class CrontabLine:
         names = {call.name for _, call in self.calls if call.name in GUARDS or not call.is_known}
         is_intended = self.shell == ONCE_SHELL or MENTIONS_GUARD.search(self.entry.line, self.entry.start)
         return bool(names or is_intended or (not self.script and MENTIONS_LEADER.search(self.entry.line)))
+
+    @property
+    def is_launcher(self) -> bool:
+        """Whether the line runs `leader job catch-up`. Under a guard, that would be a job of its own."""
+        command = self.entry.line[self.entry.start : self.entry.end]
+        return bool(LAUNCHER_CALL.search(command)) and not self.is_guarded
 
     @cached_property
     def once_jobs(self) -> list[LeaderCommandArguments]:

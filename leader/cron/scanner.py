@@ -20,7 +20,7 @@ from leader.base.paths import CRON_D, CRON_SPOOLS, SYSTEM_CRONTAB
 from leader.cron.crontab_file import decode_crontab, load_crontab
 from leader.cron.dialects import DEBIAN, CronDialect
 from leader.cron.host import MAX_CRONTAB_BYTES
-from leader.cron.inventory_lines import UnresolvableCronLineError, inventory_lines, refused_lines
+from leader.cron.inventory_lines import UnresolvableCronLineError, inventory_lines, refused_lines, to_schedule
 from leader.cron.links import link_problem
 from leader.cron.parser import CronHostEnvironment, ParsedCrontab
 from leader.inventory.model import (
@@ -30,7 +30,7 @@ from leader.inventory.model import (
     GuardedCrontabLine,
     IncompleteScanReason,
 )
-from leader.inventory.schedule import TimeZone
+from leader.inventory.schedule import EVERY_MINUTE, TimeZone
 
 MAX_CPU_S, MAX_UNPRIVILEGED_CPU_S = 15.0, 1.0
 EXTRA_CPU_LIMITS_S = (3.0, 3.0)
@@ -64,6 +64,7 @@ class CrontabScanner:
     _lines: list[GuardedCrontabLine] = field(default_factory=list)
     _refused_lines: list[GuardedCrontabLine] = field(default_factory=list)
     _findings: list[CrontabIssue] = field(default_factory=list)
+    _launcher_users: set[str] = field(default_factory=set)
 
     def scan(self) -> CrontabInventory:
         """Read all crontabs and return the leader-only jobs and the problems found in them."""
@@ -77,13 +78,17 @@ class CrontabScanner:
         # Both kinds of lines share the lists of schedules and files, whose length readers limit.
         max_refused = min(MAX_ISSUES, MAX_LINES - len(lines))
         return CrontabInventory(
-            tuple(lines),
+            tuple(map(self._with_launcher, lines)),
             self.zone,
             tuple(self.errors[:MAX_ISSUES]),
             tuple(self._findings[:MAX_ISSUES]),
             skips_running_lines=self.host.cron.wraps_ranges,
             refused_lines=tuple(self._refused_lines[:max_refused]),
         )
+
+    def _with_launcher(self, line: GuardedCrontabLine) -> GuardedCrontabLine:
+        has_launcher = line.catch_up_ms and not self._launcher_users.isdisjoint(("root", line.user))
+        return replace(line, has_launcher=True) if has_launcher else line
 
     def _crontab_names(self) -> Iterator[str]:
         yield SYSTEM_CRONTAB
@@ -146,6 +151,22 @@ class CrontabScanner:
             crontab = load_crontab(name, text, self.host, self.elections, status)
             if crontab.uses_leader:
                 self._add_crontab(crontab, content, status)
+            if "catch-up" in text:
+                self._add_launchers(crontab, content, status)
+
+    def _add_launchers(self, crontab: ParsedCrontab, content: bytes, status: os.stat_result) -> None:
+        """Note the users for whom cron runs `leader job catch-up` every minute."""
+        name, cron = crontab.name, self.host.cron
+        if not (has_valid_name(name, cron) and has_valid_permissions(name, status, cron, self.root)):
+            return
+        if cron.ignored_on_error == DEBIAN.ignored_on_error and any(_malformed_lines(crontab, content)):
+            return
+        for line in crontab.lines:
+            entry = line.entry
+            if line.is_launcher:
+                schedule = replace(to_schedule(entry, cron), text=EVERY_MINUTE.text)
+                if schedule == EVERY_MINUTE:
+                    self._launcher_users.add(entry.user or crontab.owner)
 
     def _add_crontab(self, crontab: ParsedCrontab, content: bytes, status: os.stat_result) -> None:
         lines, unresolved, of_other_agents = self._resolve(crontab)
@@ -259,7 +280,11 @@ def _without_malformed(
     for line in lines:
         if line.number not in malformed:
             # Cron may read another time zone, shell or election from the setting than the scanner does.
-            yield replace(line, is_predictable=False) if line.number > first_setting else line
+            yield (
+                replace(line, is_predictable=False, can_start_late=False)
+                if line.number > first_setting
+                else line
+            )
 
 
 @contextlib.contextmanager

@@ -122,7 +122,7 @@ def _jobs(line: CrontabLine, user: str) -> Iterator[tuple[tuple[str, ...], int, 
 
 def check_unguarded(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report crontab lines that have no leadership check and therefore run on every node."""
-    others = [line for line in crontab.lines if not line.is_guarded]
+    others = [line for line in crontab.lines if not (line.is_guarded or line.is_launcher)]
     if not others:
         return
     summary = f"{format_line_numbers(others)} without is-leader, run or once"

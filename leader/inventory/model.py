@@ -87,6 +87,10 @@ class GuardedCrontabLine:
     """Whether the guard is the unconditional first command, on a fixed schedule longer than the gap."""
     catch_up_ms: int = 0
     """How late a missed run may start: LEADER_CATCH_UP or `--catch-up`. 0 means never."""
+    can_start_late: bool = False
+    """Whether a line with `catch_up_ms` is predictable, and wholly under one guard."""
+    has_launcher: bool = False
+    """Whether cron runs `leader job catch-up` for a line with `catch_up_ms`, as root or as its user."""
 
     @property
     def key(self) -> LineKey:
@@ -188,6 +192,13 @@ class CrontabInventory:
             if line.may_claim:
                 by_job.setdefault((line.job, line.election), []).append(line)
         return by_job
+
+    @cached_property
+    def catch_up_jobs(self) -> frozenset[tuple[str, str]]:
+        """The name and election of each job that has an authorized line with `LEADER_CATCH_UP`."""
+        return frozenset(
+            (line.job, line.election) for line in self.lines if line.may_claim and line.catch_up_ms
+        )
 
     @cached_property
     def uses_is_leader(self) -> bool:

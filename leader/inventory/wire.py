@@ -112,14 +112,14 @@ def _positions(items: Iterable[_Item]) -> dict[_Item, int]:
 
 def _optional_items(line: GuardedCrontabLine) -> tuple[int, ...]:
     """Return the end of a line's row. Defaults are omitted, so that older agents compute the same digest."""
-    return (line.catch_up_ms,) if line.catch_up_ms else ()
+    return (line.catch_up_ms, line.can_start_late, line.has_launcher) if line.catch_up_ms else ()
 
 
 def _line(
     row: Sequence[Any], schedules: Sequence[Schedule], zones: Sequence[TimeZone], files: Sequence[str]
 ) -> GuardedCrontabLine:
     job, election, guard, schedule, zone, user, file, number, may_claim, is_predictable, *optional = row
-    catch_up_ms, *_ = *optional, 0
+    catch_up_ms, can_start_late, has_launcher, *_ = *optional, 0, False, False
     return GuardedCrontabLine(
         _name(job),
         _name(election),
@@ -132,6 +132,8 @@ def _line(
         bool(may_claim),
         bool(is_predictable),
         _integer(catch_up_ms),
+        bool(can_start_late),
+        bool(has_launcher),
     )
 
 

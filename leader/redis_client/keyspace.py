@@ -52,7 +52,8 @@ class ClusterRedisKeyspace:
 
     def all_keys(self, elections: Iterable[str]) -> list[str]:
         """Return every Redis key that the cluster uses, starting with those of a heartbeat."""
-        return [*self.keys(elections), self.jobs_key, *self.shared_record_keys, *inventory_keys(self.cluster)]
+        job_keys = self.jobs_key, *self.shared_record_keys, *inventory_keys(self.cluster), self.data_epoch_key
+        return [*self.keys(elections), *job_keys]
 
     @cached_property
     def nodes_key(self) -> str:
@@ -67,6 +68,11 @@ class ClusterRedisKeyspace:
     def record_key(self, election: str) -> str:
         """Return the key of an election's lease record."""
         return f"leader:{self.cluster}:election:{election}"
+
+    @property
+    def data_epoch_key(self) -> str:
+        """The key of the Redis hash that says since when the server has kept all its data."""
+        return f"leader:{self.cluster}:data-epoch"
 
     @property
     def jobs_key(self) -> str:
