@@ -12,7 +12,7 @@ from time import sleep
 from leader.base import clock
 from leader.base.clock import MILLISECOND_NS, SECOND_NS, now_ns
 from leader.base.sanitize import NAME_RULE, is_valid_name
-from leader.claims.gap import MANUAL_NONCE_PREFIX, default_wait_ms
+from leader.claims.gap import MANUAL_NONCE_PREFIX, default_wait_ms, late_nonce_prefix
 from leader.errors import (
     AgentResponseLostError,
     AgentUnreachable,
@@ -86,6 +86,13 @@ class JobInvocation:
         self.is_manual = manual
         self.nonce = (MANUAL_NONCE_PREFIX if manual else "") + os.urandom(16).hex()
         self.called_ns, self.tick_ms = now_ns(), clock.wall_ms()
+        self.claim_action = "start" if manual else "claim"
+
+    def mark_late(self, tick_ms: int) -> None:
+        """Make this the late call of the missed run that was due at the Unix time `tick_ms`."""
+        self.nonce = late_nonce_prefix(self.tick_ms - tick_ms) + self.nonce
+        # An older agent lacks this route, and so cannot mistake the call for a scheduled one.
+        self.tick_ms, self.claim_action = tick_ms, "late"
 
     def request(self, action: str, payload: RequestFields) -> bytes:
         """Encode an HTTP POST request to the agent's `/v1/jobs/JOB/ACTION` endpoint.
@@ -186,7 +193,7 @@ class JobClaimRetryState:
         uses_agent_default = self._wait_ms is None and not self._was_sent
         wait: RequestFields = {} if uses_agent_default else {"wait_ms": left_ms}
         self._was_sent = True
-        return self.call.request("start" if self.call.is_manual else "claim", self._options | wait)
+        return self.call.request(self.call.claim_action, self._options | wait)
 
     @property
     def deadline_ns(self) -> int:

@@ -16,7 +16,13 @@ from leader.base.clock import SECOND_NS, now_ns
 from leader.base.immutable import immutable
 from leader.errors import Refused, UsageError
 from leader.fastpath import quote
-from leader.job_history.status import JobOutputView, JobStatus, JobStatusReport, decode_job_document
+from leader.job_history.status import (
+    CatchUpReport,
+    JobOutputView,
+    JobStatus,
+    JobStatusReport,
+    decode_job_document,
+)
 
 METHOD_NOT_ALLOWED = 405
 Model = TypeVar("Model")
@@ -76,6 +82,15 @@ def fetch_job_attempts(client: AgentClientBase, job: str) -> Mapping[str, int]:
         return _request(client, JobAttempts, f"/v1/job-attempts/{quote(job)}").attempts
     except OutdatedAgentError:
         return {}
+
+
+def fetch_missed_runs(client: AgentClientBase) -> CatchUpReport:
+    """Fetch the missed runs of this node's lines that may still start late.
+
+    Raises:
+        LeaderError: the agent is unreachable or outdated.
+    """
+    return _request(client, CatchUpReport, "/v1/catch-up")
 
 
 def change_job(

@@ -1,4 +1,4 @@
-"""Run a crontab line now, as cron would, with its guards marked as manual.
+"""Run a crontab line now, as cron would, with its guards marked as manual or late.
 
 The whole line runs, since a job may depend on its `cd`, wrappers and redirections. The mark is an option
 rather than a variable, which `sudo` or `env -i` would drop, turning the call into a scheduled run.
@@ -30,7 +30,7 @@ def run_line(local: LocalJobCrontabLine, option: str = "--manual") -> int:
     """Run a crontab line now, as cron would, and return its exit code.
 
     The command runs in a new session, connected only through pipes, so that another user's code cannot
-    reach the caller's terminal. `option` marks its guards: `--manual` or `--force`.
+    reach the caller's terminal. `option` marks its guards: `--manual`, `--force` or `--late=TIME`.
 
     Raises:
         Refused: the line's user does not exist, its shell cannot be started, or its output was lost.
@@ -73,7 +73,7 @@ def run_line(local: LocalJobCrontabLine, option: str = "--manual") -> int:
 def split_command(local: LocalJobCrontabLine, option: str = "--manual") -> tuple[str, str]:
     """Split a crontab line into its command and its standard input, which is the text after `%`.
 
-    `option` is added to each `leader once` in the command, to mark the run as started by hand.
+    `option` is added to each `leader once` in the command, to mark the run as manual or late.
     """
     entry, cron = local.line.entry, local.cron
     calls = [(script, call) for script, call in local.line.calls if call.name == "once"]

@@ -4,6 +4,7 @@ It acts as `leader once` with a job name derived from the line, and is silent if
 Errors that prevent a run are rate-limited to one per hour and job, since cron mails them from every node.
 
 `leader job run` calls it as `leader-once --manual JOB -c LINE`, or with `--force` for `--manual`.
+`leader job catch-up` passes `--late=TIME` there.
 """
 
 import os
@@ -49,9 +50,9 @@ def main(arguments: list[str]) -> int:
     open_standard_streams()
     match arguments:
         case ["-c", _]:
-            manual_option, manual_job = "", None
-        case ["--manual" | "--force" as option, name, "-c", _]:
-            manual_option, manual_job = option, name
+            mark, manual_job = "", None
+        case [mark, name, "-c", _] if mark in ("--manual", "--force") or mark.startswith("--late="):
+            manual_job = name
         case _:
             print_error(PROGRAM, USAGE)
             return EXIT_USAGE
@@ -59,7 +60,8 @@ def main(arguments: list[str]) -> int:
     try:
         args = args_for_line(line, dict(os.environ))
         if manual_job is not None:
-            args.positionals, args.values[manual_option] = [manual_job], ""
+            option, _, value = mark.partition("=")
+            args.positionals, args.values[option] = [manual_job], value
         if is_once_call(line):  # run on every node: nested in another claim, it could miss its own tick
             return exec_or_report(PROGRAM, args.command, {})
         return once(args, PROGRAM)

@@ -68,8 +68,9 @@ REPORT_TIMEOUT_NS = 30_000_000_000
 SURVIVOR_POLL_NS = 1_000_000_000
 SERVER_ERROR = 500
 FORCE_WARNING = "--force does not ask the cluster, so another node may be running this job too"
+MAX_TIME_DIGITS = 15
 WITH_VALUE = (
-    *("--election", "--gap", "--wait", "--skipped-exit", "--socket", "-c"),
+    *("--election", "--gap", "--wait", "--skipped-exit", "--socket", "--late", "-c"),
     *(setting.option for setting in JOB_SETTINGS),
 )
 FLAGS = ("--rerun-interrupted", "--stop-on-loss", "--manual", "--force")
@@ -155,6 +156,8 @@ def once(args: ParsedArguments, program: str = PROGRAM) -> int:
     call = JobInvocation(path, job_argument(args), election, manual=options.is_manual)
     if os.isatty(2) and options.is_forced:
         print_error(program, f"warning: {FORCE_WARNING}")
+    if "--late" in args.values:
+        call.mark_late(parse_late_tick(args))
     if os.isatty(2) and not call.is_manual:
         options.claim_options["by_hand"] = True
         explain_wait(call, program)
@@ -225,6 +228,20 @@ def job_argument(args: ParsedArguments) -> str:
         hint = "put the whole line after -c in quotes" if "-c" in args.values else "the command goes after --"
         raise UsageError(f"one job at a time: leave out {args.positionals[1]!r}; {hint}")
     return args.positionals[0]
+
+
+def parse_late_tick(args: ParsedArguments) -> int:
+    """Return the value of `--late`: the scheduled time of a missed run, in Unix milliseconds.
+
+    Raises:
+        UsageError: the value is invalid, or the run is also manual.
+    """
+    text = args.values["--late"]
+    if {"--manual", "--force"} & args.values.keys() or not (
+        text.isascii() and text.isdecimal() and len(text) <= MAX_TIME_DIGITS
+    ):
+        raise UsageError("--late is set by `leader job catch-up`: to allow late runs, use --catch-up")
+    return int(text)
 
 
 def parse_gap_and_wait(args: ParsedArguments) -> tuple[int, int | None]:
