@@ -10,6 +10,7 @@ from version import PROJECT, commit_time
 PACKAGING = PROJECT / "packaging"
 PREFIX = "usr/lib/leader"
 """The package's virtual environment, relative to the root directory."""
+LAUNCHER_CRONTAB = "etc/cron.d/leader-catch-up"
 
 MACHINES = {"amd64": "x86_64", "arm64": "aarch64"}
 """Debian's architectures, and their names in uname, RPM and wheel tags."""

@@ -1,4 +1,4 @@
-"""Stages everything outside the virtual environment: command links, units and documentation."""
+"""Stages everything outside the virtual environment: command links, units, crontab and documentation."""
 
 import gzip
 import shutil
@@ -8,7 +8,7 @@ from email.parser import HeaderParser
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from common import PACKAGING, PREFIX, maintainer, run, source_date
+from common import LAUNCHER_CRONTAB, PACKAGING, PREFIX, maintainer, run, source_date
 from version import PROJECT, build_version
 
 COMMANDS = ("leader", "leader-once")
@@ -39,6 +39,7 @@ def add_files(root: Path, packages: Path, kind: str) -> None:
     for name in COMMANDS:
         (root / "usr/bin" / name).symlink_to(f"../lib/leader/bin/{name}")
     shutil.copy(PACKAGING / "systemd/hold", root / PREFIX / "hold")
+    copy(PACKAGING / "cron/leader-catch-up", (root / LAUNCHER_CRONTAB).parent)
     for unit in (PACKAGING / "systemd").iterdir():
         if unit.suffix in UNIT_SUFFIXES:
             copy(unit, root / "usr/lib/systemd/system")

@@ -46,6 +46,7 @@ cp -a "@root@/." "%{buildroot}"
 %files
 %defattr(-,root,root,-)
 %dir /etc/leader
+%config(noreplace) /etc/cron.d/leader-catch-up
 /usr/bin/*
 /usr/lib/leader
 /usr/lib/systemd/system/*

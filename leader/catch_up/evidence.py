@@ -1,0 +1,113 @@
+"""The rule that decides whether a start could have been lost with the servers' data (rule R11 in DESIGN.md).
+
+A claim finds every earlier start only if a majority of the servers still has it. A server's *data epoch* is
+the period since it last lost data. If too few epochs reach back to the scheduled time, every candidate must
+report from its own disk that it has not started the job. Times are Unix milliseconds.
+"""
+
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import field, replace
+from typing import NamedTuple
+
+from leader.base.immutable import immutable
+from leader.claims.gap import DEFAULT_GAP_MS
+from leader.claims.runs import JobKey
+from leader.election.rules.quorum import JointQuorum
+from leader.inventory.schedule import DAY_MS
+
+MAX_ABSENCE_MS = 32 * DAY_MS
+"""How long a candidate that has left is remembered: longer than any run may be late."""
+
+Candidate = tuple[str, str]
+"""An election and a node that may lead it."""
+
+
+class DataEpoch(NamedTuple):
+    """The period in which a server has kept all its data. The ID is unique."""
+
+    id: str
+    since_ms: int
+
+
+@immutable
+class StartRecord:
+    """A node's knowledge of its own starts, and of the other nodes that could start jobs."""
+
+    last_start_ms: Mapping[JobKey, int] = field(default_factory=dict)
+    """By job, the latest tick that the node may have started. It saves each later start of these jobs."""
+    candidates: Mapping[Candidate, int | None] = field(default_factory=dict)
+    """The time at which each was found to have left, or None."""
+    clock_stepped_ms: int | None = None
+
+    def with_start(self, key: JobKey, tick_ms: int) -> "StartRecord":
+        """Return the record with another start. A clock that was set back must not erase a later one."""
+        if key not in self.last_start_ms:
+            return self
+        return replace(self, last_start_ms={**self.last_start_ms, key: max(tick_ms, self.last_start_ms[key])})
+
+    def with_jobs(self, keys: Iterable[JobKey], now_ms: int) -> "StartRecord":
+        """Return the record for exactly these jobs."""
+        # The earlier starts of a new job were not saved, so any of its ticks up to now may have started here.
+        return replace(self, last_start_ms={key: self.last_start_ms.get(key, now_ms) for key in keys})
+
+    def with_candidates(
+        self, present: Collection[Candidate], long_absent: Collection[Candidate], now_ms: int
+    ) -> "StartRecord":
+        """Return the record with the candidates that are `present`, and those that have now left."""
+        candidates = dict.fromkeys(present, None) | {
+            candidate: now_ms if left_ms is None and candidate in long_absent else left_ms
+            for candidate, left_ms in self.candidates.items()
+            if candidate not in present and (left_ms is None or now_ms - left_ms < MAX_ABSENCE_MS)
+        }
+        return replace(self, candidates=candidates)
+
+    def report(
+        self, epochs: Iterable[DataEpoch], keys: Iterable[JobKey], claiming: Collection[JobKey]
+    ) -> "StartReport":
+        """Return the report on these jobs. `epochs` must have been read before this record."""
+        # A pending claim may have a grant from an earlier epoch, and may yet start its job.
+        last_start_ms = {
+            key: self.last_start_ms[key] for key in keys if key in self.last_start_ms and key not in claiming
+        }
+        return StartReport(frozenset(epoch.id for epoch in epochs), last_start_ms, self.candidates)
+
+
+@immutable
+class StartReport:
+    """A node's statement that it has claimed all ticks after `last_start_ms` within these data epochs."""
+
+    epochs: frozenset[str] = frozenset()
+    last_start_ms: Mapping[JobKey, int] = field(default_factory=dict)
+    candidates: Mapping[Candidate, int | None] = field(default_factory=dict)
+
+
+def nodes_in_doubt(
+    key: JobKey,
+    tick_ms: int,
+    voters: JointQuorum,
+    epochs: Mapping[str, DataEpoch],
+    reports: Mapping[str, StartReport],
+    own_node: str,
+) -> list[str]:
+    """Return the nodes whose start of the run could be unknown to the servers in `epochs`, sorted by name.
+
+    The run may be claimed only if there are none. `reports` has each node's report, by name.
+    """
+    # The margin covers the difference between two nodes' clocks.
+    since_ms = tick_ms - DEFAULT_GAP_MS
+    intact = {server: epoch.id for server, epoch in epochs.items() if epoch.since_ms <= since_ms}
+    if voters.has_majority(intact):
+        return []
+    in_doubt, candidates = [], [own_node]
+    for node in candidates:
+        report = reports.get(node) or StartReport()
+        # The node may have started the run after its report. Only the servers of those epochs would show it.
+        covered = {server: epoch.id for server, epoch in epochs.items() if epoch.id in report.epochs}
+        if report.last_start_ms.get(key, tick_ms) > since_ms or not voters.has_majority(intact | covered):
+            in_doubt.append(node)
+        # This node may have been down while another joined, so the candidates that the others know count too.
+        for (election, other), left_ms in report.candidates.items():
+            may_have_led = election == key[1] and (left_ms is None or left_ms > since_ms)
+            if may_have_led and other not in candidates:
+                candidates.append(other)  # the outer loop reaches it too
+    return sorted(in_doubt)

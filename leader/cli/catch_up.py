@@ -1,0 +1,31 @@
+"""`leader job catch-up`: ask the agent for the missed runs, and pass them to the launcher."""
+
+import os
+
+from leader.api.client import Client
+from leader.api.job_control import fetch_missed_runs
+from leader.base.clock import utc_iso
+from leader.catch_up.launcher import launch_missed_runs
+from leader.cli.job_run import print_note
+from leader.errors import AgentUnreachable
+from leader.jobs.once import UNDECIDED
+
+
+def catch_up_missed_runs(agent: Client) -> int:
+    """Start the missed runs that this node may start now, and return the exit code."""
+    is_terminal = os.isatty(1)
+    try:
+        runs = fetch_missed_runs(agent).missed_runs
+    except AgentUnreachable:
+        if is_terminal:
+            raise
+        return UNDECIDED  # cron would mail the error every minute
+    if is_terminal:
+        for run in runs:
+            if run.obstacle:
+                print_note(
+                    f"the run of {run.job} that was due at {utc_iso(run.tick_ms)} waits: {run.obstacle}"
+                )
+        if not runs:
+            print_note("there is no missed run to catch up")
+    return launch_missed_runs([run for run in runs if not run.obstacle], agent.socket_path, print_note)
