@@ -18,6 +18,9 @@ from leader.alerts.records import SCAN_HISTORY_SCHEMA, open_alert_tables
 from leader.alerts.service import AlertService
 from leader.alerts.unconfirmed_misses import UnconfirmedMissQueue
 from leader.base import clock
+from leader.catch_up.service import CatchUpService
+from leader.catch_up.start_file import StartRecordFile
+from leader.catch_up.start_reports import START_REPORT_SCHEMA
 from leader.claims.runs import ReportRunOutcome
 from leader.config.model import Config
 from leader.cron_failover.blackout_monitor import HandoverBlackoutMonitor
@@ -79,6 +82,9 @@ class FeatureWiring:
         self._scan_histories = agent.records.table(SCAN_HISTORY_SCHEMA)
         self._cron_failover_checks = agent.records.table(CRON_FAILOVER_CHECK_SCHEMA)
         self._is_leader_checkpoints = agent.records.table(CHECKPOINT_SCHEMA)
+        self._start_reports = agent.records.table(START_REPORT_SCHEMA)
+        # Starts are saved even while catching up is down, or the file would vouch for ticks that have run.
+        self._starts = agent.jobs.saved_starts = StartRecordFile(directories.state, self._config.cluster)
         has_receivers = bool(self._config.jobs.on_trouble)
         recorder = EventAlertRecorder(self._alert_tables.alerts, agent.registry, has_receivers=has_receivers)
         agent.event_bus.subscribe(recorder.on_event)
@@ -92,6 +98,7 @@ class FeatureWiring:
         features.job_history.start(self._start_job_history)
         features.alerts.start(self._start_alerts)
         features.safeguards.start(self._start_safeguards)
+        features.catch_up.start(self._start_catch_up)
         features.metrics.start(self._start_metrics)
         features.page.start(lambda _scope: None)  # it consists of a route
         features.cluster_name_check.start(self._start_cluster_name_check)
@@ -264,6 +271,25 @@ class FeatureWiring:
 
         scope.add_task(run_when_loaded)
         return safeguards
+
+    def _start_catch_up(self, scope: FeatureScope) -> CatchUpService:
+        agent = self._agent
+        service = CatchUpService(
+            self._config,
+            self._socket,
+            instances=[worker.instance for worker in agent.workers.values()],
+            starts=self._starts,
+            reports=self._start_reports,
+            records=agent.records,
+            history=agent.job_service.history,
+            jobs=agent.jobs,
+            cluster=agent.cluster,
+            registry=agent.registry,
+            inventories=self._features.inventories,
+        )
+        scope.add_task(partial(service.run, agent.heartbeats))
+        scope.on_close(service.close)
+        return service
 
     def _start_metrics(self, scope: FeatureScope) -> AgentEventCounters:
         counters = AgentEventCounters()

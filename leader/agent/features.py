@@ -12,6 +12,7 @@ from leader.alerts.service import AlertService, full_check_interval_s
 from leader.base.clock import SECOND_MS
 from leader.base.immutable import immutable
 from leader.base.snapshot import JobView
+from leader.catch_up.service import CatchUpService
 from leader.claims.runs import MAX_STORED_RUNS
 from leader.config.model import Config
 from leader.cron_failover.blackout_monitor import HandoverBlackoutMonitor
@@ -104,6 +105,7 @@ class AgentFeatures:
         self.job_history = SupervisedFeature[RecentRunDisplay]("job_history")
         self.alerts = SupervisedFeature[AlertService](ALERTS, full_check_interval_s())
         self.safeguards = SupervisedFeature[SafeguardService]("safeguards")
+        self.catch_up = SupervisedFeature[CatchUpService]("catch_up")
         self.metrics = SupervisedFeature[AgentEventCounters]("metrics")
         self.page = SupervisedFeature[None]("page")
         self.cluster_name_check = SupervisedFeature[ClusterNameTypoDetector](
@@ -116,6 +118,7 @@ class AgentFeatures:
             self.job_history,
             self.alerts,
             self.safeguards,
+            self.catch_up,
             self.metrics,
             self.page,
             self.cluster_name_check,

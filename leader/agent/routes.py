@@ -22,12 +22,14 @@ from leader.alerts.routes import AlertRoutes
 from leader.base import clock
 from leader.base.scheduling import wait_for_event
 from leader.base.snapshot import JobView, LeadershipHistoryView, LeadershipStatus
+from leader.catch_up.routes import register_catch_up_route
 from leader.claims.routes import ClaimRouteCallbacks, ClaimRoutes
 from leader.claims.runs import RunRecord
 from leader.claims.tick_claim import JobClaimRequest
 from leader.cron_failover.routes import register_uncertain_run_routes
 from leader.election.driver import ElectionDriver
 from leader.election.leadership_status import leadership
+from leader.errors import Refused
 from leader.inventory.routes import register_inventory_routes
 from leader.job_history.attempt_routes import JobAttemptRoutes
 from leader.job_history.routes import JobControlRoutes, JobListRoutes
@@ -99,6 +101,11 @@ def _register_features(router: Router, agent: Agent, permissions: ApiPermissions
         routes_of(features.safeguards),
         lambda if_paused: features.safeguards.require().report(if_paused=if_paused),
     )
+    register_catch_up_route(
+        routes_of(features.catch_up),
+        agent.config.node.name,
+        lambda: features.catch_up.require().missed_runs(),
+    )
     register_inventory_routes(routes_of(features.inventory), agent.config.node.name, features.inventories)
     register_uncertain_run_routes(
         routes_of(features.cron_failover), lambda: features.cron_failover.require().uncertain_runs
@@ -127,8 +134,21 @@ def _claim_callbacks(agent: Agent) -> ClaimRouteCallbacks:
     def store_output(run: RunRecord, data: bytes, peer: PeerCredentials, *, truncated: bool) -> None:
         agent.job_service.store_output(run, data, peer, truncated=truncated)
 
+    async def check_late_run(request: JobClaimRequest) -> int:
+        down: int | str = "the feature catch_up is down"
+        result = await agent.features.catch_up.call_async(
+            lambda service: service.check_late_run(request), down
+        )
+        if isinstance(result, str):
+            raise Refused(f"the run of {clock.utc_iso(request.tick_ms)} is not started late: {result}")
+        return result
+
     return ClaimRouteCallbacks(
-        partial(_explain_unclaimed, agent), start_manual_run, store_output, agent.job_service.run_control
+        partial(_explain_unclaimed, agent),
+        start_manual_run,
+        store_output,
+        agent.job_service.run_control,
+        check_late_run,
     )
 
 

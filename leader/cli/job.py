@@ -13,6 +13,7 @@ from leader.api.client import Client
 from leader.api.job_control import JobChangeResult, change_job, fetch_job_output, fetch_job_status
 from leader.base.clock import MILLISECOND_NS, now_ns
 from leader.claims.gap import MAX_OUTPUT_BYTES
+from leader.cli.catch_up import catch_up_missed_runs
 from leader.cli.control import (
     CONTROL_TIMEOUT,
     SocketOption,
@@ -142,6 +143,16 @@ def _wait_for_end(agent: Client, name: str, run_ids: set[str], wait_ms: int) -> 
         if not nodes or now_ns() >= deadline_ns:
             return nodes
         time.sleep(STOP_POLL_S)
+
+
+@job.command("catch-up", short_help="Start the missed runs of lines with LEADER_CATCH_UP.")
+def catch_up(socket: SocketOption = "", timeout: TimeoutOption = CONTROL_TIMEOUT) -> None:
+    """Start the missed runs of this machine's lines with LEADER_CATCH_UP, and wait for them.
+
+    Cron must run this every minute on every node; the packages install that line. Root starts the lines of
+    all users, and any other user their own. At a terminal, it also says why a missed run has to wait.
+    """
+    raise typer.Exit(catch_up_missed_runs(make_client(socket, timeout)))
 
 
 @job.command(short_help="Skip a job's scheduled runs on all nodes.")

@@ -102,6 +102,7 @@ def once(  # noqa: PLR0913, PLR0917 - one for each option
         "30s", "--retry-delay", help="Delay before the first retry; it doubles, up to 1h.", metavar="D"
     ),
     catch_up: str = typer.Option("", "--catch-up", help="Start a missed run up to this late.", metavar="D"),
+    late: str = typer.Option("", "--late", help="Set by `leader job catch-up`: the run's time.", metavar="N"),
     skipped_exit: str = typer.Option(
         "0", "--skipped-exit", help="Exit code if another node runs it.", metavar="N"
     ),

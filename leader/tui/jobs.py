@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from leader.alerts.problems import Problem, ProblemKind, list_names
 from leader.base.clock import utc_iso
+from leader.claims.gap import late_delay_ms
 from leader.job_history.status import JobCrontabLineView, JobRunSummary, JobStatusReport
 from leader.tui.formatting import cell, short_duration
 from leader.tui.job_list import STATE_STYLES, JobStatusPresenter
@@ -143,16 +144,18 @@ def run_table(*jobs: JobStatusPresenter, attempts: Mapping[str, int] | None = No
         TableColumn("MANUAL", rank=1),
         TableColumn("ELECTION", rank=1),
         TableColumn("ATTEMPTS", rank=1),
+        TableColumn("LATE", rank=1),
     )
     for job in jobs:
         election = cell(job.status.election if len(jobs) > 1 else "")
         for run in job.status.runs:
             term, manual = cell(str(run.term or "")), cell("yes" if run.manual else "")
+            late = cell(short_duration(delay_ms) if (delay_ms := late_delay_ms(run.id)) else "")
             started, attempt_count = (
                 cell(utc_iso(run.started_ms)),
                 cell(str((attempts or {}).get(run.id, ""))),
             )
-            table.add_row(started, *_run_cells(job, run), term, manual, election, attempt_count)
+            table.add_row(started, *_run_cells(job, run), term, manual, election, attempt_count, late)
     return table
 
 
