@@ -12,7 +12,7 @@ from typing import NamedTuple, Protocol
 
 from leader.alerts import notification_policy
 from leader.alerts.cluster_state import ClusterState, DeliveryFailure
-from leader.alerts.job_problems import failure_problem
+from leader.alerts.job_problems import failure_problem, late_start_event
 from leader.alerts.line_history import LineHistory, update_line_history
 from leader.alerts.missed_runs import DRIFT_MINUTES, MissedRunCheckpoint, check_schedule
 from leader.alerts.notification_policy import (
@@ -28,6 +28,7 @@ from leader.alerts.problem_rules import find_problems
 from leader.alerts.problems import (
     EVENT_KINDS,
     FAILURE_KINDS,
+    NEWER_KINDS,
     NODE_FAULT_KINDS,
     Problem,
     ProblemKind,
@@ -163,6 +164,8 @@ class AlertEngine:
         problems = {problem.key: problem for problem in self._alertable_problems(state)}
         self._first_seen = {key: self._first_seen.get(key, uptime_ms) for key in problems}
         if self._receivers:
+            # This comes first, so that a failure of the late run is a new alert, which is sent at once.
+            self._report_late_starts(state)
             for problem in problems.values():
                 if self.is_sender(state, problem) and self._is_raised(problem, uptime_ms):
                     with _isolate(state, problem):
@@ -261,7 +264,7 @@ class AlertEngine:
         is_called_run = problem.kind in FAILURE_KINDS and not problem.run.startswith(UNCALLED_NONCE_PREFIX)
         if is_called_run and state.leader_of(problem.election) in state.outdated_nodes:
             return []  # an older leader sends these itself
-        unable = state.nodes_without_safeguards if problem.kind in NODE_FAULT_KINDS else ()
+        unable = state.nodes_without_safeguards if problem.kind in NEWER_KINDS else ()
         senders = [node for node in state.notifiers if node not in unable]
         return rank_nodes(state, senders, problem.election) if self._may_send else []
 
@@ -294,15 +297,43 @@ class AlertEngine:
         baseline = SharedAlertEngineState(min(old.since_ms, state.now_ms), has_lines, senders)
         self._tables.baseline.put(BASELINE_KEY, baseline)
 
+    def _report_late_starts(self, state: ClusterState) -> None:
+        """Raise one event for each late start. It replaces the recovery of the alert about the miss."""
+        inventories = (node.inventory for node in state.inventories.values() if node.inventory)
+        for key in {key for inventory in inventories for key in inventory.catch_up_jobs} & state.jobs.keys():
+            with state.isolate_job(key):
+                if event := late_start_event(state, state.jobs[key]):
+                    self._report_late_start(state, state.jobs[key], event)
+
+    def _report_late_start(self, state: ClusterState, job: JobHistory, event: Problem) -> None:
+        reported = self._tables.alerts.get(alert_key(event))
+        if (reported is None or reported.problem.run != event.run) and self.is_sender(state, event):
+            self.raise_alert(event, state.now_ms)
+        alert = self._tables.alerts.get(alert_key(replace(event, kind=ProblemKind.MISSED)))
+        # An earlier failure keeps the alert open until the job succeeds.
+        has_earlier_failure = job.failure is not None and job.failure.nonce != event.run
+        if (
+            alert is None
+            or alert.is_closed
+            or has_earlier_failure
+            or not is_refuted_miss(state, alert.problem)
+        ):
+            return
+        if self.is_sender(state, alert.problem):
+            self._put(self._withdrawn(alert) if alert.is_unsent else alert.superseded(state.now_ms))
+
+    def _withdrawn(self, alert: Alert) -> Alert:
+        baseline = self._tables.baseline.get(BASELINE_KEY)
+        return alert.withdrawn(baseline.since_ms if baseline else 0)
+
     def _withdraw_refuted_misses(self, state: ClusterState) -> None:
         """Close the unsent alerts about missed runs that have started after all."""
-        baseline = self._tables.baseline.get(BASELINE_KEY)
         for alert in tuple(self._tables.alerts.values()):
             if not alert.is_unsent or alert.problem.key in self._first_seen:
                 continue
             with _isolate(state, alert.problem):
                 if is_refuted_miss(state, alert.problem) and self.is_sender(state, alert.problem):
-                    self._put(alert.withdrawn(baseline.since_ms if baseline else 0))
+                    self._put(self._withdrawn(alert))
 
     def _raise_overtaken_failures(self, state: ClusterState) -> None:
         """Raise an alert for each job that failed and then succeeded before the failure was noticed.

@@ -5,8 +5,9 @@ from dataclasses import replace
 
 from leader.alerts.cluster_state import ClusterState, parse_utc
 from leader.alerts.problems import Problem, ProblemKind
+from leader.base.durations import format_duration
 from leader.claims.runs import FINISHED_STATES, RunState
-from leader.inventory.schedule import HOUR_MS, MINUTE_MS
+from leader.inventory.schedule import DAY_MS, HOUR_MS, MINUTE_MS
 from leader.job_history.history import FAILURE_STATES, JobHistory, JobHistoryEntry
 
 WARNING_WINDOW_MS = HOUR_MS
@@ -46,6 +47,20 @@ def failure_problem(state: ClusterState, job: JobHistory, run: JobHistoryEntry) 
     failures = len(results) - results.count(RunState.DONE)
     detail = f"{failures} of its last {len(results)} runs did not succeed" if len(results) > 1 else ""
     return replace(_job_problem(state, job, run, ProblemKind(run.state), outcome), detail=detail)
+
+
+def late_start_event(state: ClusterState, job: JobHistory) -> Problem | None:
+    """Return the event that reports the job's latest late start, if there was one within a day."""
+    # An interrupted claim may not have started the command, and has an alert of its own.
+    started = (run for run in job.runs if run.is_late and run.state in (RunState.RUNNING, *FINISHED_STATES))
+    run = next(started, None)
+    if run is None or abs(state.now_ms - run.started_ms) >= DAY_MS:
+        return None
+    delay = format_duration(max(1, round((run.started_ms - run.tick_ms) / MINUTE_MS)) * MINUTE_MS)
+    outcome = f"missed its scheduled run, and started {delay} late on {run.node}"
+    return replace(
+        _job_problem(state, job, run, ProblemKind.LATE_START, outcome), command="", at_ms=run.started_ms
+    )
 
 
 def _describe_miss(state: ClusterState, job: JobHistory, run: JobHistoryEntry) -> str:
@@ -90,13 +105,13 @@ def _stuck_run(state: ClusterState, job: JobHistory) -> Iterator[Problem]:
         return
     run = job.running[-1]
     limit_ms = 2 * job.longest_success_ms if job.last_success else HOUR_MS
-    if state.now_ms - run.tick_ms >= limit_ms and run.order_ms > job.cleared_ms:
+    if state.now_ms - run.started_ms >= limit_ms and run.order_ms > job.cleared_ms:
         outcome = f"is stuck on {run.node}: {job.skips_in_a_row} runs were skipped since it started"
-        yield replace(_job_problem(state, job, run, ProblemKind.STUCK, outcome), at_ms=run.tick_ms)
+        yield replace(_job_problem(state, job, run, ProblemKind.STUCK, outcome), at_ms=run.started_ms)
 
 
 def _lost_runs(state: ClusterState, job: JobHistory) -> Iterator[Problem]:
-    recent = [run for run in job.failures if abs(state.now_ms - run.tick_ms) < WARNING_WINDOW_MS]
+    recent = [run for run in job.failures if abs(state.now_ms - run.started_ms) < WARNING_WINDOW_MS]
     for run_state in (RunState.MISSED, RunState.INTERRUPTED):
         if runs := [run for run in recent if run.state == run_state]:
             outcome = f"had {len(runs)} {run_state} run{'s' if len(runs) > 1 else ''} in the last hour"

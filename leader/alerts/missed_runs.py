@@ -212,6 +212,10 @@ def _leader_has_other_lines(state: ClusterState, run: DueRun, sources: Sources) 
     leader = state.inventories.get(leadership.node) if leadership else None
     if leader is None or leader.node in sources:
         return False
+    # A leader that has died since is no source, although it had the same line.
+    lines = leader.job_lines(run.job, election)
+    if any(any(leader.surely_due_times(line, run.due_ms - 1, run.due_ms)) for line in lines):
+        return False
     return bool(leader.has_lines(election)) or abs(leader.status.changed_ms - run.due_ms) < DRIFT_PERIOD_MS
 
 

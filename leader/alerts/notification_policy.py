@@ -105,6 +105,17 @@ class Alert:
             deliveries=self.deliveries,
         )
 
+    def superseded(self, now_ms: int) -> "Alert":
+        """Return the alert closed without a final notification, because another alert reports its end."""
+        deliveries = {name: last._replace(is_final=True) for name, last in self.deliveries.items()}
+        return replace(
+            self,
+            resolution=AlertResolution.RECOVERED,
+            resolved_ms=now_ms,
+            is_closed=True,
+            deliveries=deliveries,
+        )
+
     def delivered(self, receiver: str, delivery: AlertDeliveryRecord, receivers: Collection[str]) -> "Alert":
         """Return a copy of the alert that records a notification sent to `receiver`.
 

@@ -45,10 +45,11 @@ class ProblemKind(StrEnum):
     QUORUM_CHANGE = "quorum-change"
     FEATURE_DOWN = "feature-down"
     SCAN_INCOMPLETE = "scan-incomplete"
+    LATE_START = "late-start"
 
 
 FAILURE_KINDS = (ProblemKind.FAILED, ProblemKind.STOPPED, ProblemKind.INTERRUPTED, ProblemKind.MISSED)
-EVENT_KINDS = (ProblemKind.UNCERTAIN_RUNS, ProblemKind.NO_JOBS)
+EVENT_KINDS = (ProblemKind.UNCERTAIN_RUNS, ProblemKind.NO_JOBS, ProblemKind.LATE_START)
 """Events cause one notification. They are never listed and have no recovery."""
 NODE_FAULT_KINDS = (
     ProblemKind.BARRED,
@@ -58,6 +59,8 @@ NODE_FAULT_KINDS = (
     ProblemKind.SCAN_INCOMPLETE,
 )
 """The problems of `node_problems.py`. Agents of version 0.2 raise no alerts for them."""
+NEWER_KINDS = (*NODE_FAULT_KINDS, ProblemKind.LATE_START)
+"""The kinds whose alerts version 0.2 must neither see nor send."""
 
 
 @immutable

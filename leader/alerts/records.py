@@ -11,9 +11,9 @@ from leader.alerts.engine import AlertTables, ReplicatedTable, SharedAlertEngine
 from leader.alerts.line_history_records import LINE_HISTORY_SCHEMA
 from leader.alerts.missed_runs import DueRun, MissedRunCheckpoint
 from leader.alerts.notification_policy import MAX_DELIVERIES, Alert, AlertDeliveryRecord, AlertResolution
-from leader.alerts.problems import NODE_FAULT_KINDS, Problem
+from leader.alerts.problems import NEWER_KINDS, Problem
 from leader.base import clock
-from leader.base.capacity import MAX_JOBS
+from leader.base.capacity import MAX_JOBS, MAX_LINES
 from leader.base.sanitize import printable
 from leader.base.validators import require_name
 from leader.records.model import ReplicatedTableSchema
@@ -25,7 +25,7 @@ MAX_FAILURES_PER_NODE, MAX_ERROR_CHARS, MAX_FAILURES_CHARS = 10, 300, 50_000
 
 
 class SplitAlertTable:
-    """All alerts as one table. Those of `NODE_FAULT_KINDS` are stored where version 0.2 cannot see them.
+    """All alerts as one table. Those of `NEWER_KINDS` are stored where version 0.2 cannot see them.
 
     It does not detect these problems, so it would report each as resolved as soon as it became the sender.
     """
@@ -43,7 +43,7 @@ class SplitAlertTable:
 
     def put(self, key: str, value: Alert) -> None:
         """Store an alert in the table of its kind."""
-        (self._node_faults if value.problem.kind in NODE_FAULT_KINDS else self._common).put(key, value)
+        (self._node_faults if value.problem.kind in NEWER_KINDS else self._common).put(key, value)
 
 
 def open_alert_tables(records: SharedRecordStore) -> AlertTables:
@@ -135,7 +135,7 @@ ALERT_SCHEMA = ReplicatedTableSchema(
     is_pinned=lambda alert: not alert.is_closed,
     old_max_records=3000,
 )
-NODE_ALERT_SCHEMA = replace(ALERT_SCHEMA, name="node-alerts", max_records=1000)
+NODE_ALERT_SCHEMA = replace(ALERT_SCHEMA, name="node-alerts", max_records=1000 + MAX_LINES)
 SCAN_HISTORY_SCHEMA: ReplicatedTableSchema[ScanHistory] = ReplicatedTableSchema(
     "scan-histories", 1000, 1000, ScanHistory._asdict, _decode_scan_history
 )

@@ -17,6 +17,8 @@ class SafeguardName(StrEnum):
     SPARE_LEADER = "spare-leader"
     CRASH_SURVIVAL = "crash-survival"
     ALERT_DELIVERY = "alert-delivery"
+    CATCH_UP = "catch-up"
+    """It is listed only if a line has `LEADER_CATCH_UP`."""
 
 
 class SafeguardState(StrEnum):
@@ -52,7 +54,7 @@ class Safeguard:
     @property
     def title(self) -> str:
         """The name for people."""
-        return " ".join(self.name.rsplit("-", 1))
+        return self.name if self.name == SafeguardName.CATCH_UP else " ".join(self.name.rsplit("-", 1))
 
     def describe(self) -> str:
         """Return a sentence with the state and the first reason, such as "X is off: REASON"."""

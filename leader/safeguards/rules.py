@@ -25,6 +25,8 @@ MAX_SAFE_LEASE_MS = 20_000
 MAX_REASONS = 50
 READ_LOG = "read the agent's log there: journalctl -u leader"
 PREDICTABLE_LINE_REMEDY = "start the line with its guard, on a fixed schedule that is longer than the gap"
+LAUNCHER_REMEDY = "add to root's crontab there: * * * * * leader job catch-up"
+SINGLE_GUARD_REMEDY = "put the whole line under one guard, on a fixed schedule that is longer than the gap"
 HANDOVER_REMEDIES = {
     CronHandoverBlockReason.OPERATOR: "repair cron on {leader}, or run there: leader step-down {election}",
     CronHandoverBlockReason.HOOKS: "give the cron jobs an election without hooks",
@@ -61,6 +63,7 @@ def evaluate_safeguards(state: ClusterState, checks: CronFailoverChecks) -> Safe
         _spare_leader(state),
         crash_survival(state.view.lease_ms),
         _alert_delivery(state),
+        *_catch_up(state),
     )
     return SafeguardReport(state.view.node, state.now_ms, safeguards)
 
@@ -76,7 +79,8 @@ def assume_paused(state: ClusterState) -> ClusterState:
 def unknown_safeguards(node: str, now_ms: int, feature: str) -> SafeguardReport:
     """Return the report of a node that cannot evaluate the safeguards, because `feature` is down."""
     reasons = (_feature_reason([node], feature),)
-    safeguards = (Safeguard(name, SafeguardState.UNKNOWN, reasons) for name in SafeguardName)
+    names = (name for name in SafeguardName if name != SafeguardName.CATCH_UP)
+    safeguards = (Safeguard(name, SafeguardState.UNKNOWN, reasons) for name in names)
     return SafeguardReport(node, now_ms, tuple(safeguards))
 
 
@@ -253,3 +257,31 @@ def _alert_delivery(state: ClusterState) -> Safeguard:
         nodes = sorted(set(state.alive).difference(state.outdated_nodes))  # those do not publish it either
         faults.append(reason_on(nodes, "on_trouble is not set", remedy))
     return _conclude(SafeguardName.ALERT_DELIVERY, faults)
+
+
+def _catch_up(state: ClusterState) -> Iterator[Safeguard]:
+    """Yield the state of catching up, unless no line has asked for it."""
+    inventories = (node.inventory for node in state.live_inventories if node.inventory)
+    elections = sorted({election for inventory in inventories for _, election in inventory.catch_up_jobs})
+    if not elections:
+        return
+    candidates, without_launcher = set[str](), set[str]()
+    unstartable: dict[str, list[str]] = {}
+    for election in elections:
+        for node in state.candidates(election):
+            candidates.add(node.node)
+            for line in (line for line in node.lines(election) if line.catch_up_ms):
+                if not line.has_launcher:
+                    without_launcher.add(node.node)
+                if not line.can_start_late:
+                    unstartable.setdefault(f"{line.job} ({line.location})", []).append(node.node)
+    faults = list(_failed_feature(state, "catch_up", candidates))
+    if without_launcher:
+        faults.append(reason_on(sorted(without_launcher), "cron runs no launcher", LAUNCHER_REMEDY))
+    if older := sorted(candidates.intersection(state.nodes_without_safeguards)):
+        faults.append(reason_on(older, "an older version runs", "finish the upgrade"))
+    faults += (
+        reason_on(nodes, f"{line} cannot start late", SINGLE_GUARD_REMEDY)
+        for line, nodes in unstartable.items()
+    )
+    yield _conclude(SafeguardName.CATCH_UP, faults)
