@@ -73,6 +73,8 @@ class AgentKnowledge:
 class JobHistoryAgent(JobAgent):
     """One incarnation of one node's agent, which serves jobs and keeps their history."""
 
+    host_type = SimulatedHost
+
     def __init__(
         self, setup: AgentSettings, place: str, network: Network, promises: InvariantChecker, disk: Disk
     ) -> None:
@@ -90,14 +92,18 @@ class JobHistoryAgent(JobAgent):
         self._connected: dict[str, RunRecord] = {}
         """The runs whose `once` process is connected, by nonce."""
         self._sync_at = self.now + FULL_READ_INTERVAL_NS
-        self._host = SimulatedHost(self, network, self._whenever_awake)
+        self._host = self.host_type(self, network, self._whenever_awake)
         with self._host.installed():
             self._records = SimulatedRecordStore(
                 self._host, lambda: set(self.names) - self._silent, self.known_records.add
             )
             self.history = SimulatedHistoryStore(self._host, self._records)
+            self._open_tables()
             self._records.load()
             self._maintainer = JobHistoryMaintainer(self.history, setup.node, self._leads)
+
+    def _open_tables(self) -> None:
+        """Create further tables of shared records, before they are loaded."""
 
     # Lifecycle.
 
@@ -188,7 +194,7 @@ class JobHistoryAgent(JobAgent):
             if tick.decision is JobClaimDecision.YOURS:
                 self.history.record(request.run(RunState.RUNNING, tick.term), request.gap_ms)
                 self._expect_saved(request.nonce)
-            elif tick.decision in SKIP_STATES:
+            elif tick.decision in SKIP_STATES and not request.is_late:
                 self.history.record_skip(
                     request, SKIP_STATES[tick.decision], leads=self._leads(request.election)
                 )

@@ -33,7 +33,7 @@ Resume = Callable[[Any], None]
 
 
 @coroutine
-def _suspend(register: Callable[[Resume], None]) -> Any:
+def suspend(register: Callable[[Resume], None]) -> Any:
     """Suspend a coroutine of `SimulatedHost.spawn`, and pass `register` the function that continues it."""
     return (yield register)
 
@@ -65,7 +65,7 @@ class SimulatedHost:
 
     async def sleep(self, seconds: float) -> None:
         """Suspend a coroutine for a simulated duration."""
-        await _suspend(lambda resume: self.time.after(int(seconds * clock.SECOND_NS), resume, None))
+        await suspend(lambda resume: self.time.after(int(seconds * clock.SECOND_NS), resume, None))
 
     @contextmanager
     def installed(self) -> Iterator[None]:
@@ -123,7 +123,7 @@ class SimulatedEvent:
 
     async def wait(self) -> None:
         """Wait for the next call of `set`."""
-        await _suspend(self._waiters.append)
+        await suspend(self._waiters.append)
 
 
 class SimulatedTimer:
@@ -196,7 +196,7 @@ class SimulatedRecordClient:
         Raises:
             RedisNoReplyError: the request timed out or was refused.
         """
-        result: ScriptResult | None = await _suspend(partial(self._send, tuple(requests)))
+        result: ScriptResult | None = await suspend(partial(self._send, tuple(requests)))
         if result is None or result.shared is None:
             self._host.time.count("shared records: request failed")
             raise RedisNoReplyError(SimpleNamespace(message="no reply"))

@@ -27,6 +27,8 @@ class Disk:
     runtime_writable: bool = True
     shared: dict[str, SharedRecord] = field(default_factory=dict)
     """The saved shared records, by path."""
+    start_record: object = None
+    """The saved `StartRecord`, if any."""
     must_remember: set[str] = field(default_factory=set)
     """The nonces of the starts that an agent has had time to save; only the checkers read them."""
 

@@ -2,9 +2,9 @@
 
 By default each seed enables everything: faults, operator actions, quorum changes and a crontab. The other
 simulations are `leases` (elections only), `operators` (frequent hand-overs), `changes` (continual quorum
-changes), `ticks` (once-only runs) and `cron` (cron faults). `--mutants` instead runs each mutant until a seed
-violates an invariant, and reports the number of seeds needed. A failing seed is printed immediately with the
-command that reproduces it, and the exit code is 1.
+changes), `ticks` (once-only runs), `catch-up` (late runs) and `cron` (cron faults). `--mutants` instead runs
+each mutant until a seed violates an invariant, and reports the number of seeds needed. A failing seed is
+printed immediately with the command that reproduces it, and the exit code is 1.
 """
 
 import argparse
@@ -16,7 +16,15 @@ from dataclasses import dataclass
 from itertools import count
 
 from leader.base import clock
-from tests.simulation import changes_seeds, cron_seeds, everything_seeds, jobs_seeds, operators_seeds, seeds
+from tests.simulation import (
+    catch_up_seeds,
+    changes_seeds,
+    cron_seeds,
+    everything_seeds,
+    jobs_seeds,
+    operators_seeds,
+    seeds,
+)
 from tests.simulation.cron_mutants import CRON_MUTANTS
 from tests.simulation.everything_summary import EVERYTHING_MUST_HAPPEN, MIN_COMBINED_SEEDS
 from tests.simulation.jobs_mutants import JOB_MUTANTS
@@ -58,6 +66,7 @@ RUNNERS = {
     "operators": OPERATORS,
     "changes": CHANGES,
     "ticks": TICKS,
+    "catch-up": SeedRunner(catch_up_seeds.run_seed, catch_up_seeds.MUST_HAPPEN),
     "cron": SeedRunner(cron_seeds.run_seed, cron_seeds.MUST_HAPPEN),
 }
 

@@ -1,0 +1,135 @@
+"""Mutants of the rules for late starts. `rule` is the promise that each breaks in its scenario."""
+
+from functools import partial
+
+from tests.simulation.mutants import Mutant
+
+EVIDENCE = "leader/catch_up/evidence.py"
+MISSED_RUNS = "leader/catch_up/missed_runs.py"
+CLAIM = "leader/claims/tick_claim.py"
+CHECKS = "leader/claims/claim_checks.py"
+HISTORY = "leader/job_history/history.py"
+STORE = "leader/job_history/store.py"
+ONCE, LATE, CAUGHT_UP = "once", "late", "caught up"
+
+LateMutant = partial(Mutant, by_seeds=False, seeds="tests.simulation.catch_up_scenarios")
+
+CATCH_UP_MUTANTS = (
+    LateMutant(
+        "a data loss is ignored", ONCE, "starter_stays_down", EVIDENCE, "epoch.since_ms <= since_ms", "True"
+    ),
+    LateMutant(
+        "one intact server is enough",
+        ONCE,
+        "only_the_server_without_the_start_keeps_its_data",
+        EVIDENCE,
+        "if voters.has_majority(intact):",
+        "if intact:",
+    ),
+    LateMutant(
+        "intact servers are not enough",
+        CAUGHT_UP,
+        "all_machines_were_replaced",
+        EVIDENCE,
+        "epoch.since_ms <= since_ms",
+        "False",
+    ),
+    LateMutant(
+        "reports are not enough",
+        CAUGHT_UP,
+        "all_machines_were_off",
+        EVIDENCE,
+        "(intact | covered)",
+        "(intact)",
+    ),
+    LateMutant(
+        "a start is not saved",
+        ONCE,
+        "starter_returns",
+        EVIDENCE,
+        "if key not in self.last_start_ms:",
+        "if True:",
+    ),
+    LateMutant(
+        "an empty disk vouches for the past",
+        ONCE,
+        "starter_returns_with_an_empty_disk",
+        EVIDENCE,
+        ".get(key, now_ms)",
+        ".get(key, 0)",
+    ),
+    LateMutant(
+        "a report outlives its data epochs",
+        ONCE,
+        "late_starter_stays_down",
+        EVIDENCE,
+        " if epoch.id in report.epochs",
+        "",
+    ),
+    LateMutant(
+        "only the leader reports",
+        ONCE,
+        "starter_stays_down",
+        EVIDENCE,
+        "if may_have_led and ",
+        "if False and ",
+    ),
+    LateMutant(
+        "only the leader's candidates report",
+        ONCE,
+        "starter_is_unknown_to_the_next_leader",
+        EVIDENCE,
+        "if may_have_led and ",
+        "if node == own_node and may_have_led and ",
+    ),
+    LateMutant(
+        "a node that has left is not needed",
+        ONCE,
+        "starter_stays_down_until_it_counts_as_left",
+        EVIDENCE,
+        " or left_ms > since_ms",
+        "",
+    ),
+    LateMutant(
+        "a check is valid in a later term",
+        ONCE,
+        "leader_changes_between_check_and_claim",
+        CLAIM,
+        "context.holder.term != self.request.checked_term",
+        "False",
+    ),
+    LateMutant(
+        "a late claim compares starts as a scheduled one does",
+        ONCE,
+        "late_claim_meets_an_old_start",
+        CLAIM,
+        "        if self.request.is_late:\n",
+        "        if False:\n",
+    ),
+    LateMutant(
+        "cron may repeat a late start",
+        ONCE,
+        "stalled_cron_makes_up_for_the_run",
+        CHECKS,
+        "store.late_start_of_same_tick(request)",
+        "None",
+    ),
+    LateMutant(
+        "a clear does not cancel",
+        LATE,
+        "operator_clears_the_job",
+        HISTORY,
+        "self.cleared_ms >= tick_ms or ",
+        "",
+    ),
+    LateMutant(
+        "a past disable does not cancel",
+        LATE,
+        "operator_disables_and_enables_the_job",
+        STORE,
+        "record.version >= tick_ms or ",
+        "",
+    ),
+    LateMutant("a clock step is ignored", LATE, "clock_was_stepped", MISSED_RUNS, "is_near_step or ", ""),
+    LateMutant("any delay is allowed", LATE, "max_delay_has_passed", MISSED_RUNS, " <= line.catch_up_ms", ""),
+)

@@ -1,0 +1,36 @@
+"""A missed run starts late and never twice, and the checker notices when a rule is removed."""
+
+import pytest
+
+from tests.simulation.catch_up_mutants import CATCH_UP_MUTANTS
+from tests.simulation.catch_up_scenarios import SCENARIOS
+from tests.simulation.catch_up_seeds import MUST_HAPPEN, run_seed
+from tests.simulation.loader import ROOT, load
+from tests.simulation.mutants import Mutant
+
+
+@pytest.mark.parametrize("name", SCENARIOS)
+def test_scenario_has_the_expected_starts(name: str) -> None:
+    """The real code passes each scenario that kills a mutant."""
+    SCENARIOS[name]()
+
+
+def test_every_mutant_still_matches_the_source() -> None:
+    """A stale mutant is noticed without the slow tests."""
+    assert not [m.name for m in CATCH_UP_MUTANTS if (ROOT / m.file).read_text().count(m.old) != 1]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("mutant", CATCH_UP_MUTANTS, ids=lambda mutant: mutant.name)
+def test_scenario_kills_its_mutant(mutant: Mutant) -> None:
+    """The expected promise must break; a crash does not count."""
+    assert load(mutant, mutant.seeds).broken_promise(mutant.story) == mutant.rule
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+def test_random_faults_repeat_no_run_and_reach_every_case() -> None:
+    """The faults include data loss, clock steps, changes of leader and power failures just after a start."""
+    outcomes = [run_seed(seed) for seed in range(60)]
+    assert not {outcome.seed: outcome.what for outcome in outcomes if outcome.broken}
+    assert not [case for case in MUST_HAPPEN if not any(outcome.counts[case] for outcome in outcomes)]
