@@ -27,6 +27,7 @@ ROUTES = {
     "leadership_history": "/v1/history",
     "job_history": "/v1/jobs",
     "safeguards": "/v1/safeguards",
+    "catch_up": "/v1/catch-up",
     "metrics": "/metrics",
     "page": "/",
 }

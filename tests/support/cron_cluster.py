@@ -35,6 +35,8 @@ SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 INIT = """
 mkdir /run/leader
 mount --bind "$2" /run/leader
+mkdir "$machine/lib"
+mount --bind "$machine/lib" /var/lib
 mount --bind "$machine/environment" /etc/environment
 : > "$machine/ready"
 sleep infinity & wait
@@ -182,8 +184,10 @@ class CronCluster(Cluster):
         super().__enter__()
         return self.nodes[self.settle().name]
 
-    def skip_to_minute(self, in_s: float, skew_s: Mapping[str, float] | None = None) -> int:
-        """Advance the clocks so that a minute begins in `in_s` seconds, and return that minute.
+    def skip_to_minute(
+        self, in_s: float, skew_s: Mapping[str, float] | None = None, at_least: int = 0
+    ) -> int:
+        """Advance the clocks so that a minute from `at_least` on begins in `in_s` seconds, and return it.
 
         `skew_s` puts single nodes ahead or behind. Running crons are restarted, since they sleep until the
         minute. So are running agents, which would step down after a clock jump: the leader resumes its term.
@@ -191,6 +195,7 @@ class CronCluster(Cluster):
         crons = [node for node in self.nodes.values() if node.cron_runs]
         agents = [node for node in self.nodes.values() if node.runs]
         self._ahead_s += (-self.time() - in_s) % MINUTE_S
+        self._ahead_s += max(0, at_least - round((self.time() + in_s) / MINUTE_S)) * MINUTE_S
         minute = round((self.time() + in_s) / MINUTE_S)
         for node in self.nodes.values():
             node.kill()

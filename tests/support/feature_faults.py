@@ -32,6 +32,7 @@ FAULTS = {
     "leadership_history.task": "leader.node.history_file:LeadershipHistoryFile.run",
     "leadership_history.callback": "leader.node.history_recorder:LeadershipHistoryRecorder.update",
     "safeguards.route": "leader.safeguards.service:SafeguardService.report",
+    "catch_up.route": "leader.catch_up.service:CatchUpService.missed_runs",
     "job_history.start": "leader.job_history.run_counter:RunOutcomeCounter.__init__",
     "job_history.callback": "leader.job_history.run_counter:RunOutcomeCounter.count",
     "job_history.route": "leader.job_history.recent_runs:RecentRunDisplay.views",

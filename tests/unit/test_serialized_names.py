@@ -77,7 +77,7 @@ VALUES = {
     ElectionRole: "holder candidate observer",
     FindingSeverity: "info warning critical",
     WatchdogMode: "off automatic required",
-    JobClaimDecision: "yours taken overlaps missed disabled",
+    JobClaimDecision: "yours taken overlaps missed disabled unsaved",
     RunState: "running done failed stopped interrupted taken missed",
     RunOperationVerdict: "seen granted yours started not-holder",
     LeaseState: "fresh held released",
@@ -90,7 +90,8 @@ VALUES = {
     AlertResolution: "recovered cleared removed",
     ProblemKind: "no-majority no-leader leader-not-ready server-down paused unfit barred undelivered "
     "failed stopped interrupted missed stuck lost-runs cron-down drift crontab user-refused "
-    "storage job-limit incident uncertain-runs no-jobs quorum-change feature-down scan-incomplete",
+    "storage job-limit incident uncertain-runs no-jobs quorum-change feature-down scan-incomplete "
+    "late-start",
     LeaseClaimBlockReason: "other-configuration two-servers",
     RedisProblemKind: "not-authenticated wrong-password no-password-set no-permission protected "
     "replica loading busy out-of-memory cannot-save too-few-replicas cluster "

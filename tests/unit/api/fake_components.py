@@ -19,6 +19,7 @@ from leader.alerts.problems import ProblemReport
 from leader.alerts.routes import AlertRoutes
 from leader.base.event_bus import EventListener
 from leader.base.snapshot import NodePauseView
+from leader.catch_up.routes import register_catch_up_route
 from leader.claims.routes import ClaimRouteCallbacks, ClaimRoutes
 from leader.claims.runs import RunRecord, RunState
 from leader.claims.tick_claim import JobClaimRequest
@@ -140,6 +141,9 @@ class FakeCoordinator:
             return None
         return SimpleNamespace(decision=source.decision, term=source.term, conflicting_run=None)
 
+    async def save_start(self, _request: JobClaimRequest) -> bool:
+        return True
+
     def _connect(self, run: RunRecord) -> Callable[[], None]:
         self._source.connected.append(run)
         return lambda: self._source.connected.remove(run)
@@ -166,6 +170,9 @@ class FakeJobService:
 
     def report(self, _only: str = "") -> JobStatusReport:
         return JobStatusReport(self.source.node, NOW_MS)
+
+    async def check_late_run(self, _request: JobClaimRequest) -> int:
+        return self.source.term
 
     async def start_manual_run(self, request: JobClaimRequest, *, force: bool) -> RunRecord:
         return RunRecord(
@@ -225,7 +232,11 @@ def fake_router(source: "FakeSource") -> Router:
     StatusRoutes(status=source, event_bus=source).register(router.feature("status"))
     register_feature_state_route(router.feature("status"), lambda: {"alerts": True})
     callbacks = ClaimRouteCallbacks(
-        "nobody leads {}".format, jobs.start_manual_run, jobs.store_output, source.run_control
+        "nobody leads {}".format,
+        jobs.start_manual_run,
+        jobs.store_output,
+        source.run_control,
+        jobs.check_late_run,
     )
     claims = ClaimRoutes(config, driver, FakeCoordinator(source), permissions, callbacks)
     claims.register(router.feature("claims"))
@@ -239,6 +250,7 @@ def fake_router(source: "FakeSource") -> Router:
     AlertRoutes(lambda: alerts, source.jobs, permissions).register(router.feature("alerts"))
     safeguards = SafeguardReport(source.node, NOW_MS, tuple(map(Safeguard, SafeguardName)))
     register_safeguard_route(router.feature("safeguards"), lambda _if_paused: safeguards)
+    register_catch_up_route(router.feature("catch_up"), source.node, tuple)
     inventories = {source.node: NodeCronSnapshot(source.node)}
     register_inventory_routes(router.feature("inventory"), source.node, lambda: inventories)
     register_uncertain_run_routes(router.feature("cron_failover"), lambda: SimpleNamespace(reports=tuple))

@@ -43,12 +43,26 @@ async def test_granted_claim_returns_term_tick_node_and_cluster(path: Path, sour
     assert (request.overlaps, request.reruns_interrupted, request.election) == (True, False, "default")
 
 
+async def test_late_claim_needs_a_late_nonce_and_gets_the_checked_term(
+    path: Path, source: FakeSource
+) -> None:
+    """The caller can neither shorten the gap, ask for a rerun, nor bypass the check on another route."""
+    late = {"nonce": f"leader.late-60-{NONCE}", "gap_ms": 1, "rerun_interrupted": True}
+    requests = ("late", late), ("late", {"nonce": NONCE}), ("late", {}), ("claim", late)
+    async with serving(path, source):
+        statuses = [(await json_request(path, f"/v1/jobs/report/{to}", body))[0] for to, body in requests]
+    assert statuses == [200, 400, 400, 400]
+    (request,) = source.wishes
+    assert (request.checked_term, request.gap_ms, request.reruns_interrupted) == (source.term, 45_000, False)
+
+
 @pytest.mark.parametrize(
     ("decision", "status", "claim"),
     [
         (JobClaimDecision.TAKEN, 200, "taken"),
         (JobClaimDecision.OVERLAPS, 200, "overlaps"),
         (JobClaimDecision.MISSED, 503, "missed"),
+        (JobClaimDecision.UNSAVED, 503, "unsaved"),
         (None, 503, "undecided"),
     ],
 )
