@@ -43,7 +43,7 @@ def main(arguments: list[str]) -> int | None:
         raise UsageError(f"agent takes no {argument!r}: see `leader agent --help`")
     options = parsed.values
     config = options.get("--config", options.get("-c", ""))
-    style = options.get("--log", LOG_STYLES[0])
+    style = options.get("--log", LOG_STYLES[0]).lower()
     return serve(
         config, options.get("--node", ""), options.get("--socket", ""), style, dev="--dev" in options
     )
