@@ -13,11 +13,13 @@ from typing import Any
 import pytest
 
 from leader.jobs.crontab_shell import current_user
+from tests.integration.long_leases import seed_released_lease
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.inventories import CrontabTree, inventory_of
 from tests.support.job_api import operate, request, run_job, status_of
 from tests.support.polling import WAIT_TIMEOUT_S, until
 from tests.support.processes import PROJECT, Process, running
+from tests.support.receivers import start_with_short_minutes
 
 pytestmark = [pytest.mark.xdist_group("retries"), pytest.mark.timeout(180)]
 STOPPED = 75
@@ -33,6 +35,7 @@ SHELL={bin}/leader-once
 def started_cluster(lease: str) -> Iterator[Cluster]:
     """Run two agents with the same crontab. Their alerts are appended to the file `alerts`."""
     with quorum_of(1) as quorum, short_directory() as directory:
+        seed_released_lease(quorum)
         (directory / "alerts").touch()
         command = f'echo "$LEADER_TEXT" >> {directory}/alerts'
         jobs = f"[jobs]\nkeep_output = true\non_trouble = {json.dumps([command])}"
@@ -41,10 +44,13 @@ def started_cluster(lease: str) -> Iterator[Cluster]:
             tree, programs = CrontabTree(node.directory / "root"), Path(sys.executable).parent
             tree.write(CRONTAB.format(socket=node.socket, bin=programs, user=current_user()))
             node.environment["LEADER_CRON_ROOT"] = str(tree.root)
-        with cluster:
+        try:
             for node in cluster.nodes.values():
+                start_with_short_minutes(node)
                 inventory_of(node)
             yield cluster
+        finally:
+            cluster.__exit__()
 
 
 @pytest.fixture(scope="module")
