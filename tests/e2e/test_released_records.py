@@ -1,6 +1,7 @@
 """Job records, inventories and alerts in a cluster of one released agent and one current agent."""
 
 import json
+import signal
 from collections.abc import Iterator
 
 import pytest
@@ -135,16 +136,19 @@ def test_released_agent_keeps_retried_and_stopped_runs_without_failure(cluster: 
     new, old = cluster.nodes["new"], cluster.nodes["old"]
     hand_over(cluster, new)
     output_of(new, "once", "flaky", "--retries", "1", "--retry-delay", "0", "-c", "[ $LEADER_ATTEMPT = 2 ]")
-    new.begin("once", "long", "--", "sleep", "60")
+    guard = new.begin("once", "long", "--", "sleep", "60")
     until(lambda: status_of(old, "long")["running"], "the released agent sees the run")
     output_of(new, "job", "stop", "long")
+    assert guard.wait(30) == 75
     for job, state in (("flaky", "done"), ("long", "stopped")):
         status = until(lambda job=job: (s := status_of(old, job))["last_result"] and s, f"{job} has a result")
         assert (status["recent"], status["failure"]) == ([state], None)
     hand_over(cluster, old)
-    old.begin("once", "older", "--", "sleep", "60")
+    guard = old.begin("once", "older", "--", "sleep", "60")
     until(lambda: status_of(new, "older")["running"], "the current agent sees the run")
     assert "older version of leader on old cannot stop" in new.run("job", "stop", "older").stderr
+    guard.send_signal(signal.SIGTERM)
+    guard.wait(30)
 
 
 def test_job_documents_match_the_released_schemas(cluster: Cluster, release: Release) -> None:
