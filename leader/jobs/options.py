@@ -8,10 +8,10 @@ dataclasses, typing, pathlib, contextlib and enum. It uses `_signal`, which is `
 from _collections_abc import Callable, Mapping
 
 from leader.base.durations import format_duration, parse_duration_ms
-from leader.claims.gap import MAX_RETRIES
 from leader.errors import UsageError
 
 MAX_EXIT_CODE = 254
+MAX_RETRIES = 100
 MAX_RETRY_DELAY_MS = 3_600_000
 MAX_CATCH_UP_MS = 31 * 86_400_000
 
