@@ -1,4 +1,4 @@
-"""Limits that `once` shares with the agent: the gap between two runs, the wait timeout, retries and output.
+"""Limits that `once` shares with the agent: the gap between two runs, the wait timeout and the output.
 
 This module is on the fast path, so it imports nothing.
 """
@@ -15,7 +15,6 @@ LATE_NONCE_PREFIX = "leader.late-"
 """Marks a late run. Its delay in seconds follows, because older agents reject new fields in a run."""
 MAX_DELAY_DIGITS = 9
 MAX_OUTPUT_BYTES = 8192
-MAX_RETRIES = 100
 STOP_EVENT = "stop"
 """The event with which the agent asks a guard to stop its command."""
 

@@ -4,13 +4,12 @@ from collections.abc import Callable
 from functools import partial
 
 from leader.base import clock
-from leader.claims.gap import MAX_RETRIES
 from leader.claims.responses import job_error_response
 from leader.claims.runs import RunRecord, RunState
 from leader.election.driver import ElectionDriver
 from leader.job_history.history import JobHistoryEntry
 from leader.job_history.retry_rules import RetryConditions, retry_denial_reason
-from leader.job_history.run_control import JobRunControl
+from leader.job_history.run_control import MAX_ATTEMPTS, JobRunControl
 from leader.job_history.store import JobHistoryStore
 from leader.server.http import HttpRequest, HttpResponse, json_response
 from leader.server.permissions import ApiPermissions
@@ -68,7 +67,7 @@ class JobAttemptRoutes:
 
         A guard asks repeatedly during its delay. It sends the number `attempt` when that attempt is due.
         """
-        attempt, key = body.number("attempt", 0, MAX_RETRIES + 1), (run.job, run.election)
+        attempt, key = body.number("attempt", 0, MAX_ATTEMPTS), (run.job, run.election)
         if run.election not in self._driver.electors:
             return job_error_response(409, f"the election {run.election} was removed")
         # A restarted agent may yet resume its leadership, or learn that the job was disabled.

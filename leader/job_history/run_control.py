@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from leader.base.event_bus import EventListener
 from leader.base.validators import require_name, require_strings
-from leader.claims.gap import MAX_RETRIES, STOP_EVENT
+from leader.claims.gap import STOP_EVENT
 from leader.claims.runs import MAX_STORED_RUNS, JobKey, RunRecord, RunState
 from leader.job_history.history import MAX_RUNNING_RUNS, JobHistoryEntry
 from leader.job_history.records import record_key
@@ -20,6 +20,8 @@ from leader.records.model import ReplicatedTableSchema
 from leader.records.store import SharedRecordStore
 from leader.records.table import ReplicatedRecordTable
 
+MAX_ATTEMPTS = 9999
+"""The limit of the stored number. It leaves room above the limit of the guards."""
 MAX_DETAILED_RUNS = 2 * MAX_STORED_RUNS
 """How many runs of one job keep their details."""
 
@@ -39,7 +41,7 @@ def _decode_nonces(values: object) -> tuple[str, ...]:
 def _decode_details(rows: list[Any]) -> tuple[RunDetails, ...]:
     details = []
     for nonce, attempts, survived_kill, *_ in rows[:MAX_DETAILED_RUNS]:
-        if type(attempts) is not int or not 1 <= attempts <= MAX_RETRIES + 1:
+        if type(attempts) is not int or not 1 <= attempts <= MAX_ATTEMPTS:
             raise ValueError("invalid number of attempts")
         details.append(RunDetails(require_name(nonce), attempts, bool(survived_kill)))
     return tuple(details)
