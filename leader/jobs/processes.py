@@ -5,8 +5,8 @@ The command starts in the same state as from a shell. On Linux this process adop
 Elsewhere only the group is killed. See execvp(3), setpgid(2), tcsetpgrp(3), prctl(2) and proc(5).
 """
 
+import _ctypes  # the `ctypes` package would add a tenth to the CPU time of each job
 import _signal as signal  # type: ignore[import-not-found] # see options.py
-import ctypes
 import os
 import sys
 import time
@@ -20,7 +20,6 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import NoReturn
 
-_LIBC = ctypes.CDLL(None)
 PR_SET_PDEATHSIG = 1
 PR_SET_CHILD_SUBREAPER = 36
 POLL_S = 0.002
@@ -134,9 +133,16 @@ def die_with_parent() -> None:
     _prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
 
 
+class _CFunction(_ctypes.CFuncPtr):
+    """A C function that takes and returns integers."""
+
+    _flags_ = _ctypes.FUNCFLAG_CDECL
+
+
 def _prctl(option: int, value: int) -> None:
     if sys.platform == "linux":
-        _LIBC.prctl(option, value, 0, 0, 0)
+        program = _ctypes.dlopen(None)  # type: ignore[arg-type] # None stands for the running program
+        _CFunction(_ctypes.dlsym(program, "prctl"))(option, value, 0, 0, 0)
 
 
 def descendants(pid: int) -> list[int]:

@@ -17,7 +17,7 @@ medians, memory is resident size, and CPU is a share of one core at a 10 s lease
 
 ![Bar charts of the main comparisons](results.svg)
 
-## Compared with etcd and a Redis lock
+## Compared with etcd, a Redis lock and flock
 
 | Measurement | leader | Others | Goal | Measured on |
 | --- | --- | --- | --- | --- |
@@ -32,6 +32,8 @@ medians, memory is resident size, and CPU is a share of one core at a 10 s lease
 - An agent is compared with `etcdctl lock`, and a Redis server with an etcd server. Each figure is the
   highest of the three processes. On a busy virtualization host, all idle CPU figures can be several times
   as high, so compare them within a row.
+- A job's figures cover all its processes from start to exit, as proportional set size, without the agent.
+  Starting Python takes about half of the CPU time, and loading modules most of the rest.
 
 ## Reliability, scale and response times
 

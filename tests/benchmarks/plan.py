@@ -93,6 +93,7 @@ PLAN: tuple[Group, ...] = (
     (Step("faults", "", (), (), 1.5, 1.5),),
     (Step("once", "", (), ("--starts", "10", "--leaves", "5", "--jobs", "30"), 2.0, 0.5),),
     (Step("previous_release", "", (), ("--quick",), 0.9, 0.5),),
+    (Step("job_cost", "", (), ("--quick",), 0.8, 0.4),),
     (Step("output", "", (), ("--times", "1"), 0.6, 0.3),),
     (Step("commands", "", (), ("--quick",), 0.8, 0.3),),
     (Step("status", "", (), ("--times", "5"), 0.6, 0.3),),

@@ -16,6 +16,7 @@ class PublishedRow:
 
 
 LATENCY, MEDIAN, RESOURCES = ("p50", "p99", "ratio"), ("p50", "ratio"), ("RSS", "CPU")
+JOB_COST = ("CPU", "PSS", "ratio")
 CRASH, HAND_OVER = "crash of the leader, lease {} s, 3 candidates", "planned hand-over, {} candidates"
 
 COMPARISONS = (
@@ -38,11 +39,19 @@ COMPARISONS = (
         RESOURCES,
     ),
     PublishedRow("Memory and CPU of one server", "footprint-3-instances", "one of 3 servers", RESOURCES),
+    PublishedRow("CPU time and memory of one running job", "job-cost", "one running job", JOB_COST),
+    PublishedRow("The same with `keep_output`", "job-cost", "one running job, `keep_output`", JOB_COST),
 )
 OTHERS = (
     PublishedRow("Scheduled runs missed, of 120, most during a fault", "ticks", "`once`, missed of 120"),
     PublishedRow("Scheduled runs started twice, of the same 120", "ticks", "`once`, run twice of 120"),
     PublishedRow("Delay that `leader once` adds to a job", "once", "a job starts later than alone (median)"),
+    PublishedRow(
+        "Time of `leader-once`, against version 0.2.0",
+        "previous-release",
+        "`leader-once`, first run of a job, against the release",
+        ("time ratio",),
+    ),
     PublishedRow(
         "Jobs missed or repeated, of 200 due in one second", "once", "of 200 jobs, not started once"
     ),

@@ -508,11 +508,10 @@ def test_starting_a_job_imports_no_slow_modules(cluster: Cluster, job: str, prog
     leader = cluster.wait_for_leader()
     loaded = loaded_by([word.replace("JOB", job) for word in STARTERS[program]], leader.base_environment())
     assert "leader.api.claims" in loaded
-    unavoidable = (
-        "ctypes, runpy" if "-m" in STARTERS[program] else "ctypes"
-    )  # some Pythons load more for them
+    # Some Pythons load more for these.
+    unavoidable = "_ctypes, runpy" if "-m" in STARTERS[program] else "_ctypes"
     needed = loaded_by(["-c", f"import {unavoidable}"], leader.base_environment())
-    assert not (loaded - needed) & (SLOW_MODULES | {"hashlib", "contextlib", "collections"})
+    assert not (loaded - needed) & (SLOW_MODULES | {"hashlib", "contextlib", "collections", "ctypes"})
 
 
 def loaded_by(arguments: list[str], environment: dict[str, str]) -> set[str]:
