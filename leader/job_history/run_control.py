@@ -47,14 +47,18 @@ def _decode_details(rows: list[Any]) -> tuple[RunDetails, ...]:
     return tuple(details)
 
 
+def _has_survivor(details: tuple[RunDetails, ...]) -> bool:
+    return any(run.survived_kill for run in details)
+
+
 STOP_REQUEST_SCHEMA: ReplicatedTableSchema[tuple[str, ...]] = ReplicatedTableSchema(
     "stop-requests", 200, 80 * MAX_RUNNING_RUNS, list, _decode_nonces
 )
 """The value lists the IDs of the runs that the job's latest `leader job stop` applies to."""
 RUN_DETAILS_SCHEMA: ReplicatedTableSchema[tuple[RunDetails, ...]] = ReplicatedTableSchema(
-    "run-details", 1000, 100 * MAX_DETAILED_RUNS, list, _decode_details
+    "run-details", 1000, 100 * MAX_DETAILED_RUNS, list, _decode_details, is_pinned=_has_survivor
 )
-"""The most recently changed run comes first."""
+"""The most recently changed run comes first. A survivor is pinned, since its eviction would end its alert."""
 
 
 class JobRunControl:

@@ -83,6 +83,15 @@ async def test_details_keep_attempts_and_survivor_and_drop_forgotten_runs() -> N
     assert control.surviving_runs(KEY) == {RUN.nonce}
 
 
+def test_full_details_table_evicts_attempts_before_survivor() -> None:
+    """An outage can make every job retry, and the stuck run's alert must stay open."""
+    control = JobRunControl(JobHistoryStore())
+    control.record_survivor(KEY, RUN.nonce)
+    for number in range(RUN_DETAILS_SCHEMA.max_records):
+        control.record_attempt((f"job-{number}", "default"), "retried", 2)
+    assert control.surviving_runs(KEY) == {RUN.nonce}
+
+
 def test_largest_stop_request_and_details_fit_into_their_records() -> None:
     """An oversized value would raise an error."""
     nonces = [str(number).rjust(MAX_NAME_LENGTH, "x") for number in range(MAX_RUNNING_RUNS + 1)]
