@@ -55,15 +55,20 @@ def spawn(command: JobCommand, ignored: frozenset[int]) -> int:
     The command is killed if this process dies. It ignores the signals listed in `ignored`.
     """
     parent = os.getpid()
-    pid = os.fork()
-    if pid == 0:
-        _exec_child(command, ignored, parent)
+    # The child would lose a signal that arrives before it has reset the handlers that it inherits.
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, HANDLED_SIGNALS)
+    try:
+        pid = os.fork()
+        if pid == 0:
+            _exec_child(command, ignored, parent, mask)
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
     with suppress(OSError):  # the child races to do the same, and may have exited
         os.setpgid(pid, pid)
     return pid
 
 
-def _exec_child(command: JobCommand, ignored: frozenset[int], parent: int) -> "NoReturn":
+def _exec_child(command: JobCommand, ignored: frozenset[int], parent: int, mask: set[int]) -> "NoReturn":
     try:
         os.setpgid(0, 0)
         if command.terminal is not None:
@@ -72,6 +77,7 @@ def _exec_child(command: JobCommand, ignored: frozenset[int], parent: int) -> "N
             signal.signal(number, signal.SIG_IGN if number in ignored else signal.SIG_DFL)
         restore_signals()
         signal.set_wakeup_fd(-1)
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
         die_with_parent()
         if os.getppid() != parent:
             os._exit(1)

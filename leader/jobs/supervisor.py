@@ -217,11 +217,7 @@ class ForegroundJobRunner:
                 # This process may have stalled, so check for reports that arrived meanwhile.
                 ready |= {descriptor for descriptor, _ in poll.poll(0)}
             if signals in ready:
-                self._pending_signals += os.read(signals, 256)
-            if self._group:
-                for number in self._pending_signals:
-                    self._forward(number)
-                self._pending_signals = b""
+                self._receive_signals(os.read(signals, 256))
             if report in ready:
                 chunk = os.read(report, 4096)
                 *lines, buffer = (buffer + chunk).split(b"\n")
@@ -260,6 +256,8 @@ class ForegroundJobRunner:
         match kind:
             case "started":
                 self._group = int(rest)
+                # Do it now: the next event may be the end of the command.
+                self._forward_pending_signals()
             case "sure":
                 self._deadline_ns = int(rest)
             case "stopped":
@@ -271,8 +269,20 @@ class ForegroundJobRunner:
                 self._kill_job("")
                 raise OSError(int(rest), os.strerror(int(rest)))
 
+    def _receive_signals(self, numbers: bytes) -> None:
+        """Forward signals to the command, or keep them until it has started."""
+        if any(number in TERMINATING_SIGNALS for number in numbers):
+            self.termination_requested = True
+        self._pending_signals += numbers
+        self._forward_pending_signals()
+
+    def _forward_pending_signals(self) -> None:
+        if self._group:
+            for number in self._pending_signals:
+                self._forward(number)
+            self._pending_signals = b""
+
     def _forward(self, number: int) -> None:
-        self.termination_requested = self.termination_requested or number in TERMINATING_SIGNALS
         with suppress(ProcessLookupError, PermissionError):
             os.killpg(self._group, number)
 

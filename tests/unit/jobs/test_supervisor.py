@@ -52,6 +52,38 @@ def test_command_exit_is_detected_with_all_signals_blocked() -> None:
     assert output_of(BLOCKS_ALL_SIGNALS) == "3\n"
 
 
+SIGNAL_BEFORE_START = """
+import os, signal
+from leader.base.clock import now_ns
+from leader.jobs.supervisor import ForegroundJobRunner, SignalPipe
+from leader.api.lease_policy import NEVER_NS, JobStopPolicy
+
+runner = ForegroundJobRunner("leader once", frozenset(), JobStopPolicy(now_ns(), NEVER_NS))
+with SignalPipe({signal.SIGTERM}) as signals:
+    os.kill(os.getpid(), signal.SIGTERM)
+    print(runner.run(["sleep", "1000"], {}, signals).exit_code, runner.termination_requested)
+"""
+
+SIGNAL_BEFORE_EXEC = """
+import os, signal
+from leader.jobs.processes import JobCommand, spawn
+
+signal.signal(signal.SIGTERM, signal.SIG_IGN)  # as the supervisor does
+os.register_at_fork(after_in_child=lambda: os.kill(os.getpid(), signal.SIGTERM))
+print(os.waitpid(spawn(JobCommand("leader once", ("true",), {}, None), frozenset()), 0)[1])
+"""
+
+
+def test_signal_before_start_of_command_is_forwarded_at_its_start() -> None:
+    """Otherwise the command would run to its end."""
+    assert output_of(SIGNAL_BEFORE_START) == "143 True\n"
+
+
+def test_signal_between_fork_and_exec_ends_command() -> None:
+    """A stop request or a time limit can come that early on a busy machine."""
+    assert output_of(SIGNAL_BEFORE_EXEC) == "15\n"
+
+
 INTERACTIVE = """
 import os
 from leader.base.clock import now_ns
