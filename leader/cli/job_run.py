@@ -14,8 +14,9 @@ from leader.cron.manual_run import run_line
 from leader.errors import LeaderError, Refused, UsageError
 from leader.inventory.model import CronGuardCommand
 from leader.job_history.status import JobRunSummary, JobStatus, JobStatusReport
+from leader.jobs.claimed_run import UNDECIDED
 from leader.jobs.crontab_shell import current_user
-from leader.jobs.once import FORCE_WARNING, UNDECIDED
+from leader.jobs.once import FORCE_WARNING
 from leader.tui.formatting import short_duration
 
 RESULT_VERBS: dict[str, str] = {

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from functools import partial
 
 from leader.base import clock
-from leader.claims.responses import job_error_response
+from leader.claims.responses import job_error_response, with_flag
 from leader.claims.runs import RunRecord, RunState
 from leader.election.driver import ElectionDriver
 from leader.job_history.history import JobHistoryEntry
@@ -81,7 +81,8 @@ class JobAttemptRoutes:
             disable=self._history.disable_of(key, clock.wall_ms()),
         )
         if reason := retry_denial_reason(JobHistoryEntry.from_record(run), conditions):
-            return job_error_response(409, reason)
+            denial = job_error_response(409, reason)
+            return with_flag(denial, "Leader-Stop-Requested") if conditions.is_stop_requested else denial
         if attempt:
             self._control.record_attempt(key, run.nonce, attempt)
         return json_response(200, {"retry": True})

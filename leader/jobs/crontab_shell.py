@@ -14,8 +14,9 @@ import stat
 from leader.base import clock
 from leader.base.paths import client_socket
 from leader.errors import LeaderError, Refused, UsageError, suppress
+from leader.jobs.claimed_run import UNDECIDED
 from leader.jobs.line_name import is_once_call, job_name_for_line, leading_assignments
-from leader.jobs.once import UNDECIDED, exit_code_for, once
+from leader.jobs.once import exit_code_for, once
 from leader.jobs.options import JOB_SETTINGS, ParsedArguments
 from leader.jobs.start import SHELL, exec_or_report, open_standard_streams, print_error, shell_argv
 

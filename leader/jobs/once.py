@@ -3,6 +3,8 @@
 Every node calls it at the same time. The leader's agent claims the tick on the quorum and the command starts
 there; the other callers see the claim and exit. The claim outlives the command and prevents a second start
 until the gap has passed. See `leader/election/rules/__init__.py` for the safety argument.
+
+This module has the options and the claim; `claimed_run.py` runs the command.
 """
 
 import os
@@ -13,19 +15,15 @@ from leader.api.claims import (
     JobInvocation,
     RequestFields,
     claim_tick,
-    exchange,
     is_claim_granted,
-    read_head,
 )
-from leader.api.lease_policy import NEVER_NS, JobStopPolicy
-from leader.api.run_reporting import JobRunLivenessConnection, JobRunReportBuilder, report_end
-from leader.base.clock import MILLISECOND_NS, now_ns
+from leader.base.clock import now_ns
 from leader.base.durations import format_duration
 from leader.base.paths import client_socket
 from leader.claims.gap import DEFAULT_GAP_MS, MAX_GAP_MS, max_wait_ms
 from leader.errors import AgentUnreachable, LeaderError, Refused, Undecided, UsageError
 from leader.fastpath import NOT_LEADING, LeadershipUnknownError, request_leadership
-from leader.jobs.late_result import retry_in_process
+from leader.jobs.claimed_run import UNDECIDED, ClaimedJobRun, JobRunOptions
 from leader.jobs.options import (
     CATCH_UP,
     JOB_SETTINGS,
@@ -35,38 +33,18 @@ from leader.jobs.options import (
     parse_job_arguments,
     retry_delays_ms,
 )
-from leader.jobs.processes import ignored_signals
 from leader.jobs.start import (
     NOT_FOUND,
     callers_shell,
-    job_environment,
     open_standard_streams,
     print_error,
     requires_shell,
     shell_argv,
     shell_required_message,
 )
-from leader.jobs.supervisor import TERMINATING_SIGNALS, ForegroundJobRunner, JobAttempt, SignalPipe
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from leader.jobs.lease import JobLeadershipClient
-    from leader.jobs.output_relay import JobOutputRelay
 
 PROGRAM = "leader once"
-UNDECIDED = 75
-"""Exit code EX_TEMPFAIL: leadership was lost, the wait timed out, or no decision was possible."""
-OUTPUT_LOST = 74
-"""Exit code EX_IOERR: the job succeeded, but only because the relay hid a write error from it."""
 REQUEST_TIMEOUT_NS = 1_000_000_000
-RESTART_TIMEOUT_NS = 5_000_000_000
-"""How long an agent that was restarted after the claim has to resume its leadership."""
-KILL_GRACE_NS = 10_000_000_000
-"""Time between SIGTERM and SIGKILL after `--max-run`, unless a lease deadline is earlier."""
-REPORT_TIMEOUT_NS = 30_000_000_000
-"""Time for the supervisor to kill the job and report, before it counts as hung."""
-SURVIVOR_POLL_NS = 1_000_000_000
-SERVER_ERROR = 500
 FORCE_WARNING = "--force does not ask the cluster, so another node may be running this job too"
 MAX_TIME_DIGITS = 15
 WITH_VALUE = (
@@ -76,7 +54,7 @@ WITH_VALUE = (
 FLAGS = ("--rerun-interrupted", "--stop-on-loss", "--manual", "--force")
 
 
-class OnceCommandOptions:
+class OnceCommandOptions(JobRunOptions):
     """The validated options of `leader once`.
 
     `wait_ms` is the timeout for deciding which node runs the job. None selects the agent's default.
@@ -109,8 +87,7 @@ class OnceCommandOptions:
         }
         if self.is_forced:
             self.claim_options["force"] = True
-            # Both depend on a leadership, which a forced run does not have.
-            self.stops_on_loss, self.retry_delays_ms = False, []
+            self.stops_on_loss = False  # a forced run needs no leadership
 
 
 def main(arguments: list[str]) -> int | None:
@@ -146,11 +123,7 @@ def once(args: ParsedArguments, program: str = PROGRAM) -> int:
         LeaderError: the arguments or election are invalid, or the agent refuses or cannot decide.
     """
     options = OnceCommandOptions(args, program)
-    if options.stops_on_loss:
-        # Load it before waiting for the claim, during which an upgrade may replace the files.
-        import leader.jobs.lease  # noqa: PLC0415 - too slow to load for every job
-    if options.retry_delays_ms:
-        import leader.jobs.retries  # noqa: F401, PLC0415 - likewise
+    run_class = load_run_class(options)
     path = client_socket(os.environ, args.values.get("--socket"))
     election = args.values.get("--election", "default")
     call = JobInvocation(path, job_argument(args), election, manual=options.is_manual)
@@ -167,7 +140,7 @@ def once(args: ParsedArguments, program: str = PROGRAM) -> int:
     except Undecided as error:
         raise Undecided(f"{error}; to run it here anyway: leader job run {call.job} --force") from None
     if is_granted:
-        return run_claimed_job(ClaimedJobRun(call, response, args.command, options))
+        return run_class(call, response, args.command, options).run()
     # Exit code 0 would tell a caller that retries, such as systemd, that the job has now succeeded.
     if "leader-failed-code" in response and "--skipped-exit" not in args.values:
         code = int(response["leader-failed-code"])
@@ -176,6 +149,20 @@ def once(args: ParsedArguments, program: str = PROGRAM) -> int:
     if os.isatty(2):
         print_error(program, f"{call.job} was not started: {skip_reason(call.job, response, options)}")
     return options.skipped_exit
+
+
+def load_run_class(options: OnceCommandOptions) -> type[ClaimedJobRun]:
+    """Import the optional modules that the run needs, and return its class.
+
+    This must precede the wait for the claim, during which an upgrade may replace the files.
+    """
+    if options.stops_on_loss:
+        import leader.jobs.lease  # noqa: F401, PLC0415 - too slow to load for every job
+    if options.retry_delays_ms:
+        from leader.jobs.retries import RetriedJobRun  # noqa: PLC0415 - likewise
+
+        return RetriedJobRun
+    return ClaimedJobRun
 
 
 def skip_reason(job: str, response: Headers, options: OnceCommandOptions) -> str:
@@ -267,167 +254,3 @@ def parse_gap_and_wait(args: ParsedArguments) -> tuple[int, int | None]:
             "a late node could run the job twice; use a shorter one, or a longer --gap"
         )
     return gap_ms, wait_ms
-
-
-class ClaimedJobRun:
-    """A run that the agent's `response` has assigned to this node. It counts as running while connected."""
-
-    def __init__(
-        self, call: JobInvocation, response: Headers, command: list[str], options: OnceCommandOptions
-    ) -> None:
-        self.call = call
-        self.options = options
-        self.program = options.program
-        self.ignored_signals = ignored_signals()
-        self._command = command
-        self._term = int(response["leader-term"])
-        self._keeps_output = "leader-keep-output" in response
-        node, cluster = response["leader-node"], response["leader-cluster"]
-        self.environment = job_environment(call.path, call.election, self._term, node, cluster)
-        self.environment |= {"LEADER_JOB": call.job, "LEADER_TICK": response["leader-tick"]}
-        self.report = JobRunReportBuilder(call, self._term)
-        self.report.retry_in_background = retry_in_process
-        self.report.needs_majority = not options.is_forced
-        self.connection = JobRunLivenessConnection(self.report)
-
-    def run_attempt(self, signals: SignalPipe | None = None) -> JobAttempt | None:
-        """Run the command once. Return None if `--stop-on-loss` is set and this node no longer leads.
-
-        Raises:
-            OSError: the system is out of processes or file descriptors.
-        """
-        limits = create_policy(self.call, self._term, self.options)
-        if limits is None:
-            return None
-        relay = start_relay() if self._keeps_output else None
-        runner = ForegroundJobRunner(self.program, self.ignored_signals, *limits, self.connection)
-        if relay is None:
-            result = runner.run(self._command, self.environment, signals)
-        else:
-            with relay:
-                result = runner.run(self._command, self.environment, signals)
-        return JobAttempt(result, runner, relay)
-
-    def wait_for_survivors(self, runner: ForegroundJobRunner) -> None:
-        """Keep the run active until the processes that could not be killed have exited, or a signal arrives.
-
-        Otherwise a job that may not overlap would start again beside them.
-        """
-        print_error(self.program, "a process cannot be killed: the run stays active until it exits")
-        is_reported = False
-        with SignalPipe({*TERMINATING_SIGNALS} - self.ignored_signals) as signals:
-            while runner.has_survivors():
-                self.connection.maintain()
-                is_reported = is_reported or self.request("survivor", {}) is not None
-                if signals.wait_for_termination(now_ns() + SURVIVOR_POLL_NS):
-                    return
-
-    def request(self, action: str, fields: RequestFields) -> tuple[int, Headers] | None:
-        """Send the agent a request about this run. Return its response, or None if it must be repeated."""
-        request = self.call.request(action, {"term": self._term, **fields})
-        try:
-            head = exchange(self.call.path, request, now_ns() + REQUEST_TIMEOUT_NS)
-            status, headers = read_head(self.call.path, head)
-        except AgentUnreachable:
-            return None
-        return (status, headers) if status < SERVER_ERROR else None
-
-
-def run_claimed_job(run: ClaimedJobRun) -> int:
-    """Run a job with its retries, and report the result to the agent.
-
-    Return the job's exit code, or 75 if `leader` stopped the job, for example at its time limit.
-
-    Raises:
-        OSError: the system is out of processes or file descriptors.
-    """
-    try:
-        if run.options.retry_delays_ms:
-            from leader.jobs.retries import run_with_retries  # noqa: PLC0415 - preloaded by `once`
-
-            attempt = run_with_retries(run, run.options.retry_delays_ms)
-        else:
-            attempt = run.run_attempt()
-        if attempt is not None and attempt.was_killed and attempt.runner.has_survivors():
-            run.wait_for_survivors(attempt.runner)
-    except OSError:
-        # Without a report, the agent would record the run as interrupted, and it could be rerun.
-        report_end(run.report, "stopped", UNDECIDED)
-        raise
-    finally:
-        run.connection.close()
-    if attempt is None:
-        # With --stop-on-loss, the job must not run beside a new leader. The tick stays claimed, so its end is
-        # reported.
-        print_error(run.program, "the command was not started: this node no longer leads")
-        report_end(run.report, "stopped", UNDECIDED)
-        return UNDECIDED
-    return report_result(run.report, attempt, run.program)
-
-
-def start_relay() -> "JobOutputRelay | None":
-    """Start the helper process that forwards and records the job's output.
-
-    Return None if the output goes to a terminal or the helper cannot be started.
-    """
-    # Behind the relay, the job would write to a pipe and lose its terminal.
-    if os.isatty(1) or os.isatty(2):
-        return None
-    try:
-        from leader.jobs.output_relay import JobOutputRelay  # noqa: PLC0415 - only keep_output needs it
-
-        return JobOutputRelay()
-    except (OSError, ImportError):  # an upgrade may be replacing the files
-        return None
-
-
-def create_policy(
-    call: JobInvocation, term: int, options: OnceCommandOptions
-) -> "tuple[JobStopPolicy, JobLeadershipClient | None] | None":
-    """Create the policy that decides when a running job must be stopped.
-
-    Return the policy and a client for checking that this node still leads. The client is None unless
-    `--stop-on-loss` is set.
-
-    Return None instead of a pair if `--stop-on-loss` is set and this node no longer leads in `term`.
-    """
-    if not options.stops_on_loss:
-        policy, lease = (
-            JobStopPolicy(
-                now_ns(), NEVER_NS, grace_ns=KILL_GRACE_NS + REPORT_TIMEOUT_NS, margin_ns=REPORT_TIMEOUT_NS
-            ),
-            None,
-        )
-    else:
-        from leader.jobs.lease import JobLeadershipClient, wait_to_lead  # noqa: PLC0415 - preloaded by `once`
-
-        lease = JobLeadershipClient(call.path, call.election, for_claimed_run=True)
-        guard = wait_to_lead(lease, now_ns() + RESTART_TIMEOUT_NS, options.program)
-        # A new term means that another node may have led in between, and the job's term is outdated.
-        if guard is None or lease.term != term:
-            lease.close_guard()
-            return None
-        policy = lease.create_policy(guard.lease_ms)
-    if options.max_run_ms:
-        policy.ends_by_ns = now_ns() + options.max_run_ms * MILLISECOND_NS
-    return policy, lease
-
-
-def report_result(run: JobRunReportBuilder, result: JobAttempt, program: str) -> int:
-    """Report the result of the job's last attempt to the agent, and return the exit code."""
-    code, message, relay = result.exit_code, "", result.relay
-    if result.stop_reason:
-        code, message = UNDECIDED, f"the command was stopped: {result.stop_reason}"
-    elif relay and relay.write_errno:
-        code, message = code or OUTPUT_LOST, f"the output cannot be written: {os.strerror(relay.write_errno)}"
-    if message:
-        print_error(program, message)
-    if relay and relay.tail is not None:
-        run.output = relay.tail + (f"{program}: {message}\n".encode() if message else b"")
-    if result.stop_reason:
-        report_end(run, "stopped", code)
-        return code
-    report_end(run, "failed" if code else "done", code)
-    if relay:
-        relay.wait_drained()
-    return code

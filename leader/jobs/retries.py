@@ -8,15 +8,13 @@ that only the guard can check. Only jobs with retries load it.
 import os
 import select
 import stat
-from typing import Protocol
 
-from leader.api.claims import OK, Headers, JobInvocation, RequestFields
+from leader.api.claims import OK
 from leader.api.lease_policy import REASON_TIME_LIMIT
-from leader.api.run_reporting import JobRunLivenessConnection
 from leader.base.clock import MILLISECOND_NS, SECOND_NS, now_ns
 from leader.base.durations import format_duration
-from leader.jobs.start import print_error
-from leader.jobs.supervisor import FORWARDED, REASON_STOP_REQUEST, JobAttempt, SignalPipe
+from leader.jobs.claimed_run import ClaimedJobRun, JobAttempt
+from leader.jobs.supervisor import FORWARDED, REASON_STOP_REQUEST, SignalPipe
 
 POLL_INTERVAL_NS = SECOND_NS
 """How often the agent is asked during the delay before a retry."""
@@ -29,53 +27,96 @@ KEYBOARD_EXIT_CODES = (130, 131)
 REASON_SIGNAL = "a signal ended the run"
 
 
-class RetriableRun(Protocol):
-    """A run that this node has claimed; `ClaimedJobRun` in `once.py` implements it."""
+class RetriedJobRun(ClaimedJobRun):
+    """A run that repeats its command after a failure."""
 
-    call: JobInvocation
-    program: str
-    connection: JobRunLivenessConnection
-    environment: dict[str, str]
-    ignored_signals: frozenset[int]
-
-    def run_attempt(self, signals: SignalPipe) -> JobAttempt | None:
-        """Run the command once, or return None if it may no longer start."""
-
-    def request(self, action: str, fields: RequestFields) -> tuple[int, Headers] | None:
-        """Send the agent a request about this run. Return its response, or None if it must be repeated."""
-
-
-def run_with_retries(run: RetriableRun, delays_ms: list[int]) -> JobAttempt | None:
-    """Run attempts until one succeeds or no further one is allowed, and return the last.
-
-    `delays_ms` has the delay before each retry. Return None if not even the first attempt could start.
-
-    Raises:
-        OSError: the system is out of processes or file descriptors.
-    """
-    standard_input = RepeatableInput()
-    # Signals stay caught between attempts, or they would kill this process before it reports the result.
-    with SignalPipe({*FORWARDED} - run.ignored_signals) as signals:
-        run.environment["LEADER_ATTEMPT"] = "1"
-        attempt = run.run_attempt(signals)
-        for number, delay_ms in enumerate(delays_ms, start=2):
-            if attempt is None or not has_failed(attempt):
+    def _run_attempts(self) -> JobAttempt | None:
+        """Run attempts until one succeeds or no further one is allowed, and return the last."""
+        standard_input = RepeatableInput()
+        # Signals stay caught between attempts, or they would kill this process before it reports the result.
+        with SignalPipe({*FORWARDED} - self._ignored_signals) as signals:
+            self._environment["LEADER_ATTEMPT"] = "1"
+            attempt = self._run_attempt(signals)
+            for number, delay_ms in enumerate(self._options.retry_delays_ms, start=2):
+                if attempt is None or not has_failed(attempt):
+                    break
+                reason = self._local_denial_reason(attempt, standard_input)
+                reason = reason or self._wait_for_retry(attempt, number, delay_ms, signals)
+                if not reason:
+                    standard_input.rewind()
+                    self._environment["LEADER_ATTEMPT"] = str(number)
+                    if retry := self._run_attempt(signals):
+                        attempt = retry
+                        continue
+                    reason = "this node no longer leads"
+                # Only a run that ends as stopped is cleared, and raises no alert.
+                if reason == REASON_STOP_REQUEST:
+                    attempt.stop_reason = reason
+                else:
+                    attempt.retry_denial_reason = reason
                 break
-            reason = local_denial_reason(attempt, standard_input)
-            reason = reason or wait_for_retry(run, attempt, number, delay_ms, signals)
-            if not reason:
-                standard_input.rewind()
-                run.environment["LEADER_ATTEMPT"] = str(number)
-                if retry := run.run_attempt(signals):
-                    attempt = retry
-                    continue
-                reason = "this node no longer leads"
-            if run.connection.is_stop_requested:
-                attempt.stop_reason = REASON_STOP_REQUEST
-            else:
-                print_error(run.program, f"{run.call.job} is not retried: {reason}")
-            break
-    return attempt
+        return attempt
+
+    def _local_denial_reason(self, failed: JobAttempt, standard_input: "RepeatableInput") -> str:
+        """Return why a failed attempt must be the last, whatever the agent says, or else ""."""
+        if self._connection.is_stop_requested:
+            return REASON_STOP_REQUEST
+        # Attempts are allowed only within one leadership, which a forced run does not need.
+        if self._options.is_forced:
+            return "a forced run makes only one attempt"
+        # On a terminal, Ctrl-C reaches only the command, because that has the foreground.
+        is_interrupted = os.isatty(0) and failed.exit_code in KEYBOARD_EXIT_CODES
+        if failed.runner.termination_requested or is_interrupted:
+            return REASON_SIGNAL
+        # Another attempt would get only the rest of the input, and could succeed with incomplete data.
+        if not standard_input.is_repeatable:
+            return "its input cannot be read again: redirect the input inside -c, or from a file or /dev/null"
+        return ""
+
+    def _wait_for_retry(self, failed: JobAttempt, number: int, delay_ms: int, signals: SignalPipe) -> str:
+        """Wait until attempt `number` may start and return "", or return why it may not.
+
+        The agent is polled during the delay, so that a cancelled retry delays neither the alert nor a drain.
+        """
+        # Under cron, the note would cause a mail about a job that may yet succeed.
+        if os.isatty(2) or self._call.is_manual:
+            outcome = "exceeded its time limit" if failed.stop_reason else f"exited with {failed.exit_code}"
+            self._print(f"attempt {number - 1} {outcome}; retrying in {format_duration(delay_ms)}")
+        due_ns, wake_ns = now_ns() + delay_ms * MILLISECOND_NS, 0
+        while not signals.wait_for_termination(wake_ns):
+            is_due = now_ns() >= due_ns
+            if is_due and failed.runner.has_survivors():
+                return "a process of the previous attempt is still running"
+            self._connection.maintain()
+            # Read the clock first, so that a stall during the request is followed by one more request.
+            is_last_request = now_ns() >= due_ns + AGENT_TIMEOUT_NS
+            reason = self._agent_denial_reason(number if is_due else 0)
+            if reason:
+                return reason
+            if reason is None and is_last_request:
+                return "the agent does not respond"
+            if reason is not None and is_due:
+                return REASON_SIGNAL if signals.wait_for_termination(0) else ""
+            wake_ns = now_ns() + POLL_INTERVAL_NS
+            if not is_due:
+                wake_ns = min(wake_ns, due_ns)
+        return REASON_SIGNAL
+
+    def _agent_denial_reason(self, due_attempt: int) -> str | None:
+        """Return why the agent forbids another attempt, "" if it allows one, or None if that is unknown.
+
+        `due_attempt` is the number of the attempt that would start now, or 0 during the delay.
+        """
+        response = self._request("retry", {"attempt": due_attempt})
+        if response is None:
+            return None
+        status, headers = response
+        if status == OK:
+            return ""
+        # The run's connection also carries the stop request, but it may be down after an agent restart.
+        if "leader-stop-requested" in headers:
+            return REASON_STOP_REQUEST
+        return headers.get("leader-error", "the running agent is too old for retries: reload it")
 
 
 def has_failed(attempt: JobAttempt) -> bool:
@@ -86,53 +127,6 @@ def has_failed(attempt: JobAttempt) -> bool:
     if attempt.stop_reason:
         return attempt.stop_reason == REASON_TIME_LIMIT
     return attempt.exit_code != 0
-
-
-def local_denial_reason(attempt: JobAttempt, standard_input: "RepeatableInput") -> str:
-    """Return why a failed attempt must be the last, whatever the agent says; "" if nothing prevents one."""
-    # On a terminal, Ctrl-C reaches only the command, because that has the foreground.
-    is_interrupted = os.isatty(0) and attempt.exit_code in KEYBOARD_EXIT_CODES
-    if attempt.runner.termination_requested or is_interrupted:
-        return REASON_SIGNAL
-    # Another attempt would get only the rest of the input, and could succeed with incomplete data.
-    if not standard_input.is_repeatable:
-        return "its input cannot be read again: redirect the input inside -c, or from a file or /dev/null"
-    return ""
-
-
-def wait_for_retry(
-    run: RetriableRun, failed: JobAttempt, number: int, delay_ms: int, signals: SignalPipe
-) -> str:
-    """Wait until attempt `number` may start and return "", or return why it may not.
-
-    The agent is asked throughout the delay, so that a cancelled retry delays neither the alert nor a drain.
-    """
-    # Under cron, the note would cause a mail about a job that may yet succeed.
-    if os.isatty(2) or run.call.is_manual:
-        outcome = "exceeded its time limit" if failed.stop_reason else f"exited with {failed.exit_code}"
-        note = f"attempt {number - 1} {outcome}; retrying in {format_duration(delay_ms)}"
-        print_error(run.program, note)
-    due_ns, wake_ns = now_ns() + delay_ms * MILLISECOND_NS, 0
-    while not signals.wait_for_termination(wake_ns):
-        is_due = now_ns() >= due_ns
-        if is_due and failed.runner.has_survivors():
-            return "a process of the previous attempt is still running"
-        response = run.request("retry", {"attempt": number} if is_due else {})
-        # This comes after the request, so that a denial because of a stop request is recognized as such.
-        run.connection.maintain()
-        if run.connection.is_stop_requested:
-            return REASON_STOP_REQUEST
-        if response is None:
-            if now_ns() >= due_ns + AGENT_TIMEOUT_NS:
-                return "the agent does not respond"
-        elif response[0] != OK:
-            return response[1].get("leader-error", "the running agent is too old for retries: reload it")
-        elif is_due:
-            return REASON_SIGNAL if signals.wait_for_termination(0) else ""
-        wake_ns = now_ns() + POLL_INTERVAL_NS
-        if not is_due:
-            wake_ns = min(wake_ns, due_ns)
-    return REASON_SIGNAL
 
 
 class RepeatableInput:

@@ -23,7 +23,6 @@ if TYPE_CHECKING:
 
     from leader.api.run_reporting import JobRunLivenessConnection
     from leader.jobs.lease import JobLeadershipClient
-    from leader.jobs.output_relay import JobOutputRelay
 
 SIGNALLED = 128
 MAX_POLL_MS = 3_600_000
@@ -313,20 +312,6 @@ class ForegroundJobRunner:
         if self._group:
             processes.kill_all(self._group)
         self._result = JobExitStatus(int(signal.SIGKILL), reason)
-
-
-class JobAttempt:
-    """One finished execution of a job's command."""
-
-    def __init__(
-        self, result: JobExitStatus, runner: ForegroundJobRunner, relay: "JobOutputRelay | None"
-    ) -> None:
-        self.exit_code = result.exit_code
-        self.stop_reason = result.stop_reason
-        self.was_killed = bool(result.stop_reason)
-        """Whether all its processes had to end. A command that exits by itself may leave some running."""
-        self.runner = runner
-        self.relay = relay
 
 
 class JobSupervisor:

@@ -5,6 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from leader.api.claims import JobInvocation, exchange, read_head
+from leader.base.clock import MINUTE_NS, now_ns
 from leader.base.snapshot import JobView, RunView
 from leader.server.limits import HttpServerLimits
 from tests.support.polling import eventually
@@ -96,6 +98,17 @@ async def test_attempt_routes_need_permission_to_run_jobs(path: Path, action: st
     async with serving(path, FakeSource(forbidden="adduser you leader")) as source:
         assert (await json_request(path, f"/v1/jobs/report/{action}", {"nonce": "first"}))[0] == 403
     assert source.run_control.details(("report", "default")) == ()
+
+
+async def test_denial_of_retry_marks_stop_request(path: Path) -> None:
+    """A guard whose run connection is down would otherwise report a failure, which raises an alert."""
+    async with serving(path) as source:
+        call = JobInvocation(str(path), "report", "default")
+        source.run_control.request_stop(("report", "default"), [call.nonce])
+        request = call.request("retry", {"term": source.term})
+        head = await asyncio.to_thread(exchange, call.path, request, now_ns() + MINUTE_NS)
+    status, headers = read_head(call.path, head)
+    assert (status, "leader-stop-requested" in headers) == (409, True)
 
 
 async def test_retry_is_undecided_while_restarted_agent_resumes_its_leadership(path: Path) -> None:

@@ -8,7 +8,7 @@ import pytest
 from leader.api.claims import JobInvocation
 from leader.api.run_reporting import JobRunReportBuilder, report_end, report_end_with_retries
 from leader.base.snapshot import LeadershipStatus
-from leader.jobs import once
+from leader.jobs import claimed_run, once
 from leader.jobs.options import ParsedArguments
 from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, eventually
 from tests.unit.api.fakes import FakeSource, serving
@@ -57,12 +57,14 @@ async def test_once_waits_for_agent_restarted_just_after_claim(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, term: int, *, starts: bool
 ) -> None:
     """With --stop-on-loss, the command starts only if the term is unchanged."""
-    monkeypatch.setattr(once, "RESTART_TIMEOUT_NS", int(WAIT_TIMEOUT_S * NS_PER_S))
+    monkeypatch.setattr(claimed_run, "RESTART_TIMEOUT_NS", int(WAIT_TIMEOUT_S * NS_PER_S))
     path, words = tmp_path / "s", ParsedArguments()
     words.values["--stop-on-loss"] = ""
     async with serving(path, RestartedSource()):
         call = JobInvocation(str(path), "report", "default")
-        allowed = await asyncio.to_thread(once.create_policy, call, term, once.OnceCommandOptions(words))
+        allowed = await asyncio.to_thread(
+            claimed_run.create_policy, call, term, once.OnceCommandOptions(words)
+        )
     assert (allowed is not None) is starts
     if allowed is not None:
         _, lease = allowed

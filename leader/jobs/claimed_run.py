@@ -1,0 +1,255 @@
+"""The run of a job that this node has claimed: supervising its command, and reporting its result.
+
+`once.py` makes the claim, and `retries.py` extends a run with further attempts.
+"""
+
+import os
+
+from leader.api.claims import Headers, JobInvocation, RequestFields, exchange, read_head
+from leader.api.lease_policy import NEVER_NS, JobStopPolicy
+from leader.api.run_reporting import (
+    JobRunLivenessConnection,
+    JobRunReportBuilder,
+    report_end,
+    retry_end_report,
+)
+from leader.base.clock import MILLISECOND_NS, now_ns
+from leader.errors import AgentUnreachable, suppress
+from leader.jobs.processes import ignored_signals
+from leader.jobs.start import job_environment, print_error
+from leader.jobs.supervisor import TERMINATING_SIGNALS, ForegroundJobRunner, JobExitStatus, SignalPipe
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from leader.jobs.lease import JobLeadershipClient
+    from leader.jobs.output_relay import JobOutputRelay
+
+UNDECIDED = 75
+"""Exit code EX_TEMPFAIL: leadership was lost, the wait timed out, or no decision was possible."""
+OUTPUT_LOST = 74
+"""Exit code EX_IOERR: the job succeeded, but only because the relay hid a write error from it."""
+RUN_REQUEST_TIMEOUT_NS = 5_000_000_000
+"""Long enough for a busy agent, which would otherwise get the same request again and again."""
+RESTART_TIMEOUT_NS = 5_000_000_000
+"""How long an agent that was restarted after the claim has to resume its leadership."""
+KILL_GRACE_NS = 10_000_000_000
+"""Time between SIGTERM and SIGKILL after `--max-run`, unless a lease deadline is earlier."""
+REPORT_TIMEOUT_NS = 30_000_000_000
+"""Time for the supervisor to kill the job and report, before it counts as hung."""
+SURVIVOR_POLL_NS = 1_000_000_000
+SERVER_ERROR = 500
+
+
+class JobRunOptions:
+    """The options that apply after the claim. `OnceCommandOptions` sets them."""
+
+    program: str
+    """The prefix of messages."""
+    max_run_ms: int
+    retry_delays_ms: list[int]
+    stops_on_loss: bool
+    is_forced: bool
+
+
+class JobAttempt:
+    """One finished execution of a job's command."""
+
+    def __init__(
+        self, result: JobExitStatus, runner: ForegroundJobRunner, relay: "JobOutputRelay | None"
+    ) -> None:
+        self.exit_code = result.exit_code
+        self.stop_reason = result.stop_reason
+        self.was_killed = bool(result.stop_reason)
+        """Whether all its processes had to end. A command that exits by itself may leave some running."""
+        self.runner = runner
+        self.relay = relay
+        self.retry_denial_reason = ""
+        """Why no attempt follows this one, although the job has retries left."""
+
+
+class ClaimedJobRun:
+    """A run that the agent's `response` has assigned to this node. It counts as running while connected."""
+
+    def __init__(
+        self, call: JobInvocation, response: Headers, command: list[str], options: JobRunOptions
+    ) -> None:
+        self._call = call
+        self._command = command
+        self._options = options
+        self._ignored_signals = ignored_signals()
+        self._term = int(response["leader-term"])
+        self._keeps_output = "leader-keep-output" in response
+        node, cluster = response["leader-node"], response["leader-cluster"]
+        self._environment = job_environment(call.path, call.election, self._term, node, cluster)
+        self._environment |= {"LEADER_JOB": call.job, "LEADER_TICK": response["leader-tick"]}
+        self._report = JobRunReportBuilder(call, self._term)
+        self._report.retry_in_background = retry_report_in_background
+        self._report.needs_majority = not options.is_forced
+        self._connection = JobRunLivenessConnection(self._report)
+
+    def run(self) -> int:
+        """Run the job, and report the result to the agent.
+
+        Return the job's exit code, or 75 if `leader` stopped the job, for example at its time limit.
+
+        Raises:
+            OSError: the system is out of processes or file descriptors.
+        """
+        try:
+            attempt = self._run_attempts()
+            if attempt is not None and attempt.was_killed and attempt.runner.has_survivors():
+                self._wait_for_survivors(attempt.runner)
+        except OSError:
+            # Without a report, the agent would record the run as interrupted, and it could be rerun.
+            report_end(self._report, "stopped", UNDECIDED)
+            raise
+        finally:
+            self._connection.close()
+        if attempt is None:
+            # With --stop-on-loss, the job must not run beside a new leader.
+            # The tick stays claimed, so its end is reported.
+            self._print("the command was not started: this node no longer leads")
+            report_end(self._report, "stopped", UNDECIDED)
+            return UNDECIDED
+        return self._report_result(attempt)
+
+    def _run_attempts(self) -> JobAttempt | None:
+        """Run all attempts and return the last, or None if none could start. A plain run has one."""
+        return self._run_attempt()
+
+    def _run_attempt(self, signals: SignalPipe | None = None) -> JobAttempt | None:
+        """Run the command once. Return None if `--stop-on-loss` is set and this node no longer leads."""
+        limits = create_policy(self._call, self._term, self._options)
+        if limits is None:
+            return None
+        relay = start_relay() if self._keeps_output else None
+        runner = ForegroundJobRunner(self._options.program, self._ignored_signals, *limits, self._connection)
+        if relay is None:
+            result = runner.run(self._command, self._environment, signals)
+        else:
+            with relay:
+                result = runner.run(self._command, self._environment, signals)
+        return JobAttempt(result, runner, relay)
+
+    def _wait_for_survivors(self, runner: ForegroundJobRunner) -> None:
+        """Keep the run active until the processes that could not be killed have exited, or a signal arrives.
+
+        Otherwise a job that may not overlap would start again beside them.
+        """
+        self._print("a process cannot be killed: the run stays active until it exits")
+        is_reported = False
+        with SignalPipe({*TERMINATING_SIGNALS} - self._ignored_signals) as signals:
+            while runner.has_survivors():
+                self._connection.maintain()
+                is_reported = is_reported or self._request("survivor", {}) is not None
+                if signals.wait_for_termination(now_ns() + SURVIVOR_POLL_NS):
+                    return
+
+    def _report_result(self, attempt: JobAttempt) -> int:
+        """Report the result of the job's last attempt to the agent, and return the exit code."""
+        code, messages, relay = attempt.exit_code, [], attempt.relay
+        if attempt.stop_reason:
+            code = UNDECIDED
+            messages.append(f"the command was stopped: {attempt.stop_reason}")
+        elif relay and relay.write_errno:
+            code = code or OUTPUT_LOST
+            messages.append(f"the output cannot be written: {os.strerror(relay.write_errno)}")
+        if attempt.retry_denial_reason:
+            messages.append(f"{self._call.job} is not retried: {attempt.retry_denial_reason}")
+        for message in messages:
+            self._print(message)
+        if relay and relay.tail is not None:
+            # Without cron's mail, `leader job logs` is the only place that shows these messages.
+            lines = "".join(f"{self._options.program}: {message}\n" for message in messages)
+            self._report.output = relay.tail + lines.encode()
+        if attempt.stop_reason:
+            report_end(self._report, "stopped", code)
+            return code
+        report_end(self._report, "failed" if code else "done", code)
+        if relay:
+            relay.wait_drained()
+        return code
+
+    def _request(self, action: str, fields: RequestFields) -> tuple[int, Headers] | None:
+        """Send the agent a request about this run. Return its response, or None if it must be repeated."""
+        request = self._call.request(action, {"term": self._term, **fields})
+        try:
+            head = exchange(self._call.path, request, now_ns() + RUN_REQUEST_TIMEOUT_NS)
+            status, headers = read_head(self._call.path, head)
+        except AgentUnreachable:
+            return None
+        return (status, headers) if status < SERVER_ERROR else None
+
+    def _print(self, message: str) -> None:
+        print_error(self._options.program, message)
+
+
+def start_relay() -> "JobOutputRelay | None":
+    """Start the helper process that forwards and records the job's output.
+
+    Return None if the output goes to a terminal or the helper cannot be started.
+    """
+    # Behind the relay, the job would write to a pipe and lose its terminal.
+    if os.isatty(1) or os.isatty(2):
+        return None
+    try:
+        from leader.jobs.output_relay import JobOutputRelay  # noqa: PLC0415 - only keep_output needs it
+
+        return JobOutputRelay()
+    except (OSError, ImportError):  # an upgrade may be replacing the files
+        return None
+
+
+def create_policy(
+    call: JobInvocation, term: int, options: JobRunOptions
+) -> "tuple[JobStopPolicy, JobLeadershipClient | None] | None":
+    """Create the policy that decides when a running job must be stopped.
+
+    Return the policy and a client for checking that this node still leads. The client is None unless
+    `--stop-on-loss` is set.
+
+    Return None instead of a pair if `--stop-on-loss` is set and this node no longer leads in `term`.
+    """
+    if not options.stops_on_loss:
+        policy, lease = (
+            JobStopPolicy(
+                now_ns(), NEVER_NS, grace_ns=KILL_GRACE_NS + REPORT_TIMEOUT_NS, margin_ns=REPORT_TIMEOUT_NS
+            ),
+            None,
+        )
+    else:
+        from leader.jobs.lease import JobLeadershipClient, wait_to_lead  # noqa: PLC0415 - preloaded by `once`
+
+        lease = JobLeadershipClient(call.path, call.election, for_claimed_run=True)
+        guard = wait_to_lead(lease, now_ns() + RESTART_TIMEOUT_NS, options.program)
+        # A new term means that another node may have led in between, and the job's term is outdated.
+        if guard is None or lease.term != term:
+            lease.close_guard()
+            return None
+        policy = lease.create_policy(guard.lease_ms)
+    if options.max_run_ms:
+        policy.ends_by_ns = now_ns() + options.max_run_ms * MILLISECOND_NS
+    return policy, lease
+
+
+def retry_report_in_background(path: str, request: bytes) -> None:
+    """Fork a background process that retries sending a job's result (`request`) to the agent at `path`.
+
+    That process closes all inherited files. Otherwise it would keep cron waiting for the job's output, and
+    keep any `flock` lock held.
+    """
+    import signal  # noqa: PLC0415 - too slow to load for every job
+
+    with suppress(OSError):
+        if os.fork() == 0:
+            try:
+                os.setsid()
+                signal.set_wakeup_fd(-1)
+                signal.signal(signal.SIGTERM, signal.SIG_DFL)
+                signal.pthread_sigmask(signal.SIG_SETMASK, ())
+                os.closerange(0, os.sysconf("SC_OPEN_MAX"))
+                path = os.path.realpath(path)
+                os.chdir("/")
+                retry_end_report(path, request)
+            finally:
+                os._exit(0)
