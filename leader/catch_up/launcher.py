@@ -21,8 +21,8 @@ from leader.errors import LeaderError, Refused
 from leader.inventory.cron_daemon import cron_time_zone
 from leader.inventory.schedule import DAY_MS
 from leader.job_history.status import MissedRunStatus
+from leader.jobs.claimed_run import UNDECIDED
 from leader.jobs.crontab_shell import current_user
-from leader.jobs.once import UNDECIDED
 
 SHADOW_FILE = "etc/shadow"
 NotePrinter = Callable[[str], None]

@@ -8,7 +8,7 @@ from leader.base.clock import utc_iso
 from leader.catch_up.launcher import launch_missed_runs
 from leader.cli.job_run import print_note
 from leader.errors import AgentUnreachable
-from leader.jobs.once import UNDECIDED
+from leader.jobs.claimed_run import UNDECIDED
 
 
 def catch_up_missed_runs(agent: Client) -> int:
