@@ -99,15 +99,14 @@ def receiver(tls: ssl.SSLContext | None = None) -> Iterator[Receiver]:
             thread.join()
 
 
-def start_with_short_minutes(
-    node: Node,
+def program_with_short_minutes(
     minute_s: float = 1,
     *,
     reports_outages: bool = False,
     timeout_s: int = NOTIFICATION_TIMEOUT_S,
     waits_for_signal: bool = False,
-) -> None:
-    """Start an agent with shortened alert delays. At that pace even a first election is an outage.
+) -> tuple[str, ...]:
+    """Return a `leader` command with shortened alert delays. At that pace even a first election is an outage.
 
     `timeout_s` limits each alert command. With `waits_for_signal`, the real delays apply until SIGUSR1.
     """
@@ -117,7 +116,12 @@ def start_with_short_minutes(
         timeout_s=timeout_s,
         waits_for_signal=waits_for_signal,
     )
-    node.program, usual = (sys.executable, "-c", code), node.program
+    return sys.executable, "-c", code
+
+
+def start_with_short_minutes(node: Node, minute_s: float = 1, **options: Any) -> None:
+    """Start an agent with shortened alert delays; see `program_with_short_minutes` for the options."""
+    node.program, usual = program_with_short_minutes(minute_s, **options), node.program
     try:
         node.start()
     finally:
