@@ -1,18 +1,20 @@
 """Job records, inventories and alerts in a cluster of one released agent and one current agent."""
 
 import json
-import signal
 from collections.abc import Iterator
+from contextlib import closing
 
 import pytest
 
 from leader import __version__
+from leader.api.run_reporting import JobRunLivenessConnection
 from tests.e2e.released import RELEASES_WITH_RECORDS, Release, install_release
-from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
+from tests.integration.long_leases import seed_released_lease
+from tests.support.agents import Cluster, Node, ProcessResult, Settings, quorum_of, short_directory
 from tests.support.example_jobs import install_crontab
 from tests.support.inventories import inventory_of
-from tests.support.job_api import request, run_job, status_of
-from tests.support.polling import until
+from tests.support.job_api import claim, request, run_job, status_of
+from tests.support.polling import WAIT_TIMEOUT_S, until
 from tests.support.receivers import Receiver, receiver, start_with_short_minutes
 
 pytestmark = [
@@ -21,6 +23,7 @@ pytestmark = [
     pytest.mark.xdist_group("released-records"),
     pytest.mark.timeout(240),
 ]
+RETRY_OPTIONS = "--retries", "1", "--retry-delay", "0"
 both_directions = pytest.mark.parametrize("names", [("old", "new"), ("new", "old")], ids="-to-".join)
 
 
@@ -38,15 +41,17 @@ def pager() -> Iterator[Receiver]:
 
 
 @pytest.fixture
-def cluster(release: Release, pager: Receiver) -> Iterator[Cluster]:
-    """Provide the nodes `old` and `new`, whose agents have not started."""
+def cluster(request: pytest.FixtureRequest, release: Release, pager: Receiver) -> Iterator[Cluster]:
+    """Provide the nodes `old` and `new`, whose agents have not started. The parameter is the lease."""
+    lease = getattr(request, "param", "4s")
     command = f'curl -fsS --data-raw "$LEADER_TEXT" {pager.url}'
     jobs = f"[jobs]\nkeep_output = true\non_trouble = {json.dumps([command])}"
     with (
         quorum_of(3) as quorum,
         short_directory() as directory,
-        Cluster(directory, Settings(quorum.urls, "4s", more=jobs), "", quorum) as cluster,
+        Cluster(directory, Settings(quorum.urls, lease, more=jobs), "", quorum) as cluster,
     ):
+        seed_released_lease(quorum)
         cluster.add("new")
         # Unlike `Node.program`, this also selects the release in `start_with_short_minutes`.
         cluster.add("old").environment |= {"PYTHONPATH": str(release.library), "PYTHONSAFEPATH": "1"}
@@ -131,24 +136,66 @@ def test_job_commands_work_against_the_other_versions_agent(cluster: Cluster, na
     output_of(node, "config", "test-alert")
 
 
-def test_released_agent_keeps_retried_and_stopped_runs_without_failure(cluster: Cluster) -> None:
-    """It ignores the new tables, and knows that a stopped run is cleared when it sees the result."""
+def wait_for_history(node: Node, job: str, *states: str) -> None:
+    """Wait until the node lists exactly these runs of the job, newest first."""
+    until(lambda: status_of(node, job)["recent"] == list(states), f"{node} lists {job} as {states}")
+
+
+@pytest.mark.parametrize("cluster", ["20s"], indirect=True)
+def test_released_agent_keeps_retried_stopped_and_forced_runs_without_alert(
+    cluster: Cluster, pager: Receiver
+) -> None:
+    """It leads during the forced runs, so it would send any alert. A new term would end the retries."""
     new, old = cluster.nodes["new"], cluster.nodes["old"]
+    for node in (new, old):
+        start_with_short_minutes(node)
     hand_over(cluster, new)
-    output_of(new, "once", "flaky", "--retries", "1", "--retry-delay", "0", "-c", "[ $LEADER_ATTEMPT = 2 ]")
-    guard = new.begin("once", "long", "--", "sleep", "60")
-    until(lambda: status_of(old, "long")["running"], "the released agent sees the run")
-    output_of(new, "job", "stop", "long")
-    assert guard.wait(30) == 75
-    for job, state in (("flaky", "done"), ("long", "stopped")):
-        status = until(lambda job=job: (s := status_of(old, job))["last_result"] and s, f"{job} has a result")
-        assert (status["recent"], status["failure"]) == ([state], None)
+
+    def run_and_stop(job: str, *options: str) -> None:
+        guard = new.begin("once", job, *options, "--", "sleep", "600")
+        wait_for_history(old, job, "running")
+        output_of(new, "job", "stop", job, "--timeout=30s")
+        assert guard.wait(WAIT_TIMEOUT_S) == 75
+
+    output_of(new, "once", "retried", *RETRY_OPTIONS, "-c", "[ $LEADER_ATTEMPT = 2 ]")
+    run_and_stop("long-scheduled")
     hand_over(cluster, old)
-    guard = old.begin("once", "older", "--", "sleep", "60")
-    until(lambda: status_of(new, "older")["running"], "the current agent sees the run")
-    assert "older version of leader on old cannot stop" in new.run("job", "stop", "older").stderr
-    guard.send_signal(signal.SIGTERM)
-    guard.wait(30)
+    output_of(new, "once", "forced", "--force", "--", "true")
+    run_and_stop("long-forced", "--force")
+    results = {"retried": "done", "long-scheduled": "stopped", "forced": "done", "long-forced": "stopped"}
+    for job, state in results.items():
+        wait_for_history(old, job, state)
+    # The alert about a later failure shows that no earlier one is pending.
+    run_job(old, "marker", 1)
+    until(lambda: "marker" in pager.heard[-1], "the marker's alert arrives")
+    assert [job for job in results if job in "".join(pager.heard)] == []
+    # The released agent rewrites each history, which must keep the earlier run.
+    for job, state in results.items():
+        run_job(old, job)
+        wait_for_history(new, job, "done", state)
+    assert list(request(new, "/v1/job-attempts/retried")[1]["attempts"].values()) == [2]
+    _, run = claim(old, "older")
+    with closing(JobRunLivenessConnection(run)) as connection:
+        connection.maintain()
+        wait_for_history(new, "older", "running")
+        refused = new.run("job", "stop", "older", "--timeout=30s")
+    assert "older version of leader on old cannot stop" in refused.stderr
+
+
+@pytest.mark.parametrize("cluster", ["20s"], indirect=True)
+@both_directions
+def test_failed_job_runs_once_if_guard_or_agent_is_released(cluster: Cluster, names: tuple[str, str]) -> None:
+    """Retries and the exit code of a repeated call need both to be current."""
+    node, other = (cluster.nodes[name] for name in names)
+    node.start()
+    until(node.leads, f"{node} leads")
+    node.environment = other.environment
+    options = RETRY_OPTIONS if other.name == "new" else ()
+    result = node.run("once", "upload", *options, "-c", "echo ran; exit 3")
+    assert (result.code, result.output) == (3, "ran\n")
+    assert ("too old for retries" in result.stderr) == bool(options)
+    assert node.run("once", "upload", "--", "echo", "ran") == ProcessResult(0, "", "")
+    wait_for_history(node, "upload", "failed")
 
 
 def test_job_documents_match_the_released_schemas(cluster: Cluster, release: Release) -> None:
