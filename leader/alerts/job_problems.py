@@ -99,7 +99,7 @@ def _stuck_run(state: ClusterState, job: JobHistory) -> Iterator[Problem]:
         if survivor.nonce in state.surviving_runs(job.key) and survivor.order_ms > job.cleared_ms:
             outcome = f"is stuck on {survivor.node}: a process of another user could not be killed"
             problem = _job_problem(state, job, survivor, ProblemKind.STUCK, outcome)
-            yield replace(problem, at_ms=survivor.tick_ms)
+            yield replace(problem, at_ms=survivor.started_ms)
             return
     if not job.running or job.skips_in_a_row < STUCK_SKIPS:
         return
