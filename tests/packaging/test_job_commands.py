@@ -17,6 +17,17 @@ CRONTAB = r"""SHELL=/usr/bin/leader-once
 GREETING = "grüß dich"
 @reboot LEADER_JOB=probe; id; pwd; umask; env | sort; printf '\%s\n' 'a\\b'; cat; exit 3%one\%\\x%two
 """
+RETRY_CRONTAB = """SHELL=/usr/bin/leader-once
+LEADER_RETRIES=2
+LEADER_RETRY_DELAY=200ms
+@reboot LEADER_JOB=flaky; id -un >> attempts; [ $LEADER_ATTEMPT = 3 ]
+@reboot LEADER_JOB=broken; echo attempt $LEADER_ATTEMPT; exit 3
+"""
+RETRY_CONFIGURATION = """[jobs]
+users = ["app"]
+keep_output = true
+on_trouble = ['echo "$LEADER_TEXT" >> /var/lib/leader/alerts']
+"""
 RECEIVER = """
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
@@ -38,13 +49,20 @@ def comparable(output: str) -> list[str]:
     return [line for line in output.splitlines() if not line.startswith("LEADER_TICK=")]
 
 
+def run_reboot_lines(node: Machine, user: str, crontab: str) -> None:
+    """Make this the only user crontab, and restart cron as at boot."""
+    node.write("/run/crontab", crontab)
+    node.run("systemctl stop test-cron")
+    node.do(f"rm -f /var/spool/cron/crontabs/* /run/crond.reboot; crontab -u {user} /run/crontab")
+    node.do("systemd-run --collect --unit=test-cron cron -f")
+
+
 def test_manual_job_run_matches_cron_run(node: Machine) -> None:
     """The user, directory, environment and input are equal, whether root or the line's user starts it."""
     lead(node, '[jobs]\nusers = ["daemon"]\nkeep_output = true\n')
     node.write("/etc/environment", 'SITE="a b"\nGREETING=overridden\nPATH=/opt/bin:/usr/bin:/bin\n')
     node.write("/etc/default/locale", "LANG=C.UTF-8\n")
-    node.write("/run/probe", CRONTAB)
-    node.do("crontab -u daemon /run/probe; rm -f /run/crond.reboot; systemd-run --unit=test-cron cron -f")
+    run_reboot_lines(node, "daemon", CRONTAB)
     scheduled = until(lambda: node.run("leader job logs probe").output, "cron has run the line", 60)
     until(lambda: "crontabs/daemon" in node.run("leader job run probe").stderr, "the crontab is scanned", 60)
     for user in ("root", "daemon"):
@@ -54,6 +72,19 @@ def test_manual_job_run_matches_cron_run(node: Machine) -> None:
     for action in ("run", "logs", "disable"):
         refused = node.run(f"leader job {action} probe", "nobody")
         assert (refused.code, refused.output, refused.stderr.count("\n")) == (1, "", 1)
+
+
+def test_users_job_is_retried_and_alerts_only_after_last_attempt(node: Machine) -> None:
+    """An alert is held for a minute, and its message would include one about the other job."""
+    node.do("useradd -m app")
+    lead(node, RETRY_CONFIGURATION)
+    run_reboot_lines(node, "app", RETRY_CRONTAB)
+    until(lambda: node.run("cat /home/app/attempts").output == "app\n" * 3, "flaky has 3 attempts", 60)
+    until(lambda: node.succeeds("grep -q broken /var/lib/leader/alerts"), "the alert arrives", 180, poll_s=1)
+    assert node.do("leader job logs broken --timeout 30s", "app") == "attempt 3"
+    lines = node.do("cat /var/lib/leader/alerts").splitlines()
+    (alert,) = (line for line in lines if "broken" in line or "flaky" in line)
+    assert alert.startswith("broken failed")
 
 
 @pytest.mark.needs("apprise")
