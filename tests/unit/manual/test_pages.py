@@ -104,8 +104,9 @@ def test_every_environment_variable_is_documented(directory: Path) -> None:
 
 
 def test_every_chapter_belongs_to_a_page() -> None:
-    """A chapter without a command would not be installed as a man page."""
-    assert {file.stem for file in CHAPTERS.glob("*.md")} <= {"leader", "configuration", *COMMANDS}
+    """A chapter without a command would not be installed as a man page. README.md is the index."""
+    chapters = {file.stem for file in CHAPTERS.glob("*.md")} - {"README"}
+    assert chapters <= {"leader", "configuration", *COMMANDS}
 
 
 def test_man_page_cross_references_resolve(directory: Path) -> None:

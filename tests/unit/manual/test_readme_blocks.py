@@ -33,8 +33,15 @@ def test_every_link_resolves(file: Path) -> None:
 
 
 def test_the_readme_links_every_page_of_the_guide() -> None:
-    """Its table is the index of the guide."""
+    """Its table has one row for each page."""
     linked = re.findall(
         r"^\| \[[^]]+\]\(leader/manual/guide/(\S+)\) \| .+ \|$", README.read_text(), re.MULTILINE
     )
     assert sorted(linked) == sorted(page.name for page in GUIDE.iterdir())
+
+
+def test_manual_index_links_every_page() -> None:
+    """This covers the guide and the command pages."""
+    index = GUIDE.parent / "README.md"
+    linked = {index.parent / path for path in re.findall(r"\]\(([^)#\s]+)", index.read_text())}
+    assert set(index.parent.rglob("*.md")) - linked == {index}
