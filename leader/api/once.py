@@ -61,9 +61,11 @@ class JobClaimOptions:
                 f"wait {self.wait:g} is more than gap minus 10 s, {max_wait_ms(gap_ms) / SECOND_MS:g}: "
                 "a late caller could start the run again; use a shorter one, or a longer gap"
             )
-        if self.overlap not in ("allow", "skip"):
+        # The value often comes from an application's settings, in the spelling that a crontab accepts.
+        overlap = str(self.overlap).strip().lower()
+        if overlap not in ("allow", "skip"):
             raise UsageError(f"overlap is {self.overlap!r}: use allow or skip")
-        options: RequestFields = {"overlap": self.overlap, "rerun_interrupted": bool(self.rerun_interrupted)}
+        options: RequestFields = {"overlap": overlap, "rerun_interrupted": bool(self.rerun_interrupted)}
         return JobClaimRetryState(call, options, gap_ms, wait_ms)
 
 

@@ -83,9 +83,10 @@ def _report_short_lease(mode: WatchdogMode, diagnostics: ConfigDiagnostics, leas
 
 
 def _mode(value: object) -> WatchdogMode:
-    if not isinstance(value, str) or value not in list(WatchdogMode):
+    keyword = value.strip().lower() if isinstance(value, str) else ""
+    if keyword not in list(WatchdogMode):
         raise ValueError('must be "off", "automatic" or "required"')
-    return WatchdogMode(value)
+    return WatchdogMode(keyword)
 
 
 DEFAULT_PATH = "/etc/leader/leader.toml"
