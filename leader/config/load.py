@@ -18,7 +18,6 @@ from leader.base.durations import format_duration
 from leader.base.files import read_limited
 from leader.base.paths import may_exist
 from leader.config import rules
-from leader.config.jobs_tables import merge_jobs_tables
 from leader.config.keys import VARIABLES
 from leader.config.model import (
     ApiConfig,
@@ -32,6 +31,7 @@ from leader.config.model import (
 )
 from leader.config.quorum import read_quorum
 from leader.config.table import ConfigDiagnostics, TomlTableReader
+from leader.config.toml_parser import TomlLimitError, parse_toml
 from leader.errors import ConfigurationError
 
 MIN_MARGIN_MS = 100
@@ -197,11 +197,11 @@ def configuration_path(path: str | None, environ: Mapping[str, str]) -> str:
 def _read_file(path: str) -> dict[str, object]:
     text = _read_text(path)
     try:
-        return tomllib.loads(merge_jobs_tables(text))
+        return parse_toml(text)
     except tomllib.TOMLDecodeError as error:
         raise ConfigurationError(f"{path} is not TOML: {_syntax_error(error, text)}") from None
-    except RecursionError:
-        raise ConfigurationError(f"{path} is nested too deeply: use fewer brackets") from None
+    except TomlLimitError as error:
+        raise ConfigurationError(f"{path} {error}") from None
 
 
 def _read_text(path: str) -> str:
