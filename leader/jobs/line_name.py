@@ -180,10 +180,21 @@ def _read_word_part(text: str, index: int, *, is_quoted: bool = False) -> tuple[
 
 def _skip_substitution(text: str, index: int, end: str) -> int:
     """Return the index after the closing `end` of a possibly nested shell substitution like `$(...)`."""
-    while index < len(text) and text[index] != end:
-        index = (
-            _skip_substitution(text, index + 1, ")")
-            if text[index] == "("
-            else _read_word_part(text, index)[1]
-        )
-    return index + 1
+    closers = [end]  # a stack, because recursion would fail on a deeply nested line
+    while closers and index < len(text):
+        char, is_quoted = text[index], closers[-1] == '"'
+        if char == closers[-1]:
+            closers.pop()
+        elif char == "\\":
+            index += 1
+        elif text.startswith("$(", index):
+            closers.append(")")
+            index += 1
+        elif char in '`"':
+            closers.append(char)
+        elif char == "(" and not is_quoted:
+            closers.append(")")
+        elif char == "'" and not is_quoted:
+            index = text.find("'", index + 1) % (len(text) + 1)
+        index += 1
+    return index

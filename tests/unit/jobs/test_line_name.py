@@ -94,3 +94,10 @@ def test_only_leading_assignments_are_line_settings(line: str, settings: dict[st
 def test_is_once_call_accepts_only_single_leader_once_command(line: str, *, guards: bool) -> None:
     """Any following command would otherwise run on every node."""
     assert is_once_call(line.encode()) is guards
+
+
+@pytest.mark.parametrize(("opening", "closing"), [(b"$(", b")"), (b'"$(', b')"'), (b"$((", b"))")])
+def test_deeply_nested_substitution_is_skipped(opening: bytes, closing: bytes) -> None:
+    """The depth exceeds Python's recursion limit."""
+    line = b"A=" + opening * 2000 + closing * 2000 + b" LEADER_JOB=deep job"
+    assert leading_assignments(line) == {"A": "$", "LEADER_JOB": "deep"}
