@@ -9,6 +9,7 @@ from typing import Annotated
 
 import typer
 
+from leader.api.queries import ReadOnlyAgentClient
 from leader.base.durations import format_duration
 from leader.base.paths import agent_state_directory
 from leader.cli.problems import send_test_alert
@@ -16,8 +17,10 @@ from leader.config.keys import VARIABLES
 from leader.config.load import configuration_path, load
 from leader.config.model import Config
 from leader.config.show import example, render
+from leader.doctor import DoctorFinding
+from leader.doctor.configuration import check_health_check, check_values
 from leader.errors import AgentUnreachable, ConfigurationError, Refused, UsageError
-from leader.reconfigure.local_agent import fetch_running_quorum, is_agents_file
+from leader.reconfigure.local_agent import TIMEOUT_S, fetch_running_quorum, is_agents_file
 from leader.safeguards.configuration import check_configured_safeguards
 
 config = typer.Typer(rich_markup_mode=None)
@@ -47,7 +50,8 @@ def check(config: ConfigOption = None) -> None:
     """Check the configuration and warn about risky settings; exit 78 if it is invalid.
 
     When run as root, it checks with the permissions of the service's user. If an agent runs with this file,
-    it also checks that a reload may change [quorum] in this way.
+    it also checks that a reload may change [quorum] in this way, and would not make a healthy node
+    unhealthy through a health check that cannot start.
     """
     with as_service_user(config):
         loaded = load(config)
@@ -55,6 +59,8 @@ def check(config: ConfigOption = None) -> None:
     print(f"{loaded.source}: good: {_summary(loaded)}")
     for warning in loaded.warnings:
         print(f"warning: {warning}")
+    for finding in check_values(loaded):
+        print(f"warning: {_describe(finding)}")
     for note in loaded.notes:
         print(f"note: {note}")
     for safeguard in check_configured_safeguards(loaded):
@@ -107,7 +113,7 @@ def write_example(path: Path, *, force: bool) -> None:
 
 
 def _check_against_agent(config: Config) -> None:
-    """Raise ConfigurationError if the running agent would refuse to reload this configuration.
+    """Raise ConfigurationError if the running agent must not reload this configuration.
 
     A reload is triggered by SIGHUP, which cannot return an error to the user.
     """
@@ -115,12 +121,38 @@ def _check_against_agent(config: Config) -> None:
         running = fetch_running_quorum()
     except (AgentUnreachable, ConfigurationError):
         return
-    if running and is_agents_file(running, config) and running.configuration != config.configuration():
+    if not running or not is_agents_file(running, config):
+        return
+    _refuse_broken_health_check(config)
+    if running.configuration != config.configuration():
         import asyncio  # noqa: PLC0415 - slow to import, and most reloads leave [quorum] alone
 
         from leader.agent.reload_check import check_reload  # noqa: PLC0415 - likewise
 
         asyncio.run(check_reload(running, config))
+
+
+def _refuse_broken_health_check(config: Config) -> None:
+    """Raise ConfigurationError if a reload would give a healthy node a health check that cannot pass.
+
+    After the same reload on every node, the cluster would have no leader.
+    """
+    # systemd sets MAINPID for ExecReload=, which has the same PATH as the agent.
+    findings = list(check_health_check(config, is_agent_path="MAINPID" in os.environ))
+    # An unhealthy node has nothing to lose, and must still be able to reload other settings or an upgrade.
+    if findings and _is_agent_healthy():
+        raise ConfigurationError([f"{config.source}: {_describe(finding)}" for finding in findings])
+
+
+def _is_agent_healthy() -> bool:
+    try:
+        return not ReadOnlyAgentClient(timeout=TIMEOUT_S).status().get("unfit")
+    except AgentUnreachable:
+        return False
+
+
+def _describe(finding: DoctorFinding) -> str:
+    return f"{finding.what}; {finding.why}: {finding.remedy}"
 
 
 def _summary(config: Config) -> str:

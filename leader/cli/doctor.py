@@ -32,6 +32,7 @@ from leader.config.model import Config, WatchdogMode
 from leader.config.rules import describe_current_user
 from leader.cron.crontab_file import find_crontabs
 from leader.doctor import DoctorFinding, FindingSeverity, instances, needs_attention, nodes, this_node
+from leader.doctor.configuration import check_values
 from leader.doctor.inventory import check_inventories
 from leader.doctor.probe import WATCHED_LEASES, RedisProbeResult
 from leader.doctor.probe_factory import make_probes
@@ -185,7 +186,7 @@ def check_configuration(path: str) -> tuple[Config | None, list[DoctorFinding]]:
             loaded = load(path or None)
         except ConfigurationError as error:
             return None, [_invalid_configuration(problem, is_root=is_root) for problem in error.problems]
-    return loaded, [*map(_warning, loaded.warnings), *map(_note, loaded.notes)]
+    return loaded, [*map(_warning, loaded.warnings), *check_values(loaded), *map(_note, loaded.notes)]
 
 
 def _invalid_configuration(problem: str, *, is_root: bool) -> DoctorFinding:

@@ -1,7 +1,7 @@
 """Diagnostic rules for a node, its Redis servers, the other nodes and crontabs.
 
-The rules evaluate facts that other modules collect; their only I/O is reading crontabs. The text of a finding
-must be enough to fix the problem.
+The rules evaluate facts that other modules collect; their only I/O is reading crontabs and looking up
+programs and users. The text of a finding must be enough to fix the problem.
 """
 
 from collections.abc import Iterable

@@ -1,0 +1,135 @@
+"""Rules for configuration values that are valid, but cannot work as they are written.
+
+These are not errors of the loader, so that an agent still starts with a file that an older release accepted.
+"""
+
+import os
+import pwd
+import re
+import shutil
+import stat
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from leader.alerts.programs import DEFAULT_PATH, missing_program_error
+from leader.config.model import Config
+from leader.config.table import format_value
+from leader.doctor import DoctorFinding, FindingSeverity
+
+NEVER_LEADS = "the health check always fails, so this node cannot lead"
+SEPARATOR = re.compile(r"[,;\s]+")
+
+
+def check_values(config: Config) -> list[DoctorFinding]:
+    """Return the findings about commands and lists in the wrong form, and about missing programs."""
+    findings = [*check_health_check(config, is_agent_path=True), *_check_lists(config)]
+    for key, commands in _shell_commands(config):
+        findings += _check_shell_commands(key, commands)
+    return findings
+
+
+def check_health_check(config: Config, *, is_agent_path: bool) -> Iterator[DoctorFinding]:
+    """Report a health check that can never pass.
+
+    A program without a directory is looked up only if `is_agent_path`, which means that the agent is assumed
+    to have this process's `PATH` or the default one.
+    """
+    for mount in config.fitness.required_mounts:
+        if not mount.startswith("/"):
+            summary = f"fitness.required_mounts has {format_value(mount)}, which is not an absolute path"
+            yield _finding("configuration-list", summary, NEVER_LEADS, "write the mount point's full path")
+    if not config.fitness.command:
+        return
+    # The messages do not quote the command, which may contain a token.
+    program = config.fitness.command[0]
+    has_arguments = len(program.split()) > 1
+    if not _is_missing(program) or not (program.startswith("/") or has_arguments or is_agent_path):
+        return
+    if has_arguments:
+        summary = "fitness.command cannot start: its whole first string is taken as the program's name"
+        remedy = 'write ["PROGRAM", "ARGUMENT"], or ["/bin/sh", "-c", "COMMAND LINE"]'
+    else:
+        summary = "fitness.command cannot start: its program is missing or not executable"
+        remedy = "install the program, or correct its path"
+    yield _finding("configuration-command", summary, NEVER_LEADS, remedy)
+
+
+def _is_missing(program: str) -> bool:
+    """Return whether a program certainly cannot be executed."""
+    if "/" not in program:
+        return shutil.which(program, path=_search_path()) is None
+    try:
+        mode = Path(program).stat().st_mode
+    except PermissionError:
+        return False  # the agent's user may have access
+    except OSError:
+        # A relative path depends on the agent's working directory, unless it is really a command line.
+        return program.startswith("/") or len(program.split()) > 1
+    return not (stat.S_ISREG(mode) and mode & (stat.S_IXUSR | stat.S_IXGRP | stat.S_IXOTH))
+
+
+def _search_path() -> str:
+    return os.pathsep.join((DEFAULT_PATH, *os.get_exec_path()))
+
+
+def _shell_commands(config: Config) -> Iterator[tuple[str, Sequence[str]]]:
+    """Yield each key whose strings are separate shell commands, with its value."""
+    yield "jobs.on_trouble", config.jobs.on_trouble
+    for name, election in config.elections.items():
+        yield f"elections.{name}.on_gained", election.on_gained
+        yield f"elections.{name}.on_lost", election.on_lost
+
+
+def _check_shell_commands(key: str, commands: Sequence[str]) -> Iterator[DoctorFinding]:
+    """Report a list of commands that is written as one program and its arguments."""
+    if not commands or len(commands[0].split()) > 1:
+        return
+    # If the first program is missing too, the list may be right, and its programs not installed yet.
+    has_program = not missing_program_error(commands[0], _search_path())
+    for number, command in enumerate(commands[1:], 2):
+        if command.startswith("-") or (has_program and missing_program_error(command, _search_path())):
+            summary = f"string {number} of {key} is not a command that can start"
+            impact = "each string runs as a separate shell command, and is no argument of the first"
+            remedy = 'write a command with its arguments as one string, ["PROGRAM ARGUMENT"], or install it'
+            yield _finding("configuration-command", summary, impact, remedy)
+            return
+
+
+def _check_lists(config: Config) -> Iterator[DoctorFinding]:
+    """Report several names that are written as one string."""
+    fitness = config.fitness
+    # Users from a directory service, mount points and processes may have spaces in their names.
+    joined = (
+        (
+            "jobs.users",
+            [name for name in config.jobs.users if not _is_user(name)],
+            "none of them may run jobs",
+        ),
+        (
+            "fitness.required_mounts",
+            [path for path in fitness.required_mounts if re.search(r"[, ]/", path)],
+            NEVER_LEADS,
+        ),
+        (
+            "fitness.required_processes",
+            [name for name in fitness.required_processes if "," in name],
+            NEVER_LEADS,
+        ),
+    )
+    for key, values, impact in joined:
+        for value in filter(SEPARATOR.search, values):
+            names = ", ".join(map(format_value, filter(None, SEPARATOR.split(value))))
+            summary = f"{key} has {format_value(value)}, which is taken as a single name"
+            yield _finding("configuration-list", summary, impact, f"write {names}")
+
+
+def _is_user(name: str) -> bool:
+    try:
+        pwd.getpwnam(name)
+    except KeyError:
+        return False
+    return True
+
+
+def _finding(code: str, summary: str, impact: str, remedy: str) -> DoctorFinding:
+    return DoctorFinding(FindingSeverity.WARNING, code, summary, impact, remedy)
