@@ -215,8 +215,7 @@ def _read_text(path: str) -> str:
         ) from None
     except OSError as error:
         raise ConfigurationError(
-            f"{path} cannot be read ({error.strerror}): it must be a file that "
-            f"{rules.describe_current_user()} can read"
+            f"{path} cannot be read ({error.strerror}): it {rules.unreadable_file_rule(error)}"
         ) from None
     except UnicodeDecodeError as error:
         raise ConfigurationError(

@@ -4,6 +4,7 @@ An invalid value raises ValueError with a "must be …" message, which is printe
 value. Checks that span several keys are in the section parsers.
 """
 
+import errno
 import os
 import pwd
 from collections.abc import Callable
@@ -44,6 +45,13 @@ def describe_current_user() -> str:
         return f"user {pwd.getpwuid(user).pw_name}"
     except KeyError:
         return f"user {user}"
+
+
+def unreadable_file_rule(error: OSError) -> str:
+    """Return the "must be …" rule for a file that could not be read."""
+    if error.errno == errno.EFBIG:
+        return "must be a smaller file, so check that it is the right one"
+    return f"must be a file that {describe_current_user()} can read"
 
 
 def absolute_path(value: object) -> str:

@@ -97,9 +97,7 @@ def _password(path: str, key: str, diagnostics: ConfigDiagnostics) -> str:
         password = read_password_file(path)
         warn_if_exposed(path, key, diagnostics)
     except OSError as error:
-        diagnostics.add_value_error(
-            key, path, f"must be a file that {rules.describe_current_user()} can read ({error.strerror})"
-        )
+        diagnostics.add_value_error(key, path, f"{rules.unreadable_file_rule(error)} ({error.strerror})")
         return ""
     except UnicodeDecodeError:
         diagnostics.add_value_error(key, path, "must be a text file in UTF-8")

@@ -54,6 +54,7 @@ def test_huge_password_or_tls_file_is_rejected(tmp_path: Path, more: str, told: 
     file.write_text(GOOD + more.format(huge(tmp_path / "huge")))
     said = config_check_error(file)
     assert told in said
+    assert "can read" not in said
     assert "it has more than " in said
     assert said.count("\n") == 1
 
@@ -68,7 +69,8 @@ def test_huge_crontab_is_rejected(tmp_path: Path) -> None:
 def test_huge_configuration_is_rejected(tmp_path: Path) -> None:
     """This includes an endless device."""
     for file in (huge(tmp_path / "leader.toml"), Path("/dev/zero")):
-        assert f"{file} cannot be read (it has more than 1,000,000 bytes)" in config_check_error(file)
+        said = config_check_error(file)
+        assert f"{file} cannot be read (it has more than 1,000,000 bytes): it must be a smaller file" in said
 
 
 @pytest.mark.parametrize("opening", ["[", "{a="])
