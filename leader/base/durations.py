@@ -3,6 +3,9 @@
 This module is on the fast path, so it imports nothing.
 """
 
+MAX_PAUSE_MS = 10 * 366 * 86_400_000
+"""The longest time for which a node can be paused or a job disabled, other than indefinitely."""
+
 _UNITS_MS = {"d": 86_400_000, "h": 3_600_000, "m": 60_000, "s": 1_000, "ms": 1}
 """The units that `format_duration` writes."""
 _SPELLINGS = (

@@ -13,7 +13,7 @@ from leader.api.operations import LeadershipWaitState
 from leader.api.queries import fetch_document
 from leader.api.token import drain_exemption
 from leader.api.transport import election_path
-from leader.base.durations import parse_duration_ms
+from leader.base.durations import MAX_PAUSE_MS, format_duration, parse_duration_ms
 from leader.base.sanitize import printable
 from leader.errors import AgentUnreachable, UsageError
 
@@ -47,6 +47,21 @@ def parse_duration_option(option: str, text: str | None) -> int | None:
         return None if text is None else parse_duration_ms(text)
     except ValueError as error:
         raise UsageError(f"{option}: {error}") from None
+
+
+def parse_for_option(text: str | None) -> int | None:
+    """Parse the `--for` of `leader pause` and `leader job disable`; return None if it is absent.
+
+    Raises:
+        UsageError: the value is not a duration, or is too long.
+    """
+    for_ms = parse_duration_option("--for", text)
+    # The agent refuses it too, but names a field of its API and a limit in milliseconds.
+    if for_ms is not None and for_ms > MAX_PAUSE_MS:
+        raise UsageError(
+            f"--for: {text!r} is too long: use at most {format_duration(MAX_PAUSE_MS)}, or leave it out"
+        )
+    return for_ms
 
 
 def wait(
@@ -134,7 +149,7 @@ def pause(
     """Hand over all leadership, and keep this node from leading until `leader resume`."""
     from leader.cli.problems import fetch_safeguards_lost_by_pause  # noqa: PLC0415 - only needed here
 
-    for_ms = parse_duration_option("--for", for_)
+    for_ms = parse_for_option(for_)
     if for_ms == 0:
         raise UsageError("--for is empty or zero: leave it out for a pause that lasts until `leader resume`")
     agent = make_client(socket, timeout)

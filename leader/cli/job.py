@@ -20,6 +20,7 @@ from leader.cli.control import (
     TimeoutOption,
     make_client,
     parse_duration_option,
+    parse_for_option,
 )
 from leader.cli.job_run import describe_run, print_note, run_job
 from leader.cron.job_lines import job_line_text
@@ -165,7 +166,7 @@ def disable(
     timeout: TimeoutOption = CONTROL_TIMEOUT,
 ) -> None:
     """Skip a job's scheduled runs on all nodes, even across reboots. A run in progress continues."""
-    for_ms = parse_duration_option("--for", for_)
+    for_ms = parse_for_option(for_)
     if for_ms == 0:
         raise UsageError("--for is zero: leave it out to disable the job until it is enabled")
     result = change_job(make_client(socket, timeout), "disable", name, election, reason=reason, for_ms=for_ms)

@@ -9,12 +9,12 @@ from dataclasses import replace
 from difflib import get_close_matches
 from functools import partial
 
+from leader.base.durations import MAX_PAUSE_MS
 from leader.base.sanitize import MAX_NAME_LENGTH
 from leader.base.snapshot import JobView
 from leader.errors import Refused
 from leader.job_history.service import JobManagementService
 from leader.job_history.status import MAX_REASON_CHARS, JobStatus
-from leader.node.routes import MAX_PAUSE_MS
 from leader.server.http import HttpRequest, HttpResponse, deferred, error_response, json_response
 from leader.server.peers import PeerCredentials
 from leader.server.permissions import ApiPermissions

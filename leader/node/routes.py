@@ -5,6 +5,7 @@ from dataclasses import asdict
 from functools import partial
 
 from leader.base import clock
+from leader.base.durations import MAX_PAUSE_MS
 from leader.base.snapshot import LeadershipHistoryView
 from leader.errors import Refused
 from leader.node.history import LeadershipHistory
@@ -24,7 +25,6 @@ from leader.server.request_body import MAX_DURATION_MS, BadRequestError, JsonReq
 from leader.server.router import FeatureRoutes
 
 MAX_REASON_LENGTH = 200
-MAX_PAUSE_MS = 10 * 366 * 24 * 3600 * 1000
 CommandHandler = Callable[..., HttpResponse]
 """Takes the body, the peer and the path's parameters. Raises `BadRequestError`, or defers the command."""
 
