@@ -3,16 +3,18 @@
 import re
 from collections.abc import Iterator
 from difflib import get_close_matches
-from itertools import pairwise
 
+from leader.base.immutable import immutable
 from leader.base.paths import choose_client_socket
 from leader.config.keys import VARIABLES
 from leader.cron.guarded_lines import (
     ASSIGNMENT,
+    WRAPPERS,
     ParsedShellLine,
+    command_name,
     simple_commands,
 )
-from leader.cron.parser import CRONTAB_VARIABLES, JOB_SETTING_OPTIONS, ONCE_SHELL, ParsedCrontab
+from leader.cron.parser import CRONTAB_VARIABLES, JOB_SETTING_OPTIONS, ONCE_SHELL, CrontabLine, ParsedCrontab
 from leader.cron.shell_parser import (
     ShellToken,
     TextEdit,
@@ -24,7 +26,7 @@ from leader.doctor.cron_problem import (
     CrontabProblem,
 )
 
-ONCE_VARIABLES = ("LEADER_JOB", "LEADER_SHELL", *JOB_SETTING_OPTIONS)
+ONCE_VARIABLES = ("LEADER_JOB", "LEADER_ELECTION", "LEADER_SHELL", *JOB_SETTING_OPTIONS)
 """Variables that only leader-once reads."""
 KNOWN_VARIABLES = {
     *CRONTAB_VARIABLES,
@@ -34,6 +36,8 @@ KNOWN_VARIABLES = {
     "LEADER_TERM",
     "LEADER_TRACEBACK",
 }
+EXPORTING_COMMANDS = {"export", "declare", "readonly", "typeset"}
+SPACED_EQUALS = re.compile(r"[ \t]+=[ \t]*")
 SELECTS_SOCKET = re.compile(r"LEADER_(?:SOCKET|RUNTIME_DIR)=|--socket")
 VARIABLE_REFERENCE = re.compile(r"\$\{?(\w+)")
 MIN_SIMILARITY = 0.85
@@ -81,38 +85,105 @@ def check_once_variables(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         yield CrontabProblem(WARNING, "crontab-setting-ignored", setting.number, summary, impact, remedy)
 
 
+def check_trailing_variables(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report settings of leader-once that come after the last job."""
+    last_number = max((line.entry.number for line in crontab.lines), default=0)
+    is_used = any(line.shell == ONCE_SHELL for line in crontab.lines)
+    for setting in crontab.crontab.settings if is_used else ():
+        # An empty value resets the setting for lines that are appended later.
+        if setting.name in ONCE_VARIABLES and setting.value and setting.number > last_number:
+            summary, impact = f"{setting.name} does nothing here", "it applies only to the lines below it"
+            remedy = "move it above the jobs that it is meant for"
+            yield CrontabProblem(WARNING, "crontab-setting-ignored", setting.number, summary, impact, remedy)
+
+
 def check_variable_position(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report job settings such as `LEADER_JOB=x` that are not at the start of the crontab command."""
     for line in crontab.lines:
-        misplaced = _late_setting(line.script) if line.script and line.shell == ONCE_SHELL else None
-        if line.script and misplaced:
-            setting, following = misplaced
-            summary = f"{setting.text.partition('=')[0]} comes after the line's first command"
-            impact, start = "leader-once reads only variables set before it", line.entry.start
-            edits = (
-                TextEdit(start, start, f"{setting.raw}; "),
-                line.script.text.replace_range(setting.start, following.start, ""),
-            )
-            yield CrontabProblem(
-                WARNING, "crontab-setting-ignored", line.entry.number, summary, impact, edits=edits
-            )
+        if not (line.script and line.job):
+            continue
+        misplaced = [found for found in _assignments(line.script) if _is_ignored(line, found)]
+        if not misplaced:
+            continue
+        names = list(dict.fromkeys(found.name for found in misplaced))
+        summary = (
+            f"{', '.join(names)} {'comes' if len(names) == 1 else 'come'} after the line's first command"
+        )
+        impact = "leader-once reads only variables set before it, and env and export are commands too"
+        settings = "".join(dict.fromkeys(f"{found.word.raw}; " for found in misplaced))
+        removals = [found.removal for found in misplaced if found.removal]
+        if len(removals) == len(misplaced):
+            remedy, edits = "", (TextEdit(line.entry.start, line.entry.start, settings), *removals)
+        else:
+            remedy, edits = f"start the line with: {settings}COMMAND", ()
+        yield CrontabProblem(
+            WARNING, "crontab-setting-ignored", line.entry.number, summary, impact, remedy, edits
+        )
 
 
-def _late_setting(script: ParsedShellLine) -> tuple[ShellToken, ShellToken] | None:
-    """Find the first `leader-once` variable that is set after a command instead of at the start of the line.
+@immutable
+class _Assignment:
+    """A word in a shell line that sets a variable."""
 
-    An example is LEADER_JOB in `cd /app && LEADER_JOB=x backup`. Return the assignment and the word after it,
-    or None if there is no such variable.
-    """
+    word: ShellToken
+    is_before_first_command: bool
+    removal: TextEdit | None
+    """The edit that deletes it; None if it cannot simply be moved to the start of the line."""
+
+    @property
+    def name(self) -> str:
+        """The variable's name."""
+        return self.word.text.partition("=")[0]
+
+
+def _assignments(root: ParsedShellLine) -> Iterator[_Assignment]:
+    """Yield the assignments in a line and its nested scripts, including those after `env` or `export`."""
     has_command = False
-    for simple, _ in simple_commands(script.tree):
-        for word, following in pairwise(simple.words):
-            if not ASSIGNMENT.match(word.raw):
-                break
-            if has_command and word.raw.partition("=")[0] in ONCE_VARIABLES:
-                return word, following
-        has_command = has_command or any(not ASSIGNMENT.match(word.raw) for word in simple.words)
-    return None
+    for script in root.all_scripts():
+        for command, _ in simple_commands(script.tree):
+            program, is_prefix = command_name(command), True
+            # Without its assignments, `export` would print the whole environment.
+            is_movable = script is root and program not in EXPORTING_COMMANDS
+            for word in command.words:
+                # A quoted script, as in `nice sh -c 'A=1 job'`, also looks like an assignment once unquoted.
+                if not ASSIGNMENT.match(word.raw if is_prefix or id(command) in script.nested else word.text):
+                    has_command, is_prefix = True, False
+                elif is_prefix or program in WRAPPERS | EXPORTING_COMMANDS:
+                    is_followed = word is not command.words[-1] and script.text.text[word.end].isspace()
+                    can_remove = is_movable and is_followed and ASSIGNMENT.match(word.raw)
+                    removal = script.text.replace_range(word.start, word.end + 1, "") if can_remove else None
+                    yield _Assignment(word, not has_command, removal)
+
+
+def _is_ignored(line: CrontabLine, assignment: _Assignment) -> bool:
+    """Return whether an assignment in a line under SHELL=leader-once is a setting that has no effect."""
+    name, _, value = assignment.word.text.partition("=")
+    if name not in ONCE_VARIABLES or ONCE_SHELL in line.entry.line:  # a nested leader-once may read it
+        return False
+    if name in value:  # `sudo A="$A" job` only passes a variable on
+        return False
+    if name not in line.assignments:
+        return True
+    return not assignment.is_before_first_command and value != line.assignments[name]
+
+
+def check_spaced_assignments(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report `LEADER_JOB = x job`. cron allows such spaces in a line of its own, but the shell does not."""
+    for line in crontab.guarded:
+        if line.script is None:
+            continue
+        edits = tuple(
+            line.script.text.replace_range(*match.span(), "=")
+            for command, _ in simple_commands(line.script.tree)
+            for word in command.words
+            if word.raw in CRONTAB_VARIABLES
+            and command_name(command) in CRONTAB_VARIABLES
+            and (match := SPACED_EQUALS.match(line.script.text.text, word.end))
+        )
+        if edits:
+            summary = "a setting has a space before its ="
+            impact = "the shell takes the setting's name for a program, so the job does not run"
+            yield CrontabProblem(CRITICAL, "crontab-syntax", line.entry.number, summary, impact, edits=edits)
 
 
 def check_variable_names(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
@@ -136,7 +207,12 @@ def check_variables_without_shell(crontab: ParsedCrontab) -> Iterator[CrontabPro
     These variables work only for jobs that run under SHELL=leader-once.
     """
     others = [line for line in crontab.calling if not line.job and ONCE_SHELL not in line.entry.line]
-    names = [(line.entry.number, name) for line in others for name in line.assignments]
+    names = [
+        (line.entry.number, found.name)
+        for line in others
+        if line.script
+        for found in _assignments(line.script)
+    ]
     if others and ONCE_SHELL not in crontab.text:
         names += [(setting.number, setting.name) for setting in crontab.crontab.settings]
     for number, name in names:
@@ -173,6 +249,8 @@ RULES = (
     check_variables,
     check_variables_without_shell,
     check_once_variables,
+    check_trailing_variables,
     check_variable_position,
+    check_spaced_assignments,
     check_variable_names,
 )
