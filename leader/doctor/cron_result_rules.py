@@ -25,7 +25,12 @@ from leader.doctor.cron_problem import (
 
 TEXT_SOURCES = {"", "echo", "printf", "date", "yes", "true", "hostname"}
 """Programs before a pipe whose exit code is not the job's result."""
-TESTS = {"[", "[[", "test"}
+GREPS = {"grep", "egrep", "fgrep", "zgrep"}
+TESTS = {"[", "[[", "test", "pgrep", "pidof", "mountpoint", "cmp", *GREPS}
+"""Programs whose exit code 1 is an answer, not an error."""
+STOPS_AT_MATCH = re.compile(r"-[A-Za-z]*[qlm].*|--(?:quiet|silent|files-with-matches|max-count.*)")
+"""The options with which grep stops reading early. Such a grep is a test, not a filter."""
+INVERTS_MATCH = re.compile(r"-[A-Za-z]*v[A-Za-z]*|--invert-match")
 DATE_COMMAND = re.compile(r"[(`/ ](?:date|cal)\b")
 LEADING_SETTINGS = re.compile(r"(?:LEADER_\w+=[\w./-]*;?[ \t]+)*")
 
@@ -33,8 +38,7 @@ LEADING_SETTINGS = re.compile(r"(?:LEADER_\w+=[\w./-]*;?[ \t]+)*")
 def check_pipes(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report pipelines that hide the failure of a job."""
     for line in crontab.guarded:
-        options = line.entry.line + line.entry.settings.get("SHELLOPTS", "")
-        if "pipefail" in options or "PIPESTATUS" in options:
+        if _has_pipefail(line):
             continue
         for script in _recorded_scripts(line):
             if program := next(_piped_programs(script.tree), ""):
@@ -42,9 +46,17 @@ def check_pipes(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
                 impact = "if it fails, the run is still recorded as done, and no alert is sent"
                 edits = _enable_pipefail(line) if script is line.script else ()
                 remedy = "" if edits else "run the pipeline with bash -o pipefail -c 'LINE'"
+                # With pipefail, a grep in the middle of the pipe would make good runs fail.
+                for inner, _, grep in _final_filters(script, script.tree, has_pipefail=True) if edits else ():
+                    edits += _allow_no_match(inner, grep)
                 yield CrontabProblem(
                     WARNING, "crontab-pipe", line.entry.number, summary, impact, remedy, edits
                 )
+
+
+def _has_pipefail(line: CrontabLine) -> bool:
+    options = line.entry.line + line.entry.settings.get("SHELLOPTS", "")
+    return "pipefail" in options or "PIPESTATUS" in options
 
 
 def _piped_programs(commands: ShellCommandList) -> Iterator[str]:
@@ -58,7 +70,7 @@ def _piped_programs(commands: ShellCommandList) -> Iterator[str]:
         if isinstance(last, CompoundShellCommand):
             for body in last.lists:
                 yield from _piped_programs(body)
-        elif command_name(last) in ("grep", "head"):
+        elif command_name(last) in (*GREPS, "head"):
             continue
         for command, _ in simple_commands(
             ShellCommandList([ShellPipeline(sources, is_negated=False, pipes=[])])
@@ -80,6 +92,76 @@ def _enable_pipefail(line: CrontabLine) -> tuple[TextEdit, ...]:
     return (TextEdit(settings.end(), settings.end(), f"{shell}set -o pipefail; "),)
 
 
+def check_filters(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report a grep that filters a job's output, and whose exit code becomes the job's result."""
+    for line in crontab.guarded:
+        has_pipefail = _has_pipefail(line)
+        for root in _recorded_roots(line):
+            filters = list(_final_filters(root, root.tree, has_pipefail=has_pipefail))
+            if not filters:
+                continue
+            summary = "grep exits 1 whenever it prints no line, and that is the job's exit code"
+            impact = "such a run is recorded as failed, and raises an alert"
+            remedy = "write { grep … || test $? = 1; }, with bash's pipefail if a job is piped into it"
+            # Once grep always succeeds, only pipefail can show the failure of the job before it.
+            needs_pipefail = not has_pipefail and any(len(pipeline.parts) > 1 for _, pipeline, _ in filters)
+            fixes = [
+                _allow_no_match(script, grep)
+                for script, _, grep in _final_filters(root, root.tree, has_pipefail=True)
+            ]
+            if needs_pipefail:
+                is_own_shell = all(script is line.script for script, _, _ in filters)
+                fixes.append(_enable_pipefail(line) if is_own_shell else ())
+            edits = tuple(edit for fix in fixes for edit in fix) if all(fixes) else ()
+            yield CrontabProblem(
+                WARNING, "crontab-filter", line.entry.number, summary, impact, "" if edits else remedy, edits
+            )
+
+
+def _final_filters(
+    script: ParsedShellLine, commands: ShellCommandList, *, has_pipefail: bool
+) -> Iterator[tuple[ParsedShellLine, ShellPipeline, SimpleShellCommand]]:
+    """Yield each filtering grep that can determine the exit code of `commands`, with its script and pipe."""
+    pipeline = commands.pipelines[-1]
+    if pipeline.is_negated or pipeline.operator == "&":
+        return
+    for part in pipeline.parts if has_pipefail else pipeline.parts[-1:]:
+        if isinstance(part, CompoundShellCommand):
+            # The first list of an `if` or a loop is its condition.
+            yield from _final_filters(script, part.lists[-1], has_pipefail=has_pipefail) if part.lists else ()
+        elif inner := script.nested.get(id(part)):
+            yield from _final_filters(inner, inner.tree, has_pipefail=has_pipefail)
+        elif _is_filter(part):
+            yield script, pipeline, part
+
+
+def _is_filter(command: SimpleShellCommand) -> bool:
+    """Return whether a command is a grep that is run for its output rather than for its exit code."""
+    words = [word.text for word in command.words]
+    if command_name(command) not in GREPS or any(map(STOPS_AT_MATCH.fullmatch, words)):
+        return False
+    is_discarded = not {">/dev/null", "1>/dev/null", "&>/dev/null"}.isdisjoint(command.redirects)
+    return not is_discarded or any(map(INVERTS_MATCH.fullmatch, words))
+
+
+def _allow_no_match(script: ParsedShellLine, grep: SimpleShellCommand) -> tuple[TextEdit, ...]:
+    """Return edits that make grep succeed without a match, but still fail on an error."""
+    # In double quotes the outer shell would expand $?, and a job setting must stay at the start of the line.
+    if script.quote == '"' or grep.words[0].raw.startswith("LEADER_"):
+        return ()
+    if script.text.text[: grep.words[0].start].rstrip().endswith(" --"):  # no shell runs what follows --
+        return ()
+    return _append_in_braces(script, grep.words[0].start, grep.words[-1].end, "|| test $? = 1")
+
+
+def _append_in_braces(script: ParsedShellLine, start: int, end: int, suffix: str) -> tuple[TextEdit, ...]:
+    """Return edits that turn the command from `start` to `end` into `{ COMMAND SUFFIX; }`."""
+    text = script.text
+    return text.replace_range(start, start + 1, "{ " + text.text[start]), text.insert_after(
+        end, f" {suffix}; }}"
+    )
+
+
 def check_conditions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report lines of the form `TEST && job`, which count as failed runs whenever the test is false.
 
@@ -88,53 +170,70 @@ def check_conditions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     for line in crontab.guarded:
         for script in _recorded_scripts(line):
             tests = list(_final_tests(script.tree))
-            date_tests = [test for test in tests if any(DATE_COMMAND.search(word.raw) for word in test.words)]
-            number, summary = line.entry.number, "the job exits with 1 whenever its test is false"
+            if not tests:
+                continue
+            fixes = [_exit_if_false(script, test) for test in tests if _tests_date(test)]
+            edits = tuple(edit for fix in fixes for edit in fix) if all(fixes) else ()
+            summary = "the job exits with 1 whenever its test is false"
             impact = "such a run is recorded as failed, and raises an alert"
-            if date_tests:
-                edits = tuple(edit for test in date_tests for edit in _exit_if_false(script, test))
-                yield CrontabProblem(WARNING, "crontab-condition", number, summary, impact, edits=edits)
-            elif tests:
-                remedy = "if that is not a failure, write: TEST || exit 0; COMMAND"
-                yield CrontabProblem(INFO, "crontab-condition", number, summary, impact, remedy)
+            remedy = "" if edits else "if that is not a failure, write: TEST || exit 0; COMMAND"
+            severity = WARNING if fixes else INFO
+            yield CrontabProblem(
+                severity, "crontab-condition", line.entry.number, summary, impact, remedy, edits
+            )
 
 
-def _exit_if_false(script: ParsedShellLine, test: SimpleShellCommand) -> tuple[TextEdit, ...]:
+def _tests_date(test: ShellPipeline) -> bool:
+    commands = (part for part in test.parts if isinstance(part, SimpleShellCommand))
+    return any(
+        command_name(command) in ("date", "cal")
+        or any(DATE_COMMAND.search(word.raw) for word in command.words)
+        for command in commands
+    )
+
+
+def _exit_if_false(script: ParsedShellLine, test: ShellPipeline) -> tuple[TextEdit, ...]:
     """Return edits that make a job exit successfully when its precondition `test` is false.
 
     The failure of an earlier command still makes the job fail.
     """
-    text, first = script.text, script.tree.pipelines[0]
-    if first.parts[0] is test:
-        return (text.replace_range(first.start, first.start + len("&&"), "|| exit 0;"),)
-    start, end = test.words[0].start, test.words[-1].end
-    return text.replace_range(start, start + 1, "{ " + text.text[start]), text.insert_after(
-        end, " || exit 0; }"
-    )
+    if test is script.tree.pipelines[0]:
+        return (script.text.replace_range(test.start, test.start + len("&&"), "|| exit 0;"),)
+    first, last = test.parts[0], test.parts[-1]
+    # The offsets of a `!` and of a compound command are not known.
+    if test.is_negated or not (
+        isinstance(first, SimpleShellCommand) and isinstance(last, SimpleShellCommand) and first.words
+    ):
+        return ()
+    return _append_in_braces(script, first.words[0].start, last.words[-1].end, "|| exit 0")
 
 
-def _final_tests(commands: ShellCommandList) -> Iterator[SimpleShellCommand]:
-    """Yield the test commands that the last command depends on, such as `[ -f x ]` in `[ -f x ] && job`."""
+def _final_tests(commands: ShellCommandList) -> Iterator[ShellPipeline]:
+    """Yield the tests that the last command depends on, such as `[ -f x ]` in `[ -f x ] && job`."""
     for pipeline in takewhile(lambda pipeline: pipeline.operator == "&&", reversed(commands.pipelines[:-1])):
-        match pipeline.parts:
-            case [SimpleShellCommand() as command] if (
-                command_name(command) in TESTS and not pipeline.is_negated
-            ):
-                yield command
+        last = pipeline.parts[-1]
+        if pipeline.is_negated or (isinstance(last, SimpleShellCommand) and command_name(last) in TESTS):
+            yield pipeline
 
 
-def _recorded_scripts(line: CrontabLine) -> Iterator[ParsedShellLine]:
-    """Yield the shell scripts in a crontab line that run under `leader once` or SHELL=leader-once.
+def _recorded_roots(line: CrontabLine) -> Iterator[ParsedShellLine]:
+    """Yield the outermost shell scripts in a crontab line that run under `leader once` or SHELL=leader-once.
 
     Their exit codes determine whether the job is recorded as successful.
     """
     if line.script and line.job:
-        yield from line.script.all_scripts()
+        yield line.script
     elif line.script:
         for script in line.script.all_scripts():
             for command_id, call in script.calls.items():
                 if call.name == "once" and command_id in script.nested:
-                    yield from script.nested[command_id].all_scripts()
+                    yield script.nested[command_id]
 
 
-RULES = (check_pipes, check_conditions)
+def _recorded_scripts(line: CrontabLine) -> Iterator[ParsedShellLine]:
+    """Yield the scripts of `_recorded_roots`, and all scripts nested in them."""
+    for root in _recorded_roots(line):
+        yield from root.all_scripts()
+
+
+RULES = (check_pipes, check_filters, check_conditions)
