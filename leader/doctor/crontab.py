@@ -12,6 +12,7 @@ from leader.doctor import (
     cron_call_rules,
     cron_file_rules,
     cron_job_rules,
+    cron_lock_rules,
     cron_result_rules,
     cron_retry_rules,
     cron_shell_rules,
@@ -29,6 +30,7 @@ RULES = (
     *cron_timing_rules.RULES,
     *cron_result_rules.RULES,
     *cron_retry_rules.RULES,
+    *cron_lock_rules.RULES,
     *cron_job_rules.RULES,
 )
 """In the order in which their findings are reported."""
