@@ -88,6 +88,7 @@ def doctor_host(config: Config | None = None, socket: str = "") -> CronHostEnvir
             config is None or may_claim_jobs(user, config.jobs.users, config.api.group, uid)
         ),
         socket=path if pid and is_alone else "",
+        keeps_output=config is not None and config.jobs.keep_output,
         jobs={},
         skipped_minutes=skipped_minutes(wall_ms() // 1000),
     )

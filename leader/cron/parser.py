@@ -98,6 +98,8 @@ class CronHostEnvironment:
     """Returns a shell's syntax error for a line, or an empty string."""
     may_claim: Callable[[str], bool] = lambda _user: True
     """Whether that user may run jobs under `leader once`."""
+    keeps_output: bool = False
+    """Whether `[jobs] keep_output` is set."""
     socket: str = ""
     """The socket of this machine's agent, if exactly one is running."""
     sh_is_dash: bool = True

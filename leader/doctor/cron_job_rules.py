@@ -135,7 +135,7 @@ def check_unguarded(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def check_mailed_output(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report the lines whose output cron sends by mail."""
+    """Report the lines whose output cron sends by mail, unless `leader job logs` shows it after a failure."""
     mailing = [
         line
         for line in crontab.lines
@@ -143,6 +143,7 @@ def check_mailed_output(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         and line.script
         and line.entry.settings.get("MAILTO") != ""
         and not line.entry.mails_only_failures
+        and not (line.once_jobs and crontab.host.keeps_output)
         and _has_output(line.script, line.script.tree)
     ]
     if mailing:
@@ -151,7 +152,13 @@ def check_mailed_output(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             f"cron mails the output of {format_line_numbers(mailing)}",
             "without a mail system on each node it is lost",
         )
-        remedy = f'redirect it (>>FILE 2>&1), or put this above line {number}: MAILTO=""'
+        # A redirection would hide the output of a `once` job from `leader job logs`.
+        keep = (
+            "set keep_output = true under [jobs]"
+            if any(line.once_jobs for line in mailing)
+            else "redirect it (>>FILE 2>&1)"
+        )
+        remedy = f'{keep}, or put this above line {number}: MAILTO=""'
         yield CrontabProblem(INFO, "crontab-mailed", number, summary, impact, remedy)
 
 

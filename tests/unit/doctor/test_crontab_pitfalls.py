@@ -176,6 +176,16 @@ def test_mail_note_includes_lines_under_leader_once_shell() -> None:
     assert finding.what.endswith("lines 2, 4")
 
 
+def test_mail_note_never_advises_redirecting_output_that_can_be_kept() -> None:
+    """`leader job logs` would be empty. The output of an `is-leader` line is never kept."""
+    keeping = replace(HOST, keeps_output=True)
+    assert check_text("stdin", ONCE + JOB, (), keeping) == []
+    (finding,) = check_text("stdin", ONCE + JOB, (), HOST)
+    assert finding.remedy.startswith("set keep_output = true")
+    (finding,) = check_text("stdin", EVERY + "leader is-leader && job\n", (), keeping)
+    assert finding.remedy.startswith("redirect it")
+
+
 def test_crontab_with_cr_line_endings_is_reported(tmp_path: Path) -> None:
     """They are the only finding, and the suggested command repairs the file."""
     path, text = tmp_path / "my jobs", GUARDED + "job >log\n"
