@@ -57,6 +57,8 @@ GROUPS = {
 }
 """Headings by the first word of a finding's code, in display order; other codes concern crontabs."""
 CRONTABS = "Crontabs"
+CHECKED_CRONTAB = "crontab "
+"""The start of a crontab's entry in the list of checks."""
 ORDER = (FindingSeverity.CRITICAL, FindingSeverity.WARNING, FindingSeverity.INFO)
 NUMBERED = {
     FindingSeverity.CRITICAL: ("critical", "critical"),
@@ -66,14 +68,46 @@ NUMBERED = {
 STYLES = {FindingSeverity.CRITICAL: "red", FindingSeverity.WARNING: "yellow", FindingSeverity.INFO: "dim"}
 
 
-def format_report(found: Sequence[DoctorFinding], checked: Iterable[str]) -> list[OutputPart]:
-    """Format the findings and the list of checks for the terminal."""
+def format_report(
+    found: Sequence[DoctorFinding], checked: Iterable[str], *, is_verbose: bool = False
+) -> list[OutputPart]:
+    """Format the findings and the list of checks for the terminal.
+
+    Without `is_verbose`, notes are abridged and crontabs counted, so that a healthy report fits on a screen.
+    """
+    detailed = [finding for finding in found if is_verbose or finding.severity is not FindingSeverity.INFO]
     parts: list[OutputPart] = []
     for group in (*GROUPS.values(), CRONTABS):
-        members = [finding for finding in found if group_of(finding) == group]
+        members = [finding for finding in detailed if group_of(finding) == group]
         if members:
             parts += [StyledText(group, "bold"), *_format_finding(members), StyledText("")]
-    return [*parts, *_format_summary(found, list(checked))]
+    if len(detailed) < len(found):
+        notes = (finding for finding in found if finding.severity is FindingSeverity.INFO)
+        parts += [
+            StyledText("Notes (--verbose explains them)", "bold"),
+            *_format_notes(notes),
+            StyledText(""),
+        ]
+    return [*parts, *_format_summary(found, list(checked) if is_verbose else _count_crontabs(list(checked)))]
+
+
+def _format_notes(notes: Iterable[DoctorFinding]) -> Iterable[OutputPart]:
+    """Yield one line for each kind of note. Each safeguard that is off keeps its own line and its fix."""
+    by_code: dict[str, list[DoctorFinding]] = {}
+    for note in notes:
+        if note.code == SAFEGUARD_OFF:
+            yield cell(f"  {note.code}: {note.what}; {note.remedy}")
+        else:
+            by_code.setdefault(note.code, []).append(note)
+    for first, *others in by_code.values():
+        yield cell(f"  {first.code}: {first.what}" + (f" (and {len(others)} more)" if others else ""))
+
+
+def _count_crontabs(checked: list[str]) -> list[str]:
+    """Replace the entries of several crontabs with their number."""
+    others = [entry for entry in checked if not entry.startswith(CHECKED_CRONTAB)]
+    count = len(checked) - len(others)
+    return [*others, f"{count} crontabs"] if count > 1 else checked
 
 
 def group_of(finding: DoctorFinding) -> str:
@@ -100,6 +134,9 @@ def _format_summary(found: Sequence[DoctorFinding], checked: list[str]) -> Itera
 
 
 AsJson = Annotated[bool, typer.Option("--json", help="Print the findings as JSON.")]
+VerboseOption = Annotated[
+    bool, typer.Option("--verbose", "-v", help="Explain every note, and list the crontabs.")
+]
 ConfigOption = Annotated[str, typer.Option("--config", "-c", help="The configuration file.", metavar="FILE")]
 CrontabOption = Annotated[
     list[str],
@@ -111,13 +148,14 @@ CrontabArguments = Annotated[
 TimeoutOption = Annotated[str, typer.Option("--timeout", help="The timeout for each request.", metavar="D")]
 
 
-def doctor(
+def doctor(  # noqa: PLR0913, PLR0917 - one parameter for each option
     crontabs: CrontabOption = [],  # noqa: B006  typer's default for a list
     more_crontabs: CrontabArguments = [],  # noqa: B006
     config: ConfigOption = "",
     socket: SocketOption = "",
     as_json: AsJson = False,
     timeout: TimeoutOption = "2s",
+    verbose: VerboseOption = False,
 ) -> None:
     """Check the Redis servers, the other nodes, this machine, its agent (if one runs) and its crontabs.
 
@@ -130,10 +168,10 @@ def doctor(
         raise UsageError(f"{more_crontabs[0]} is not expected: put --crontab before crontab files")
     timeout_ms = parse_duration_option("--timeout", timeout) or 1
     paths = (*crontabs, *more_crontabs) or find_crontabs()
-    checked = [f"crontab {path}" for path in paths]
+    checked = [CHECKED_CRONTAB + path for path in paths]
     if crontabs and not is_node(config, socket):
         found = check_crontabs(paths, None, socket)
-        print_findings(found, checked, as_json=as_json)
+        print_findings(found, checked, as_json=as_json, is_verbose=verbose)
         raise typer.Exit(int(needs_attention(found)))
     loaded, found = check_configuration(config)
     if loaded is not None and sys.stderr.isatty():
@@ -151,7 +189,7 @@ def doctor(
     findings, safeguard_facts = check_cluster_safeguards(loaded, socket, timeout)
     found += findings
     checked += safeguard_facts
-    print_findings(found, checked, as_json=as_json)
+    print_findings(found, checked, as_json=as_json, is_verbose=verbose)
     raise typer.Exit(ConfigurationError.exit_code if loaded is None else int(needs_attention(found)))
 
 
@@ -167,12 +205,14 @@ def is_node(config: str, socket: str) -> bool:
     )
 
 
-def print_findings(found: Sequence[DoctorFinding], checked: Sequence[str], *, as_json: bool) -> None:
+def print_findings(
+    found: Sequence[DoctorFinding], checked: Sequence[str], *, as_json: bool, is_verbose: bool
+) -> None:
     """Print the findings."""
     if as_json:
         show_json({"findings": [asdict(finding) for finding in found], "checked": checked})
     else:
-        show(*format_report(found, checked))
+        show(*format_report(found, checked, is_verbose=is_verbose))
 
 
 def check_configuration(path: str) -> tuple[Config | None, list[DoctorFinding]]:

@@ -67,7 +67,8 @@ def test_report_groups_findings_and_sorts_by_severity() -> None:
         DoctorFinding(severity, code, f"what-{severity}", "why", "remedy")
         for severity, code in zip(FindingSeverity, ("instance-a", "instance-b", "crontab-c"), strict=True)
     )
-    assert format_plain(*format_report([info, critical, warning], ["3 instances"])).splitlines() == [
+    report = format_report([info, critical, warning], ["3 instances"], is_verbose=True)
+    assert format_plain(*report).splitlines() == [
         "Redis servers",
         "  WARNING instance-b: what-warning",
         "      why: why",
@@ -84,6 +85,25 @@ def test_report_groups_findings_and_sorts_by_severity() -> None:
         "Found: 1 critical, 1 warning, 1 note. Checked: 3 instances.",
     ]
     assert needs_attention([info, warning])
+
+
+def test_report_abridges_notes_and_counts_crontabs() -> None:
+    """Its length does not grow with the number of crontabs. A warning stays complete."""
+    files = [f"/etc/cron.d/app{number}" for number in range(30)]
+    found = [DoctorFinding(FindingSeverity.INFO, "crontab-a", file, "why", "remedy") for file in files]
+    found.append(DoctorFinding(FindingSeverity.WARNING, "crontab-b", "what", "why", "remedy"))
+    checked = ["the agent", *(f"crontab {file}" for file in files)]
+    assert format_plain(*format_report(found, checked)).splitlines() == [
+        "Crontabs",
+        "  WARNING crontab-b: what",
+        "      why: why",
+        "      do:  remedy",
+        "",
+        "Notes (--verbose explains them)",
+        "  crontab-a: /etc/cron.d/app0 (and 29 more)",
+        "",
+        "Found: 1 warning, 30 notes. Checked: the agent; 30 crontabs.",
+    ]
 
 
 def test_report_with_only_notes_says_nothing_is_wrong() -> None:
