@@ -274,6 +274,9 @@ NO_SOCKET = (
 UNITS = ("/usr/lib/systemd/system/leader.service", "/etc/systemd/system/leader.service")
 """Locations of the systemd unit. If one exists, an agent started by hand would conflict with it."""
 START_SERVICE = "start its service with systemctl start leader"
+SERVICE_CONFIG = "/etc/leader/leader.toml"
+"""Without this file, `systemctl start leader` succeeds but starts nothing."""
+SET_UP = "set up this machine with sudo leader setup"
 DEFAULT_SOCKET_SUFFIX = "/leader/leader.sock"
 """Suffix of the default socket paths."""
 ERROR_MESSAGES = (
@@ -360,15 +363,19 @@ def quote(election: str) -> str:
     return "".join(chr(byte) if byte in UNRESERVED else f"%{byte:02X}" for byte in name)
 
 
-def describe_socket_error(path: str, error: OSError, units: "tuple[str, ...]" = UNITS) -> str:
+def describe_socket_error(
+    path: str, error: OSError, units: "tuple[str, ...]" = UNITS, config: str = SERVICE_CONFIG
+) -> str:
     """Explain in one sentence why the agent at `path` did not respond, and how to fix it.
 
-    `units` are the systemd unit files to look for before suggesting `systemctl start`.
+    `units` are the systemd unit files to look for before suggesting `systemctl start`, and `config` is the
+    file that the unit requires.
     """
     for kind, message in ERROR_MESSAGES:
         if isinstance(error, kind):
             if path.endswith(DEFAULT_SOCKET_SUFFIX) and any(map(may_exist, units)):
-                return message.replace("start `leader agent`", START_SERVICE).format(path=path)
+                advice = START_SERVICE if may_exist(config) else SET_UP
+                return message.replace("start `leader agent`", advice).format(path=path)
             return message.format(path=path)
     if len(path.encode("utf-8", "surrogateescape")) > MAX_SOCKET_PATH_BYTES:
         return f"the path {path} is too long for a socket: name one of at most {MAX_SOCKET_PATH_BYTES} bytes"

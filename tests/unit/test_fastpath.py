@@ -98,9 +98,18 @@ def test_socket_error_suggests_systemctl_if_unit_is_installed(tmp_path: Path) ->
     unit.touch()
     for error in (FileNotFoundError(), ConnectionRefusedError()):
         assert "systemctl start leader" in describe_socket_error(
-            "/run/leader/leader.sock", error, (str(unit),)
+            "/run/leader/leader.sock", error, (str(unit),), __file__
         )
         assert "start `leader agent`" in describe_socket_error("/elsewhere/a.sock", error, (str(unit),))
+
+
+def test_socket_error_suggests_setup_if_the_service_has_no_configuration(tmp_path: Path) -> None:
+    """`systemctl start leader` would start nothing."""
+    message = describe_socket_error(
+        "/run/leader/leader.sock", FileNotFoundError(), (__file__,), str(tmp_path / "none")
+    )
+    assert "sudo leader setup" in message
+    assert "systemctl" not in message
 
 
 def test_other_socket_errors_have_readable_messages() -> None:
