@@ -43,6 +43,8 @@ from leader.node.registry_entry import decode
 from leader.redis_client.error_replies import RedisProblemKind
 from leader.safeguards.configuration import check_configured_safeguards
 from leader.safeguards.model import SafeguardState
+from leader.setup.redis_server import runs_servers
+from leader.setup.services import has_systemd_units
 from leader.tui.formatting import cell
 from leader.tui.safeguards import summarize_states
 from leader.tui.table import OutputPart, StyledText
@@ -257,7 +259,11 @@ async def check_cluster(config: Config, timeout_ms: int) -> tuple[list[DoctorFin
     cluster_facts = collect_cluster_facts(config, results)
     is_misspelt = bool(nodes.find_misspelt_hosts(cluster_facts))
     quorum = instances.QuorumProbeResults(
-        results, config.configuration(), config.quorum.voters(), is_misspelt
+        results,
+        config.configuration(),
+        config.quorum.voters(),
+        is_misspelt,
+        has_redis_service=runs_servers(config) and has_systemd_units(),
     )
     others = [node for node in cluster_facts.latest() if node != config.node.name]
     checked = [

@@ -82,6 +82,8 @@ class QuorumProbeResults:
     voters: JointQuorum
     is_misspelt: bool = False
     """Whether an unresolvable host name, already reported, explains why other nodes list other servers."""
+    has_redis_service: bool = False
+    """Whether the servers are run by the package's leader-redis.service."""
 
     @property
     def votes(self) -> list[str]:
@@ -150,6 +152,10 @@ def _vote(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Iterator[Docto
         )
     if probe.problem and not (probe.missing and probe.problem.kind is RedisProblemKind.NO_PERMISSION):
         summary, _, remedy = probe.problem.message.partition("; ")
+        if quorum.has_redis_service and probe.problem.kind is RedisProblemKind.REFUSED:
+            remedy = (
+                "run on its machine: systemctl start leader-redis; if that fails: journalctl -u leader-redis"
+            )
         yield DoctorFinding(
             severity, f"instance-{probe.problem.kind}", summary, _quorum_impact(quorum), remedy
         )

@@ -1,5 +1,7 @@
 """Redis faults that are hard to inject: clocks, slow links, certificates, forks and old versions."""
 
+from dataclasses import replace
+
 import pytest
 
 from leader.doctor import DoctorFinding
@@ -133,3 +135,12 @@ def test_latency_summary_has_no_figures_without_responses() -> None:
 def test_shortest_safe_lease_is_at_least_configurable_minimum() -> None:
     """This holds however fast the instances respond."""
     assert "shortest safe lease 1s" in describe_latency(quorum_of(healthy_probe("r1")))
+
+
+@pytest.mark.parametrize("has_redis_service", [True, False])
+def test_stopped_server_remedy_names_the_service_if_leader_runs_it(*, has_redis_service: bool) -> None:
+    """An external server has another unit, or none."""
+    problem = RedisProblem(RedisProblemKind.REFUSED, "r1 refuses connections; start its server")
+    quorum = replace(quorum_of(healthy_probe("r1", problem=problem)), has_redis_service=has_redis_service)
+    (finding,) = check_instances(quorum, NOW_MS)
+    assert ("systemctl start leader-redis" in finding.remedy) == has_redis_service
