@@ -29,7 +29,7 @@ from leader.cli.problems import fetch_problems, fetch_safeguards
 from leader.config.keys import VARIABLES
 from leader.config.load import configuration_path, load
 from leader.config.model import Config, WatchdogMode
-from leader.config.rules import describe_current_user
+from leader.config.rules import SUDO_ADVICE, describe_current_user
 from leader.cron.crontab_file import find_crontabs
 from leader.doctor import DoctorFinding, FindingSeverity, instances, needs_attention, nodes, this_node
 from leader.doctor.configuration import check_values
@@ -232,6 +232,16 @@ def check_configuration(path: str) -> tuple[Config | None, list[DoctorFinding]]:
 
 
 def _invalid_configuration(problem: str, *, is_root: bool) -> DoctorFinding:
+    if SUDO_ADVICE in problem:  # nothing is known to be wrong, and the file must not be made readable
+        summary = problem.replace(f"; {SUDO_ADVICE}", "")
+        impact = "the configuration and the Redis servers were not checked; the agent's user may have access"
+        return DoctorFinding(
+            FindingSeverity.WARNING,
+            "configuration-broken",
+            summary,
+            impact,
+            "run as root: sudo leader doctor",
+        )
     impact = f"no agent of {describe_current_user()} starts with it, and the Redis servers cannot be checked"
     remedy = "correct it: leader config check"
     if not is_root:

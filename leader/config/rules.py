@@ -14,6 +14,7 @@ from leader.base.durations import format_duration, parse_duration_ms
 from leader.base.sanitize import NAME_RULE, is_valid_name
 
 MAX_GENERATION = 2**31 - 1
+SUDO_ADVICE = "if that is not the agent's user, run this with sudo"
 
 
 def name(value: object) -> str:
@@ -51,7 +52,11 @@ def unreadable_file_rule(error: OSError) -> str:
     """Return the "must be …" rule for a file that could not be read."""
     if error.errno == errno.EFBIG:
         return "must be a smaller file, so check that it is the right one"
-    return f"must be a file that {describe_current_user()} can read"
+    rule = f"must be a file that {describe_current_user()} can read"
+    # The real uid counts, because root checks the service's files with the service's effective uid.
+    if isinstance(error, PermissionError) and os.getuid() != 0:
+        return f"{rule}; {SUDO_ADVICE}"
+    return rule
 
 
 def absolute_path(value: object) -> str:

@@ -77,7 +77,9 @@ def control_denial_reason(peer: PeerCredentials | None, group: str) -> str:
     if peer.uid in (0, os.geteuid()) or group_id(group) in peer.groups:
         return ""
     user = user_name(peer.uid)
-    return f"user {user} may not do this: {_how_to_join(user, group)}"
+    # The package's group can read /etc/leader, so joining it grants more than these commands.
+    alternative = f"if it may know the Redis password, {_how_to_join(user, group)}"
+    return f"user {user} may not do this: use sudo; or, {alternative}"
 
 
 def claim_denial_reason(peer: PeerCredentials | None, group: str, users: Collection[str]) -> str:

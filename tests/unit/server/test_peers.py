@@ -77,7 +77,8 @@ def test_jobs_user_may_claim_but_not_control() -> None:
     """Users match by name. The denial suggests the key first, then the group."""
     assert claim_denial_reason(NOBODY, "games", ("www-data", "nobody")) == ""
     assert control_denial_reason(NOBODY, "games") == (
-        "user nobody may not do this: put it in the group games: adduser nobody games"
+        "user nobody may not do this: use sudo; or, if it may know the Redis password, "
+        "put it in the group games: adduser nobody games"
     )
     told = claim_denial_reason(NOBODY, "games", ("www-data",))
     assert told.index("add it to [jobs] users") < told.index("adduser nobody games")
