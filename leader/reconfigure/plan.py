@@ -3,7 +3,7 @@
 import os
 import re
 import tomllib
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from leader.base.durations import format_duration
 from leader.base.immutable import immutable
@@ -145,7 +145,7 @@ def _server_list(current: ParsedConfigFile, addresses: Sequence[str]) -> list[st
     urls = listed.values() if isinstance(listed, Mapping) else listed
     known = {server.canonical: (server.name, url) for server, url in zip(servers, urls, strict=True)}
     entries: dict[str, str] = {}
-    for address in addresses:
+    for address in _split_at_commas(addresses):
         url, parsed = _parse_argument(address, current.config)
         name, url = known.get(parsed.canonical, (re.sub(r"\W+", "-", parsed.name).strip("-"), url))
         if name in entries:
@@ -153,6 +153,13 @@ def _server_list(current: ParsedConfigFile, addresses: Sequence[str]) -> list[st
         entries[name] = url
     entries = {name: url for name, url in known.values() if name in entries} | entries
     return entries if isinstance(listed, Mapping) else list(entries.values())
+
+
+def _split_at_commas(arguments: Sequence[str]) -> Iterator[str]:
+    """Yield the addresses in arguments such as `a,b,c`, which `leader setup` accepts too."""
+    for argument in arguments:
+        # A comma may be part of a password, whose pieces must not appear in error messages.
+        yield from [argument] if "@" in argument else argument.replace(",", " ").split() or [argument]
 
 
 def _parse_argument(address: str, config: Config) -> tuple[str, RedisAddress]:
@@ -164,7 +171,8 @@ def _parse_argument(address: str, config: Config) -> tuple[str, RedisAddress]:
     try:
         parsed = parse_address(url)
     except ValueError as error:
-        raise UsageError(f"{hide_password(address)} {error}") from None
+        shown = hide_password(address)
+        raise UsageError(f"{'each address' if shown == '…' else shown} {error}") from None
     if parsed.password:
         raise UsageError("other users can see a password in a URL here: put it into quorum.password_file")
     if parsed.on_this_machine and not parse_address(servers[0].url).on_this_machine:

@@ -84,3 +84,11 @@ def test_second_quorum_change_is_refused_while_first_is_in_progress() -> None:
     """Two joint steps of one generation would refuse each other."""
     with pytest.raises(LeaderError, match="--abort"):
         make_plan(config_file(LAYOUTS[-1]), lease="20s")
+
+
+def test_addresses_may_be_separated_by_commas() -> None:
+    """The plan is the same as for separate arguments."""
+    current = config_file(LAYOUTS[0])
+    expected = make_plan(current, URLS, None).configurations
+    assert make_plan(current, [",".join(URLS)], None).configurations == expected
+    assert make_plan(current, [f"{url}," for url in URLS], None).configurations == expected
