@@ -40,6 +40,10 @@ def failure_problem(state: ClusterState, job: JobHistory, run: JobHistoryEntry) 
     """Build the `Problem` that reports a failed, stopped, interrupted or missed run of a job."""
     if run.state == RunState.MISSED:
         outcome = f"was missed{_describe_miss(state, job, run)}"
+    elif run.state == RunState.STOPPED:
+        # The exit code is leader's own, and a run's record does not tell the two causes apart.
+        lasted = format_duration(round(run.duration_ms, -3))  # whole seconds
+        outcome = f"was stopped on {run.node} after {lasted}, at its time limit or on loss of leadership"
     else:
         verb = "failed" if run.state == RunState.FAILED else f"was {run.state}"
         outcome = f"{verb} on {run.node}" + (f" with exit code {run.code}" if run.code else "")
