@@ -7,7 +7,7 @@ wall clock at observation, or derived from the term if observed late. Durations 
 
 import contextlib
 from collections.abc import Iterable
-from dataclasses import asdict, dataclass, fields
+from dataclasses import asdict, dataclass, fields, replace
 
 from leader.base import clock
 from leader.base.immutable import immutable
@@ -262,7 +262,9 @@ class LeadershipHistory:
             if len(self._unmatched_ends) > MAX_LEADERSHIPS:
                 del self._unmatched_ends[next(iter(self._unmatched_ends))]
         elif entry.node == node:
-            self.record_end(end, now)
+            # The other node wrote the reason about itself.
+            reason = end.reason if node == self._node else end.reason.replace("this node", node)
+            self.record_end(replace(end, reason=reason), now)
 
     def record_incident(self, kind: str, duration_ms: int, message: str) -> None:
         """Record a process freeze, suspend or clock jump on this node."""

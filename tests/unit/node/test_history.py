@@ -368,3 +368,12 @@ def test_only_the_end_of_a_huge_file_is_read(history_file: LeadershipHistoryFile
     """Parsing all of it would delay the agent's first heartbeat."""
     (tmp_path / FILE).write_text(f'{{"line": "old"}}\n{"x" * MAX_READ_BYTES}\n{{"line": "new"}}\n')
     assert history_file.read() == [{"line": "new"}]
+
+
+async def test_reason_reported_by_another_node_names_that_node(history_file: LeadershipHistoryFile) -> None:
+    """Here, "this node" would mean the wrong one."""
+    recorded = LeadershipHistory(history_file, "web2", "prod")
+    recorded.record_start("default", 5, "web1", 0)
+    end = PublishedLeadershipEndCause("default", 5, "released", "this node's agent is stopping")
+    recorded.record_reported_end("web1", end, SECOND)
+    assert recorded.leaderships(SECOND)[0].reason == "web1's agent is stopping"
