@@ -7,12 +7,16 @@ from leader.alerts.cluster_state import ClusterState, parse_utc
 from leader.alerts.problems import Problem, ProblemKind
 from leader.base.durations import format_duration
 from leader.claims.runs import FINISHED_STATES, RunState
+from leader.election.rules.events import LeadershipEndCause
 from leader.inventory.schedule import DAY_MS, HOUR_MS, MINUTE_MS
 from leader.job_history.history import FAILURE_STATES, JobHistory, JobHistoryEntry
 
 WARNING_WINDOW_MS = HOUR_MS
 """How long a missed or interrupted run, a freeze or a clock jump stays a warning."""
 STUCK_SKIPS = 3
+PLANNED_ENDS = (LeadershipEndCause.HANDED_OVER, LeadershipEndCause.PAUSED, LeadershipEndCause.PREEMPTED)
+PLANNED_END_WINDOW_MS = 10_000
+"""How long after its scheduled time cron may still be starting a job."""
 
 
 def job_problems(state: ClusterState) -> Iterator[Problem]:
@@ -77,14 +81,18 @@ def _describe_miss(state: ClusterState, job: JobHistory, run: JobHistoryEntry) -
     if leadership is None:
         return _describe_missing_leader(state, election, run.tick_ms)
     leader, causes = leadership.node, []
-    if leadership.ended and parse_utc(leadership.ended) - run.tick_ms < MINUTE_MS:
-        causes.append(leadership.reason)
+    # A planned hand-over that came well after the call is not why the run was missed.
+    window_ms = PLANNED_END_WINDOW_MS if leadership.cause in PLANNED_ENDS else MINUTE_MS
+    if leadership.ended and parse_utc(leadership.ended) - run.tick_ms < window_ms:
+        causes.append(leadership.reason.replace("this node", leader))
     faults = (fault for fault in state.cron_faults if (fault.node, fault.election) == (leader, election))
     causes += [fault.state.describe(leader, election) for fault in faults]
     node = state.inventories.get(leader)
     is_comparable = node is not None and node.is_known and job.key in state.lines
     if node and is_comparable and not node.job_lines(*job.key):
         causes.append(f"no crontab on {leader} has this job")
+    if node and node.status.cron_running is False:
+        causes.append(f"cron is not running on {leader}")
     return f" while {leader} led" + next((f" ({cause})" for cause in causes if cause), "")
 
 
