@@ -6,6 +6,7 @@ They are stateless: `engine.py` measures how long a problem has lasted.
 from collections.abc import Iterable, Iterator, Sequence
 
 from leader.alerts.cluster_state import ClusterState, NodeConditions
+from leader.alerts.crontab_messages import describe_crontab_finding
 from leader.alerts.job_problems import WARNING_WINDOW_MS, job_problems
 from leader.alerts.node_problems import DOCTOR, node_problems
 from leader.alerts.problems import (
@@ -121,8 +122,14 @@ def _crontabs(state: ClusterState) -> Iterator[Problem]:
             findings.setdefault(finding, []).append(node.node)
         for line in node.inventory.refused_lines:
             refused_jobs.setdefault(line.file, set()).add(line.job)
+    reported: set[tuple[str, ...]] = set()
     for finding, nodes in findings.items():
-        message = f"leader doctor reports {finding.code} on {list_names(nodes)}"
+        # One problem covers all such lines of a file. But `leader jobs` finds refused jobs by their line.
+        key = (finding.code, finding.location if finding.code in REFUSAL_CODES else finding.file, *nodes)
+        if key in reported:
+            continue
+        reported.add(key)
+        message = describe_crontab_finding(finding.code, list_names(nodes))
         # All refused lines of a file share one alert, so its message names all their jobs.
         if finding.code in REFUSAL_CODES and (jobs := refused_jobs.get(finding.file)):
             message = (

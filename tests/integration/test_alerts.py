@@ -246,7 +246,7 @@ def test_cron_and_crontab_problems_raise_and_resolve_alerts(machines: CronCluste
     assert "ignored.cron" in machines.leader().run("health").output
     follower.remove_crontab("more")
     follower.remove_crontab("ignored.cron")
-    expect(pager, "resolved: the crontabs differ", "resolved: leader doctor")
+    expect(pager, "resolved: the crontabs differ", f"resolved: on {follower}, cron ignores a crontab")
     for node in machines.nodes.values():
         node.remove_crontab()
     expect(pager, "no node has a guarded crontab line")
