@@ -24,7 +24,8 @@ PROGRAM = "leader-once"
 EXIT_USAGE = 2
 USAGE = (
     "it is the shell of a crontab, which calls it as leader-once -c LINE: write SHELL=/usr/bin/leader-once "
-    "above the lines; elsewhere write leader once JOB -c 'LINE'"
+    "above the lines; with systemd-cron, which calls it differently, and elsewhere, guard each line with "
+    "leader once JOB -c 'LINE' instead"
 )
 WAIT = "30s"
 """The claim timeout; independent of the lease, so that all nodes tolerate the same clock skew."""
