@@ -14,7 +14,7 @@ from leader.cli.output import show, show_json
 from leader.cli.problems import fetch_problems
 from leader.errors import AgentUnreachable, Refused
 from leader.job_history.status import JobStatusReport
-from leader.tui.decode import read_job
+from leader.tui.decode import read_agent, read_job
 from leader.tui.formatting import cell
 from leader.tui.job_list import JobStatusPresenter, report_from_views, summarize_jobs
 from leader.tui.jobs import (
@@ -52,7 +52,7 @@ def show_jobs(agent: ReadOnlyAgentClient, name: str, *, as_json: bool) -> None:
         return
     warnings = list(cluster_warnings(report, problems))
     commands = read_commands(report)
-    parts = _details(jobs, commands, attempts) if name else _listing(jobs, commands)
+    parts = _details(jobs, commands, attempts, _fetch_leaders(agent)) if name else _listing(jobs, commands)
     show(*warnings, *([BLANK] if warnings else []), *parts)
 
 
@@ -91,6 +91,14 @@ def _fetch_report(agent: ReadOnlyAgentClient, name: str = "") -> JobStatusReport
     return report
 
 
+def _fetch_leaders(agent: ReadOnlyAgentClient) -> dict[str, str]:
+    """Return the leader of each election, or nothing if the request fails."""
+    try:
+        return {view.election: view.leader for view in read_agent(agent.status()).elections}
+    except (AgentUnreachable, ValueError):
+        return {}
+
+
 def _no_runs_error(name: str) -> Refused:
     return Refused(f"no run of job {name!r} is known: `leader jobs` lists the known ones")
 
@@ -105,11 +113,15 @@ def _listing(jobs: Sequence[JobStatusPresenter], commands: CrontabCommands) -> I
 
 
 def _details(
-    jobs: Sequence[JobStatusPresenter], commands: CrontabCommands, attempts: Mapping[str, int]
+    jobs: Sequence[JobStatusPresenter],
+    commands: CrontabCommands,
+    attempts: Mapping[str, int],
+    leaders: Mapping[str, str],
 ) -> Iterator[OutputPart]:
     for index, job in enumerate(jobs):
         if index:
             yield BLANK
-        yield from (*job_details(job, commands), *section(run_table(job, attempts=attempts)))
+        yield from job_details(job, commands, leaders.get(job.status.election, ""))
+        yield from section(run_table(job, attempts=attempts))
         if job.status.has_output:
             yield from (BLANK, cell(f"output of the last failure: leader job logs {job.status.job}"))

@@ -108,8 +108,8 @@ def cluster_warnings(report: JobStatusReport, problems: Iterable[Problem]) -> It
         yield cell(f"the older version of leader on {nodes} still runs disabled jobs", "bold red")
 
 
-def job_details(job: JobStatusPresenter, commands: CrontabCommands) -> list[OutputPart]:
-    """Describe a job's problem, next run and crontab lines."""
+def job_details(job: JobStatusPresenter, commands: CrontabCommands, leader: str = "") -> list[OutputPart]:
+    """Describe a job's problem, next run and crontab lines. `leader` is its election's leader, if known."""
     status = job.status
     parts: list[OutputPart] = [cell(f"job {status.job}, election {status.election}", "bold")]
     if job.problem:
@@ -118,6 +118,11 @@ def job_details(job: JobStatusPresenter, commands: CrontabCommands) -> list[Outp
         parts.append(cell(job.describe_disable(), "bold yellow"))
     elif status.next_run_ms is not None:
         parts.append(StyledText(f"next run {job.next_run().text}, at {utc_iso(status.next_run_ms)}"))
+    if leader and status.lines and not any(leader in line.nodes for line in status.lines):
+        # The leader's scan may be incomplete, so the line is not certain to be missing.
+        parts.append(
+            cell(f"its line was not found on the leader, {leader}, which alone starts it", "bold red")
+        )
     if status.removed:
         parts.append(StyledText("its line was removed from all crontabs"))
     if not status.recent:

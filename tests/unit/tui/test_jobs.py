@@ -74,6 +74,15 @@ def test_warnings_cover_drift_stale_data_and_outdated_nodes() -> None:
     assert "web-9 still runs disabled jobs" in outdated
 
 
+@pytest.mark.parametrize(("leader", "is_warned"), [("web-1", True), ("web-2", False), ("", False)])
+def test_job_details_warn_if_the_leader_lacks_the_line(leader: str, *, is_warned: bool) -> None:
+    """The time of the next run alone would be misleading."""
+    job = JobStatusPresenter(JobStatus("report", lines=(replace(LINE, nodes=("web-2",)),)), None, WALL_MS)
+    assert (
+        "not found on the leader, web-1" in render(*job_details(job, {}, leader), width=None)
+    ) == is_warned
+
+
 def test_escape_sequences_in_crontabs_are_not_sent_to_the_terminal() -> None:
     """Any user can write a crontab."""
     text = "\x1b[2J"
