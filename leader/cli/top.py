@@ -3,6 +3,8 @@
 import asyncio
 import json
 import os
+import signal
+import subprocess
 import sys
 from collections.abc import AsyncIterator, Mapping
 from contextlib import suppress
@@ -55,6 +57,16 @@ def top(socket: SocketOption = "", timeout: TimeoutOption = "1s") -> None:
     raise typer.Exit(app.return_code or 0)
 
 
+def _run_command(command: list[str]) -> int:
+    """Run a command on the terminal, and return its exit code."""
+    try:
+        return subprocess.run(command, check=False).returncode  # noqa: S603 - this program itself
+    except OSError as error:
+        # Textual does not restore a suspended screen after an exception.
+        print(f"leader: {command[0]} cannot be started: {error.strerror}")
+        return 1
+
+
 class UnsupportedApiRouteError(AgentRejectedRequestError):
     """The agent runs an older version that lacks the requested HTTP endpoint."""
 
@@ -87,6 +99,12 @@ class DashboardSocketClient:
             return await self._request(f"/v1/job-status/{quote(job)}" if job else "/v1/job-status")
         return None
 
+    async def job_attempts(self, job: str) -> Mapping[str, int]:
+        """Fetch the number of attempts of the job's retried runs, by run ID. An older agent knows none."""
+        with suppress(UnsupportedApiRouteError):
+            return dict((await self._request(f"/v1/job-attempts/{quote(job)}")).get("attempts", {}))
+        return {}
+
     async def problems(self) -> Mapping[str, Any] | None:
         """Fetch the current problems; return None if the agent is too old or its alerts are down."""
         with suppress(AgentRejectedRequestError):
@@ -102,6 +120,21 @@ class DashboardSocketClient:
     async def job_action(self, job: str, election: str, action: str) -> Mapping[str, Any]:
         """Disable, enable or clear a job, or request its output (`logs`)."""
         return await self._request(f"/v1/jobs/{quote(job)}/{action}", {"election": election})
+
+    def run_job(self, job: str, election: str) -> int:
+        """Run `leader job run` on the terminal; return its exit code once the user has read the output."""
+        # Either flag keeps a directory named leader in the working directory from being imported.
+        command = [sys.executable, "-I" if sys.flags.isolated else "-P", "-m", "leader", "job", "run"]
+        command += [f"--socket={self._path}", f"--election={election}", "--", job]
+        # Ctrl+C must end only the job. The child would inherit SIG_IGN, but does not inherit a handler.
+        previous_handler = signal.signal(signal.SIGINT, lambda *_: None)
+        try:
+            code = _run_command(command)
+            print("Press Enter to return to leader top.", flush=True)
+            sys.stdin.readline()
+        finally:
+            signal.signal(signal.SIGINT, previous_handler)
+        return code
 
     def read_commands(self, report: JobStatusReport) -> CrontabCommands:
         """Read the jobs' commands from the local crontabs."""

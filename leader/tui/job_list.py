@@ -1,6 +1,7 @@
 """Each job's status joined with its problem, in the order and wording that all displays share."""
 
 from collections.abc import Iterable
+from enum import IntEnum
 from typing import NamedTuple
 
 from leader.alerts.problems import FAILURE_KINDS, REFUSAL_CODES, Problem, ProblemKind
@@ -8,7 +9,7 @@ from leader.base.clock import SECOND_MS
 from leader.base.snapshot import JobView
 from leader.job_history.status import JobRunSummary, JobStatus, JobStatusReport
 from leader.tui.formatting import cell, short_duration
-from leader.tui.table import StyledText
+from leader.tui.table import EMPTY_VALUE, StyledText
 
 STATE_STYLES = {
     "running": "bold green",
@@ -22,6 +23,22 @@ STATE_STYLES = {
 RUN_MARKS = {"done": "✔", "running": "▸", "missed": "○", "skipped": "·", "disabled": "·"}
 FAILURE_MARK = "✘"
 RUN_MARKS_LEGEND = "✔ done  ✘ failed  ○ missed  ▸ running  · skipped"
+LONG_RUN_MS = 5 * SECOND_MS
+"""A run moves its job up the list only after this long, so that short runs do not make the rows jump."""
+
+
+class JobGroup(IntEnum):
+    """The groups into which jobs are sorted, the most urgent first."""
+
+    FAILING = 0
+    RUNNING = 1
+    RECOVERED = 2
+    """The job has succeeded since, but a run was missed or interrupted in the last hour."""
+    DISABLED = 3
+    OK = 4
+    NO_RESULT = 5
+    """The job has never run, or its guard records no runs."""
+    REMOVED = 6
 
 
 class JobStatusPresenter(NamedTuple):
@@ -54,12 +71,28 @@ class JobStatusPresenter(NamedTuple):
     def displayed_run(self) -> JobRunSummary | None:
         """The run to show in the job's table row.
 
-        If the job is reported as failing, this is the failed run. Otherwise it is the latest run that was
-        not skipped.
+        If the job is reported as failing, this is the failed run, unless a later run is active.
+        Otherwise it is the latest run that was not skipped.
         """
-        if self.problem and self.problem.kind in FAILURE_KINDS and self.status.failure:
-            return self.status.failure
+        failure = self.status.failure
+        if self.problem and self.problem.kind in FAILURE_KINDS and failure:
+            return next((run for run in self.status.running if run.started_ms > failure.started_ms), failure)
         return self.last_run
+
+    def group(self, min_running_ms: int = 0) -> JobGroup:
+        """Return the job's group. A run counts as running once it has lasted `min_running_ms`."""
+        job = self.status
+        if self.problem and self.problem.kind != ProblemKind.LOST_RUNS:
+            return JobGroup.FAILING
+        if any(self.elapsed_ms(run) >= min_running_ms for run in job.running):
+            return JobGroup.RUNNING
+        if self.problem:
+            return JobGroup.RECOVERED
+        if job.disabled:
+            return JobGroup.DISABLED
+        if job.removed:
+            return JobGroup.REMOVED
+        return JobGroup.OK if job.recent else JobGroup.NO_RESULT
 
     @property
     def is_untracked(self) -> bool:
@@ -68,7 +101,7 @@ class JobStatusPresenter(NamedTuple):
         return not job.recent and {line.guard for line in job.lines} == {"is-leader"}
 
     def result(self) -> StyledText:
-        """Return the text for the job's result column, such as "failed (1)", "stuck" or "never run"."""
+        """Return the text for the job's result column, such as "exit 1", "stuck" or "never run"."""
         run = self.displayed_run
         if self.problem and self.problem.kind == ProblemKind.CRONTAB:
             return StyledText("refused", "bold red")
@@ -78,7 +111,10 @@ class JobStatusPresenter(NamedTuple):
             return StyledText("stuck", "bold red")
         if not self.status.failure and self.status.cleared_ms and run.state in FAILURE_KINDS:
             return StyledText("cleared")
-        text = f"failed ({run.code})" if run.state == "failed" and run.code else run.state
+        # Green would suggest that the earlier failure is resolved.
+        if run.state == "running" and self.problem and self.problem.kind in FAILURE_KINDS:
+            return StyledText("running", "bold yellow")
+        text = f"exit {run.code}" if run.state == "failed" and run.code else run.state
         return cell(text, STATE_STYLES.get(run.state, ""))
 
     def recent(self) -> StyledText:
@@ -95,9 +131,27 @@ class JobStatusPresenter(NamedTuple):
             return cell("removed" if job.removed else "")
         return StyledText(prefix + short_duration(max(SECOND_MS, job.next_run_ms - self.now_ms)))
 
+    def elapsed_ms(self, run: JobRunSummary) -> int:
+        """Return the time since a run started, or zero if clock skew puts the start in the future."""
+        return max(0, self.now_ms - run.started_ms)
+
     def age(self, run: JobRunSummary | None) -> str:
-        """Format the time since a run started, showing zero if clock skew puts the start in the future."""
-        return short_duration(max(0, self.now_ms - run.started_ms) if run else None)
+        """Format the time since a run started."""
+        return short_duration(self.elapsed_ms(run) if run else None)
+
+    def duration_ms(self, run: JobRunSummary | None) -> int | None:
+        """Return a finished run's duration, or an active run's elapsed time; otherwise None."""
+        if run is None:
+            return None
+        return self.elapsed_ms(run) if run.state == "running" else run.duration_ms
+
+    def duration(self, run: JobRunSummary | None) -> StyledText:
+        """Format a run's duration. A plus sign marks the elapsed time of an active run."""
+        text = short_duration(self.duration_ms(run))
+        # Scripts read this column as the duration of a finished run.
+        if run and run.state == "running":
+            return StyledText(f"{text}+", piped_text=EMPTY_VALUE)
+        return StyledText(text)
 
     @property
     def schedule(self) -> str:
@@ -143,7 +197,7 @@ class JobStatusPresenter(NamedTuple):
 def summarize_jobs(report: JobStatusReport, problems: Iterable[Problem] = ()) -> list[JobStatusPresenter]:
     """Return a presenter for each job in `report`, with the job's current problem attached.
 
-    Jobs with problems come first, followed by disabled jobs, healthy jobs and removed jobs.
+    The jobs are sorted by `JobGroup`, and keep the report's order within a group.
     """
     by_job, refusals = {}, {}
     for problem in problems:
@@ -157,7 +211,7 @@ def summarize_jobs(report: JobStatusReport, problems: Iterable[Problem] = ()) ->
         return next(filter(None, map(refusals.get, locations)), by_job.get((job.job, job.election)))
 
     jobs = [JobStatusPresenter(job, problem_of(job), report.now_ms) for job in report.jobs]
-    return sorted(jobs, key=lambda job: (not job.problem, not job.status.disabled, job.status.removed))
+    return sorted(jobs, key=lambda job: job.group(LONG_RUN_MS))
 
 
 def report_from_views(node: str, views: Iterable[JobView], now_ms: int) -> JobStatusReport:
@@ -172,5 +226,7 @@ def report_from_views(node: str, views: Iterable[JobView], now_ms: int) -> JobSt
             )
             for r in view.runs
         )
-        jobs.append(JobStatus(view.job, view.election, recent=tuple(run.state for run in runs), runs=runs))
+        running = tuple(run for run in runs if run.state == "running")
+        recent = tuple(run.state for run in runs)
+        jobs.append(JobStatus(view.job, view.election, running=running, recent=recent, runs=runs))
     return JobStatusReport(node, now_ms, tuple(jobs))

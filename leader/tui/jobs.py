@@ -9,7 +9,7 @@ from leader.alerts.problems import Problem, ProblemKind, list_names
 from leader.base.clock import utc_iso
 from leader.claims.gap import late_delay_ms
 from leader.job_history.status import JobCrontabLineView, JobRunSummary, JobStatusReport
-from leader.tui.formatting import cell, short_duration
+from leader.tui.formatting import cell, format_age, short_duration
 from leader.tui.job_list import STATE_STYLES, JobStatusPresenter
 from leader.tui.table import EMPTY_VALUE, OutputPart, StyledText, TableColumn, TableData
 from leader.tui.verdict import describe_problem
@@ -30,19 +30,19 @@ RUN_COLUMNS = (
 
 
 def job_table(jobs: Sequence[JobStatusPresenter], commands: CrontabCommands) -> TableData:
-    """Build the table of jobs for a terminal."""
+    """Build the table of jobs for a terminal, with one line per job at any width."""
     table = TableData(
         TableColumn("JOB", min_width=28),
         TableColumn("ELECTION", rank=4),
         TableColumn("RECENT", rank=3),
         TableColumn("RESULT"),
         TableColumn("AGO"),
-        TableColumn("NODE", rank=5, min_width=8),
-        TableColumn("TOOK", rank=6),
+        TableColumn("NODE", rank=4, min_width=8),
+        TableColumn("TOOK", rank=5),
         TableColumn("NEXT", rank=1),
         TableColumn("SCHEDULE", rank=2, min_width=14),
-        TableColumn("LINE", rank=2),
-        TableColumn("COMMAND", is_note=True),
+        TableColumn("LINE", rank=6),
+        TableColumn("COMMAND", rank=7, min_width=20),
     )
     has_several_elections = len({job.status.election for job in jobs}) > 1
     for job in jobs:
@@ -54,7 +54,7 @@ def job_table(jobs: Sequence[JobStatusPresenter], commands: CrontabCommands) -> 
             job.result(),
             StyledText(job.age(run)),
             cell(run.node) if run and run.state != "missed" else EMPTY,
-            StyledText(short_duration(run.duration_ms)) if run else EMPTY,
+            job.duration(run),
             job.next_run(),
             cell(job.schedule),
             cell(job.short_location),
@@ -87,13 +87,20 @@ def piped_job_table(jobs: Iterable[JobStatusPresenter]) -> TableData:
 def job_notes(jobs: Sequence[JobStatusPresenter]) -> Iterator[StyledText]:
     """Yield the job table's footnotes on problems, disabled jobs and jobs without run history."""
     for job in jobs:
-        # A refused line is already among the warnings above the table.
-        if job.problem and job.problem.kind not in ("failed", "stopped", "interrupted", "crontab"):
+        if job.problem and not _is_problem_displayed(job, job.problem):
             yield cell(job.problem.message, "red")
         if job.status.disabled:
             yield cell(f"{job.status.job} is {job.describe_disable()}", "yellow")
     if any(job.is_untracked for job in jobs):
         yield StyledText(UNTRACKED_NOTE, "dim")
+
+
+def _is_problem_displayed(job: JobStatusPresenter, problem: Problem) -> bool:
+    """Return whether the job's row or the warnings above the table already describe its problem."""
+    if problem.kind in (ProblemKind.FAILED, ProblemKind.STOPPED, ProblemKind.INTERRUPTED):
+        # While a later run is active, the row shows that run instead of the failure.
+        return not (job.displayed_run and job.displayed_run.state == "running")
+    return problem.kind == ProblemKind.CRONTAB
 
 
 def cluster_warnings(report: JobStatusReport, problems: Iterable[Problem]) -> Iterator[StyledText]:
@@ -109,31 +116,49 @@ def cluster_warnings(report: JobStatusReport, problems: Iterable[Problem]) -> It
 
 
 def job_details(job: JobStatusPresenter, commands: CrontabCommands, leader: str = "") -> list[OutputPart]:
-    """Describe a job's problem, next run and crontab lines. `leader` is its election's leader, if known."""
+    """Describe a job's state and crontab lines. `leader` is its election's leader, if known."""
     status = job.status
     parts: list[OutputPart] = [cell(f"job {status.job}, election {status.election}", "bold")]
+    parts += job_state_lines(job)
+    if leader and status.lines and not any(leader in line.nodes for line in status.lines):
+        # The leader's scan may be incomplete, so the line is not certain to be missing.
+        parts.append(
+            cell(f"its line was not found on the leader, {leader}, which alone starts it", "bold red")
+        )
+    for line in status.lines:
+        parts += BLANK, *crontab_line_details(line, commands.get(line, ""))
+    return parts
+
+
+def job_state_lines(job: JobStatusPresenter) -> list[StyledText]:
+    """Describe a job's problem, next run and last success."""
+    status, parts = job.status, []
     if job.problem:
         parts.append(cell(job.problem.message, "bold red"))
     if status.disabled:
         parts.append(cell(job.describe_disable(), "bold yellow"))
     elif status.next_run_ms is not None:
         parts.append(StyledText(f"next run {job.next_run().text}, at {utc_iso(status.next_run_ms)}"))
-    if leader and status.lines and not any(leader in line.nodes for line in status.lines):
-        # The leader's scan may be incomplete, so the line is not certain to be missing.
-        parts.append(
-            cell(f"its line was not found on the leader, {leader}, which alone starts it", "bold red")
-        )
+    if (success_ms := status.last_success_ms) is not None:
+        age = format_age(max(0, job.now_ms - success_ms))
+        parts.append(StyledText(f"last success {age}, at {utc_iso(success_ms)}"))
+    # An older agent lists successful runs, but does not report the time of the last one.
+    elif status.recent and "done" not in status.recent:
+        parts.append(StyledText("no successful run is recorded"))
     if status.removed:
         parts.append(StyledText("its line was removed from all crontabs"))
     if not status.recent:
         parts.append(StyledText(UNTRACKED_NOTE if job.is_untracked else "it has never run"))
-    for line in status.lines:
-        origin = f"{line.file}:{line.number} on {list_names(list(line.nodes))}"
-        parts += BLANK, cell(f"{origin} (user {line.user}, {line.guard}, {line.time_zone})")
-        parts.append(cell(f"{line.schedule}  {commands.get(line, '')}".rstrip(), "bold"))
-        if not line.may_claim and line.guard != "is-leader":
-            parts.append(cell(f"this line cannot run: add {line.user} to [jobs] users", "red"))
     return parts
+
+
+def crontab_line_details(line: JobCrontabLineView, command: str = "") -> Iterator[StyledText]:
+    """Describe a crontab line's location, user and schedule, followed by `command`."""
+    origin = f"{line.file}:{line.number} on {list_names(list(line.nodes))}"
+    yield cell(f"{origin} (user {line.user}, {line.guard}, {line.time_zone})")
+    yield cell(f"{line.schedule}  {command}".rstrip(), "bold")
+    if not line.may_claim and line.guard != "is-leader":
+        yield cell(f"this line cannot run: add {line.user} to [jobs] users", "red")
 
 
 def run_table(*jobs: JobStatusPresenter, attempts: Mapping[str, int] | None = None) -> TableData:
@@ -169,6 +194,6 @@ def _run_cells(job: JobStatusPresenter, run: JobRunSummary) -> tuple[StyledText,
         cell(run.state, STATE_STYLES.get(run.state, "")),
         cell(run.node),
         StyledText(job.age(run)),
-        StyledText(short_duration(run.duration_ms)),
+        job.duration(run),
         EMPTY if run.code is None else StyledText(str(run.code)),
     )

@@ -230,10 +230,15 @@ def state_cell(node: NodeView, lease_ms: int) -> StyledText:
     return cell(state, "" if state is NodeEligibilityState.READY else "yellow")
 
 
+def is_observer(roles: Mapping[str, str]) -> bool:
+    """Return whether a node with these roles only observes in all its elections."""
+    return set(roles.values()) == {ElectionRole.OBSERVER}
+
+
 def _led_elections_cell(roles: Mapping[str, str]) -> StyledText:
     """Return a table cell listing the elections that a node leads, or `observer` if it can never lead."""
     led = [election for election, role in roles.items() if role == ElectionRole.HOLDER]
-    if not led and roles and set(roles.values()) == {ElectionRole.OBSERVER}:
+    if is_observer(roles):
         return cell("observer", "dim")
     number = f"{len(led)}: " if len(led) > 1 else ""
     return cell(number + ", ".join(led) if led else "", "bold green" if led else "")

@@ -14,6 +14,8 @@ KINDS_WITH_COMMAND = (
     ProblemKind.SCAN_INCOMPLETE,
 )
 """The problems whose next step a reader would not guess."""
+PAST_KINDS = (ProblemKind.LOST_RUNS, ProblemKind.INCIDENT)
+"""The problems that are over, and stay listed for an hour."""
 
 
 class NagiosCheckSeverity(IntEnum):
@@ -34,7 +36,7 @@ def verdict(view: ClusterStatusView, report: ProblemReport) -> tuple[NagiosCheck
     if not report.problems:
         return NagiosCheckSeverity.OK, _healthy_summary(view)
     by_kind: dict[str, list[Problem]] = {}
-    for problem in report.problems:
+    for problem in by_urgency(report):
         by_kind.setdefault(problem.key[0], []).append(problem)
     sentences = []
     for kind, problems in by_kind.items():
@@ -43,6 +45,11 @@ def verdict(view: ClusterStatusView, report: ProblemReport) -> tuple[NagiosCheck
             label = "failing" if kind == ProblemKind.FAILED else f"({kind})"
             sentences.append(f"{len(problems) - MAX_LISTED_NAMES} more {label}")
     return max(map(severity_of, report.problems)), list(dict.fromkeys(sentences))
+
+
+def by_urgency(report: ProblemReport) -> list[Problem]:
+    """Return the report's problems with the current ones before those that are over."""
+    return sorted(report.problems, key=lambda problem: problem.kind in PAST_KINDS)
 
 
 def severity_of(problem: Problem) -> NagiosCheckSeverity:

@@ -46,19 +46,19 @@ def leader(node: Node) -> Node:
     return node
 
 
-def terminal_output(node: Node, *arguments: str) -> str:
-    """Run a command on a terminal of 80 columns, and check that its output fits."""
-    environment = node.base_environment() | node.environment | {"TERM": "dumb", "COLUMNS": "80"}
+def terminal_output(node: Node, *arguments: str, width: int = 80) -> str:
+    """Run a command on a terminal of `width` columns, and check that its output fits."""
+    environment = node.base_environment() | node.environment | {"TERM": "dumb", "COLUMNS": str(width)}
     with on_terminal(node.command(*arguments), environment) as terminal:
         assert terminal.ends() == 0, terminal.output
-    assert max(map(len, terminal.output.splitlines())) <= 80
+    assert max(map(len, terminal.output.splitlines())) <= width
     return terminal.output
 
 
 def test_commands_and_status_page_show_same_jobs(leader: Node) -> None:
     """Only `leader jobs` on a terminal shows commands, which can contain secrets."""
-    piped, listing = leader.run("jobs").output, terminal_output(leader, "jobs")
-    status = terminal_output(leader, "status", *LONG_TIMEOUT)
+    piped, listing = leader.run("jobs").output, terminal_output(leader, "jobs", width=180)
+    status = terminal_output(leader, "status", *LONG_TIMEOUT, width=180)
     page = send_request(str(leader.socket), "/", now_ns() + MINUTE_NS)[1].decode()
     for text in (piped, listing, status, page):
         assert (
@@ -102,6 +102,24 @@ def test_top_opens_disables_and_clears_a_job(leader: Node) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.needs("tmux")
+def test_top_runs_a_job_and_returns_to_its_screen(leader: Node) -> None:
+    """The run is recorded as manual."""
+    with top_of(leader, leader.directory, **leader.environment) as screen:
+        screen.shows("db-backup", "exit 3")
+        screen.press("5")
+        screen.shows("RESULT")
+        screen.press("R")
+        screen.shows("Run db-backup now", "y: confirm")
+        screen.press("y")
+        screen.shows("pg_dump --password hunter2", "Press Enter to return")
+        screen.press("Enter")
+        screen.shows("RESULT", "invoices")
+    run = status_of(leader, "db-backup")["runs"][0]
+    assert (run["state"], run["manual"]) == ("done", True)
+
+
+@pytest.mark.slow
 @pytest.mark.needs("git", "tmux")
 @pytest.mark.timeout(300)
 def test_job_displays_work_against_released_agent(node: Node, tmp_path: Path) -> None:
@@ -118,10 +136,10 @@ def test_job_displays_work_against_released_agent(node: Node, tmp_path: Path) ->
     assert first[:3] == ["backup", "failed", "web-1"]
     assert json.loads(node.run("jobs", "backup", "--json").output)["runs"][0]["code"] == 3
     assert "failed" in terminal_output(node, "jobs", "backup")
-    assert "failed (3)" in terminal_output(node, "status", *LONG_TIMEOUT)
+    assert "exit 3" in terminal_output(node, "status", *LONG_TIMEOUT)
     assert node.run("jobs", "other").code == 1
     with top_of(node, node.directory) as screen:
-        screen.shows("WARNING", "failed (3)")
+        screen.shows("WARNING", "exit 3")
         screen.press("5", "Enter")
         screen.shows("STARTED")
         screen.press("x")

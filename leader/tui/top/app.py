@@ -5,7 +5,6 @@ All displayed data comes from `model.DashboardStateCache`. The caller supplies t
 
 from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import replace
-from itertools import islice
 from typing import Any, ClassVar
 
 from rich.console import RenderableType
@@ -50,6 +49,7 @@ OVERVIEW, ELECTIONS, EVENTS, JOBS = 0, 1, 4, 5
 BLOCK_ORDER = (1, 5, 2, 3, 4)
 """The keys of the overview's blocks in reading order."""
 OFFLINE_MESSAGE = "the agent does not answer, trying again"
+NO_JOB_MESSAGE = "choose a job in pane 5 first"
 
 
 class TopApp(App[None]):
@@ -85,6 +85,7 @@ ModalScreen { align: center middle; background: ansi_default; }
         ("u", "resume"),
         ("x", "toggle_job"),
         ("c", "clear_job"),
+        ("R", "run_job"),
         ("g", "safeguards"),
         ("question_mark", "help"),
     ]
@@ -181,16 +182,18 @@ ModalScreen { align: center middle; background: ansi_default; }
             return
         pane = PANES[self._pane]
         column, reverse = self._sorts[self._pane]
-        data = DashboardPaneData(view, self.state.events, self._jobs() if self._pane == JOBS else ())
+        events = (
+            self.state.events_at(view, self._now()) if self._pane == EVENTS or events_table.display else []
+        )
+        data = DashboardPaneData(view, events, self._jobs() if self._pane == JOBS else ())
         rows = filter_and_sort(pane.rows(data), self._row_filters[self._pane], column, reverse=reverse)
         mark = "v" if reverse else "^"
         titles = tuple(f"{t}{mark}" if i == column else t for i, t in enumerate(pane.titles))
         screen.query_one("#pane", LiveTable).show(titles, rows, dimmed=not is_online)
         if events_table.display:
-            latest = [*islice(self.state.events, LATEST_EVENTS)]
             events_table.show(
                 PANES[EVENTS].titles,
-                PANES[EVENTS].rows(DashboardPaneData(view, latest)),
+                PANES[EVENTS].rows(DashboardPaneData(view, events[:LATEST_EVENTS])),
                 dimmed=not is_online,
             )
 
@@ -433,9 +436,28 @@ ModalScreen { align: center middle; background: ansi_default; }
         """Clear the selected job's alert after confirmation."""
         self._change_job(self._selected_job(), "clear")
 
+    def action_run_job(self) -> None:
+        """Run the selected job after confirmation, with its output on the terminal."""
+        job = self._selected_job()
+        if job is None:
+            self._show_notification(NO_JOB_MESSAGE)
+            return
+        name, election = job.status.job, job.status.election
+
+        async def run() -> int:
+            # The call blocks on purpose: nothing may redraw the screen while the job writes to it.
+            with self.suspend():
+                return self._agent.run_job(name, election)
+
+        self._confirm_and_send(
+            dialogs.job_prompt(job.status, "run"),
+            run,
+            lambda code: f"leader job run {name} ended with exit code {code}",
+        )
+
     def _change_job(self, job: JobStatusPresenter | None, action: str) -> None:
         if job is None:
-            self._show_notification("choose a job in pane 5 first")
+            self._show_notification(NO_JOB_MESSAGE)
             return
         name, election = job.status.job, job.status.election
         result = {"disable": "disabled; x enables it", "enable": "enabled", "clear": "cleared"}[action]

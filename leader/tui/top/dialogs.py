@@ -56,8 +56,9 @@ def resume_prompt(view: ClusterStatusView) -> str:
 
 
 def job_prompt(job: JobStatus, action: str) -> str:
-    """Return the confirmation prompt for disabling, enabling or clearing a job."""
+    """Return the confirmation prompt for running, disabling, enabling or clearing a job."""
     prompts = {
+        "run": f"Run {job.job} now on this node? Its output replaces this screen until it ends.",
         "disable": f"Disable {job.job}? All nodes skip its scheduled runs until it is enabled.",
         "enable": f"Enable {job.job}? It runs again at its next scheduled time.",
         "clear": f"Clear the alert of {job.job}? Its next failure alerts again.",
@@ -74,7 +75,7 @@ def safeguard_details(report: SafeguardReport | None) -> RenderableType:
     return TerminalReportRenderer([safeguard_table(report)])
 
 
-JOB_KEYS = "? help enter open x disable/enable c clear / filter q quit"
+JOB_KEYS = "? help enter open R run x disable/enable c clear q quit"
 KEYS = "? help / filter s sort d step-down p pause u resume q quit"
 OVERVIEW_KEYS = "? help 1-5 open d step-down p pause u resume q quit"
 HELP = f"""\
@@ -82,6 +83,7 @@ HELP = f"""\
 tab, shift+tab, 1-5   next, previous or that pane
 arrows, page keys     move;  home, end: first, last
 enter                 open the election or job
+R                     run a job now (asks)
 x, c                  disable or enable, clear a job (asks)
 /                     filter this pane; empty shows all
 s, r                  sort by the next column; reverse

@@ -51,6 +51,9 @@ class DashboardAgentClient(Protocol):
         Return None if the agent's version does not support the request.
         """
 
+    async def job_attempts(self, job: str) -> Mapping[str, int]:
+        """Request the number of attempts of the job's retried runs, by run ID."""
+
     async def problems(self) -> Mapping[str, Any] | None:
         """Request the cluster's current problems; return None if the agent cannot report them."""
 
@@ -65,6 +68,9 @@ class DashboardAgentClient(Protocol):
 
         `action` is "disable", "enable", "clear" (acknowledge its failures) or "logs" (fetch its output).
         """
+
+    def run_job(self, job: str, election: str) -> int:
+        """Run `leader job run` on the terminal; return its exit code once the user has read the output."""
 
     def read_commands(self, report: JobStatusReport) -> CrontabCommands:
         """Read the jobs' commands from the local crontabs."""

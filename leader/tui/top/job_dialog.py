@@ -1,7 +1,7 @@
 """The dialog of `leader top` that shows one job's crontab lines, output and runs."""
 
 import asyncio
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from typing import ClassVar
 
 from textual.binding import BindingType
@@ -29,8 +29,12 @@ class JobDialog(TextDialog):
     The `find` callback returns the job, and `status_line` the result of the user's last action.
     """
 
-    BINDINGS: ClassVar[list[BindingType]] = [("x", "app.toggle_job"), ("c", "app.clear_job")]
-    KEYS = "escape back arrows scroll x disable/enable c clear"
+    BINDINGS: ClassVar[list[BindingType]] = [
+        ("R", "app.run_job"),
+        ("x", "app.toggle_job"),
+        ("c", "app.clear_job"),
+    ]
+    KEYS = "escape back arrows scroll R run x disable/enable c clear"
 
     def __init__(
         self,
@@ -41,6 +45,7 @@ class JobDialog(TextDialog):
         self.find_job, self._agent = find, agent
         self._with_runs: JobStatus | None = None
         self._commands: CrontabCommands = {}
+        self._attempts: Mapping[str, int] = {}
         self._output: list[OutputPart] = []
         self._output_version: object = None
         super().__init__(lambda: TerminalReportRenderer(self._parts()), status_line)
@@ -55,7 +60,8 @@ class JobDialog(TextDialog):
             yield cell("this job no longer exists")
             return
         yield from job_details(job, self._commands)
-        yield from section(run_table(job._replace(status=self._with_runs or job.status)))
+        with_runs = job._replace(status=self._with_runs or job.status)
+        yield from section(run_table(with_runs, attempts=self._attempts))
         yield from self._output
 
     async def _poll(self) -> None:
@@ -81,6 +87,7 @@ class JobDialog(TextDialog):
         report = decode_job_document(JobStatusReport, document)
         self._with_runs = job = next((each for each in report.jobs if each.election == job.election), job)
         self._commands = self._agent.read_commands(report)
+        self._attempts = await self._agent.job_attempts(job.job)
         failures = [run.id for run in job.runs if run.state in ("failed", "stopped")]
         if self._output_version != (job.has_output, failures):
             self._output = await self._fetch_output(job) if job.has_output or failures else []

@@ -6,6 +6,9 @@ This module does no I/O. Callers pass in the time in nanoseconds.
 from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from heapq import merge
+from itertools import islice
+from operator import itemgetter
 from typing import Any
 
 from leader.alerts.problem_rules import report_from_status
@@ -24,7 +27,7 @@ from leader.job_history.status import JobStatusReport, decode_job_document
 from leader.safeguards.model import SafeguardReport
 from leader.tui.decode import read_agent, read_history, read_job, read_problems
 from leader.tui.job_list import JobStatusPresenter, report_from_views, summarize_jobs
-from leader.tui.top.past import StreamEvent, past_events
+from leader.tui.top.past import StreamEvent, job_events, past_events
 
 MAX_EVENTS = 500
 MAX_TIMESTAMP = "9999"
@@ -116,6 +119,14 @@ class DashboardStateCache:
     def add_event(self, event: StreamEvent) -> None:
         """Add an event from the agent to the dashboard's event log, which is ordered newest first."""
         self.events.appendleft(event)
+
+    def events_at(self, view: ClusterStatusView, now: int) -> list[StreamEvent]:
+        """Return the event log merged with the jobs' failures and recoveries, newest first."""
+        of_jobs = job_events(self.with_earlier_runs(view.jobs, now))
+        newest_first = sorted(of_jobs, key=itemgetter("at"), reverse=True)
+        # A merge keeps the log's own order, even if the clock was set back between two events.
+        merged = merge(self.events, newest_first, key=lambda event: str(event.get("at", "")), reverse=True)
+        return list(islice(merged, MAX_EVENTS))
 
     def status_at(self, now: int) -> ClusterStatusView | None:
         """Return the cached agent status, with ages and countdowns adjusted for the time since it arrived."""

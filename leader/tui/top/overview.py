@@ -24,7 +24,7 @@ from leader.tui.terminal import truncate
 from leader.tui.top import rows
 from leader.tui.top.lines import ScreenLine, line_width, table_lines, wrap
 from leader.tui.top.past import build_timeline
-from leader.tui.verdict import NagiosCheckSeverity, describe_problem, severity_of
+from leader.tui.verdict import NagiosCheckSeverity, by_urgency, describe_problem, severity_of
 
 BADGES = {
     NagiosCheckSeverity.OK: (" healthy  ", "bold black on green"),
@@ -202,7 +202,9 @@ def _heading(data: DashboardOverviewData, width: int, max_lines: int) -> list[Sc
     The node name and the current time appear in the top right corner.
     """
     agent = data.agent
-    problems = [(severity_of(each), describe_problem(each, data.wall_ms)) for each in data.problems.problems]
+    problems = [
+        (severity_of(each), describe_problem(each, data.wall_ms)) for each in by_urgency(data.problems)
+    ]
     if data.offline_message:
         problems = [(NagiosCheckSeverity.CRITICAL, data.offline_message)]
     origin = truncate(
@@ -247,7 +249,7 @@ def verdict_text(view: ClusterStatusView, report: ProblemReport) -> Text:
     """Return the dashboard's one-line health summary: the worst problem, or else the Redis quorum status."""
     if not report.problems:
         return Text.assemble(BADGES[NagiosCheckSeverity.OK], " ", printable(view.verdict))
-    worst, *others = report.problems
+    worst, *others = by_urgency(report)
     more = f"; {len(others)} more" if others else ""
     return Text.assemble(
         BADGES[severity_of(worst)], f" {'job ' if worst.job else ''}{printable(worst.message)}{more}"

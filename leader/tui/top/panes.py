@@ -6,10 +6,12 @@ from leader.base.immutable import immutable
 from leader.base.snapshot import ClusterStatusView, ElectionRole, ElectionView, NodeView, RedisServerView
 from leader.tui.formatting import cell, leader_cell, role_cell, short_duration
 from leader.tui.job_list import JobStatusPresenter
+from leader.tui.status import is_observer
 from leader.tui.table import EMPTY_VALUE, StyledText
-from leader.tui.top.past import StreamEvent
+from leader.tui.top.past import JOB_FAILING_EVENT, StreamEvent
 
 PLAIN_FIELDS = ("event", "node", "at", "election", "reason", "cause")
+EVENT_STYLES = {"lost": "bold red", "gained": "bold green", JOB_FAILING_EVENT: "red"}
 
 
 @immutable
@@ -108,6 +110,8 @@ def _load(node: NodeView) -> float:
 def _remarks(node: NodeView, this_node: str) -> Iterable[str]:
     if node.name == this_node:
         yield "this node"
+    if is_observer(node.roles):
+        yield "observer"
     state = [word for word, holds in (("paused", node.paused), ("unfit", not node.fit)) if holds]
     if state:
         yield " and ".join(state) + (f": {node.reason}" if node.reason else "")
@@ -136,9 +140,9 @@ def _event_row(event: StreamEvent) -> DashboardPaneRow:
     more = [f"{key}={value}" for key, value in event.items() if key not in PLAIN_FIELDS and value != ""]
     details = " ".join(filter(None, (str(event.get("reason", "")), *more)))
     return _row(
-        at + name + str(event.get("election", "")),
+        at + name + str(event.get("election", "")) + details,
         (cell(at.partition("T")[2].rstrip("Z")), at),
-        _text(name, "bold red" if name == "lost" else "bold green" if name == "gained" else ""),
+        _text(name, EVENT_STYLES.get(name, "")),
         _text(str(event.get("election", ""))),
         _text(str(event.get("cause", ""))),
         _text(details),
@@ -160,11 +164,11 @@ def _job_row(job: JobStatusPresenter) -> DashboardPaneRow:
         _text(status.job),
         (job.recent(), status.recent.count("done") - len(status.recent)),
         (result, result.text),
-        _duration(max(0, job.now_ms - run.started_ms) if run else None),
+        _duration(job.elapsed_ms(run) if run else None),
         (job.next_run(), status.next_run_ms if status.next_run_ms and not status.disabled else float("inf")),
         _text(job.schedule),
         _text(run.node if run and run.state != "missed" else ""),
-        _duration(run.duration_ms if run else None),
+        _duration(job.duration_ms(run), job.duration(run).text),
         _text(job.short_location),
     )
 

@@ -16,6 +16,7 @@ MAX_LEADERSHIPS = 100
 """The maximum number of leaderships in the timeline."""
 MAX_HAND_OVER_GAP_MS = 1000
 """A planned leader change with a shorter gap than this is shown as a hand-over."""
+JOB_FAILING_EVENT, JOB_RECOVERED_EVENT = "job-failing", "job-recovered"
 
 
 @immutable
@@ -54,6 +55,14 @@ def past_events(history: LeadershipHistoryView) -> list[StreamEvent]:
                 {"event": "ended", "at": entry.ended, "reason": entry.reason, "cause": entry.cause, **common}
             )
     return sorted(entries, key=lambda event: str(event["at"]), reverse=True)
+
+
+def job_events(jobs: Iterable[JobView]) -> Iterator[StreamEvent]:
+    """Yield the timeline's job failures and recoveries in the agent's event format."""
+    for job in jobs:
+        for entry in _job_entries(job):
+            name = JOB_FAILING_EVENT if entry.style else JOB_RECOVERED_EVENT
+            yield {"event": name, "at": entry.at, "election": entry.election, "reason": entry.message}
 
 
 def clock_time(at: str, today: str) -> str:

@@ -17,7 +17,7 @@ from leader.base.snapshot import (
 )
 from leader.tui.formatting import cell, leader_cell, short_duration
 from leader.tui.job_list import JobStatusPresenter
-from leader.tui.status import NodeEligibilityState, node_state
+from leader.tui.status import NodeEligibilityState, is_observer, node_state
 from leader.tui.table import StyledText, TableColumn, TableRow
 from leader.tui.top.past import DashboardTimelineEntry, clock_time
 
@@ -168,8 +168,8 @@ def node_row(agent: ClusterStatusView, leaders: LeadershipSummary, view: NodeVie
         if state is NodeEligibilityState.SILENT
         else view.reason
     )
-    leads = f"leads {', '.join(led)}" if led else ""
-    remarks = filter(None, ("this node" if view.name == agent.node else "", reason, leads))
+    role = f"leads {', '.join(led)}" if led else "observer" if is_observer(view.roles) else ""
+    remarks = filter(None, ("this node" if view.name == agent.node else "", reason, role))
     return (
         cell(view.name, "bold" if view.name == agent.node else ""),
         StyledText(state, "" if state is NodeEligibilityState.READY else WARNING_STYLE),
@@ -209,7 +209,7 @@ def job_row(job: JobStatusPresenter) -> TableRow:
         job.recent(),
         job.result(),
         cell(job.describe_run()),
-        cell(f"took {short_duration(run.duration_ms)}" if run and run.duration_ms is not None else ""),
+        cell("" if job.duration_ms(run) is None else f"took {job.duration(run).text}"),
         job.next_run(prefix="next in "),
         cell(job.schedule),
         cell(job.short_location),

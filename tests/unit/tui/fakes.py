@@ -44,6 +44,7 @@ class FakeAgent:
         self.job_report: JobStatusReport | None = None
         self.safeguard_report: SafeguardReport | None = None
         self.safeguard_report_if_paused: SafeguardReport | None = None
+        self.attempts: dict[str, int] = {}
         self.calls: list[str] = []
         self.past = LeadershipHistoryView((), ())
         self._queue: asyncio.Queue[Mapping[str, Any] | None] = asyncio.Queue()
@@ -69,6 +70,9 @@ class FakeAgent:
         jobs = tuple(each for each in self.job_report.jobs if job in ("", each.job))
         return json.loads(json_line(replace(self.job_report, jobs=jobs)))
 
+    async def job_attempts(self, _job: str) -> Mapping[str, int]:
+        return self.attempts
+
     async def problems(self) -> None:
         """Let top derive the problems from `view`."""
 
@@ -80,6 +84,10 @@ class FakeAgent:
 
     async def job_action(self, job: str, election: str, action: str) -> Mapping[str, Any]:
         return self._done(f"{action} {job} {election}", {"changed": True, "warning": ""})
+
+    def run_job(self, job: str, election: str) -> int:
+        self.calls.append(f"run {job} {election}")
+        return 3
 
     def read_commands(self, _report: JobStatusReport) -> dict:
         return {}

@@ -8,9 +8,11 @@ import pytest
 from leader.alerts.problems import Problem
 from leader.cli.crontab_commands import read_commands
 from leader.job_history.status import JobStatus
-from leader.tui.job_list import JobStatusPresenter, summarize_jobs
+from leader.tui.job_list import LONG_RUN_MS, JobStatusPresenter, summarize_jobs
 from leader.tui.jobs import cluster_warnings, job_details, job_notes, job_table, piped_job_table, run_table
 from leader.tui.terminal import MAX_LAYOUT_ROWS
+from leader.tui.verdict import verdict
+from tests.unit.tui.examples import HEALTHY
 from tests.unit.tui.job_examples import FAILED, JOBS, LINE, PROBLEMS, WALL_MS
 from tests.unit.tui.rendering import render
 
@@ -32,29 +34,91 @@ def test_piped_tables_append_to_the_released_columns() -> None:
     assert render(run_table(), width=None).startswith("TICK  STATE  NODE  AGO  TOOK  CODE  TERM  ")
 
 
-def test_80_columns_show_result_next_run_schedule_and_line() -> None:
+def test_80_columns_show_one_line_per_job_with_node_and_schedule() -> None:
     """Names stay whole, because the job commands need them."""
-    text = render(job_table(SUMMARIES, {}), *job_notes(SUMMARIES), width=80)
-    for expected in ("python3-5ge4jrtqge", "failed (75)", "never run", "in 1h", "0 2 * * *", "cron.d/jobs:2"):
+    table = job_table(SUMMARIES, {LINE: "leader once archive -- /usr/local/bin/archive --all"})
+    assert len(render(table, width=80).splitlines()) == 1 + len(SUMMARIES)
+    text = render(table, *job_notes(SUMMARIES), width=80)
+    for expected in ("python3-5ge4jrtqge", "exit 75", "never run", "in 1h", "0 2 * * *", "web-1"):
         assert expected in text
     assert "invoices is disabled by root on web-1 for another 1h: audit" in text
     assert "is-leader lines are unknown" in text
     assert max(map(len, text.splitlines())) <= 80
 
 
+def test_wide_terminal_also_shows_crontab_line_and_command() -> None:
+    """A long command is truncated."""
+    row = render(job_table(SUMMARIES, {LINE: "/bin/archive " + "x" * 99}), width=120).splitlines()[1]
+    assert "cron.d/jobs:2  /bin/archive xxx" in row
+    assert row.endswith("…")
+
+
+def test_jobs_are_sorted_by_urgency() -> None:
+    """A run that has only just started does not move its job."""
+    long_run = replace(RUNNING, started_ms=WALL_MS - LONG_RUN_MS)
+    expected = (
+        JobStatus("failing", failure=FAILED, recent=("failed",)),
+        JobStatus("running", running=(long_run,), recent=("running",)),
+        JobStatus("recovered", recent=("done", "missed")),
+        replace(JOBS.jobs[1], job="disabled"),
+        JobStatus("just-started", running=(RUNNING,), recent=("running",)),
+        JobStatus("never-run"),
+        JobStatus("removed", removed=True, recent=("done",)),
+    )
+    problems = [
+        Problem("lost-runs", "", election="default", job="recovered"),
+        Problem("failed", "", election="default", job="failing"),
+    ]
+    jobs = summarize_jobs(replace(JOBS, jobs=expected[::-1]), problems)
+    assert tuple(job.status for job in jobs) == expected
+
+
+def test_active_run_after_interruption_shows_elapsed_time_and_a_note() -> None:
+    """Piped output keeps `-` for a run without a duration."""
+    active, failure = replace(RUNNING, started_ms=WALL_MS - 12_000), replace(FAILED, state="interrupted")
+    status = JobStatus("sync", failure=failure, running=(active,), runs=(active,), recent=("running",))
+    job = JobStatusPresenter(status, Problem("interrupted", "sync was interrupted on web-1"), WALL_MS)
+    _, row, note = render(job_table([job], {}), *job_notes([job]), width=80).splitlines()
+    assert row.split() == ["sync", "▸", "running", "12s", "web-1", "12s+"]
+    assert note == "sync was interrupted on web-1"
+    for table in piped_job_table([job]), run_table(job):
+        assert render(table, width=None).splitlines()[1].split()[1:5] == ["running", "web-1", "12s", "-"]
+
+
+@pytest.mark.parametrize(
+    ("fields", "expected"),
+    [
+        ({"last_success_ms": WALL_MS - 7_200_000}, "last success 2h ago, at 2026-11-25T05:52:10Z"),
+        ({}, "no successful run is recorded"),
+    ],
+)
+def test_job_details_show_last_success(fields, expected) -> None:
+    """It may be older than all recent runs."""
+    job = JobStatusPresenter(JobStatus("job", recent=("failed",) * 10, **fields), None, WALL_MS)
+    assert expected in render(*job_details(job, {}), width=80)
+
+
+def test_verdict_lists_failing_jobs_before_recovered_ones() -> None:
+    """The agent lists them by name."""
+    problems = Problem("lost-runs", "a had 1 missed run", job="a"), Problem("failed", "b failed", job="b")
+    _, sentences = verdict(HEALTHY, replace(PROBLEMS, problems=problems))
+    assert sentences == ["job b failed", "job a had 1 missed run"]
+
+
 @pytest.mark.parametrize(
     ("fields", "kind", "result", "last_state"),
     [
+        ({"failure": FAILED, "running": (RUNNING,), "recent": ("running",)}, "failed", "running", "running"),
         (
-            {"failure": FAILED, "running": (RUNNING,), "recent": ("running",)},
+            {"failure": FAILED, "running": (replace(RUNNING, started_ms=0),), "recent": ("failed",)},
             "failed",
-            "failed (75)",
-            "running",
+            "exit 75",
+            "failed",
         ),
         ({"running": (RUNNING,), "recent": ("skipped",) * 10}, "stuck", "stuck", "running"),
         ({"last_result": FAILED, "cleared_ms": WALL_MS, "recent": ("failed",)}, "", "cleared", "failed"),
         ({"cleared_ms": WALL_MS, "recent": ("missed",)}, "", "cleared", "missed"),
-        ({"failure": FAILED, "cleared_ms": 1, "recent": ("failed",)}, "", "failed (75)", "failed"),
+        ({"failure": FAILED, "cleared_ms": 1, "recent": ("failed",)}, "", "exit 75", "failed"),
     ],
 )
 def test_job_result_column_reflects_current_problem(fields, kind, result, last_state) -> None:

@@ -107,7 +107,7 @@ def test_status_page_has_tables_of_jobs_elections_servers_nodes_and_history() ->
     assert jobs[1][:7] == [
         "send-mails",
         "✔○✘",
-        "failed (75)",
+        "exit 75",
         "1m1s ago on web-1",
         "900ms",
         "in 1h",

@@ -3,7 +3,7 @@
 import os
 import subprocess
 import sys
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -12,12 +12,13 @@ import pytest
 from leader.base.snapshot import LeadershipHistoryView
 from leader.tui.top.app import OFFLINE_MESSAGE
 from tests.support.polling import eventually
-from tests.unit.tui.examples import CLUSTER, DEFAULT, HEALTHY, NO_MAJORITY, PAST
+from tests.unit.tui.examples import CLUSTER, DEFAULT, HEALTHY, NO_MAJORITY, PAST, node
 from tests.unit.tui.fakes import LARGE, LEADING, FakeAgent, screen, shows, top
-from tests.unit.tui.job_examples import JOBS
+from tests.unit.tui.job_examples import FAILED, JOBS
 
 SNAPSHOTS = Path(__file__).with_name("screens")
 GAINED = {"event": "gained", "election": "default", "node": "web-2", "at": "2026-01-02T03:04:05Z", "term": 7}
+DONE = replace(FAILED, state="done", code=0)
 
 
 @pytest.mark.parametrize("size", [(60, 15), (80, 24), (160, 50)], ids=lambda size: f"{size[0]}x{size[1]}")
@@ -183,6 +184,43 @@ async def test_denied_job_output_is_requested_once_and_runs_are_still_shown() ->
         await pilot.press("x")
         await shows(pilot, app, "choose a job")
     assert agent.calls == ["logs send-mails default"]
+
+
+async def test_run_key_runs_selected_job_after_confirmation(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The job's details show the attempts of its runs, and then the exit code."""
+    agent = FakeAgent(HEALTHY)
+    agent.job_report, agent.attempts = replace(JOBS, jobs=(replace(JOBS.jobs[-1], runs=(DONE,)),)), {"run": 4}
+    app = top(agent)
+    monkeypatch.setattr(app, "suspend", nullcontext)  # an in-memory terminal cannot be suspended
+    async with app.run_test(size=(80, 24)) as pilot:
+        await shows(pilot, app, "send-mails")
+        await pilot.press("5", "enter")
+        await shows(pilot, app, "ATTEMPTS")
+        await pilot.press("R")
+        await shows(pilot, app, "Run send-mails now")
+        assert agent.calls == []
+        await pilot.press("y")
+        await shows(pilot, app, "ended with exit code 3")
+    assert agent.calls == ["run send-mails default"]
+
+
+async def test_events_pane_lists_job_failures_of_the_overview() -> None:
+    """They come from the job history, because the event stream has only this node's events."""
+    app = top(FakeAgent(HEALTHY))
+    async with app.run_test(size=(120, 30)) as pilot:
+        await shows(pilot, app, "job send-mails failed on web-1, exit 75")
+        await pilot.press("4")
+        await shows(pilot, app, "CAUSE", "job-failing", "job send-mails failed on web-1, exit 75")
+
+
+async def test_top_marks_observer_nodes() -> None:
+    """Both the overview and the nodes pane do."""
+    app = top(FakeAgent(replace(HEALTHY, nodes=(*HEALTHY.nodes, node("witness", "observer")))))
+    async with app.run_test(size=(80, 30)) as pilot:
+        for key, title in (("0", "NODES"), ("2", "REMARK")):
+            await pilot.press(key)
+            await shows(pilot, app, title, "witness")
+            assert next(line for line in screen(app).splitlines() if "witness" in line).endswith("observer")
 
 
 async def test_top_shows_refusal_message_from_agent() -> None:
