@@ -1,7 +1,7 @@
 """Job operations for API clients: status, manual runs, stop, disable, enable, clear and output."""
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from leader.base import clock
@@ -38,6 +38,7 @@ JOB_CONTROL_FEATURE = "job-control"
 MAX_USER_CHARS = 256
 WRITE_TIMEOUT_S = 2.0
 CLOSE_TIMEOUT_S = 0.5
+JOBS_PER_SLICE = 50
 
 
 class JobManagementService:
@@ -97,19 +98,33 @@ class JobManagementService:
         If `only` is given, return just the jobs with that name, and include their runs.
         """
         now_ms = clock.wall_ms()
+        return self._report_of(self._statuses(only, now_ms), now_ms)
+
+    async def report_in_slices(self, only: str = "") -> JobStatusReport:
+        """Return `report(only)`, and let the event loop run meanwhile, so that renewals are not delayed."""
+        now_ms, jobs = clock.wall_ms(), []
+        for status in self._statuses(only, now_ms):
+            jobs.append(status)
+            if len(jobs) % JOBS_PER_SLICE == 0:
+                await asyncio.sleep(0)
+        return self._report_of(jobs, now_ms)
+
+    def _report_of(self, jobs: Iterable[JobStatus], now_ms: int) -> JobStatusReport:
+        problems = self._outdated_nodes(), self._records.problem, self.limit_warning()
+        return JobStatusReport(self._node, now_ms, tuple(jobs), self._records.has_synced, *problems)
+
+    def _statuses(self, only: str, now_ms: int) -> Iterator[JobStatus]:
         alive = self._alive() if self.history.has_majority() else None
         keys = self.history.jobs() | self._current_lines().keys()
         all_known = all(node.is_known for node in self._inventories().values())
-        jobs = []
         for key in sorted(key for key in keys if only in ("", key[0])):
+            status = None
             with self._faults.contain(key[0]):
                 status = self._status(
                     key, alive, now_ms, are_inventories_known=all_known, with_runs=bool(only)
                 )
-                if status is not None:
-                    jobs.append(status)
-        problems = self._outdated_nodes(), self._records.problem, self.limit_warning()
-        return JobStatusReport(self._node, now_ms, tuple(jobs), self._records.has_synced, *problems)
+            if status is not None:
+                yield status
 
     def _status(
         self,
