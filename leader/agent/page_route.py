@@ -1,29 +1,35 @@
-"""The route of the HTML status page."""
+"""The route of the web page."""
 
-from collections.abc import Callable
+import asyncio
+from collections.abc import Awaitable, Callable
 
-from leader.server.http import HttpRequest, HttpResponse, error_response
+from leader.server.http import HttpRequest, HttpResponse, deferred, error_response
 from leader.server.router import FeatureRoutes
-from leader.tui.page import POLICY
+from leader.tui.web.assets import POLICY
+from leader.tui.web.model import WebPageData, WebPageQuery
+from leader.tui.web.page import write_page
 
-MAX_REFRESH_S = 3600
+HEADERS = (("Content-Security-Policy", POLICY), ("X-Content-Type-Options", "nosniff"))
 
 
-def register_page_route(routes: FeatureRoutes, render_page: Callable[[], str]) -> None:
-    """Register the page, whose HTML `render_page` returns. `/?every=10` refreshes it every 10 seconds."""
+def register_page_route(routes: FeatureRoutes, read_data: Callable[[str], Awaitable[WebPageData]]) -> None:
+    """Register the page. `read_data` collects the data for the named job, or for the overview if it is ""."""
+    lock = asyncio.Lock()
+
+    async def render(query: WebPageQuery) -> HttpResponse:
+        # Otherwise the steps of concurrent requests would add up in one iteration of the event loop.
+        async with lock:
+            data = await read_data(query.job)
+            await asyncio.sleep(0)
+            body = write_page(data, query).encode()
+        status = 404 if query.job and not data.jobs.jobs else 200
+        return HttpResponse(status, body, HEADERS, content_type="text/html; charset=utf-8")
 
     def page(request: HttpRequest) -> HttpResponse:
-        headers = [("Content-Security-Policy", POLICY)]
-        if query := request.query:
-            name, _, every = query.partition("=")
-            # Only a number may reach the Refresh header, which could otherwise redirect the browser.
-            if name != "every" or not every.isdecimal() or not 0 < float(every) <= MAX_REFRESH_S:
-                return error_response(
-                    400, f"/?{query} is not a page: use /, or /?every=10 for one that reloads itself"
-                )
-            headers.append(("Refresh", every))
-        return HttpResponse(
-            200, render_page().encode(), tuple(headers), content_type="text/html; charset=utf-8"
-        )
+        try:
+            query = WebPageQuery.parse(request.query)
+        except ValueError as error:
+            return error_response(400, str(error))
+        return deferred(lambda: render(query))
 
     routes.get("/", page)

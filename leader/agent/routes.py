@@ -4,6 +4,7 @@ The routes of the core hold their components. Those of a supervised feature look
 because a restart replaces them.
 """
 
+import asyncio
 from contextlib import nullcontext
 from functools import partial
 from typing import Any
@@ -40,7 +41,7 @@ from leader.safeguards.service import register_safeguard_route
 from leader.server.peers import PeerCredentials
 from leader.server.permissions import ApiPermissions
 from leader.server.router import FeatureRoutes, Router
-from leader.tui.page import write_page
+from leader.tui.web.model import WebPageData
 
 SUGGESTED_PATHS = (
     "/",
@@ -114,7 +115,7 @@ def _register_features(router: Router, agent: Agent, permissions: ApiPermissions
         routes_of(features.leadership_history), lambda: features.leadership_history.require().history
     )
     register_metrics_route(routes_of(features.metrics), partial(_metrics_snapshot, agent))
-    register_page_route(routes_of(features.page), partial(_render_page, agent))
+    register_page_route(routes_of(features.page), partial(_page_data, agent))
 
 
 def _leadership(driver: ElectionDriver, election: str) -> LeadershipStatus:
@@ -208,14 +209,25 @@ def _metrics_snapshot(agent: Agent) -> MetricsSnapshot:
     )
 
 
-def _render_page(agent: Agent) -> str:
-    features, view = agent.features, agent.status.view()
+async def _page_data(agent: Agent, job: str) -> WebPageData:
+    """Collect the data of the web page from memory, and let the event loop run between the steps."""
+    features, service = agent.features, agent.job_service
+    jobs = JobStatusReport(agent.config.node.name, clock.wall_ms(), synced=agent.records.loaded.is_set())
+    if agent.records.loaded.is_set():
+        jobs = await features.job_history.call_async(lambda _display: service.report_in_slices(job), jobs)
+    await asyncio.sleep(0)
+    problems = features.alerts.call(lambda alerts: alerts.problems(), None)
+    await asyncio.sleep(0)
+    # The status lists the jobs in one long step, and only the fallback for the problems needs them.
+    view = agent.status.view(with_jobs=problems is None)
     history = features.leadership_history.call(
         lambda parts: history_view(parts.history), LeadershipHistoryView((), ())
     )
-    jobs = _job_report(agent)
-    report = features.alerts.call(lambda alerts: alerts.problems(), None)
-    if report is None:
-        report = report_from_status(view, view.jobs, history.incidents, clock.wall_ms(), features.failed())
-    safeguards = features.safeguards.call(lambda service: service.report(), None)
-    return write_page(view, history, jobs, report, safeguards)
+    if problems is None:
+        problems = report_from_status(view, view.jobs, history.incidents, clock.wall_ms(), features.failed())
+    if job:
+        details = (service.run_control.details((each.job, each.election)) for each in jobs.jobs)
+        attempts = {run.nonce: run.attempts for runs in details for run in runs if run.attempts > 1}
+        return WebPageData(view, history, jobs, problems, attempts=attempts)
+    safeguards = features.safeguards.call(lambda safeguards: safeguards.report(), None)
+    return WebPageData(view, history, jobs, problems, safeguards)

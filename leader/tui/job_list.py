@@ -20,6 +20,7 @@ STATE_STYLES = {
     "skipped": "yellow",
     "disabled": "yellow",
 }
+SKIPPED_STATES = ("skipped", "disabled")
 RUN_MARKS = {"done": "✔", "running": "▸", "missed": "○", "skipped": "·", "disabled": "·"}
 FAILURE_MARK = "✘"
 RUN_MARKS_LEGEND = "✔ done  ✘ failed  ○ missed  ▸ running  · skipped"
@@ -57,7 +58,7 @@ class JobStatusPresenter(NamedTuple):
         """
         job = self.status
         for state in job.recent:
-            if state not in ("skipped", "disabled"):
+            if state not in SKIPPED_STATES:
                 for run in (*job.running, job.last_result, job.failure, *job.runs):
                     if run and run.state == state:
                         return run

@@ -87,20 +87,24 @@ def piped_job_table(jobs: Iterable[JobStatusPresenter]) -> TableData:
 def job_notes(jobs: Sequence[JobStatusPresenter]) -> Iterator[StyledText]:
     """Yield the job table's footnotes on problems, disabled jobs and jobs without run history."""
     for job in jobs:
-        if job.problem and not _is_problem_displayed(job, job.problem):
-            yield cell(job.problem.message, "red")
+        if message := unlisted_problem(job):
+            yield cell(message, "red")
         if job.status.disabled:
             yield cell(f"{job.status.job} is {job.describe_disable()}", "yellow")
     if any(job.is_untracked for job in jobs):
         yield StyledText(UNTRACKED_NOTE, "dim")
 
 
-def _is_problem_displayed(job: JobStatusPresenter, problem: Problem) -> bool:
-    """Return whether the job's row or the warnings above the table already describe its problem."""
-    if problem.kind in (ProblemKind.FAILED, ProblemKind.STOPPED, ProblemKind.INTERRUPTED):
-        # While a later run is active, the row shows that run instead of the failure.
-        return not (job.displayed_run and job.displayed_run.state == "running")
-    return problem.kind == ProblemKind.CRONTAB
+def unlisted_problem(job: JobStatusPresenter) -> str:
+    """Return the message of the job's problem, or "" if its row or the warnings already describe it."""
+    problem, run = job.problem, job.displayed_run
+    # A refused line is among the warnings above the table.
+    if problem is None or problem.kind == ProblemKind.CRONTAB:
+        return ""
+    is_failure = problem.kind in (ProblemKind.FAILED, ProblemKind.STOPPED, ProblemKind.INTERRUPTED)
+    # While a later run is active, the row shows that run instead of the failure.
+    is_rerunning = run is not None and run.state == "running"
+    return "" if is_failure and not is_rerunning else problem.message
 
 
 def cluster_warnings(report: JobStatusReport, problems: Iterable[Problem]) -> Iterator[StyledText]:

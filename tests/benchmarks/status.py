@@ -34,7 +34,8 @@ from leader.node.membership import NodeRegistry
 from leader.node.registry_entry import NodeRegistryEntry, encode
 from leader.server.binding import bind_socket
 from leader.server.http import json_line
-from leader.tui.page import write_page
+from leader.tui.web.model import WebPageData, WebPageQuery
+from leader.tui.web.page import write_page
 from tests.benchmarks.goals import check_max, exit_code
 from tests.unit.api.fakes import FakeSource, fake_server
 from tests.unit.tui.examples import large
@@ -191,7 +192,9 @@ def measure_loop_blocking(times: int) -> None:
         ("JSON", json_line),
         (
             "the page",
-            lambda known: write_page(known, no_history, JobStatusReport("", 0), ProblemReport("", 0)),
+            lambda known: write_page(
+                WebPageData(known, no_history, JobStatusReport("", 0), ProblemReport("", 0)), WebPageQuery()
+            ),
         ),
     ):
         took = time_runs(

@@ -7,9 +7,11 @@ import pytest
 from tests.e2e.timeouts import STABLE_LEASE
 from tests.support.agents import Cluster, Settings, quorum_of, short_directory
 from tests.support.browser import Page, browser
+from tests.support.polling import until
 from tests.support.ports import free_port
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs("chromium"), pytest.mark.timeout(180)]
+REFRESH_TIMEOUT_S = 50
 PROBLEM_EVENTS = (
     "Log.entryAdded",
     "Runtime.consoleAPICalled",
@@ -21,10 +23,8 @@ CLIPPED_TEXTS = """
     .filter(one => one.scrollWidth > one.clientWidth + 1).map(one => one.textContent)
 """
 """Finds the texts that are wider than their element."""
-SCROLLING_TABLES = (
-    '[...document.querySelectorAll("div")].filter(one => one.scrollWidth > one.clientWidth).length'
-)
-FITS = "document.scrollingElement.scrollWidth <= innerWidth"
+PAGE_WIDTH = "document.scrollingElement.scrollWidth"
+BANNER = "document.getElementById('stale').textContent"
 COLOURS = "getComputedStyle(document.body).color"
 
 
@@ -53,22 +53,34 @@ def page() -> Iterator[Page]:
 
 @pytest.mark.parametrize("width", [360, 1200])
 def test_page_is_readable_on_phone_and_desktop(page: Page, url: str, width: int) -> None:
-    """In light and dark mode, no text is clipped, and wide tables scroll separately."""
-    colours = set()
-    for scheme in ("light", "dark"):
+    """No text is clipped or off the screen, in the light overview and in the dark page of its first job."""
+    # Without refreshing, the requests do not depend on the machine's speed.
+    url, colours = f"{url}?every=0", set()
+    for scheme, selector, min_count in (("light", "table", 5), ("dark", "svg rect", 1)):
         page.open(url, width, scheme)
-        assert page.value("document.querySelectorAll('table').length") >= 5
-        assert page.value(FITS)
+        assert page.value(f"document.querySelectorAll('{selector}').length") >= min_count
+        assert page.value(PAGE_WIDTH) <= width
         assert page.value(CLIPPED_TEXTS) == []
-        assert bool(page.value(SCROLLING_TABLES)) is (width == 360)
         colours.add(page.value(COLOURS))
         assert [sent["request"]["url"] for sent in page.told("Network.requestWillBeSent")] == [url]
         assert [complaint for kind in PROBLEM_EVENTS for complaint in page.told(kind)] == []
+        url = page.value("document.querySelector('.jobs a')?.href")
     assert len(colours) == 2
 
 
-def test_page_reloads_at_requested_interval(page: Page, url: str) -> None:
-    """`?every=1` reloads it every second."""
+def test_page_refreshes_in_place_and_warns_while_offline(page: Page, url: str) -> None:
+    """`?every=1` refreshes it every second. It keeps its last data during an outage, and then recovers."""
     page.open(f"{url}?every=1", 1200, "light")
-    page.wait_for("Page.loadEventFired", times=3)
+    page.value("void (window.firstTable = document.querySelector('table'))")
+    until(lambda: page.value("!firstTable.isConnected"), "the page is refreshed", REFRESH_TIMEOUT_S)
+    assert [complaint for kind in PROBLEM_EVENTS for complaint in page.told(kind)] == []
+    conditions = {"latency": 0, "downloadThroughput": -1, "uploadThroughput": -1}
+    page.ask("Network.emulateNetworkConditions", offline=True, **conditions)
+    try:
+        until(lambda: "out of date" in page.value(BANNER), "the page warns", REFRESH_TIMEOUT_S)
+        assert "report" in page.value("document.querySelector('table').textContent")
+    finally:
+        page.ask("Network.emulateNetworkConditions", offline=False, **conditions)
+    until(lambda: page.value(BANNER) == "", "the warning disappears", REFRESH_TIMEOUT_S)
     assert {sent["request"]["url"] for sent in page.told("Network.requestWillBeSent")} == {f"{url}?every=1"}
+    page.open("about:blank", 1200, "light")  # or the next test could see one more refresh

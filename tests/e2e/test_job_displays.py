@@ -60,7 +60,7 @@ def test_commands_and_status_page_show_same_jobs(leader: Node) -> None:
     piped, listing = leader.run("jobs").output, terminal_output(leader, "jobs", width=180)
     status = terminal_output(leader, "status", *LONG_TIMEOUT, width=180)
     page = send_request(str(leader.socket), "/", now_ns() + MINUTE_NS)[1].decode()
-    for text in (piped, listing, status, page):
+    for text in (piped, listing, status, page.partition("<tbody>")[2]):
         assert (
             text.index("db-backup") < text.index("invoices") < text.index("disabled") < text.index("archive")
         )
@@ -68,6 +68,9 @@ def test_commands_and_status_page_show_same_jobs(leader: Node) -> None:
         assert ("hunter2" in text) is (text is listing)
         assert "pg_dump: connection" not in text
     assert "job db-backup failed on web-1 with exit code 3" in page.partition("</header>")[0]
+    job_page = send_request(str(leader.socket), "/?job=db-backup", now_ns() + MINUTE_NS)[1].decode()
+    assert "leader job logs db-backup" in job_page
+    assert not any(secret in job_page for secret in ("hunter2", "pg_dump"))
     assert "skipped" in terminal_output(leader, "jobs", "sync")
     unknown = leader.run("jobs", "backup")
     assert unknown.code == 1

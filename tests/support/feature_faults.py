@@ -39,7 +39,7 @@ FAULTS = {
     "metrics.start": "leader.agent.counters:AgentEventCounters.__init__",
     "metrics.callback": "leader.agent.counters:AgentEventCounters.on_event",
     "metrics.route": "leader.agent.metrics:AgentMetricsCollector.collect",
-    "page.route": "leader.agent.routes:write_page",
+    "page.route": "leader.agent.page_route:write_page",
     "cluster_name_check.start": "leader.node.membership:ClusterNameTypoDetector.__init__",
     "cluster_name_check.task": "leader.node.membership:ClusterNameTypoDetector.run",
     "core.task": "leader.job_history.maintenance:JobHistoryMaintainer.maintain",

@@ -1,5 +1,6 @@
 """The routes of a real agent that has not started, and so contacts no Redis server."""
 
+import asyncio
 import json
 import logging
 from collections.abc import AsyncIterator
@@ -12,7 +13,10 @@ from leader.agent.agent import Agent
 from leader.agent.feature_wiring import make_agent
 from leader.agent.routes import make_router
 from leader.agent.runtime_files import AgentDirectories
+from leader.base.clock import wall_ms
 from leader.config.load import from_document
+from leader.job_history import service
+from leader.job_history.history import JobHistory, JobHistoryEntry
 from leader.redis_client.factory import make_instances
 from leader.server.http import HttpRequest
 from leader.server.peers import PeerCredentials
@@ -69,6 +73,49 @@ async def test_route_uses_component_that_was_replaced_after_registration(
     recorder = SimpleNamespace(reports=lambda: ["new"])
     agent.features.cron_failover.start(lambda _scope: SimpleNamespace(uncertain_runs=recorder))
     assert json.loads(router.respond(HttpRequest("GET", "/v1/uncertain-runs")).body) == {"reports": ["new"]}
+
+
+def add_job(agent: Agent, name: str) -> None:
+    """Give the agent a job with one successful run, whose ID is `run`."""
+    run = JobHistoryEntry("run", "done", "a", 1, wall_ms(), wall_ms(), duration_ms=500)
+    agent.records.loaded.set()
+    agent.job_service.history.update(JobHistory((name, "default"), (run,)))
+
+
+async def test_concurrent_page_requests_read_one_slice_of_jobs_per_loop_iteration(
+    agent: Agent, router: Router, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Lease renewals run between the iterations."""
+    count = 4 * service.JOBS_PER_SLICE
+    for number in range(count):
+        add_job(agent, f"job-{number}")
+    calls_per_iteration, job_status = [], service.job_status
+
+    def counting_job_status(*arguments, **options):
+        calls_per_iteration[-1] += 1
+        return job_status(*arguments, **options)
+
+    monkeypatch.setattr(service, "job_status", counting_job_status)
+    requests = asyncio.gather(*(router.respond(HttpRequest("GET", "/")).produce() for _ in range(3)))
+    while not requests.done():
+        calls_per_iteration.append(0)
+        await asyncio.sleep(0)
+    assert (max(calls_per_iteration), sum(calls_per_iteration)) == (service.JOBS_PER_SLICE, 3 * count)
+    assert all(f">{count} ok<".encode() in response.body for response in requests.result())
+
+
+async def test_job_page_shows_recorded_attempts(agent: Agent, router: Router) -> None:
+    """They are stored apart from the job's history."""
+    add_job(agent, "backup")
+    agent.job_service.run_control.record_attempt(("backup", "default"), "run", 3)
+    response = await router.respond(HttpRequest("GET", "/?job=backup")).produce()
+    assert b'data-title="Attempts">3<' in response.body
+
+
+async def test_page_warns_while_job_history_is_loading(router: Router) -> None:
+    """Otherwise it would look like a cluster without jobs."""
+    response = await router.respond(HttpRequest("GET", "/")).produce()
+    assert b"this may be out of date" in response.body
 
 
 async def test_every_post_route_denies_unidentified_client(router: Router) -> None:

@@ -111,24 +111,47 @@ async def test_node_name_cannot_inject_response_headers(path: Path) -> None:
     assert b"\r\nLeader-Node: n?me??Leader-Term: 9\r\n" in answer
 
 
-def test_status_page_refreshes_only_with_valid_every_parameter() -> None:
-    """It uses the Refresh header and is not cached. Any other query gets 400."""
-    source = FakeSource()
-    response = respond(source, HttpRequest("GET", "/"))
+@pytest.mark.parametrize(
+    ("target", "status", "expected"),
+    [
+        ("/", 200, b'data-every="10"'),
+        ("/?every=60", 200, b'data-every="60"'),
+        ("/?search=&page=2", 200, b"<h2>Cluster</h2>"),
+        ("/?job=nope%ff", 404, b"knows no job"),
+    ],
+)
+async def test_web_page_has_security_headers_and_is_not_cached(
+    target: str, status: int, expected: bytes
+) -> None:
+    """An unknown job also gets a page, which keeps refreshing."""
+    response = await respond(FakeSource(), HttpRequest("GET", target)).produce()
+    assert response.status == status
     assert response.body.startswith(b"<!doctype html>")
+    assert expected in response.body
     assert [name for name, _ in headers_of(response)] == [
         "Content-Type",
         "Content-Length",
         "Cache-Control",
         "Content-Security-Policy",
+        "X-Content-Type-Options",
     ]
-    assert ("Refresh", "10") in respond(source, HttpRequest("GET", "/?every=10")).headers
-    for query in (
-        "every=0",
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "every=",
         "every=-1",
         "every=10;url=//x.example",
         "every=99999",
-        "every=" + "9" * 5000,
+        pytest.param("every=" + "9" * 5000, id="5000 digits"),
+        "page=0",
+        "page=%C2%B2",
         "other=10",
-    ):
-        assert respond(source, HttpRequest("GET", f"/?{query}")).status == 400
+    ],
+)
+def test_web_page_rejects_invalid_query_with_400(query: str) -> None:
+    """The message names the parameter."""
+    status, _, content = ask(FakeSource(), f"/?{query}")
+    assert status == 400
+    assert query.partition("=")[0] in content["error"]

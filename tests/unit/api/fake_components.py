@@ -39,7 +39,7 @@ from leader.safeguards.service import register_safeguard_route
 from leader.server.http import HttpRequest, HttpResponse, error_response
 from leader.server.peers import PeerCredentials
 from leader.server.router import Router
-from leader.tui.page import write_page
+from leader.tui.web.model import WebPageData
 
 if TYPE_CHECKING:
     from tests.unit.api.fakes import FakeSource
@@ -223,8 +223,8 @@ def fake_router(source: "FakeSource") -> Router:
             source.view(), not source.reasons, source.counted, problems, jobs.report().jobs
         )
 
-    def render_page() -> str:
-        return write_page(source.view(), source.past, jobs.report(), alerts.problems())
+    async def page_data(job: str) -> WebPageData:
+        return WebPageData(source.view(), source.past, jobs.report(job), alerts.problems())
 
     identity = AgentIdentity(config.cluster, source.node, source.lease_ms)
     election = ElectionRoutes(identity, driver, source.leadership, source.operator.is_draining)
@@ -256,5 +256,5 @@ def fake_router(source: "FakeSource") -> Router:
     register_uncertain_run_routes(router.feature("cron_failover"), lambda: SimpleNamespace(reports=tuple))
     register_history_routes(router.feature("leadership_history"), lambda: history)
     register_metrics_route(router.feature("metrics"), metrics_snapshot)
-    register_page_route(router.feature("page"), render_page)
+    register_page_route(router.feature("page"), page_data)
     return router

@@ -17,11 +17,12 @@ from leader.doctor import needs_attention
 from leader.doctor.safeguards import check_safeguards, check_without_agent
 from leader.job_history.status import JobStatusReport
 from leader.safeguards.configuration import check_configured_safeguards
-from leader.tui.page import write_page
 from leader.tui.safeguards import safeguard_lines
 from leader.tui.status import node_state, status_report
 from leader.tui.table import StyledText, format_plain
 from leader.tui.top.overview import render_overview
+from leader.tui.web.model import WebPageData, WebPageQuery
+from leader.tui.web.page import write_page
 from tests.support.polling import eventually
 from tests.unit.safeguards.examples import healthy_state, report_of, with_node, with_view
 from tests.unit.tui.examples import HEALTHY as LARGE_VIEW
@@ -85,8 +86,8 @@ async def test_top_shows_all_reasons_after_key_g() -> None:
 def test_page_lists_the_safeguards_and_stays_ok() -> None:
     """A safeguard that is off by choice is no problem."""
     empty = LeadershipHistoryView((), ()), JobStatusReport("a", 0), ProblemReport("a", 0)
-    page = write_page(WEAKENED.view, *empty, report_of(WEAKENED))
-    assert all(text in page for text in ("OK: cluster", "<td>spare leader</td>", ">off</td>", REMEDY))
+    page = write_page(WebPageData(WEAKENED.view, *empty, report_of(WEAKENED)), WebPageQuery())
+    assert all(text in page for text in ("OK: cluster", ">spare leader</td>", ">off</td>", REMEDY))
 
 
 def test_doctor_notes_safeguards_that_are_off_by_choice() -> None:

@@ -128,7 +128,7 @@ def test_table_row_is_one_line_for_any_text(name: str, width: int) -> None:
 def test_piped_tables_health_and_the_status_page_do_not_load_rich() -> None:
     """Scripts and monitoring systems call them often."""
     program = (
-        "import sys, leader.cli.status, leader.tui.health, leader.tui.page, leader.tui.election\n"
+        "import sys, leader.cli.status, leader.tui.health, leader.tui.web.page, leader.tui.election\n"
         "from leader.cli.output import show\n"
         "from leader.tui.jobs import piped_job_table\n"
         "show(piped_job_table([])); print(*sys.modules)"

@@ -1,0 +1,108 @@
+"""The web page's stylesheet and script, and the Content Security Policy that allows only these two."""
+
+from base64 import b64encode
+from hashlib import sha256
+
+STYLE = """
+:root { color-scheme: light dark; font: 15px/1.5 system-ui, sans-serif }
+body { margin: 0 auto; max-width: 80rem; padding: 1rem; overflow-wrap: anywhere }
+header { border-left: .4rem solid; padding: .5rem 1rem; background: #8881 }
+header p { color: CanvasText }
+h1 { font-size: 1.25rem; margin: 0 }
+h2 { font-size: 1.1rem; margin: 1.5rem 0 .25rem }
+p { margin: .25rem 0; white-space: pre-wrap }
+a { color: light-dark(#0b57d0, #8ab4f8) }
+nav, form, .inline-list { display: flex; flex-wrap: wrap; gap: .25rem 1rem; margin: .5rem 0 }
+form { gap: .5rem; margin-top: 1rem }
+input, button { font: inherit; font-size: 16px; padding: .25rem .5rem }
+input { flex: 1; width: 10rem; max-width: 20rem }
+#stale { position: sticky; top: 0; z-index: 1; padding: .5rem 1rem; background: #ffd54f; color: #000 }
+#stale:empty { display: none }
+table { border-collapse: collapse; width: 100% }
+th, td { padding: .3rem 1rem .3rem 0; text-align: left; vertical-align: top }
+tr { border-bottom: 1px solid #8886 }
+th, .dim, .empty { font-weight: normal; color: light-dark(#555, #aaa) }
+small { display: block }
+.marks span { display: inline-block; width: 1em; text-align: center }
+.bold { font-weight: bold }
+.red { color: light-dark(#b00020, #ff8a80) }
+.yellow { color: light-dark(#7a5200, #ffd54f) }
+.green { color: light-dark(#1b6e20, #81c784) }
+svg { display: block; width: 100%; max-width: 45rem; fill: currentColor; font-size: 12px }
+svg text { text-anchor: middle }
+svg line { stroke: #888 }
+svg .running rect { fill-opacity: .3; stroke: currentColor; stroke-dasharray: 4 3 }
+@media (min-width: 60rem) {
+  th, .jobs td:nth-child(n+2):nth-child(-n+6), .notes td:not(:last-child) { overflow-wrap: normal }
+  .jobs td:is(:nth-child(2), :nth-child(3), :nth-child(6)) { white-space: nowrap }
+  .jobs td:first-child { width: 25% }
+  .notes td:last-child { min-width: 15rem }
+}
+@media not (min-width: 60rem) {
+  thead, td.empty { display: none }
+  table, tbody { display: block }
+  tr { display: flex; flex-wrap: wrap; gap: 0 1rem; padding: .5rem 0 }
+  td { padding: 0 }
+  td::before { content: attr(data-title) " "; font-weight: normal; color: light-dark(#555, #aaa) }
+  td:first-child { width: 100%; font-weight: bold }
+  td:first-child::before, .jobs td:nth-child(-n+3)::before { content: none }
+  small { font-weight: normal }
+}
+@media (max-width: 72rem) { .jobs :is(th, td):last-child { display: none } }
+@media (max-width: 30rem) { svg .duration { font-size: 9px } }
+"""
+SCRIPT = """
+const intervalMs = 1000 * document.body.dataset.every;
+const timeoutMs = 30000;
+const banner = document.getElementById("stale");
+let isSuspended = false;
+
+async function update() {
+  const response = await fetch(location.href, { signal: AbortSignal.timeout(timeoutMs) });
+  const fresh = new DOMParser().parseFromString(await response.text(), "text/html");
+  // An error from the agent or from a proxy must not replace the last data.
+  if (!fresh.getElementById("summary")) throw new Error(`status ${response.status}`);
+  // After an upgrade of the agent, the new markup needs the new stylesheet and script.
+  if (fresh.body.dataset.assets !== document.body.dataset.assets) return location.reload();
+  const focusedUrl = document.activeElement.href;
+  document.title = fresh.title;
+  // The search field lies between these parts, so typing is not disturbed.
+  for (const id of ["summary", "details"]) document.getElementById(id).replaceWith(fresh.getElementById(id));
+  [...document.links].find(link => link.href === focusedUrl)?.focus({ preventScroll: true });
+}
+
+async function refresh() {
+  // A hidden tab costs the agent nothing. It refreshes when it becomes visible.
+  isSuspended = document.hidden;
+  if (isSuspended) return;
+  if (getSelection().toString() && document.activeElement.tagName !== "INPUT") {
+    // An update would drop the selection before it is copied.
+    banner.textContent = "Not refreshing while text is selected.";
+  } else {
+    try {
+      await update();
+      banner.textContent = "";
+    } catch (error) {
+      banner.textContent = `This page is out of date: the refresh failed (${error.message}). Retrying.`;
+      document.title = "OUT OF DATE - leader";
+    }
+  }
+  setTimeout(refresh, intervalMs);
+}
+
+document.addEventListener("visibilitychange", () => {
+  if (isSuspended) refresh();
+});
+setTimeout(refresh, intervalMs);
+"""
+
+
+def _digest(source: str) -> str:
+    return b64encode(sha256(source.encode()).digest()).decode()
+
+
+ASSETS_VERSION = _digest(STYLE + SCRIPT)
+POLICY = (
+    f"default-src 'none'; style-src 'sha256-{_digest(STYLE)}'; script-src 'sha256-{_digest(SCRIPT)}'; "
+    "connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
+)

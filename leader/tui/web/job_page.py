@@ -1,0 +1,29 @@
+"""The web page of one job: what `leader jobs NAME` shows without its commands, and a chart of durations."""
+
+from collections.abc import Iterator
+
+from leader.base.sanitize import printable
+from leader.tui.job_list import summarize_jobs
+from leader.tui.jobs import crontab_line_details, job_state_lines, run_table
+from leader.tui.web.chart import duration_chart
+from leader.tui.web.markup import Html, element, styled, table_section
+from leader.tui.web.model import WebPageData, WebPageQuery
+
+
+def job_page(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
+    """Render the job that the query names, once for each election that has it."""
+    yield element("nav", element("a", "← All jobs and problems", href=WebPageQuery(every=query.every).url))
+    if not data.jobs.jobs:
+        yield element("p", f"This node knows no job “{printable(query.job)}”.")
+    for job in summarize_jobs(data.jobs, data.problems.problems):
+        status = job.status
+        yield element("h2", printable(f"Job {status.job}, election {status.election}"))
+        yield from (styled("p", line) for line in job_state_lines(job))
+        for line in status.lines:
+            yield from (styled("p", detail) for detail in crontab_line_details(line))
+        if status.has_output:
+            # A name that starts with a dash would be read as an option.
+            command = f"leader job logs {'-- ' if status.job.startswith('-') else ''}{printable(status.job)}"
+            yield element("p", "output of the last failure: ", element("code", command))
+        yield duration_chart(job, data.attempts)
+        yield table_section("Runs", run_table(job, attempts=data.attempts))

@@ -1,0 +1,67 @@
+"""HTML elements and tables. All text and attribute values are escaped here, unless they are `Html`."""
+
+from collections.abc import Iterable, Sequence
+
+from leader.tui.table import EMPTY_VALUE, StyledText, TableData
+
+
+class Html(str):
+    """Markup that is safe to send, and is not escaped again."""
+
+    __slots__ = ()
+
+
+def escape(text: str) -> str:
+    """Escape text for an element's content or a double-quoted attribute."""
+    # The standard `html` module would load its table of all entities into the agent.
+    return text.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;").replace('"', "&quot;")
+
+
+def join(parts: Iterable[str]) -> Html:
+    """Concatenate markup and text."""
+    return Html("".join([part if isinstance(part, Html) else escape(part) for part in parts]))
+
+
+def start_tag(tag: str, **attributes: object) -> Html:
+    """Return a start tag without its empty attributes. `class_` is written `class`, `data_x` as `data-x`."""
+    pairs = [
+        f' {name.rstrip("_").replace("_", "-")}="{escape(str(value))}"'
+        for name, value in attributes.items()
+        if value != ""
+    ]
+    return Html(f"<{tag}{''.join(pairs)}>")
+
+
+def element(tag: str, *children: str, **attributes: object) -> Html:
+    """Return an element with its children and attributes."""
+    return Html(f"{start_tag(tag, **attributes)}{join(children)}</{tag}>")
+
+
+def styled(tag: str, text: StyledText) -> Html:
+    """Return an element whose classes are the words of the text's terminal style."""
+    return element(tag, text.text, class_=text.style)
+
+
+def table(name: str, titles: Sequence[str], rows: Iterable[Sequence[StyledText | Html]]) -> Html:
+    """Return a table with the class `name`. Each cell repeats its column's title for the phone layout."""
+    header = element("tr", *[element("th", title, scope="col") for title in titles])
+    body = [element("tr", *map(_cell, titles, row)) for row in rows]
+    return element("table", element("thead", header), element("tbody", *body), class_=name)
+
+
+def _cell(title: str, content: StyledText | Html) -> Html:
+    if isinstance(content, Html):
+        return element("td", content, data_title=title)
+    style = "empty" if content.text == EMPTY_VALUE else content.style
+    return element("td", content.text, class_=style, data_title=title)
+
+
+def table_section(title: str, data: TableData) -> Html:
+    """Return a heading and a terminal table without its empty columns; nothing if it has no rows."""
+    if not data.rows:
+        return Html()
+    used = [i for i in range(len(data.columns)) if any(row[i].text != EMPTY_VALUE for row in data.rows)]
+    titles = [data.columns[index].title.capitalize() for index in used]
+    rows = ([row[index] for index in used] for row in data.rows)
+    name = "notes" if data.columns[used[-1]].is_note else ""
+    return join([element("h2", title), table(name, titles, rows)])

@@ -1,0 +1,143 @@
+"""The web page's overview: one page of the job list, the safeguards and the cluster."""
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from functools import lru_cache
+
+from leader.base.sanitize import printable
+from leader.tui.formatting import cell
+from leader.tui.history import incident_table, leadership_table
+from leader.tui.job_list import (
+    FAILURE_MARK,
+    RUN_MARKS,
+    RUN_MARKS_LEGEND,
+    STATE_STYLES,
+    JobGroup,
+    JobStatusPresenter,
+    summarize_jobs,
+)
+from leader.tui.jobs import UNTRACKED_NOTE, unlisted_problem
+from leader.tui.safeguards import safeguard_table
+from leader.tui.status import election_table, headline, instance_table, node_table, summary_lines
+from leader.tui.table import StyledText
+from leader.tui.web.markup import Html, element, join, start_tag, styled, table, table_section
+from leader.tui.web.model import DEFAULT_REFRESH_S, WebPageData, WebPageQuery
+
+JOBS_PER_PAGE = 100
+"""Limits how long rendering blocks the agent's event loop, and how much each refresh transfers."""
+MIN_JOBS_FOR_SEARCH = 10
+MAX_HISTORY_ROWS = 20
+"""The limit on leaderships and on incidents, equal to the default of `leader history`."""
+JOB_TITLES = ("Job", "Recent runs", "Result", "Last run", "Took", "Next run", "Schedule", "Line")
+GROUP_LABELS = {
+    JobGroup.FAILING: StyledText("failing", "bold red"),
+    JobGroup.RUNNING: StyledText("running", "green"),
+    JobGroup.RECOVERED: StyledText("recovered", "yellow"),
+    JobGroup.DISABLED: StyledText("disabled", "yellow"),
+    JobGroup.OK: StyledText("ok", "green"),
+    JobGroup.NO_RESULT: StyledText("without a result", "dim"),
+    JobGroup.REMOVED: StyledText("removed", "dim"),
+}
+
+
+def search_form(data: WebPageData, query: WebPageQuery) -> Html:
+    """Return the form that searches the job list, or nothing if the list is short or not shown."""
+    if query.job or (len(data.jobs.jobs) < MIN_JOBS_FOR_SEARCH and not query.search):
+        return Html()
+    label, value = "Job name or crontab file", printable(query.search)
+    fields = [
+        start_tag("input", type="search", name="search", value=value, placeholder=label, aria_label=label)
+    ]
+    if query.every != DEFAULT_REFRESH_S:
+        fields.append(start_tag("input", type="hidden", name="every", value=query.every))
+    return element("form", *fields, element("button", "Search"), role="search")
+
+
+def overview(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
+    """Render the jobs, the safeguards and the cluster."""
+    view, history = data.view, data.history.filtered("", MAX_HISTORY_ROWS)
+    if data.jobs.jobs:
+        yield from _job_section(summarize_jobs(data.jobs, data.problems.problems), query)
+    if data.safeguards:
+        yield table_section("Safeguards", safeguard_table(data.safeguards))
+    yield element("h2", "Cluster")
+    yield from (
+        styled("p", line) for line in (headline(view), *summary_lines(view)) if isinstance(line, StyledText)
+    )
+    yield table_section("Elections", election_table(view))
+    yield table_section("Redis servers", instance_table(view))
+    yield table_section("Nodes", node_table(view))
+    yield table_section("Leaderships", leadership_table(history.leaderships))
+    yield table_section("Incidents", incident_table(history.incidents))
+
+
+def _job_section(jobs: Sequence[JobStatusPresenter], query: WebPageQuery) -> Iterator[Html]:
+    yield element("h2", "Jobs")
+    yield _group_counts(jobs)
+    has_several_elections = len({job.status.election for job in jobs}) > 1
+    if query.search:
+        text = query.search.lower()
+        jobs = [job for job in jobs if text in job.status.job.lower() or text in job.location.lower()]
+        show_all = element("a", "Show all", href=WebPageQuery(every=query.every).url)
+        yield element("p", f"Jobs that match “{printable(query.search)}”: {len(jobs)}. ", show_all)
+    if not jobs:
+        return
+    # The list may have shrunk since the page was opened.
+    query = replace(query, page=min(query.page, 1 + (len(jobs) - 1) // JOBS_PER_PAGE))
+    start = (query.page - 1) * JOBS_PER_PAGE
+    shown = jobs[start : start + JOBS_PER_PAGE]
+    rows = (_job_row(job, query, with_election=has_several_elections) for job in shown)
+    pagination = _pagination(query, start, len(jobs))
+    yield from (pagination, table("jobs", JOB_TITLES, rows), pagination)
+    yield element("p", f"{RUN_MARKS_LEGEND}  (newest last)", class_="dim")
+    if any(job.is_untracked for job in shown):
+        yield element("p", UNTRACKED_NOTE, class_="dim")
+
+
+def _group_counts(jobs: Sequence[JobStatusPresenter]) -> Html:
+    counts = Counter(job.group() for job in jobs)
+    labels = ((counts[group], label) for group, label in GROUP_LABELS.items() if counts[group])
+    spans = (element("span", f"{count} {label.text}", class_=label.style) for count, label in labels)
+    return element("div", *spans, class_="inline-list")
+
+
+def _pagination(query: WebPageQuery, start: int, total: int) -> Html:
+    """Return the links to the adjacent pages of the job list, or nothing if it has only one page."""
+    if total <= JOBS_PER_PAGE:
+        return Html()
+    end = min(total, start + JOBS_PER_PAGE)
+    return element(
+        "nav",
+        element("span", f"{start + 1} to {end} of {total}"),
+        element("a", "Previous", href=replace(query, page=query.page - 1).url) if start else "",
+        element("a", "Next", href=replace(query, page=query.page + 1).url) if end < total else "",
+    )
+
+
+def _job_row(job: JobStatusPresenter, query: WebPageQuery, *, with_election: bool) -> list[StyledText | Html]:
+    status = job.status
+    url = WebPageQuery(job=status.job, every=query.every).url
+    notes = (
+        StyledText(f"election {status.election}" if with_election else "", "dim"),
+        StyledText(unlisted_problem(job), "red"),
+        StyledText(job.describe_disable(), "yellow"),
+    )
+    link = element("a", printable(status.job), href=url, class_="bold" if job.problem else "")
+    marks = element("span", *map(_run_mark, reversed(status.recent)), class_="marks")
+    return [
+        join([link, *(styled("small", cell(note.text, note.style)) for note in notes if note.text)]),
+        marks if status.recent else cell(""),
+        job.result(),
+        cell(job.describe_run()),
+        job.duration(job.displayed_run),
+        job.next_run(),
+        cell(job.schedule),
+        cell(job.location),
+    ]
+
+
+@lru_cache(maxsize=32)  # bounded, because other nodes supply the states
+def _run_mark(state: str) -> Html:
+    mark, style = RUN_MARKS.get(state, FAILURE_MARK), STATE_STYLES.get(state, "green")
+    return element("span", mark, class_=style, title=printable(state))
