@@ -3,6 +3,7 @@
 These are pure functions of the read model. Times are UTC.
 """
 
+import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
@@ -119,4 +120,6 @@ def _describe_end(entry: LeadershipPeriodView, successor: LeadershipPeriodView |
         message = f"{message}, {successor.node} leads{gap}"
         if not was_lost and entry.gap_ms is not None and entry.gap_ms < MAX_HAND_OVER_GAP_MS:
             message = f"{entry.node} handed over to {successor.node}"
-    return f"{message}: {entry.reason.replace('this node', 'it')}" if entry.reason else message
+    # The former leader calls itself "this node", but "this node's agent" is the one that observed it.
+    reason = re.sub(r"this node(?!'s)", "it", entry.reason)
+    return f"{message}: {reason}" if reason else message

@@ -205,6 +205,16 @@ def test_timeline_describes_leader_changes_incidents_and_job_failures() -> None:
 
 
 @pytest.mark.parametrize(
+    ("reason", "expected"),
+    [("this node was paused", "it was paused"), ("this node's agent was down", "this node's agent was down")],
+)
+def test_timeline_replaces_this_node_only_where_it_means_the_former_leader(reason, expected) -> None:
+    """The possessive form refers to the node that reports an unobserved end."""
+    history = LeadershipHistoryView((replace(PAST[0], ended="2026-11-25T07:50:00Z", reason=reason),), ())
+    assert build_timeline(history, [])[0].message.endswith(f": {expected}")
+
+
+@pytest.mark.parametrize(
     ("environment", "said"),
     [
         ({"LANG": "de_DE.UTF-8"}, True),
