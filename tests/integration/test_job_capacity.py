@@ -16,6 +16,7 @@ from leader.claims.run_tracker import RECONNECT_TIMEOUT_NS
 from leader.claims.runs import OLD_CLAIM_TABLE_LIMIT
 from leader.job_history.records import OLD_MAX_JOB_HISTORIES
 from tests.e2e.released import install_release
+from tests.integration.long_leases import seed_released_lease
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.inventories import CrontabTree, inventory_of
 from tests.support.job_api import claim, operate, request, run_job, status_of
@@ -24,6 +25,8 @@ from tests.support.polling import until
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 NOBODY = 65_534
+LEASE = "10s"
+"""A claim without a gap has one attempt, which times out after a tenth of the lease."""
 
 
 @pytest.fixture
@@ -31,7 +34,8 @@ def cluster() -> Iterator[Cluster]:
     """Start one agent on one new server."""
     with quorum_of(1) as quorum, short_directory() as directory:
         directory.chmod(0o755)
-        settings = Settings(quorum.urls, "5s", more='[jobs]\nusers = ["nobody"]')
+        seed_released_lease(quorum)
+        settings = Settings(quorum.urls, LEASE, more='[jobs]\nusers = ["nobody"]')
         with Cluster(directory, settings, "a", quorum) as cluster:
             yield cluster
 
@@ -124,7 +128,7 @@ def test_agent_with_lower_limits_causes_no_repeated_writes(cluster: Cluster, tmp
     new, count = cluster.settle(instances=1), OLD_MAX_JOB_HISTORIES + 100
     for number in range(count):
         run_job(new, f"job{number}", gap_ms=3_600_000)
-    old = cluster.add("b", Settings(cluster.quorum.urls, "5s"))
+    old = cluster.add("b", Settings(cluster.quorum.urls, LEASE))
     old.program = install_release(tmp_path, "f38bcfb").command
     old.start()
     until(lambda: "older version on b" in job_report(new)["limit_warning"], "the older agent is noticed")
@@ -135,20 +139,22 @@ def test_agent_with_lower_limits_causes_no_repeated_writes(cluster: Cluster, tmp
 
     with redis.Redis.from_url(cluster.quorum.urls[0]) as server:
         # Any write applies the limit, so the test need not wait for the next refresh.
-        # A run without a gap makes its job the first to be evicted, so the commands use another job.
-        run_job(new, "job1")
+        # The long gap pins this history. Otherwise b would keep it only if its start was written separately.
+        assert run_job(new, "newest", gap_ms=3_600_000) == "yours"
         assert server.hlen(f"leader:{CLUSTER}:jobs") == OLD_CLAIM_TABLE_LIMIT.kept_jobs
 
         def histories_after_eviction() -> set[bytes] | None:
             """The history of that run is written in a later batch, and then replaces another one."""
             paths = stored_histories(server) if sync(new) and sync(old) else set()
-            return paths if len(paths) == OLD_MAX_JOB_HISTORIES and b"history/job1:default" in paths else None
+            is_complete = len(paths) == OLD_MAX_JOB_HISTORIES and b"history/newest:default" in paths
+            return paths if is_complete else None
 
         kept = until(histories_after_eviction, "b has evicted")
         for node in (new, old, new):
             operate(node, f"job{count - 1}", "enable")
             assert stored_histories(server) == kept
-        assert len(job_report(new)["jobs"]) == count
+        total = count + 1
+        assert len(job_report(new)["jobs"]) == total
         assert run_job(new, "job0", gap_ms=3_600_000) == "taken"
         old.stop()
-        until(lambda: sync(new) and len(stored_histories(server)) == count, "all histories are restored", 60)
+        until(lambda: sync(new) and len(stored_histories(server)) == total, "all histories are restored", 60)
