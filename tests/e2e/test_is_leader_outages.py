@@ -36,12 +36,15 @@ def confirmed_ms(node: CronNode) -> int:
     return max(map(int, re.findall(r'(?m)^is-leader-checks/.*"checked_ms":(\d+),', file.read_text())))
 
 
-def start(cluster: CronCluster, minute_in_s: int = 22) -> tuple[CronNode, CronNode, int]:
-    """Return the leader, the follower and the next minute, once both nodes have saved a checkpoint."""
+def start(cluster: CronCluster, minute_in_s: int = 22, min_lead_s: int = 3) -> tuple[CronNode, CronNode, int]:
+    """Start the nodes, and wait until both have saved a checkpoint.
+
+    Return the leader, the follower and the first minute that is at least `min_lead_s` away.
+    """
     leader = cluster.start(minute_in_s)
     (follower,) = cluster.others(leader)
     until(lambda: all(has_saved(node, "is-leader-checks/") for node in (leader, follower)), "a checkpoint")
-    return leader, follower, int((cluster.time() + 3) // MINUTE_S) + 1
+    return leader, follower, int((cluster.time() + min_lead_s) // MINUTE_S) + 1
 
 
 def assert_loss_is_reported(cluster: CronCluster, reporter: CronNode, minute: int) -> None:
@@ -54,9 +57,10 @@ def assert_loss_is_reported(cluster: CronCluster, reporter: CronNode, minute: in
 
 def test_returning_node_reports_run_lost_in_outage(cluster: CronCluster) -> None:
     """Two servers restart empty. The third holds a released record, whose age is unknown to that node."""
-    survivor, returning, minute = start(cluster)
+    outage_lead_s = 8  # the lease must expire before cron calls, even if the kills are slow
+    survivor, returning, minute = start(cluster, minute_in_s=27, min_lead_s=outage_lead_s)
     assert cluster.quorum is not None
-    cluster.sleep_until(minute, -3)
+    cluster.sleep_until(minute, -outage_lead_s)
     returning.kill()
     for index in (1, 2):
         cluster.quorum.kill(index)
@@ -91,7 +95,7 @@ def test_reload_waits_for_due_line_and_causes_no_report(cluster: CronCluster) ->
     leader.reload()
     leader.wait_for_log("the hand-over waits until")
     until(lambda: confirmed_ms(follower) >= minute * MINUTE_S * 1000, "the minute is confirmed")
-    assert leader.leads()
+    until(leader.leads, "the reloaded agent resumes its term")
     assert leader.stop() == 0
     until(follower.leads, "the follower takes over")
     until(lambda: has_saved(follower, f'"node":"{follower}","checked_ms"'), "it continues the checkpoint")
@@ -99,6 +103,7 @@ def test_reload_waits_for_due_line_and_causes_no_report(cluster: CronCluster) ->
     assert EVENT not in cluster.logs()
 
 
+@pytest.mark.timeout(240)  # it waits for two minutes to begin, or three if a slow start misses the first
 def test_stop_confirms_the_minute_and_crash_does_not(cluster: CronCluster) -> None:
     """A stop that waited for the due line causes no report. A crash before the wait would end does."""
     leader, follower, minute = start(cluster)

@@ -34,7 +34,7 @@ def test_default_wait_outlasts_the_handover_from_a_hung_cron(lease: str) -> None
         (follower,) = cluster.others(leader)
         leader.signal_cron(signal.SIGSTOP)
         wait_for_runs(cluster, cluster.next_minute(), follower)
-        assert f"cron on {leader} did not start a due job" in leader.log()
+        leader.wait_for_log(f"cron on {leader} did not start a due job")
 
 
 def test_leader_without_a_crontab_scan_hands_over_when_its_cron_dies() -> None:

@@ -60,6 +60,7 @@ def test_leader_learns_of_a_followers_call_and_ignores_bad_messages(
             follower.name, "default", (WaitingCall("other", now_ms, now_ms - 60_000),), ("other",)
         ),
     )
+    until(lambda: admin.pubsub_numsub(CHANNEL)[0][1] == len(cluster.nodes), "both nodes are subscribed")
     for message in ("", "{}", "[" * 20_000, '["b","default",[[]],[]]', *map(encode_calls, forged)):
         assert admin.publish(CHANNEL, message) == len(cluster.nodes)
     assert run_job(follower, "timer", gap_ms=600_000) == "taken"

@@ -9,8 +9,9 @@ from leader.alerts.unconfirmed_miss_file import FILE
 from leader.claims.runs import MAX_STORED_RUNS
 from tests.faults.proxy import Fault
 from tests.faults.wall import ProxyGroup, wall
+from tests.integration.long_leases import seeded_quorum
 from tests.integration.test_alerts import expect, jobs_section, start
-from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
+from tests.support.agents import Cluster, Node, Settings, short_directory
 from tests.support.inventories import CrontabTree, inventory_document, inventory_of
 from tests.support.job_api import request, run_job, status_of
 from tests.support.polling import until
@@ -30,14 +31,15 @@ def pager() -> Iterator[Receiver]:
 @pytest.fixture
 def proxies() -> Iterator[ProxyGroup]:
     """Run three Redis servers behind proxies that can identify each agent."""
-    with quorum_of(3) as quorum, short_directory() as directory, wall(quorum.urls, directory) as started:
+    with seeded_quorum() as quorum, short_directory() as directory, wall(quorum.urls, directory) as started:
         yield started
 
 
 @pytest.fixture
 def cluster(proxies: ProxyGroup, pager: Receiver) -> Iterator[Cluster]:
     """Provide a cluster without nodes."""
-    settings = Settings(proxies.urls, "4s", more=jobs_section(pager))
+    # A claim without a gap has one attempt, which must pass the proxies within a tenth of the lease.
+    settings = Settings(proxies.urls, "10s", more=jobs_section(pager))
     with short_directory() as directory, Cluster(directory, settings, "") as started:
         yield started
 

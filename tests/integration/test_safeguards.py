@@ -147,6 +147,9 @@ def test_scan_that_is_no_longer_complete_warns_on_the_other_node_also_after_a_re
     until(lambda: safeguard(a, "missed-run-detection")["state"] == "off", "the line of b is displayed")
     always(lambda: not has_problem(a, "scan-incomplete"), "it is no problem", 1)
 
+    # A scan that was never seen complete would only be displayed too.
+    own_records = a.state / "records-test.log"
+    until(lambda: "scan-histories/a " in own_records.read_text(), "a has recorded its complete scan")
     crontab = Path(a.environment["LEADER_CRON_ROOT"], "etc/cron.d/jobs")
     complete = crontab.read_text()
     crontab.write_text(complete + unresolved)
@@ -170,7 +173,8 @@ def test_follower_shows_what_blocks_the_cron_failover_of_the_leader(cluster: Clu
     cluster.settings = replace(cluster.settings, more=cluster.settings.more + hooks)
     leader, follower = start_pair(cluster)
     assert safeguard(follower, "cron-failover")["state"] == "unused"
-    run_job(leader, "report")
+    # Without a gap there would be one attempt, and a timeout would leave a missed run.
+    assert run_job(leader, "report", gap_ms=45_000) == "yours"
     until(lambda: safeguard(follower, "cron-failover")["state"] == "off", "the follower learns of the hooks")
     (reason,) = safeguard(follower, "cron-failover")["reasons"]
     assert (reason["nodes"], "hooks" in reason["message"]) == ([leader.name], True)
