@@ -114,5 +114,7 @@ def test_stop_confirms_the_minute_and_crash_does_not(cluster: CronCluster) -> No
 
     leader.start()
     cluster.sleep_until(minute + 1, 5)
-    follower.kill()
-    leader.wait_for_log(EVENT)
+    crashed = cluster.wait_for_leader()  # a stall during the long wait may have moved the leadership back
+    crashed.kill()
+    (survivor,) = cluster.others(crashed)
+    survivor.wait_for_log(EVENT)
