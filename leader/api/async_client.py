@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from types import TracebackType
@@ -20,6 +21,7 @@ from leader.api.once import (
 )
 from leader.api.operations import DEFAULT_HANDOVER_TIMEOUT_S, LeadershipWaitState, SyncAsyncClientBase
 from leader.api.run_reporting import RECONNECT_INTERVAL_NS, JobRunReportBuilder, report_end_with_retries
+from leader.api.transport import open_socket
 from leader.base.clock import SECOND_NS, now_ns
 from leader.base.snapshot import LeadershipStatus
 from leader.fastpath import quote
@@ -49,6 +51,7 @@ class AsyncJobRunReporter:
 
     def __init__(self, run: JobRunReportBuilder) -> None:
         self._run = run
+        self._owner_pid = os.getpid()
         self._task: asyncio.Task[None]
 
     async def __aenter__(self) -> Self:
@@ -62,6 +65,8 @@ class AsyncJobRunReporter:
 
         The keepalive task is stopped first, so that it cannot report the finished run as still running.
         """
+        if os.getpid() != self._owner_pid:
+            return  # a forked child is leaving the block, but the run continues in its parent
         self._task.cancel()
         await asyncio.wait([self._task])
         await report_end_with_retries(self._run, *classify_exit(error), exchange, asyncio.sleep)
@@ -193,7 +198,7 @@ class AsyncClient(SyncAsyncClientBase[AsyncHandoverGuard]):
         if tick is None:
             yield None
         else:
-            async with AsyncJobRunReporter(JobRunReportBuilder(call, tick.term)):
+            async with AsyncJobRunReporter(JobRunReportBuilder(call, tick.term, open_socket)):
                 yield tick
 
     # Queries and control requests.

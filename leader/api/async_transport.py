@@ -13,7 +13,7 @@ from leader.api.guard import (
     guard_error,
     parse_greeting,
 )
-from leader.api.transport import encode_request, parse_complete_response, unreachable_error
+from leader.api.transport import encode_request, open_socket, parse_complete_response, unreachable_error
 from leader.errors import AgentResponseLostError, AgentUnreachable
 from leader.fastpath import MAX_BACKOFF_S, MIN_BACKOFF_S, remaining_timeout_s
 
@@ -127,7 +127,7 @@ async def _connect(path: str) -> socket.socket:
 
     The event loop's own connect method mistakes a full backlog for success.
     """
-    sock = socket.socket(socket.AF_UNIX)
+    sock = open_socket()
     delay_s = MIN_BACKOFF_S
     try:
         sock.setblocking(False)

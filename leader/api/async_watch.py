@@ -1,6 +1,7 @@
 """Lease monitoring for `AsyncClient.run_while_leader`, in a background task."""
 
 import asyncio
+import os
 from types import TracebackType
 from typing import Self
 
@@ -39,6 +40,7 @@ class LeadershipLossCancelScope:
         self._policy = policy
         self._poller = AgentLeadershipPoller(query, self.leading.election, policy)
         self._path = path
+        self._owner_pid = os.getpid()
         self._guard: AsyncHandoverGuard | None = guard
         self._has_left = False
         self._task: asyncio.Task[object]
@@ -58,6 +60,8 @@ class LeadershipLossCancelScope:
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
+        if os.getpid() != self._owner_pid:
+            return  # a forked child is leaving the block, but the work continues in its parent
         is_late = now_ns() >= self._policy.until_ns
         self._leave()
         if self.leading.lost.is_set():

@@ -39,6 +39,7 @@ if TYPE_CHECKING:
     Result = TypeVar("Result")
     SendRequest = Callable[[str, bytes, int], Awaitable[bytes]]
     Sleep = Callable[[float], Awaitable[None]]
+    SocketFactory = Callable[[], _socket.socket]
 
 RequestFields = dict[str, object]
 """Fields of a request body: strings, numbers and booleans."""
@@ -238,9 +239,16 @@ def run_blocking(coroutine: "Coroutine[Any, Any, Result]") -> "Result":
     raise AssertionError("a blocking operation awaited an event loop")
 
 
-async def send_blocking(path: str, request: bytes, deadline_ns: int) -> bytes:
+def open_plain_socket() -> _socket.socket:
+    """Create a socket for a command, without importing `socket`. The library has `transport.open_socket`."""
+    return _socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
+
+
+async def send_blocking(
+    path: str, request: bytes, deadline_ns: int, open_socket: "SocketFactory" = open_plain_socket
+) -> bytes:
     """Send a request to the agent and return the response, without needing an event loop."""
-    return exchange(path, request, deadline_ns)
+    return exchange(path, request, deadline_ns, open_socket)
 
 
 async def sleep_blocking(delay_s: float) -> None:
@@ -297,7 +305,9 @@ def is_claim_granted(response: Headers) -> bool:
             )
 
 
-def exchange(path: str, request: bytes, deadline_ns: int) -> bytes:
+def exchange(
+    path: str, request: bytes, deadline_ns: int, open_socket: "SocketFactory" = open_plain_socket
+) -> bytes:
     """Send a request to the agent's socket at `path`, and read at least the response's headers.
 
     Raises:
@@ -306,14 +316,14 @@ def exchange(path: str, request: bytes, deadline_ns: int) -> bytes:
     """
     problem = AgentUnreachable
     try:
-        sock = _socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
+        sock = open_socket()
         try:
             connect(sock, path, min(now_ns() + LIVENESS_TIMEOUT_NS, deadline_ns))
             sock.settimeout(remaining_timeout_s(deadline_ns))
             # From here on the agent may receive the request, so a failure no longer means "not claimed".
             problem = AgentResponseLostError
             sock.sendall(request)
-            wait_for_response(sock, path, deadline_ns)
+            wait_for_response(sock, path, deadline_ns, open_socket)
             return receive_headers(sock, deadline_ns)
         finally:
             sock.close()
@@ -323,7 +333,9 @@ def exchange(path: str, request: bytes, deadline_ns: int) -> bytes:
         raise problem(describe_socket_error(path, error)) from None
 
 
-def wait_for_response(sock: _socket.socket, path: str, deadline_ns: int) -> None:
+def wait_for_response(
+    sock: _socket.socket, path: str, deadline_ns: int, open_socket: "SocketFactory"
+) -> None:
     """Wait for the agent to start responding on `sock`.
 
     To detect a hung agent, a health check is sent to its socket at `path` every 10 seconds. The wait ends
@@ -337,4 +349,4 @@ def wait_for_response(sock: _socket.socket, path: str, deadline_ns: int) -> None
         with suppress(TimeoutError):
             sock.recv(1, _socket.MSG_PEEK)
             return
-        exchange(path, LIVENESS_REQUEST, min(now_ns() + LIVENESS_TIMEOUT_NS, deadline_ns))
+        exchange(path, LIVENESS_REQUEST, min(now_ns() + LIVENESS_TIMEOUT_NS, deadline_ns), open_socket)

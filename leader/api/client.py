@@ -11,7 +11,7 @@ from http import HTTPStatus
 from time import sleep
 from typing import Any
 
-from leader.api.claims import JobInvocation, claim_tick, run_blocking
+from leader.api.claims import JobInvocation, run_blocking
 from leader.api.guard import HandoverGuardConnection
 from leader.api.once import (
     DEFAULT_GAP_S,
@@ -19,12 +19,13 @@ from leader.api.once import (
     JobClaimOptions,
     JobRunReporter,
     Overlap,
+    claim_for_this_process,
     decode_claimed_tick,
 )
 from leader.api.operations import DEFAULT_HANDOVER_TIMEOUT_S, LeadershipWaitState, SyncAsyncClientBase
 from leader.api.queries import DEFAULT_TIMEOUT_S, ReadOnlyAgentClient
 from leader.api.run_reporting import JobRunReportBuilder
-from leader.api.transport import open_stream, parse_json_object, send_request, unreachable_error
+from leader.api.transport import open_socket, open_stream, parse_json_object, send_request, unreachable_error
 from leader.api.watch import LeadershipLossNotifier, Leading, OnLoss
 from leader.base.snapshot import LeadershipStatus
 from leader.errors import AgentUnreachable
@@ -32,7 +33,10 @@ from leader.fastpath import quote
 
 
 class Client(ReadOnlyAgentClient, SyncAsyncClientBase[HandoverGuardConnection]):
-    """Blocking client for one agent. It keeps no connection between requests, and threads may share it."""
+    """Blocking client for one agent. It keeps no connection between requests, and threads may share it.
+
+    A `with` block belongs to the process that entered it. A forked child neither ends nor prolongs it.
+    """
 
     def is_leader(self, election: str = "default") -> bool:
         """Return whether this node leads the election now.
@@ -176,11 +180,11 @@ class Client(ReadOnlyAgentClient, SyncAsyncClientBase[HandoverGuardConnection]):
         """
         call = JobInvocation(self.socket_path, job, election)
         attempt = JobClaimOptions(gap, wait, overlap, rerun_interrupted).create_attempt(call)
-        tick = decode_claimed_tick(call, claim_tick(attempt))
+        tick = decode_claimed_tick(call, claim_for_this_process(attempt))
         if tick is None:
             yield None
         else:
-            with JobRunReporter(JobRunReportBuilder(call, tick.term)):
+            with JobRunReporter(JobRunReportBuilder(call, tick.term, open_socket)):
                 yield tick
 
     # Control requests return once they have taken effect, so they may take longer than queries.
@@ -245,7 +249,7 @@ class Client(ReadOnlyAgentClient, SyncAsyncClientBase[HandoverGuardConnection]):
         return send_request(self.socket_path, path, deadline_ns, body)
 
     async def _open_guard(self, election: str, deadline_ns: int) -> HandoverGuardConnection:
-        return HandoverGuardConnection(self.socket_path, election, deadline_ns)
+        return HandoverGuardConnection(self.socket_path, election, deadline_ns, open_socket=open_socket)
 
     async def _sleep(self, delay_s: float) -> None:
         sleep(delay_s)  # noqa: ASYNC251 - runs without an event loop

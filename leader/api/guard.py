@@ -6,6 +6,7 @@ asyncio client shares its encoding and parsing.
 
 import json
 import socket
+from collections.abc import Callable
 
 from leader.errors import AgentUnreachable
 from leader.fastpath import build_request, connect, parse_response, quote, remaining_timeout_s
@@ -73,17 +74,25 @@ class HandoverGuardConnection:
     and `lease_ms` come from the agent's handshake.
     """
 
-    def __init__(self, path: str, election: str, deadline_ns: int, *, for_claimed_run: bool = False) -> None:
+    def __init__(
+        self,
+        path: str,
+        election: str,
+        deadline_ns: int,
+        *,
+        for_claimed_run: bool = False,
+        open_socket: Callable[[], socket.socket] = lambda: socket.socket(socket.AF_UNIX),
+    ) -> None:
         """Connect to the agent's socket at `path` and register a running job.
 
         `for_claimed_run` marks a scheduled run that the agent has already granted. The agent accepts such a
-        run even during `leader step-down --drain`.
+        run even during `leader step-down --drain`. By default, forked children share the socket.
 
         Raises:
             AgentUnreachable: the agent did not respond in time, or rejected the request.
         """
         try:
-            self._socket = socket.socket(socket.AF_UNIX)
+            self._socket = open_socket()
         except OSError as error:
             raise guard_error(path, error) from error
         try:

@@ -3,6 +3,7 @@
 The claim protocol, which `leader once` also uses, is in `leader/api/claims.py`.
 """
 
+import os
 import select
 import socket
 import threading
@@ -10,11 +11,22 @@ from dataclasses import dataclass
 from types import TracebackType
 from typing import Literal, Self
 
-from leader.api.claims import Headers, JobClaimRetryState, JobInvocation, RequestFields, is_claim_granted
+from leader.api.claims import (
+    Headers,
+    JobClaimRetryState,
+    JobInvocation,
+    RequestFields,
+    claim_with_retries,
+    is_claim_granted,
+    run_blocking,
+    send_blocking,
+    sleep_blocking,
+)
 from leader.api.run_reporting import JobRunLivenessConnection, JobRunReportBuilder, report_end
+from leader.api.transport import open_socket
 from leader.base.clock import SECOND_MS
 from leader.claims.gap import DEFAULT_GAP_MS, max_wait_ms
-from leader.errors import LeadershipLost, UsageError
+from leader.errors import LeadershipLost, Undecided, UsageError
 
 DEFAULT_GAP_S = DEFAULT_GAP_MS / SECOND_MS
 MAX_DURATION_S = 2**31
@@ -80,6 +92,23 @@ def to_milliseconds(seconds: float, label: str) -> int:
     return round(seconds * SECOND_MS)
 
 
+def claim_for_this_process(attempt: JobClaimRetryState) -> Headers:
+    """Claim a scheduled run, blocking and retrying as needed; return the agent's response headers.
+
+    Raises:
+        Undecided: this process was forked from the caller during the wait.
+    """
+    owner_pid = os.getpid()
+
+    async def send(path: str, request: bytes, deadline_ns: int) -> bytes:
+        if os.getpid() != owner_pid:
+            # Greenlets survive a fork. A retry has the parent's nonce, so both would be granted the run.
+            raise Undecided("this process was forked during the claim: leave the run to its parent")
+        return await send_blocking(path, request, deadline_ns, open_socket)
+
+    return run_blocking(claim_with_retries(attempt, send, sleep_blocking))
+
+
 def decode_claimed_tick(call: JobInvocation, response: Headers) -> ClaimedTick | None:
     """Return the scheduled run that the agent's response grants, or None if the caller must skip it.
 
@@ -118,6 +147,7 @@ class JobRunReporter:
 
     def __init__(self, run: JobRunReportBuilder) -> None:
         self._run = run
+        self._owner_pid = os.getpid()
         self._stop_reader, self._stop_writer = socket.socketpair()
         self._thread = threading.Thread(target=self._keep_connected, name="leader-once", daemon=True)
 
@@ -132,16 +162,19 @@ class JobRunReporter:
 
         In the opposite order, the thread could report the finished job as running again.
         """
-        self._stop_writer.send(b"\0")
-        self._thread.join()
-        self._stop_reader.close()
-        self._stop_writer.close()
+        with self._stop_reader, self._stop_writer:
+            if os.getpid() != self._owner_pid:
+                return  # a forked child is leaving the block, but the run continues in its parent
+            self._stop_writer.send(b"\0")
+            self._thread.join()
         report_end(self._run, *classify_exit(error))
 
     def _keep_connected(self) -> None:
         connection = JobRunLivenessConnection(self._run)
-        while not self._wait_for_stop(connection.maintain(), connection.poll_timeout_ms):
-            pass
+        # Under gevent this thread survives a fork, and must not reconnect from the child.
+        while os.getpid() == self._owner_pid:
+            if self._wait_for_stop(connection.maintain(), connection.poll_timeout_ms):
+                break
         connection.close()
 
     def _wait_for_stop(self, descriptor: int, timeout_ms: int) -> bool:

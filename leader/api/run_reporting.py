@@ -15,6 +15,7 @@ from leader.api.claims import (
     JobInvocation,
     RequestFields,
     exchange,
+    open_plain_socket,
     read_head,
     run_blocking,
     send_blocking,
@@ -32,7 +33,7 @@ from leader.fastpath import (
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from leader.api.claims import SendRequest, Sleep
+    from leader.api.claims import SendRequest, Sleep, SocketFactory
 
 READ_BYTES = 65_536
 ACCEPTED = 202
@@ -51,15 +52,18 @@ STOP_MARKER = f'"event": "{STOP_EVENT}"'.encode()
 class JobRunReportBuilder:
     """Builder of the requests that report a job run to the agent, first as active and then as ended."""
 
-    def __init__(self, call: JobInvocation, term: int) -> None:
+    def __init__(
+        self, call: JobInvocation, term: int, open_socket: "SocketFactory" = open_plain_socket
+    ) -> None:
         """Record the current time as the start of the run."""
         self.path = call.path
+        self.open_socket = open_socket
         self.output: bytes | None = None
         """The end of the job's output, which is reported if the run fails."""
         self.output_truncated = False
         self.needs_majority = True
         """Whether the result is resent until a majority has stored it, or only until the agent has it."""
-        self.retry_in_background = _retry_in_thread
+        self.retry_in_background = self._retry_in_thread
         self._call = call
         self._term = term
         self._started_ns = now_ns()
@@ -91,8 +95,15 @@ class JobRunReportBuilder:
             payload["output_truncated"] = self.output_truncated or len(self.output) > MAX_OUTPUT_BYTES
         return self._call.request("end", payload)
 
+    def _retry_in_thread(self, path: str, request: bytes) -> None:
+        from threading import Thread  # noqa: PLC0415 - too slow to load for every job
 
-def retry_end_report(path: str, request: bytes) -> None:
+        arguments = (path, request, self.open_socket)
+        with suppress(RuntimeError):  # out of threads, or the interpreter is exiting
+            Thread(target=retry_end_report, args=arguments, name="leader-result", daemon=True).start()
+
+
+def retry_end_report(path: str, request: bytes, open_socket: "SocketFactory" = open_plain_socket) -> None:
     """Resend the request with a job's result until the agent accepts or rejects it.
 
     Give up after 24 hours, or when the directory of the agent's socket (`path`) is removed.
@@ -101,23 +112,18 @@ def retry_end_report(path: str, request: bytes) -> None:
     while now_ns() < deadline_ns and os.access(path.rpartition("/")[0] or ".", os.F_OK):
         sleep(RECONNECT_INTERVAL_NS / SECOND_NS)
         with suppress(AgentUnreachable):
-            if (
-                read_head(path, exchange(path, request, now_ns() + END_REPORT_TIMEOUT_NS))[0]
-                in FINAL_STATUSES
-            ):
+            response = exchange(path, request, now_ns() + END_REPORT_TIMEOUT_NS, open_socket)
+            if read_head(path, response)[0] in FINAL_STATUSES:
                 return
-
-
-def _retry_in_thread(path: str, request: bytes) -> None:
-    from threading import Thread  # noqa: PLC0415 - too slow to load for every job
-
-    with suppress(RuntimeError):  # out of threads, or the interpreter is exiting
-        Thread(target=retry_end_report, args=(path, request), name="leader-result", daemon=True).start()
 
 
 def report_end(run: JobRunReportBuilder, state: str, code: int) -> None:
     """Report a job run's final state and exit code to the agent, blocking and retrying as needed."""
-    run_blocking(report_end_with_retries(run, state, code, send_blocking, sleep_blocking))
+
+    async def send(path: str, request: bytes, deadline_ns: int) -> bytes:
+        return await send_blocking(path, request, deadline_ns, run.open_socket)
+
+    run_blocking(report_end_with_retries(run, state, code, send, sleep_blocking))
 
 
 async def report_end_with_retries(
@@ -189,7 +195,7 @@ class JobRunLivenessConnection:
         return True
 
     def _connect(self) -> None:
-        sock = _socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
+        sock = self._run.open_socket()
         try:
             connect(sock, self._run.path, now_ns() + RECONNECT_INTERVAL_NS // 10)
             sock.sendall(self._run.build_run_request())

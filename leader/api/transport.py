@@ -4,9 +4,12 @@
 `leader/election/rules/__init__.py` defines how long a response is valid.
 """
 
+import _socket
 import contextlib
 import json
+import os
 import socket
+import weakref
 from collections.abc import Iterator, Mapping
 from dataclasses import MISSING, fields, replace
 from typing import Any
@@ -30,6 +33,35 @@ OK, BAD_REQUEST, FORBIDDEN, NOT_FOUND, CONFLICT = 200, 400, 403, 404, 409
 REQUIRED = {field.name for field in fields(LeadershipStatus) if field.default is MISSING}
 """Fields that every agent sends, including one that has not restarted since an upgrade."""
 
+_parent_only: "weakref.WeakSet[socket.socket]" = weakref.WeakSet()
+"""The library's sockets, which a forked child must not keep open."""
+
+
+def open_socket() -> socket.socket:
+    """Create a socket for a connection to the agent. A forked child does not share it."""
+    sock = socket.socket(socket.AF_UNIX)
+    _parent_only.add(sock)
+    return sock
+
+
+def _disconnect_after_fork() -> None:
+    """Give up a forked child's copies of the library's sockets, without affecting the parent.
+
+    With a copy, the child could shut the connection down, consume the agent's messages, or keep a dead
+    parent's work registered. Each descriptor is replaced by a disconnected socket. If it were closed, its
+    number could be reused while an inherited event loop still refers to it.
+    """
+    descriptors = [descriptor for sock in _parent_only if (descriptor := sock.fileno()) >= 0]
+    _parent_only.clear()
+    for descriptor in descriptors:
+        disconnected, peer = _socket.socketpair()
+        os.dup2(disconnected.fileno(), descriptor, inheritable=False)
+        disconnected.close()
+        peer.close()
+
+
+os.register_at_fork(after_in_child=_disconnect_after_fork)
+
 
 def send_request(path: str, target: str, deadline_ns: int, body: bytes | None = None) -> tuple[int, bytes]:
     """Send an HTTP request to the agent and return the response's status and body.
@@ -40,7 +72,7 @@ def send_request(path: str, target: str, deadline_ns: int, body: bytes | None = 
         OSError: the connection failed, or no complete response arrived before the deadline.
         ValueError: the response is not HTTP.
     """
-    with contextlib.closing(socket.socket(socket.AF_UNIX)) as sock:
+    with contextlib.closing(open_socket()) as sock:
         connect(sock, path, deadline_ns)
         sock.settimeout(remaining_timeout_s(deadline_ns))
         sock.sendall(encode_request(target, body))
@@ -61,7 +93,7 @@ def open_stream(path: str, target: str, deadline_ns: int) -> Iterator[tuple[int,
         OSError: the connection failed, timed out or closed within the headers.
         ValueError: the response is not HTTP.
     """
-    with contextlib.closing(socket.socket(socket.AF_UNIX)) as sock:
+    with contextlib.closing(open_socket()) as sock:
         connect(sock, path, deadline_ns)
         sock.settimeout(remaining_timeout_s(deadline_ns))
         sock.sendall(encode_request(target))

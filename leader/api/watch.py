@@ -3,6 +3,7 @@
 Like the asyncio version, it follows `leader/api/lease_policy.py` and cannot kill the work.
 """
 
+import os
 import select
 import threading
 from collections.abc import Awaitable, Callable
@@ -12,7 +13,7 @@ from typing import Self
 from leader.api.claims import run_blocking
 from leader.api.guard import HandoverGuardConnection
 from leader.api.lease_policy import REASON_HANDOVER, JobStopPolicy, JobSupervisionAction
-from leader.api.transport import LeadershipResponse
+from leader.api.transport import LeadershipResponse, open_socket
 from leader.base.clock import MILLISECOND_NS, SECOND_NS, now_ns
 from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection
 
@@ -117,6 +118,7 @@ class LeadershipLossNotifier:
         self._policy = policy
         self._poller = AgentLeadershipPoller(query, self.leading.election, policy)
         self._path = path
+        self._owner_pid = os.getpid()
         self._guard: HandoverGuardConnection | None = guard
         self._on_loss = on_loss
         self._left = threading.Event()
@@ -132,10 +134,16 @@ class LeadershipLossNotifier:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
+        if self._is_in_forked_child():
+            # The work continues in the parent. Also, the lock may have been held at the time of the fork.
+            return
         is_late = now_ns() >= self._policy.until_ns
         lost = self._leave()
         if kind is None and (lost or (is_late and not run_blocking(self._poller.confirm_term()))):
             raise lost_error(self.leading)
+
+    def _is_in_forked_child(self) -> bool:
+        return os.getpid() != self._owner_pid
 
     def _leave(self) -> bool:
         """Notify the agent that the `with` block has ended; return whether leadership was already lost."""
@@ -154,9 +162,12 @@ class LeadershipLossNotifier:
             if self._guard is not None:
                 self._read_guard(self._guard)  # a stop request may have arrived with the handshake
             while not self._left.is_set() and self._policy.stop_reason is None:
+                if self._is_in_forked_child():
+                    # Under gevent this thread survives a fork. It must not reconnect or call `on_loss` there.
+                    break
                 self._step(*self._policy.next_action(now_ns()))
         finally:
-            is_lost = self._end()
+            is_lost = not self._is_in_forked_child() and self._end()
         if is_lost and self._on_loss is not None:
             self._on_loss(self.leading.reason)
 
@@ -203,7 +214,9 @@ class LeadershipLossNotifier:
 
     def _join(self, deadline_ns: int) -> None:
         try:
-            guard = HandoverGuardConnection(self._path, self.leading.election, deadline_ns)
+            guard = HandoverGuardConnection(
+                self._path, self.leading.election, deadline_ns, open_socket=open_socket
+            )
         except AgentUnreachable:
             self._policy.guard_failed(now_ns())
             return

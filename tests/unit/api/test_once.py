@@ -177,10 +177,10 @@ def extend_liveness_deadlines(monkeypatch: pytest.MonkeyPatch) -> None:
     """Give each liveness check a long timeout. Otherwise it equals the short interval between the checks."""
     for module in (claims, async_client):
 
-        def exchange(path: str, request: bytes, deadline_ns: int, send=module.exchange) -> object:
+        def exchange(path: str, request: bytes, deadline_ns: int, *more, send=module.exchange) -> object:
             if request == claims.LIVENESS_REQUEST:
                 deadline_ns += int(WAIT_TIMEOUT_S * NS_PER_S)
-            return send(path, request, deadline_ns)
+            return send(path, request, deadline_ns, *more)
 
         monkeypatch.setattr(module, "exchange", exchange)
 
