@@ -8,9 +8,9 @@ Rule R6 in `leader/election/rules/__init__.py` defines how long a response is va
 import _socket
 import posix
 import sys
+import time
 from _socket import SO_SNDTIMEO, SOL_SOCKET
 from os import environ
-from time import sleep
 
 from leader.base.clock import MILLISECOND_NS, SECOND_NS, now_ns
 from leader.base.paths import MAX_SOCKET_PATH_BYTES, choose_client_socket, may_exist
@@ -323,31 +323,36 @@ def connect(sock: _socket.socket, path: str, deadline_ns: int) -> None:
     """
     delay_s = MIN_BACKOFF_S
     while True:
-        sock.settimeout(remaining_timeout_s(deadline_ns))
+        timeout_s = remaining_timeout_s(deadline_ns)
+        sock.settimeout(0)  # with a timeout, gevent would retry a full backlog in a busy loop
         try:
-            return sock.connect(path)
+            sock.connect(path)
         except BlockingIOError:
             if connect_blocking(sock, path, deadline_ns):
-                return None
-            sleep(min(delay_s, remaining_timeout_s(deadline_ns)))
+                return
+            time.sleep(min(delay_s, remaining_timeout_s(deadline_ns)))
             delay_s = min(2 * delay_s, MAX_BACKOFF_S)
+        else:
+            sock.settimeout(timeout_s)
+            return
 
 
 def connect_blocking(sock: _socket.socket, path: str, deadline_ns: int) -> bool:
     """Connect to the agent's socket, blocking while its listen backlog is full.
 
-    Return whether the connection was made. Outside Linux, return False without trying.
+    Return whether the connection was made. Return False without trying outside Linux, and for gevent's
+    sockets, which never block in the kernel.
     The kernel serves blocked clients first, so a client that only retried without blocking could starve.
 
     Raises:
         OSError: the connection failed, or the deadline passed (TimeoutError).
     """
-    if sys.platform != "linux":
+    if sys.platform != "linux" or not isinstance(sock, _socket.socket):
         return False
     left_us = int(remaining_timeout_s(deadline_ns) * 1_000_000)
-    time = b"".join(part.to_bytes(WORD_BYTES, sys.byteorder) for part in divmod(left_us, 1_000_000))
+    timeval = b"".join(part.to_bytes(WORD_BYTES, sys.byteorder) for part in divmod(left_us, 1_000_000))
     sock.settimeout(None)
-    sock.setsockopt(SOL_SOCKET, SO_SNDTIMEO, time)
+    sock.setsockopt(SOL_SOCKET, SO_SNDTIMEO, timeval)
     try:
         sock.connect(path)
     except BlockingIOError:

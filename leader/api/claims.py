@@ -7,7 +7,7 @@ bodies need no escaping.
 
 import _socket
 import os
-from time import sleep
+import time
 
 from leader.base import clock
 from leader.base.clock import MILLISECOND_NS, SECOND_NS, now_ns
@@ -253,7 +253,8 @@ async def send_blocking(
 
 async def sleep_blocking(delay_s: float) -> None:
     """Sleep without needing an event loop."""
-    sleep(delay_s)  # noqa: ASYNC251 - runs without an event loop
+    # Looked up at each call, because gevent may replace it after this module was imported.
+    time.sleep(delay_s)  # noqa: ASYNC251 - runs without an event loop
 
 
 def claim_tick(attempt: JobClaimRetryState) -> Headers:

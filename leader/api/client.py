@@ -8,10 +8,9 @@ import json
 from collections.abc import Iterator
 from contextlib import contextmanager
 from http import HTTPStatus
-from time import sleep
 from typing import Any
 
-from leader.api.claims import JobInvocation, run_blocking
+from leader.api.claims import JobInvocation, run_blocking, sleep_blocking
 from leader.api.guard import HandoverGuardConnection
 from leader.api.once import (
     DEFAULT_GAP_S,
@@ -252,7 +251,7 @@ class Client(ReadOnlyAgentClient, SyncAsyncClientBase[HandoverGuardConnection]):
         return HandoverGuardConnection(self.socket_path, election, deadline_ns, open_socket=open_socket)
 
     async def _sleep(self, delay_s: float) -> None:
-        sleep(delay_s)  # noqa: ASYNC251 - runs without an event loop
+        await sleep_blocking(delay_s)
 
 
 def is_leader(election: str = "default", *, timeout: float = DEFAULT_TIMEOUT_S) -> bool:

@@ -5,7 +5,7 @@ Like `claims.py`, this module is loaded by every `leader once`, so it imports li
 
 import _socket
 import os
-from time import sleep
+import time
 
 from leader.api.claims import (
     BAD_REQUEST,
@@ -110,7 +110,7 @@ def retry_end_report(path: str, request: bytes, open_socket: "SocketFactory" = o
     """
     deadline_ns = now_ns() + LATE_REPORT_TIMEOUT_NS
     while now_ns() < deadline_ns and os.access(path.rpartition("/")[0] or ".", os.F_OK):
-        sleep(RECONNECT_INTERVAL_NS / SECOND_NS)
+        time.sleep(RECONNECT_INTERVAL_NS / SECOND_NS)
         with suppress(AgentUnreachable):
             response = exchange(path, request, now_ns() + END_REPORT_TIMEOUT_NS, open_socket)
             if read_head(path, response)[0] in FINAL_STATUSES:

@@ -38,7 +38,10 @@ _parent_only: "weakref.WeakSet[socket.socket]" = weakref.WeakSet()
 
 
 def open_socket() -> socket.socket:
-    """Create a socket for a connection to the agent. A forked child does not share it."""
+    """Create a socket for a connection to the agent. A forked child does not share it.
+
+    Unlike a `_socket.socket`, it lets other greenlets run if gevent has patched the `socket` module.
+    """
     sock = socket.socket(socket.AF_UNIX)
     _parent_only.add(sock)
     return sock
