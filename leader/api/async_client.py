@@ -20,6 +20,7 @@ from leader.api.once import (
     decode_claimed_tick,
 )
 from leader.api.operations import DEFAULT_HANDOVER_TIMEOUT_S, LeadershipWaitState, SyncAsyncClientBase
+from leader.api.process_lock import LockPath, ProcessLock
 from leader.api.run_reporting import RECONNECT_INTERVAL_NS, JobRunReportBuilder, report_end_with_retries
 from leader.api.transport import open_socket
 from leader.base.clock import SECOND_NS, now_ns
@@ -142,6 +143,7 @@ class AsyncClient(SyncAsyncClientBase[AsyncHandoverGuard]):
         *,
         timeout: float | None = None,  # noqa: ASYNC109 - limits the wait, not the block
         grace: float | None = None,
+        lock_file: LockPath | None = None,
     ) -> AsyncIterator[AsyncLeading]:
         """Wait until this node leads, then run an `async with` block until the leadership ends.
 
@@ -153,20 +155,24 @@ class AsyncClient(SyncAsyncClientBase[AsyncHandoverGuard]):
         lease expires. Background tasks that the block started are not cancelled. An agent restart has no
         effect if the agent resumes the lease in time.
 
+        All processes of the leading node may be in such a block at once. Of those that pass the same
+        `lock_file`, only one is; the others wait until it leaves the block or dies.
+
         `timeout` limits the wait for leadership, in seconds: None waits forever, 0 checks once.
 
         Raises:
-            TimeoutError: this node did not lead in time.
+            TimeoutError: this node did not lead in time, or `lock_file` stayed locked.
             LeadershipLost: the leadership was lost before the block ended.
             UnknownElection: the election does not exist.
-            UsageError: `grace` is longer than half of the lease.
+            UsageError: `grace` is longer than half of the lease, or `lock_file` is unusable.
             AgentUnreachable: the agent never responded before the timeout.
         """
-        guard, won, policy = await self._wait_to_lead(election, LeadershipWaitState(timeout), grace)
-        async with LeadershipLossCancelScope(
-            self._query_leadership, self.socket_path, guard, won, policy
-        ) as watch:
-            yield watch.leading
+        with ProcessLock(lock_file) as lock:
+            guard, won, policy = await self._wait_to_lead(election, LeadershipWaitState(timeout), grace, lock)
+            async with LeadershipLossCancelScope(
+                self._query_leadership, self.socket_path, guard, won, policy
+            ) as watch:
+                yield watch.leading
 
     @asynccontextmanager
     async def once(

@@ -22,6 +22,7 @@ from leader.api.once import (
     decode_claimed_tick,
 )
 from leader.api.operations import DEFAULT_HANDOVER_TIMEOUT_S, LeadershipWaitState, SyncAsyncClientBase
+from leader.api.process_lock import LockPath, ProcessLock
 from leader.api.queries import DEFAULT_TIMEOUT_S, ReadOnlyAgentClient
 from leader.api.run_reporting import JobRunReportBuilder
 from leader.api.transport import open_socket, open_stream, parse_json_object, send_request, unreachable_error
@@ -112,6 +113,7 @@ class Client(ReadOnlyAgentClient, SyncAsyncClientBase[HandoverGuardConnection]):
         timeout: float | None = None,
         grace: float | None = None,
         on_loss: OnLoss | None = None,
+        lock_file: LockPath | None = None,
     ) -> Iterator[Leading]:
         """Wait until this node leads, then run the `with` block while monitoring the leadership.
 
@@ -123,23 +125,27 @@ class Client(ReadOnlyAgentClient, SyncAsyncClientBase[HandoverGuardConnection]):
         leadership over. A hand-over waits for the block, at most until the lease expires. An agent restart
         has no effect if the agent recovers its lease in time.
 
+        All processes of the leading node may be in such a block at once. Of those that pass the same
+        `lock_file`, only one is; the others wait until it leaves the block or dies.
+
         `timeout` limits the wait for leadership, in seconds: None waits forever, 0 checks once. Exceptions
         from the block propagate.
 
         Raises:
-            TimeoutError: this node did not lead in time.
+            TimeoutError: this node did not lead in time, or `lock_file` stayed locked.
             LeadershipLost: the block returned after the leadership was lost, so its work may be incomplete.
             UnknownElection: the election does not exist.
-            UsageError: `grace` is negative or longer than half of the lease.
+            UsageError: `grace` is negative or longer than half of the lease, or `lock_file` is unusable.
             AgentUnreachable: the agent never responded before the timeout.
         """
-        guard, response, policy = run_blocking(
-            self._wait_to_lead(election, LeadershipWaitState(timeout), grace)
-        )
-        with LeadershipLossNotifier(
-            self._query_leadership, self.socket_path, guard, response, policy, on_loss
-        ) as watch:
-            yield watch.leading
+        with ProcessLock(lock_file) as lock:
+            guard, response, policy = run_blocking(
+                self._wait_to_lead(election, LeadershipWaitState(timeout), grace, lock)
+            )
+            with LeadershipLossNotifier(
+                self._query_leadership, self.socket_path, guard, response, policy, on_loss
+            ) as watch:
+                yield watch.leading
 
     @contextmanager
     def once(

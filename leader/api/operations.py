@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from typing import Any, Generic, Protocol, TypeVar
 
 from leader.api.lease_policy import NS_PER_MS, JobStopPolicy
+from leader.api.process_lock import ProcessLock
 from leader.api.queries import AgentClientBase
 from leader.api.token import drain_exemption, resolve_token
 from leader.api.transport import (
@@ -186,27 +187,32 @@ class SyncAsyncClientBase(AgentClientBase, ABC, Generic[GuardT]):
     # Work under a leadership.
 
     async def _wait_to_lead(
-        self, election: str, wait: LeadershipWaitState, grace_s: float | None
+        self, election: str, wait: LeadershipWaitState, grace_s: float | None, lock: ProcessLock
     ) -> tuple[GuardT, LeadershipResponse, JobStopPolicy]:
-        """Wait until this node leads, then register the caller's job with the agent.
+        """Wait until this node leads and `lock` is acquired, then register the caller's job with the agent.
 
         Return the connection that delays leadership hand-overs, the agent's response and the policy that
         decides when to stop the job. `grace_s` is the time that the job will get to exit.
         """
+        is_locked_out = False
         while True:
             try:
                 leadership = (
                     await self._query_leadership(election, wait.request_deadline_ns(self.timeout))
                 ).as_of_now()
                 wait.record_response(leadership)
-                joined = await self._join(election, wait, grace_s) if leadership.leader else None
+                # The lock comes before the guard, so that a hand-over never waits for an idle process.
+                is_locked_out = leadership.leader and not lock.try_acquire()
+                may_join = leadership.leader and not is_locked_out
+                if may_join and (joined := await self._join(election, wait, grace_s)):
+                    return joined
             except AgentUnreachable as error:
                 wait.record_error(error)
-                joined = None
-            if joined:
-                return joined
+            lock.release()
             delay_s = wait.retry_delay_s()
             if delay_s is None:
+                if is_locked_out:
+                    raise TimeoutError(f"this node leads {election}, but another caller holds {lock.path}")
                 raise wait.timeout_error(election)
             await self._sleep(delay_s)
 

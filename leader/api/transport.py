@@ -6,6 +6,7 @@
 
 import _socket
 import contextlib
+import io
 import json
 import os
 import socket
@@ -33,8 +34,13 @@ OK, BAD_REQUEST, FORBIDDEN, NOT_FOUND, CONFLICT = 200, 400, 403, 404, 409
 REQUIRED = {field.name for field in fields(LeadershipStatus) if field.default is MISSING}
 """Fields that every agent sends, including one that has not restarted since an upgrade."""
 
-_parent_only: "weakref.WeakSet[socket.socket]" = weakref.WeakSet()
-"""The library's sockets, which a forked child must not keep open."""
+_parent_only: "weakref.WeakSet[socket.socket | io.FileIO]" = weakref.WeakSet()
+"""The library's sockets and lock files, which a forked child must not keep open."""
+
+
+def keep_from_children(resource: socket.socket | io.FileIO) -> None:
+    """Make sure that a forked child does not share a socket or an open file with this process."""
+    _parent_only.add(resource)
 
 
 def open_socket() -> socket.socket:
@@ -43,24 +49,29 @@ def open_socket() -> socket.socket:
     Unlike a `_socket.socket`, it lets other greenlets run if gevent has patched the `socket` module.
     """
     sock = socket.socket(socket.AF_UNIX)
-    _parent_only.add(sock)
+    keep_from_children(sock)
     return sock
 
 
 def _disconnect_after_fork() -> None:
-    """Give up a forked child's copies of the library's sockets, without affecting the parent.
+    """Give up a forked child's copies of the library's sockets and lock files, without affecting the parent.
 
     With a copy, the child could shut the connection down, consume the agent's messages, or keep a dead
-    parent's work registered. Each descriptor is replaced by a disconnected socket. If it were closed, its
-    number could be reused while an inherited event loop still refers to it.
+    parent's work registered and locked. Each descriptor is replaced by a disconnected socket. If it were
+    closed, its number could be reused while an inherited event loop still refers to it.
     """
-    descriptors = [descriptor for sock in _parent_only if (descriptor := sock.fileno()) >= 0]
+    descriptors = [descriptor for resource in _parent_only if (descriptor := _descriptor(resource)) >= 0]
     _parent_only.clear()
     for descriptor in descriptors:
         disconnected, peer = _socket.socketpair()
         os.dup2(disconnected.fileno(), descriptor, inheritable=False)
         disconnected.close()
         peer.close()
+
+
+def _descriptor(resource: socket.socket | io.FileIO) -> int:
+    """Return the descriptor of a socket or file, or -1 if it is closed."""
+    return -1 if isinstance(resource, io.FileIO) and resource.closed else resource.fileno()
 
 
 os.register_at_fork(after_in_child=_disconnect_after_fork)
