@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -33,8 +34,10 @@ def test_sync_api_imports_no_asyncio_or_third_party_package(name: str) -> None:
     assert not {"asyncio", "h11", "redis", "typer", "psutil"} & set(done.stdout.split())
 
 
-def test_async_api_imports_no_third_party_package() -> None:
-    """It needs only asyncio and the rest of the standard library."""
-    code = "import sys, leader; leader.AsyncClient; print(*{m.partition('.')[0] for m in sys.modules})"
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    assert not {"h11", "redis", "typer", "psutil"} & set(done.stdout.split())
+def test_all_public_names_load_without_site_packages() -> None:
+    """The manual tells applications to install the library with `--no-deps`."""
+    command = [sys.executable, "-S", "-E", "-c", "from leader import *"]
+    done = subprocess.run(
+        command, cwd=Path(leader.__file__).parents[1], capture_output=True, text=True, check=False
+    )
+    assert (done.returncode, done.stderr) == (0, "")
