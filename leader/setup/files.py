@@ -140,7 +140,7 @@ def _replace(path: Path, text: str) -> None:
     new.touch(0o600)
     with suppress(FileNotFoundError):
         os.chown(new, path.stat().st_uid, path.stat().st_gid)
-        shutil.copymode(path, new)
+        shutil.copystat(path, new)  # also an ACL, through which the agent may read the file
     with new.open("w", encoding="utf-8") as file:
         file.write(text)
         file.flush()

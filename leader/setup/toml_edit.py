@@ -1,0 +1,60 @@
+"""Edit one key in the text of a configuration file, keeping comments and all other keys."""
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import tomlkit
+from tomlkit.items import Comment, InlineTable, Table
+
+from leader.config.jobs_tables import merge_jobs_tables
+
+
+def replace_key(text: str, path: Sequence[str], value: object) -> str:
+    """Set the key at `path`, such as `("jobs", "users")`, or remove it if `value` is None.
+
+    Missing tables are created. A key that is removed must exist.
+    """
+    document = tomlkit.parse(merge_jobs_tables(text))
+    *table_names, key = path
+    table: Any = document
+    for name in table_names:
+        # An inline table cannot contain a [section].
+        table = table.setdefault(name, tomlkit.inline_table() if isinstance(table, InlineTable) else {})
+    old = table.get(key)
+    if isinstance(old, list) and isinstance(value, list):
+        _update_array(old, value)
+    elif isinstance(old, Table) and isinstance(value, Mapping):
+        for name in old.keys() - value.keys():
+            del old[name]
+        old.update({name: _inline(item) for name, item in value.items() if old.get(name) != item})
+    elif value is not None:
+        table[key] = _inline(value)
+    else:
+        del table[key]
+        for _, item in old.value.body if isinstance(old, Table) else ():
+            if isinstance(item, Comment):  # it may introduce the next section
+                (table if isinstance(table, Table) and not table.is_super_table() else document).add(item)
+    return tomlkit.dumps(document)
+
+
+def _update_array(array: list[str], values: list[str]) -> None:
+    """Edit a TOML array in place to equal `values`, keeping the comments of the entries that remain."""
+    for entry in [entry for entry in array if entry not in values]:
+        array.remove(entry)
+    for index, value in enumerate(values):
+        if index == len(array) or array[index] != value:
+            array.insert(index, value)
+    while len(array) > len(values):
+        del array[len(values)]
+
+
+def _inline(value: object) -> object:
+    """Convert a mapping to an inline TOML table, and return any other value unchanged.
+
+    A regular [section] is avoided because deleting it later would also delete the comments that follow it.
+    """
+    if not isinstance(value, Mapping):
+        return value
+    table = tomlkit.inline_table()
+    table.update({key: _inline(item) for key, item in value.items()})
+    return table
