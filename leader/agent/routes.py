@@ -5,6 +5,7 @@ because a restart replaces them.
 """
 
 import asyncio
+from collections.abc import Callable
 from contextlib import nullcontext
 from functools import partial
 from typing import Any
@@ -15,6 +16,7 @@ from leader.agent.election_routes import AgentIdentity, ElectionRoutes
 from leader.agent.loading_routes import LOAD_TIMEOUT_S, RoutesAfterLoading
 from leader.agent.metrics import MetricsSnapshot, register_metrics_route
 from leader.agent.page_route import register_page_route
+from leader.agent.reload_route import register_reload_route
 from leader.agent.status_routes import StatusRoutes, register_feature_state_route
 from leader.agent.supervisor import SupervisedFeature
 from leader.agent.view import explain_not_leader
@@ -56,10 +58,11 @@ SUGGESTED_PATHS = (
 )
 
 
-def make_router(agent: Agent, permissions: ApiPermissions) -> Router:
-    """Return a router with all routes."""
+def make_router(agent: Agent, permissions: ApiPermissions, start_reload: Callable[[], str]) -> Router:
+    """Return a router with all routes. `start_reload` does what SIGHUP does, and returns any refusal."""
     router = Router(SUGGESTED_PATHS)
     _register_core(router, agent, permissions)
+    register_reload_route(router.feature("reload"), start_reload, permissions)
     _register_features(router, agent, permissions)
     return router
 

@@ -12,6 +12,7 @@ import signal
 import socket
 import sys
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
@@ -153,7 +154,8 @@ class AgentProcessRunner:
         )
         limits, remote_limits = connection_limits(open_file_limit(), len(agent.workers))
         permissions = ApiPermissions(self._config)
-        server = ApiServer(make_router(agent, permissions), permissions, limits)
+        router = make_router(agent, permissions, partial(self._restart, agent, resources))
+        server = ApiServer(router, permissions, limits)
         self._install_signal_handlers(agent, resources)
         tune_interpreter()
         runtime_files.warn_if_inaccessible(self._paths.socket, self._config.api)
@@ -250,8 +252,8 @@ class AgentProcessRunner:
         self._systemd.notify("STOPPING=1")
         self._begin_shutdown(agent, ShutdownPlan("this node's agent is stopping"))
 
-    def _restart(self, agent: Agent, resources: SocketsAndLocks, approved: Config | None = None) -> None:
-        """Reread the configuration and start a reload, or log why the configuration is rejected.
+    def _restart(self, agent: Agent, resources: SocketsAndLocks, approved: Config | None = None) -> str:
+        """Reread the configuration and start a reload, or log and return why it is rejected.
 
         If the change would end this node's leaderships, the reload is postponed until another node can take
         over. This method is then called again, with the validated configuration as `approved`.
@@ -259,10 +261,11 @@ class AgentProcessRunner:
         if self._shutdown_plan is not None:
             if self._shutdown_plan.is_reload:
                 self._deferred_signals.add(signal.SIGHUP)
-            return
+            return ""
         if self._reload is None:
-            log.warning("a development agent does not reload: stop and start it")
-            return
+            refusal = "a development agent does not reload: stop and start it"
+            log.warning("%s", refusal)
+            return refusal
         try:
             config = self._reload()
             if _can_resume(config, self._config):
@@ -272,15 +275,16 @@ class AgentProcessRunner:
                 plan = ShutdownPlan("this node's quorum configuration is changing", is_reload=True)
             else:
                 self._prepare_handover(agent, resources, config)
-                return
+                return ""
             self._next_tcp_listener = resources.tcp_listener.rebind(config.api.listen, self._dns_timeout_s)
         except ConfigurationError as error:
             _reject_reload(agent, error)
-            return
+            return "; ".join(error.problems)
         for note in (*config.warnings, *config.notes):
             log.warning("%s", note)
         self._systemd.notify_reloading()
         self._begin_shutdown(agent, plan)
+        return ""
 
     def _begin_shutdown(self, agent: Agent, plan: ShutdownPlan) -> None:
         self._shutdown_plan = plan

@@ -43,7 +43,7 @@ async def agent(tmp_path: Path) -> AsyncIterator[Agent]:
 @pytest.fixture
 def router(agent: Agent) -> Router:
     """Return the agent's router."""
-    return make_router(agent, ApiPermissions(agent.config))
+    return make_router(agent, ApiPermissions(agent.config), start_reload=lambda: "")
 
 
 async def test_fake_agent_has_same_routes_as_real_agent(router: Router) -> None:

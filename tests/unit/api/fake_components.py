@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from leader.agent.election_routes import AgentIdentity, ElectionRoutes
 from leader.agent.metrics import MetricsSnapshot, register_metrics_route
 from leader.agent.page_route import register_page_route
+from leader.agent.reload_route import register_reload_route
 from leader.agent.routes import SUGGESTED_PATHS
 from leader.agent.status_routes import StatusRoutes, register_feature_state_route
 from leader.alerts.problem_rules import report_from_status
@@ -231,6 +232,7 @@ def fake_router(source: "FakeSource") -> Router:
     election.register(router.feature("election"))
     StatusRoutes(status=source, event_bus=source).register(router.feature("status"))
     register_feature_state_route(router.feature("status"), lambda: {"alerts": True})
+    register_reload_route(router.feature("reload"), lambda: "a fake agent does not reload", permissions)
     callbacks = ClaimRouteCallbacks(
         "nobody leads {}".format,
         jobs.start_manual_run,
