@@ -1,9 +1,10 @@
-"""`leader config`: check, show or write the configuration."""
+"""`leader config`: check, show or change the configuration."""
 
 import contextlib
 import os
 import pwd
-from collections.abc import Iterator
+import sys
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Annotated
 
@@ -14,13 +15,20 @@ from leader.base.durations import format_duration
 from leader.base.paths import agent_state_directory
 from leader.cli.problems import send_test_alert
 from leader.config.keys import VARIABLES
-from leader.config.load import configuration_path, load
+from leader.config.load import MAX_FILE_BYTES, configuration_path, load
 from leader.config.model import Config
 from leader.config.show import example, render
 from leader.doctor import DoctorFinding
 from leader.doctor.configuration import check_health_check, check_values
 from leader.errors import AgentUnreachable, ConfigurationError, Refused, UsageError
 from leader.reconfigure.local_agent import TIMEOUT_S, fetch_running_quorum, is_agents_file
+from leader.reconfigure.setting_syntax import (
+    KeyPath,
+    parse_key,
+    parse_value,
+    refuse_cluster_wide_key,
+    split_assignment,
+)
 from leader.safeguards.configuration import check_configured_safeguards
 
 config = typer.Typer(rich_markup_mode=None)
@@ -32,11 +40,33 @@ ConfigOption = Annotated[
     ),
 ]
 ForceOption = Annotated[bool, typer.Option("--force", help="Overwrite an existing file.")]
+KeyArgument = Annotated[
+    str,
+    typer.Argument(help="A table and a key, such as jobs.users or elections.NAME.priority.", metavar="KEY"),
+]
+ValueArguments = Annotated[
+    list[str] | None,
+    typer.Argument(
+        help="The value, or the items of a list; - reads it from standard input.", metavar="VALUE"
+    ),
+]
+SshOption = Annotated[
+    list[str] | None, typer.Option("--ssh", help="Also change this node; repeatable.", metavar="USER@HOST")
+]
+# There is no -c, which would swallow a part of an unquoted `sh -c COMMAND`.
+FileOption = Annotated[
+    str | None,
+    typer.Option(
+        "--config",
+        metavar="FILE",
+        help="This node's file. Default: LEADER_CONFIG, else /etc/leader/leader.toml.",
+    ),
+]
 
 
 @config.callback(invoke_without_command=True)
 def group(context: typer.Context) -> None:
-    """Check, show or write the configuration.
+    """Check, show or change the configuration.
 
     The file that `leader config init` writes explains every key, and so does leader.toml(5).
     """
@@ -73,6 +103,33 @@ def show(config: ConfigOption = None) -> None:
     print(render(load(config)), end="")
 
 
+@config.command("set", short_help="Change a setting and reload, also on other nodes.")
+def set_key(
+    key: KeyArgument, values: ValueArguments = None, ssh: SshOption = None, config: FileOption = None
+) -> None:
+    """Change a setting and reload the agent, on this node and on those given with --ssh.
+
+    All nodes are checked before any file is written. Comments are kept. If an agent refuses the reload, its
+    file is restored. A list is replaced as a whole. Put a command in single quotes. For the Redis servers and
+    the lease, use `leader quorum`.
+    """
+    key, words = split_assignment(key, values or [])
+    refuse_cluster_wide_key(key, words, ssh or ())
+    path = parse_key(key)
+    value = parse_value(path, [_read_standard_input()] if words == ["-"] else words)
+    _run_change(path, value, ssh or (), config)
+
+
+@config.command("unset", short_help="Remove a setting and reload, also on other nodes.")
+def unset_key(key: KeyArgument, ssh: SshOption = None, config: FileOption = None) -> None:
+    """Remove a setting, so that its default applies, and reload the agent as `leader config set` does.
+
+    The key elections.NAME removes a whole election.
+    """
+    refuse_cluster_wide_key(key, (), ssh or ())
+    _run_change(parse_key(key, allow_election=True), None, ssh or (), config)
+
+
 @config.command()
 def init(config: ConfigOption = None, force: ForceOption = False) -> None:
     """Write a commented configuration file to fill in."""
@@ -90,6 +147,29 @@ def send_test(socket: str = typer.Option("", "--socket", help="The agent's socke
     """
     if not send_test_alert(socket):
         raise typer.Exit(1)
+
+
+def _read_standard_input() -> str:
+    # One byte more than the limit makes the file too large, so that a truncated value is never saved.
+    return sys.stdin.buffer.read(MAX_FILE_BYTES + 1).decode(errors="surrogateescape").strip()
+
+
+def _run_change(path: KeyPath, value: object, destinations: Sequence[str], file: str | None) -> None:
+    # `leader config check` runs before each reload, and should not wait for these imports.
+    from leader.reconfigure.setting_change import change_setting  # noqa: PLC0415
+    from leader.reconfigure.setting_host import LocalSettingHost  # noqa: PLC0415
+    from leader.reconfigure.ssh import connect  # noqa: PLC0415
+    from leader.tui.progress import ProgressDisplay  # noqa: PLC0415
+
+    if destinations and path[0] == "node":
+        # All nodes would get the same name, or all would become observers.
+        raise UsageError(f"{'.'.join(path)} describes one machine: run this command there, without --ssh")
+    local = LocalSettingHost(configuration_path(file, os.environ))
+    if destinations:
+        local.check_setting(path, value)  # report a mistake before ssh asks for a passphrase
+    with contextlib.ExitStack() as stack:
+        remote = [stack.enter_context(connect(destination)) for destination in dict.fromkeys(destinations)]
+        change_setting(path, value, [local, *remote], stack.enter_context(ProgressDisplay()))
 
 
 def write_example(path: Path, *, force: bool) -> None:

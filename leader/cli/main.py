@@ -37,7 +37,7 @@ COMMANDS = {
     "doctor": ("leader.cli.doctor", "Show what is wrong, and how to fix it."),
     "quorum": ("leader.cli.quorum", "Show or change the Redis servers and the lease."),
     "forget": ("leader.cli.control", "Remove a decommissioned node from the registry."),
-    "config": ("leader.cli.config", "Check, show or write the configuration."),
+    "config": ("leader.cli.config", "Check, show or change the configuration."),
     "demo": ("leader.cli.demo", "Show elections, crashes and failovers on this machine."),
 }
 """Each command's module, which has a function of the same name, and its one-line summary."""

@@ -20,6 +20,7 @@ from leader.reconfigure.machine import LocalQuorumChangeHost, QuorumChangeHost, 
 from leader.reconfigure.plan import QuorumChangePlan, make_plan
 from leader.reconfigure.preflight import join_files
 from leader.reconfigure.purge import purge_server
+from leader.reconfigure.setting_host import LocalSettingHost
 from leader.reconfigure.ssh import connect, serve_requests
 from leader.redis_client.fanout import REQUEST_TIMEOUT_NS, request_all
 from leader.redis_client.problems import RedisProblem
@@ -84,7 +85,7 @@ def quorum(  # noqa: PLR0913 - one for each option
         )
     path = configuration_path(config, os.environ)
     if serve:
-        serve_requests(LocalQuorumChangeHost(path))
+        serve_requests(LocalQuorumChangeHost(path), LocalSettingHost(path))
     elif is_change:
         plan = make_plan(read_config_file(path), addresses or (), lease)
         if token:

@@ -39,11 +39,11 @@ STEP_TIMEOUT_LEASES = 8
 """A leader waits up to four leases for a successor, and the hand-over and an election take one each."""
 
 
-class QuorumChangeReporter(Protocol):
-    """The interface for showing the user the progress of `leader quorum`."""
+class ProgressReporter(Protocol):
+    """The interface for showing the user the progress of a configuration change."""
 
     def announce(self, message: str) -> None:
-        """Tell the user that a stage of the quorum change has started or finished."""
+        """Tell the user that a stage of the change has started or finished."""
 
     def show_wait(self, reason: str) -> None:
         """Report the current reason for waiting."""
@@ -59,7 +59,7 @@ class QuorumChangeExecutor:
         self,
         plan: QuorumChangePlan,
         machines: Sequence[QuorumChangeHost],
-        progress: QuorumChangeReporter,
+        progress: ProgressReporter,
     ) -> None:
         self._plan = plan
         self._machines = machines

@@ -3,10 +3,12 @@
 import os
 import signal
 import socket
+from http import HTTPStatus
 from pathlib import Path
 
 from leader.api.transport import OK, parse_json_object, send_request, unreachable_error
-from leader.base.clock import SECOND_NS, now_ns
+from leader.base.clock import MILLISECOND_NS, SECOND_NS, now_ns
+from leader.base.durations import format_duration
 from leader.base.paths import client_socket
 from leader.config.model import Config
 from leader.election.rules.calls import QuorumCompatibilityKey
@@ -16,6 +18,10 @@ from leader.server.peers import read_peer_credentials
 
 TIMEOUT_S = 15
 """Covers a reload, during which requests wait for the new process."""
+RELOAD_TIMEOUT_MS = 60_000
+"""A reload waits for cron jobs that are due, and for the hooks of an election that is removed."""
+RELOAD_TIMEOUT_LEASES = 6
+"""Added to that timeout: a leader that becomes an observer waits for a successor, then hands over."""
 
 
 def fetch_running_quorum() -> ActiveQuorumConfig | None:
@@ -63,3 +69,31 @@ def reload_agent() -> None:
         os.kill(pid, signal.SIGHUP)
     except OSError as error:
         raise Refused(f"the agent cannot be reloaded ({error.strerror}): run this again as root") from None
+
+
+def reload_and_wait(lease_ms: int) -> bool:
+    """Reload the local agent, and wait until it responds with its new configuration.
+
+    Return False if the agent is too old to confirm a reload. It is then only sent SIGHUP.
+
+    Raises:
+        Refused: the agent keeps its old configuration.
+        AgentUnreachable: it has not finished the reload in time, or has exited.
+    """
+    path = client_socket(os.environ)
+    timeout_ms = RELOAD_TIMEOUT_MS + RELOAD_TIMEOUT_LEASES * lease_ms
+    try:
+        # An accepted request ends only when the old process does.
+        status, body = send_request(path, "/v1/reload", now_ns() + timeout_ms * MILLISECOND_NS, b"{}")
+        if status == HTTPStatus.NOT_FOUND:
+            reload_agent()
+            return False
+        if status != OK:
+            raise Refused(f"the agent refused the reload: {parse_json_object(body)['error']}")
+    except TimeoutError:
+        raise AgentUnreachable(f"the agent has not reloaded within {format_duration(timeout_ms)}") from None
+    except (OSError, ValueError, KeyError) as error:
+        raise unreachable_error(path, error) from error
+    if fetch_running_quorum() is None:
+        raise AgentUnreachable("the agent has exited during the reload: see its log, and start it again")
+    return True

@@ -1,4 +1,4 @@
-"""Run the operations of `machine.py` on another machine, through the system's `ssh`.
+"""Run the operations of `machine.py` and `setting_host.py` on another machine, through the system's `ssh`.
 
 One connection lasts for the whole change, so a passphrase is asked for once. Requests and responses are JSON
 lines on standard input and output, which keeps secrets out of all command lines. Configuration never travels
@@ -16,6 +16,8 @@ from typing import IO, Any, cast
 
 from leader.errors import LeaderError, Refused, UsageError
 from leader.reconfigure.machine import MachinePreflightReport, QuorumChangeHost
+from leader.reconfigure.setting_host import SettingCheckReport, SettingHost
+from leader.reconfigure.setting_syntax import KeyPath
 from leader.setup.files import SetupFiles
 from leader.setup.quorum_edit import QuorumStep
 
@@ -23,14 +25,17 @@ SSH = ("ssh", "-T", "-o", "ConnectTimeout=10", "-o", "ServerAliveInterval=10", "
 REMOTE_COMMAND = """sh -c '[ "$(id -u)" = 0 ] || set -- sudo -n; exec "$@" leader quorum --serve'"""
 RESPONSE_PREFIX = "leader-response "
 """Distinguishes responses from the output of login scripts."""
-OPERATIONS = ("is_configured", "inspect", "install", "activate", "stop_retired_server")
+QUORUM_OPERATIONS = ("is_configured", "inspect", "install", "activate", "stop_retired_server")
+SETTING_OPERATIONS = ("check_setting", "apply_setting")
+UNKNOWN_REQUEST = "--serve takes requests from"
+"""Begins the error for an unknown operation in every version, and so identifies an older one."""
 SSH_FAILED = 255
 
 
-def serve_requests(machine: QuorumChangeHost) -> None:
-    """Run the remote side of `leader quorum --ssh` until standard input closes.
+def serve_requests(machine: QuorumChangeHost, settings: SettingHost) -> None:
+    """Run the remote side of --ssh until standard input closes.
 
-    Each input line is a JSON request to call a method of `machine`. Results go to standard output.
+    Each input line is a JSON request to call a method of either host. Results go to standard output.
 
     Raises:
         UsageError: a request is malformed.
@@ -40,18 +45,19 @@ def serve_requests(machine: QuorumChangeHost) -> None:
             operation, *arguments = json.loads(line)
         except (ValueError, TypeError):
             operation, arguments = None, []
-        if operation not in OPERATIONS:
-            raise UsageError("--serve takes requests from `leader quorum --ssh` of the same version only")
+        if operation not in QUORUM_OPERATIONS + SETTING_OPERATIONS:
+            raise UsageError(f"{UNKNOWN_REQUEST} the option --ssh of the same version only")
+        host = machine if operation in QUORUM_OPERATIONS else settings
         try:
-            response = {"result": getattr(machine, operation)(*arguments)}
+            response = {"result": getattr(host, operation)(*arguments)}
         except LeaderError as error:
-            response = {"error": str(error)}
+            response = {"error": "; ".join(str(error).splitlines())}
         sys.stdout.write(f"\n{RESPONSE_PREFIX}{json.dumps(response)}\n")
         sys.stdout.flush()
 
 
-class SshQuorumChangeHost:
-    """A remote machine whose quorum settings are changed over an ssh connection."""
+class SshHost:
+    """A remote machine whose configuration is changed over an ssh connection."""
 
     def __init__(self, destination: str, process: subprocess.Popen[bytes], errors: IO[bytes]) -> None:
         self._destination = destination
@@ -87,6 +93,14 @@ class SshQuorumChangeHost:
         """Stop the machine's Redis server if the quorum no longer lists it; return whether it was stopped."""
         return bool(self._request("stop_retired_server"))
 
+    def check_setting(self, path: KeyPath, value: object) -> SettingCheckReport:
+        """Raise a `LeaderError` unless the setting can be changed. This changes nothing."""
+        return cast("SettingCheckReport", self._request("check_setting", path, value))
+
+    def apply_setting(self, path: KeyPath, value: object) -> str:
+        """Write the setting, reload the agent, and describe the outcome. On an error, restore the file."""
+        return str(self._request("apply_setting", path, value))
+
     def _request(self, operation: str, *arguments: object) -> object:
         assert self._process.stdin is not None
         assert self._process.stdout is not None
@@ -105,9 +119,11 @@ class SshQuorumChangeHost:
         self._errors.seek(0)
         lines = self._errors.read().decode(errors="replace").strip().splitlines()
         cause = lines[-1].rstrip(".") if lines else f"exit code {code}"
+        if UNKNOWN_REQUEST in cause:
+            return f"{self._destination} runs an older version of leader: upgrade it, or edit its file"
         if code != SSH_FAILED:
             return (
-                f"{self._destination} cannot run `leader quorum` ({cause}): it needs this version of leader, "
+                f"{self._destination} cannot make the change ({cause}): it needs this version of leader, "
                 "and root or sudo without a password"
             )
         advice = "check the address and the login, then run this command again"
@@ -117,8 +133,8 @@ class SshQuorumChangeHost:
 
 
 @contextmanager
-def connect(destination: str) -> Iterator[SshQuorumChangeHost]:
-    """Open an ssh connection to a machine in order to change its quorum settings.
+def connect(destination: str) -> Iterator[SshHost]:
+    """Open an ssh connection to a machine in order to change its configuration.
 
     This waits until the login completes, so that password prompts for several machines do not overlap.
 
@@ -138,7 +154,7 @@ def connect(destination: str) -> Iterator[SshQuorumChangeHost]:
             raise Refused("ssh is not installed: install the OpenSSH client, or leave out --ssh") from None
         with process:
             try:
-                machine = SshQuorumChangeHost(destination, process, errors)
+                machine = SshHost(destination, process, errors)
                 machine.is_configured()
                 yield machine
             finally:
