@@ -204,7 +204,7 @@ def print_next_steps(config: Config) -> None:
     print("To join from other machines: `leader setup --token` here, `leader setup --join` there.")
     # Observers send alerts too: one may be the only node left to report a lost majority.
     if not config.jobs.on_trouble:
-        print(f"This node sends no alerts until on_trouble is set under [jobs] in {config.source}.")
+        print("This node sends no alerts until you run: leader config set jobs.on_trouble 'COMMAND'")
     for safeguard in check_configured_safeguards(config):
         print(f"Warning: {safeguard.describe_with_remedy()}")
     if config.node.observer:

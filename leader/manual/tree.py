@@ -9,10 +9,18 @@ from typing import Any
 from leader.base.immutable import immutable
 from leader.cli.app import build
 from leader.cli.main import COMMANDS
+from leader.config.keys import SECTIONS
 
 NAMES = ("ELECTION", "NODE", "JOB")
 """Metavars that are completed with the names under these headings of `leader status` or `leader jobs`."""
 FILES = ("FILE", "PATH")
+SETTABLE_KEYS = tuple(
+    f"{section.name}.{key.name}"
+    for section in SECTIONS
+    if section.name and not section.name.startswith("quorum")
+    for key in section.keys
+)
+"""The completions of the metavar KEY, for `leader config set`."""
 
 
 @immutable
@@ -86,6 +94,8 @@ def completion_source(metavar: str) -> ShellCompletionSource:
     word = metavar.rstrip("…")
     if word in NAMES:
         return ShellCompletionSource(names=word)
+    if word == "KEY":
+        return ShellCompletionSource(choices=SETTABLE_KEYS)
     return ShellCompletionSource(is_file=word in FILES, choices=tuple(word.split("|")) if "|" in word else ())
 
 

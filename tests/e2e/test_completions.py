@@ -91,7 +91,8 @@ def complete(request: pytest.FixtureRequest, directory: Path, environment: dict[
     ("line", "offers"),
     [
         ("leader st", {"status", "step-down"}),
-        ("leader config ", {"check", "show", "init", "test-alert"}),
+        ("leader config ", {"check", "show", "set", "unset", "init", "test-alert"}),
+        ("leader config set jobs.u", {"jobs.users"}),
         ("leader config init --f", {"--force"}),
         ("leader once report --ov", {"--overlap"}),
         ("leader once report --overlap ", {"allow", "skip"}),
