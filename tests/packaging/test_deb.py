@@ -152,6 +152,12 @@ def test_lintian_finds_no_error(rebuilt: Path) -> None:
 
 
 @pytest.mark.xdist_group("packages-deb")
+def test_package_recommends_apprise(node: Machine) -> None:
+    """The quick start sends alerts with it."""
+    assert node.do("dpkg-query --show --showformat '${Recommends}' leader") == "apprise"
+
+
+@pytest.mark.xdist_group("packages-deb")
 def test_environment_is_isolated_and_tied_to_one_python(node: Machine) -> None:
     """The package depends on one Python version, and the commands ignore a crontab's PYTHONPATH."""
     depends = node.do("dpkg-query --show --showformat '${Depends}' leader")

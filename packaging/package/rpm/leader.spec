@@ -20,6 +20,7 @@ AutoReqProv: no
 Requires: /usr/bin/python@python@
 Requires: glibc >= @glibc@, cronie, grep, openssl, procps-ng, shadow-utils, util-linux
 Requires: (valkey or redis >= 6.2 or redis6 >= 6.2)
+Recommends: apprise
 Suggests: openssh-clients
 
 %description
