@@ -24,10 +24,8 @@ StrictModes no
 PasswordAuthentication no
 UsePAM no
 """
-PREPARE = f"""
+START_SSHD = """
 set -e
-dpkg --install {SHARED}/{PACKAGE}
-rm -f /etc/crontab /var/spool/cron/crontabs/*
 useradd --no-user-group --password '*' deploy
 useradd --no-user-group --password '*' guest
 usermod --password '*' root
@@ -46,13 +44,21 @@ def ssh_machines(package: Path, count: int) -> Iterator[list[Machine]]:
     """Boot unconfigured machines whose root users can log in to each other."""
     with bare_machines(package, ADDRESSES[:count]) as machines:
         for machine in machines:
-            machine.write("/etc/ssh/test_config", SSHD_CONFIG)
-            machine.write("/etc/sudoers.d/deploy", "deploy ALL=(ALL) NOPASSWD: /usr/bin/leader\n", 0o440)
-            machine.do(PREPARE, within_s=180)
-        keys = "".join(machine.do("cat /root/.ssh/id_ed25519.pub") + "\n" for machine in machines)
-        for machine in machines:
-            machine.write("/etc/ssh/test_keys", keys)
+            machine.do(f"dpkg --install {SHARED}/{PACKAGE}", within_s=180)
+            machine.do("rm -f /etc/crontab /var/spool/cron/crontabs/*")
+        enable_ssh(machines)
         yield machines
+
+
+def enable_ssh(machines: Sequence[Machine]) -> None:
+    """Start sshd on each machine, and let the root user of each log in to all."""
+    for machine in machines:
+        machine.write("/etc/ssh/test_config", SSHD_CONFIG)
+        machine.write("/etc/sudoers.d/deploy", "deploy ALL=(ALL) NOPASSWD: /usr/bin/leader\n", 0o440)
+        machine.do(START_SSHD)
+    keys = "".join(machine.do("cat /root/.ssh/id_ed25519.pub") + "\n" for machine in machines)
+    for machine in machines:
+        machine.write("/etc/ssh/test_keys", keys)
 
 
 @contextmanager

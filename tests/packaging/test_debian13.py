@@ -152,8 +152,11 @@ def follow_quick_start(nodes: list[Machine]) -> None:
         assert f"{count} of 3 Redis servers" in pasted(node, join, token)
     for node in nodes:
         node.do(readme_script(guard))
+    # These machines have no sshd, and their apt skips recommended packages.
+    without_ssh = re.sub(r" --ssh \S+", "", configure_alerts.replace(EXAMPLE_SERVER, LOCAL_SERVER))
     for node in nodes:
-        node.do(readme_script(configure_alerts.replace(EXAMPLE_SERVER, LOCAL_SERVER)))
+        node.do("apt-get install apprise", within_s=INSTALL_TIMEOUT_S)
+        node.do(readme_script(without_ssh), within_s=INSTALL_TIMEOUT_S)
 
 
 def assert_running_programs(node: Machine, variant: Variant) -> None:

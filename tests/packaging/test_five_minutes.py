@@ -5,8 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.packaging.bare import bare_machines, readme_script
+from tests.packaging.bare import ADDRESSES, bare_machines, readme_script
 from tests.packaging.machine import Machine
+from tests.packaging.ssh_cluster import enable_ssh
 from tests.support.pages import blocks
 from tests.support.polling import until
 
@@ -21,6 +22,9 @@ pytestmark = [
         "openssl",
         "redis-check-rdb",
         "script",
+        "ssh",
+        "sshd",
+        "sudo",
         "systemctl",
         "unshare",
     ),
@@ -59,6 +63,16 @@ def run_minutes(nodes: list[Machine]) -> list[str]:
     return re.findall(r"(\d\d:\d\d):\d\d", dates)
 
 
+def assert_remote_change_needs_sudo(local: Machine, remote: Machine) -> None:
+    """Assert that a login without sudo changes no node, and that one with sudo keeps the permissions."""
+    unset = "leader config unset jobs.users --ssh {}@" + ADDRESSES[1]
+    assert "sudo without a password" in local.run(unset.format("guest")).stderr
+    assert "deploy" in local.do("leader config show")
+    local.do(unset.format("deploy"), within_s=180)
+    assert "deploy" not in remote.do("leader config show")
+    assert remote.do("stat --format '%U %G %a' /etc/leader/leader.toml") == "root leader 640"
+
+
 def test_quick_start_ends_with_a_recorded_run_and_a_test_alert(deb: Path) -> None:
     """Real cron starts the job on one machine, and apprise delivers from inside the agent's sandbox.
 
@@ -67,6 +81,7 @@ def test_quick_start_ends_with_a_recorded_run_and_a_test_alert(deb: Path) -> Non
     install, set_up, join, guard, configure_alerts, check = blocks("sh", SECTION)
     assert EXAMPLE_SERVER in configure_alerts
     with bare_machines(deb) as nodes:
+        enable_ssh(nodes)
         for node in nodes:
             node.do("rm -f /etc/crontab /var/spool/cron/crontabs/*; systemctl start cron")
             node.do(readme_script(install))
@@ -81,8 +96,12 @@ def test_quick_start_ends_with_a_recorded_run_and_a_test_alert(deb: Path) -> Non
             assert token not in output
         for node in nodes:
             node.do(readme_script(guard))
-        for node in nodes:
-            node.do(readme_script(configure_alerts.replace(EXAMPLE_SERVER, LOCAL_SERVER)))
+        output = nodes[0].do(
+            readme_script(configure_alerts.replace(EXAMPLE_SERVER, LOCAL_SERVER)), within_s=180
+        )
+        assert output.count("saved; the agent has reloaded") == 2 * len(nodes), output
+        assert LOCAL_SERVER not in output
+        assert_remote_change_needs_sudo(nodes[0], nodes[1])
 
         # As at the next boot, both services read the edited file from the start.
         observer.do("systemctl restart leader-redis leader")

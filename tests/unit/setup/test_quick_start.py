@@ -1,12 +1,15 @@
-"""The README's alert setting works on every kind of configuration file that setup has written."""
+"""The README's settings work on every kind of configuration file that setup has written."""
 
-import subprocess
+import re
 from pathlib import Path
 
 import pytest
+from typer.testing import CliRunner
 
+from leader.cli.config import config as app
 from leader.config.load import load, load_for_redis_server
 from leader.errors import ConfigurationError
+from leader.reconfigure import setting_host
 from leader.setup.files import render_configuration
 from tests.support.pages import blocks
 
@@ -23,18 +26,20 @@ FILES = {
 
 
 @pytest.mark.parametrize("text", FILES.values(), ids=FILES)
-def test_readme_alert_setting_loads_and_changes_nothing_else(tmp_path: Path, text: str) -> None:
-    """The README's command appends to the file, whichever table comes last."""
+def test_readme_settings_load_and_change_nothing_else(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, text: str
+) -> None:
+    """The README's commands work whichever table comes last. They run here without --ssh."""
     file = tmp_path / "leader.toml"
     file.write_text(text)
+    monkeypatch.setenv("LEADER_CONFIG", str(file))
+    monkeypatch.setattr(setting_host, "fetch_running_quorum", lambda: None)
     before = load(str(file), {})
     (step,) = [block for block in blocks("sh", "Quick start") if "on_trouble" in block]
-    append = step[step.index("cat >>") : step.index("\nEOF\n") + len("\nEOF\n")]
-    subprocess.run(
-        ["sh", "-ec", append.replace("/etc/leader/leader.toml", file.name)], cwd=tmp_path, check=True
-    )
+    for line in re.sub(r" --ssh \S+|\\\n", "", step).splitlines():
+        assert CliRunner().invoke(app, line.removeprefix("leader config ")).exit_code == 0
     after = load(str(file), {})
-    assert len(after.jobs.on_trouble) == 1
+    assert (len(after.jobs.on_trouble), after.jobs.users) == (1, ("deploy",))
     assert after.jobs.keep_output == before.jobs.keep_output
     assert (after.node, after.quorum) == (before.node, before.quorum)
 
