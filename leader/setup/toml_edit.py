@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 import tomlkit
-from tomlkit.items import Comment, InlineTable, Table
+from tomlkit.items import Comment, InlineTable, Table, Whitespace
 
 from leader.config.jobs_tables import merge_jobs_tables
 
@@ -27,6 +27,8 @@ def replace_key(text: str, path: Sequence[str], value: object) -> str:
         for name in old.keys() - value.keys():
             del old[name]
         old.update({name: _inline(item) for name, item in value.items() if old.get(name) != item})
+    elif old is None and isinstance(table, Table):
+        _add_key(table, key, _inline(value))
     elif value is not None:
         table[key] = _inline(value)
     else:
@@ -35,6 +37,16 @@ def replace_key(text: str, path: Sequence[str], value: object) -> str:
             if isinstance(item, Comment):  # it may introduce the next section
                 (table if isinstance(table, Table) and not table.is_super_table() else document).add(item)
     return tomlkit.dumps(document)
+
+
+def _add_key(table: Table, key: str, value: object) -> None:
+    """Add a key above the table's final comments, which may introduce the next section."""
+    body, trailing = table.value.body, []
+    while body and isinstance(body[-1][1], Comment | Whitespace):
+        trailing.append(body.pop()[1])
+    table[key] = value
+    for item in reversed(trailing):
+        table.append(None, item)
 
 
 def _update_array(array: list[str], values: list[str]) -> None:
