@@ -19,7 +19,7 @@ from leader.base.immutable import immutable
 from leader.config.load import DEFAULT_PATH, MAX_FILE_BYTES, from_document, load
 from leader.config.model import Config
 from leader.election.rules.reload_policy import ActiveQuorumConfig
-from leader.errors import AgentUnreachable, LeaderError, Refused
+from leader.errors import AgentUnreachable, ConfigurationError, LeaderError, Refused
 from leader.reconfigure.local_agent import fetch_running_quorum, is_agents_file, reload_agent, reload_and_wait
 from leader.reconfigure.setting_checks import check_health, check_shell_syntax, check_watchdog, find_warnings
 from leader.reconfigure.setting_edit import edit_setting, parse_document
@@ -112,7 +112,11 @@ class LocalSettingHost:
         if len(new_text.encode()) > MAX_FILE_BYTES:
             raise Refused(f"{self._file} would exceed its limit of {MAX_FILE_BYTES} bytes")
         # Only the result must be valid, so that this command can correct an invalid value.
-        config = from_document(parse_document(new_text), self._file, os.environ)
+        try:
+            config = from_document(parse_document(new_text), self._file, os.environ)
+        except ConfigurationError as error:
+            # The loader's messages read as if the file already had the value.
+            raise ConfigurationError([*error.problems, "the setting was not saved"]) from None
         return CheckedEdit(old_text, new_text, config, self._check_agent(config))
 
     def _check_value(self, path: KeyPath, value: object, edit: CheckedEdit) -> None:

@@ -56,6 +56,12 @@ def test_only_the_value_changes_in_a_file_with_crlf_and_byte_order_mark() -> Non
     assert edit_setting(text, USERS, ["a"]) == text + 'users = ["a"]\r\n'
 
 
+def test_new_key_is_added_above_the_comment_of_the_next_table() -> None:
+    """For TOML, that comment is still part of the previous table."""
+    start, end = "[jobs]\nkeep_output = true\n", "\n# This machine\n[node]\n"
+    assert edit_setting(start + end, USERS, ["a"]) == start + 'users = ["a"]\n' + end
+
+
 def test_remaining_list_items_keep_their_comments() -> None:
     """The list is edited in place."""
     edited = edit_setting('[jobs]\nusers = [\n  "a", # first\n  "b", # second\n]\n', USERS, ["b", "c"])
