@@ -28,7 +28,7 @@ RESPONSE_PREFIX = "leader-response "
 QUORUM_OPERATIONS = ("is_configured", "inspect", "install", "activate", "stop_retired_server")
 SETTING_OPERATIONS = ("check_setting", "apply_setting")
 UNKNOWN_REQUEST = "--serve takes requests from"
-"""Begins the error for an unknown operation in every version, and so identifies an older one."""
+"""Begins the error for an unknown operation since release 0.2, and so identifies an older version."""
 SSH_FAILED = 255
 
 
