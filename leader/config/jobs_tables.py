@@ -1,7 +1,7 @@
 """Support for a file with several [jobs] tables, which TOML itself forbids.
 
-Only some of the files that `leader setup` writes have a [jobs] table, and it need not come last. So the quick
-start and provisioning scripts append their own.
+Only some of the files that `leader setup` writes have a [jobs] table, and it need not come last. So
+provisioning scripts append their own.
 """
 
 import re
