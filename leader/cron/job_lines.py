@@ -18,7 +18,13 @@ from leader.cron.dialects import CronDialect
 from leader.cron.host import MAX_CRONTAB_BYTES, local_host
 from leader.cron.inventory_lines import UnresolvableCronLineError, inventory_lines
 from leader.cron.parser import CrontabLine
-from leader.cron.scanner import has_valid_name, has_valid_permissions, spool_owner
+from leader.cron.scanner import (
+    has_valid_name,
+    has_valid_permissions,
+    malformed_lines,
+    spool_owner,
+    without_malformed,
+)
 from leader.errors import Refused
 from leader.inventory.model import GuardedCrontabLine
 from leader.inventory.schedule import UTC, TimeZone
@@ -59,15 +65,16 @@ def read_job_lines(file: str, job: JobStatus) -> list[LocalJobCrontabLine]:
 
 
 def read_guarded_lines(file: str, zone: TimeZone) -> list[LocalJobCrontabLine]:
-    """Read the crontab `file` and return the lines of all jobs. `zone` is cron's time zone.
+    """Read the crontab `file` and return the job lines that cron runs. `zone` is cron's time zone.
 
     Raises:
         Refused: the file is unreadable, or cron would not load it.
     """
     host, found = local_host(), []
     try:
-        crontab = load_crontab(file, decode_crontab(_read_crontab(file, host.cron)), host)
-        lines = crontab.guarded
+        content = _read_crontab(file, host.cron)
+        crontab = load_crontab(file, decode_crontab(content), host)
+        lines, malformed = crontab.guarded, set(malformed_lines(crontab, content))
     except (OSError, ValueError, RecursionError, subprocess.SubprocessError) as error:
         reason = error.strerror if isinstance(error, OSError) else error
         raise Refused(f"the crontab {file} cannot be read: {reason}") from None
@@ -75,7 +82,8 @@ def read_guarded_lines(file: str, zone: TimeZone) -> list[LocalJobCrontabLine]:
         with contextlib.suppress(UnresolvableCronLineError, ValueError):
             found += [
                 LocalJobCrontabLine(line, guard, socket, host.cron)
-                for socket, guard in inventory_lines(crontab, line, zone)
+                for socket, parsed in inventory_lines(crontab, line, zone)
+                for guard in without_malformed([parsed], malformed, crontab)
             ]
     return found
 

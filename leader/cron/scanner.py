@@ -159,7 +159,7 @@ class CrontabScanner:
         name, cron = crontab.name, self.host.cron
         if not (has_valid_name(name, cron) and has_valid_permissions(name, status, cron, self.root)):
             return
-        if cron.ignored_on_error == DEBIAN.ignored_on_error and any(_malformed_lines(crontab, content)):
+        if cron.ignored_on_error == DEBIAN.ignored_on_error and any(malformed_lines(crontab, content)):
             return
         for line in crontab.lines:
             entry = line.entry
@@ -176,15 +176,14 @@ class CrontabScanner:
         if has_valid_name(crontab.name, cron) and has_valid_permissions(
             crontab.name, status, cron, self.root
         ):
-            malformed = sorted(set(_malformed_lines(crontab, content)))
+            malformed = sorted(set(malformed_lines(crontab, content)))
             for code, numbers in (
                 (IncompleteScanReason.MALFORMED, malformed),
                 (IncompleteScanReason.UNRESOLVED, unresolved),
             ):
                 for number in numbers[:1]:
                     self._add_error(code, crontab.name, number)
-            if not malformed or cron.ignored_on_error != DEBIAN.ignored_on_error:
-                self._lines += _without_malformed(lines, malformed, crontab)
+            self._lines += without_malformed(lines, malformed, crontab)
             if self._is_privileged(crontab.name):
                 for line in crontab.guarded:
                     self._refused_lines += refused_lines(crontab, line, self.zone)
@@ -252,7 +251,7 @@ def has_valid_permissions(name: str, status: os.stat_result, cron: CronDialect, 
     return status.st_uid in owners and not status.st_mode & cron.forbidden_mode
 
 
-def _malformed_lines(crontab: ParsedCrontab, content: bytes) -> Iterator[int]:
+def malformed_lines(crontab: ParsedCrontab, content: bytes) -> Iterator[int]:
     """Yield the numbers of the lines that cron rejects or misreads."""
     cron, texts = crontab.host.cron, crontab.text.split("\n")
     saved = content.decode(errors="surrogateescape").split("\n")
@@ -270,10 +269,15 @@ def _malformed_lines(crontab: ParsedCrontab, content: bytes) -> Iterator[int]:
             yield entry.number
 
 
-def _without_malformed(
+def without_malformed(
     lines: Iterable[GuardedCrontabLine], malformed: Collection[int], crontab: ParsedCrontab
 ) -> Iterator[GuardedCrontabLine]:
     """Yield the well-formed lines. Those below a malformed variable setting are marked as unpredictable."""
+    if not malformed:
+        yield from lines
+        return
+    if crontab.host.cron.ignored_on_error == DEBIAN.ignored_on_error:
+        return  # this cron ignores the whole file
     texts, entries = crontab.text.split("\n"), {entry.number for entry in crontab.crontab.entries}
     settings = (number for number in malformed if number not in entries and "=" in texts[number - 1])
     first_setting = min(settings, default=len(texts))
