@@ -33,9 +33,12 @@ from leader.redis_client.client import RedisServerClient
 UPDATE_INTERVAL_NS = 10 * clock.SECOND_NS
 LEAVE_TIMEOUT_NS = 10 * clock.MINUTE_NS
 """How long a candidate must be absent, while this node has a majority, before it counts as having left."""
+CHECK_TIMEOUT_NS = 30 * clock.SECOND_NS
+"""How long a late call waits for an obstacle to end. It covers a restart, a scan or a round of reports."""
 SYNC_TIMEOUT_S, RETRY_DELAY_S = 2.0, 1.0
 NOT_LEADING = "this node does not lead"
 NO_MAJORITY = "no majority of the Redis servers responds"
+NOT_MISSED = "it is not the job's latest run, is not recorded as missed, or was cancelled"
 
 
 class CatchUpService:
@@ -212,11 +215,13 @@ class CatchUpService:
 
     async def check_late_run(self, request: JobClaimRequest) -> int | str:
         """Return the term in which a late call may claim its run, or the reason why it may not."""
-        deadline = clock.now_ns() + request.wait_ms * clock.MILLISECOND_NS
-        # The launcher tries each run only once, so a slow server must not make the check fail.
-        while (result := await self._check_once(request)) == NO_MAJORITY and clock.now_ns() < deadline:  # noqa: ASYNC110
+        deadline = clock.now_ns() + CHECK_TIMEOUT_NS
+        while True:
+            result = await self._check_once(request)
+            if isinstance(result, int) or result == NOT_MISSED or clock.now_ns() >= deadline:
+                return result
+            # The launcher tries each run only once, so a brief obstacle must not make the check fail.
             await asyncio.sleep(RETRY_DELAY_S)
-        return result
 
     async def _check_once(self, request: JobClaimRequest) -> int | str:
         # The term comes first: all other leaders' starts then precede the following reads.
@@ -229,10 +234,10 @@ class CatchUpService:
         replied = await self._jobs.runs.refresh(request.job)
         # The epochs come last, so that they reveal any loss before the runs were read.
         epochs = {server: epoch for server, epoch in (await self._read_epochs()).items() if server in replied}
+        # During a scan no run is listed, which must not be mistaken for a cancelled run.
+        if not self._inventories()[self._node].are_lines_reliable:
+            return "this node's crontabs have not been scanned"
         run = self._missed_run(request.job_key, epochs)
         if run is None or run.tick_ms != request.tick_ms:
-            return "it is not the job's latest run, is not recorded as missed, or was cancelled"
-        # The server that did not reply may be the one whose data is intact.
-        if run.obstacle and not self._epochs.keys() <= epochs.keys():
-            return NO_MAJORITY
+            return NOT_MISSED
         return run.obstacle or holder.term

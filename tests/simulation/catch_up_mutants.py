@@ -6,6 +6,7 @@ from tests.simulation.mutants import Mutant
 
 EVIDENCE = "leader/catch_up/evidence.py"
 MISSED_RUNS = "leader/catch_up/missed_runs.py"
+SERVICE = "leader/catch_up/service.py"
 CLAIM = "leader/claims/tick_claim.py"
 CHECKS = "leader/claims/claim_checks.py"
 HISTORY = "leader/job_history/history.py"
@@ -105,6 +106,46 @@ CATCH_UP_MUTANTS = (
         CLAIM,
         "        if self.request.is_late:\n",
         "        if False:\n",
+    ),
+    LateMutant(
+        "a late claim ignores a start that the cache has evicted",
+        ONCE,
+        "late_claim_meets_a_start_that_the_cache_has_evicted",
+        CLAIM,
+        " and not self._forbids_late_call(run)",
+        "",
+    ),
+    LateMutant(
+        "a node reports during its pending claim",
+        ONCE,
+        "server_loses_a_grant_while_the_claim_is_pending",
+        EVIDENCE,
+        " and key not in claiming",
+        "",
+    ),
+    LateMutant(
+        "a late claim wins after its leadership has ended",
+        ONCE,
+        "former_leader_finds_its_claim_on_a_majority",
+        CLAIM,
+        " and may_win and ",
+        " and ",
+    ),
+    LateMutant(
+        "a brief doubt refuses a late call",
+        CAUGHT_UP,
+        "servers_lose_data_just_before_the_launcher_runs",
+        SERVICE,
+        "result == NOT_MISSED",
+        "result != NO_MAJORITY",
+    ),
+    LateMutant(
+        "a scan of the crontabs refuses a late call",
+        CAUGHT_UP,
+        "agent_restarts_just_before_the_late_call",
+        SERVICE,
+        "if not self._inventories()[self._node].are_lines_reliable:",
+        "if False:",
     ),
     LateMutant(
         "cron may repeat a late start",

@@ -3,7 +3,10 @@
 from collections.abc import Callable
 from dataclasses import replace
 
+from leader.claims.run_cache import MAX_CACHED_RUNS
+from leader.claims.runs import RunRecord, RunState
 from leader.inventory.model import GuardedCrontabLine
+from leader.inventory.schedule import DAY_MS
 from leader.job_history.status import JobDisableRecord
 from tests.simulation.catch_up_agent import KEY
 from tests.simulation.catch_up_cluster import (
@@ -15,11 +18,14 @@ from tests.simulation.catch_up_cluster import (
     make_world,
 )
 from tests.simulation.machine import Disk
+from tests.simulation.network import NOTICES, REQUESTS, SHARED, MessageHold
 from tests.simulation.node import Node
 from tests.simulation.promises import InvariantViolation
 
 CATCH_UP_S = 120
 """Enough time to elect a leader, record the miss, exchange reports and start the run."""
+CLAIM, READ = "claimscheduled", "readruns"
+"""The network's names for two kinds of requests."""
 
 
 class Scenario(CatchUpCluster):
@@ -45,9 +51,30 @@ class Scenario(CatchUpCluster):
         """Return the leader's node."""
         return next(node for node in self.world.nodes.values() if node.agent is self.world.leader())
 
+    def hold_requests(
+        self, node: str, servers: str, matches: Callable[[frozenset[str]], bool]
+    ) -> MessageHold:
+        """Hold back a node's requests to these servers. `matches` gets a request's kinds of operations."""
+        hold = MessageHold(
+            lambda direction, place, server, kinds: (
+                direction == REQUESTS and place == node and server in servers and matches(kinds)
+            )
+        )
+        self.world.network.holds.append(hold)
+        return hold
+
+    def end_hold(self, hold: MessageHold) -> None:
+        """Let further messages pass. Those that were held back are lost."""
+        self.world.network.holds.remove(hold)
+
+    def run_until_start(self, seconds: float) -> None:
+        """Run until the job starts, or until the time has passed."""
+        self.time.run_until(self.time.now + int(seconds * 10**9), lambda: bool(self.starts))
+
     def lose_power_at_next_start(self, servers: str = "123") -> Node:
         """Run until the job starts, cut the power before any history is saved, and return its node."""
-        assert self.time.run_until(self.time.now + 2 * CATCH_UP_S * 10**9, lambda: bool(self.starts))
+        self.run_until_start(2 * CATCH_UP_S)
+        assert self.starts
         self.power_failure(servers)
         self.run_for(2)  # a new agent would receive the notifications that are in flight
         return self.starts[0].node
@@ -186,6 +213,95 @@ def late_claim_meets_an_old_start() -> None:
     cluster.finish(1, seconds=5)
 
 
+def late_claim_meets_a_start_that_the_cache_has_evicted() -> None:
+    """One server floods the cache with starts of the day before, and the agent has no history."""
+    cluster = Scenario()
+    cluster.call(cluster.a)
+    cluster.run_for(70)
+    old_run = RunRecord(KEY[0], "", RunState.DONE, "B", KEY[1], 1, TICK_MS - DAY_MS, 0)
+    cluster.a.agent.notice("3", tuple(replace(old_run, nonce=f"old-{n}") for n in range(MAX_CACHED_RUNS)))
+    cluster.a.agent.has_history = False
+    cluster.call_late(cluster.a)
+    cluster.finish(1, seconds=5)
+
+
+def server_loses_a_grant_while_the_claim_is_pending() -> None:
+    """A wins with the grants of servers 1 and 2, but 1 has lost its data since. B then reads only 1 and 3."""
+    cluster = Scenario()
+    cluster.record_miss_without_launchers()
+    for node in (cluster.b, cluster.c):
+        node.reboot()
+    second_claim = cluster.hold_requests("A", "2", lambda kinds: CLAIM in kinds)
+    cluster.hold_requests("A", "3", lambda kinds: CLAIM in kinds)
+    cluster.call_late(cluster.a)
+    cluster.run_for(1)
+    cluster.world.servers["1"].flush()
+    cluster.run_for(15)  # A reports in the new data epoch
+    cluster.end_hold(second_claim)
+    cluster.world.network.cut("A", "1")  # or A would report its running run there
+    cluster.world.network.cut("A", "3")
+    cluster.lose_power_at_next_start(servers="")
+    cluster.world.servers["2"].go_down()
+    cluster.start("BC")
+    cluster.finish(1)
+
+
+def former_leader_finds_its_claim_on_a_majority() -> None:
+    """A's claim reaches server 2 only after B's check. B then claims at 3, and at 1, which has lost data."""
+    cluster = Scenario()
+    network = cluster.world.network
+    cluster.record_miss_without_launchers()
+    cluster.c.reboot()
+    # B learns nothing of the claim: it gets no notification, no history from A and no runs from server 1.
+    network.holds.append(MessageHold(lambda direction, *_: direction == NOTICES))
+    reads_of_b = cluster.hold_requests("B", "1", lambda kinds: READ in kinds)
+    lease_of_b = cluster.hold_requests("B", "2", lambda kinds: kinds.isdisjoint((READ, SHARED)))
+    delayed_claim = cluster.hold_requests("A", "2", lambda kinds: CLAIM in kinds)
+    cluster.hold_requests("A", "3", lambda kinds: CLAIM in kinds)
+    cluster.call_late(cluster.a)
+    cluster.run_for(0.1)
+    cluster.hold_requests("A", "123", lambda kinds: READ not in kinds)
+    cluster.run_for(16)
+    assert cluster.leader() is cluster.b
+    cluster.b.agent.claim_delay_s = 25
+    cluster.call_late(cluster.b)
+    cluster.run_for(4)
+    cluster.hold_requests("B", "2", lambda kinds: not kinds.isdisjoint((READ, CLAIM)))
+    delayed_claim.kept[0]()
+    cluster.end_hold(lease_of_b)
+    cluster.run_until_start(5)  # A must not start, although it now reads its claim at servers 1 and 2
+    cluster.a.reboot()
+    cluster.world.servers["1"].flush()
+    cluster.end_hold(reads_of_b)
+    cluster.finish(1, seconds=35)
+
+
+def servers_lose_data_just_before_the_launcher_runs() -> None:
+    """The launcher's only call waits for the reports on the new data epochs."""
+    cluster = Scenario()
+    cluster.record_miss_without_launchers()
+    for server in cluster.world.servers.values():
+        server.runs_lost += 1  # new data epochs begin, and A keeps its lease
+    cluster.call_late(cluster.a)
+    cluster.run_for(30)
+    cluster.finish(1, seconds=0)
+
+
+def agent_restarts_just_before_the_late_call() -> None:
+    """The launcher's only call waits until the agent leads again and has scanned the crontabs."""
+    cluster = Scenario()
+    cluster.record_miss_without_launchers()
+    cluster.a.crash()
+    cluster.a.start()
+    agent = cluster.a.agent
+    agent.cron_status = replace(agent.cron_status, is_stale=True)
+    cluster.call_late(cluster.a)
+    cluster.run_for(5)
+    agent.cron_status = replace(agent.cron_status, is_stale=False)
+    cluster.run_for(5)
+    cluster.finish(1, seconds=0)
+
+
 def stalled_cron_makes_up_for_the_run() -> None:
     """Cron continues, triggers the launcher, and then calls the job itself."""
     cluster = Scenario()
@@ -246,6 +362,9 @@ SCENARIOS = {
         *(starter_stays_down_until_it_counts_as_left, only_the_server_without_the_start_keeps_its_data),
         *(starter_returns_with_an_empty_disk, late_starter_stays_down, starter_is_unknown_to_the_next_leader),
         *(leader_changes_between_check_and_claim, late_claim_meets_an_old_start),
+        late_claim_meets_a_start_that_the_cache_has_evicted,
+        *(server_loses_a_grant_while_the_claim_is_pending, former_leader_finds_its_claim_on_a_majority),
+        *(servers_lose_data_just_before_the_launcher_runs, agent_restarts_just_before_the_late_call),
         *(stalled_cron_makes_up_for_the_run, operator_clears_the_job, operator_disables_and_enables_the_job),
         *(clock_was_stepped, max_delay_has_passed),
     )
