@@ -15,6 +15,9 @@ RUN useradd --system --uid 900 --user-group --home-dir /var/lib/leader --shell /
 COPY --from=build /opt/leader /opt/leader
 # Cron's default PATH includes /usr/bin.
 RUN ln -s /opt/leader/bin/leader /opt/leader/bin/leader-once /usr/bin/
+# The launcher of late runs, for images that add cron. Cron ignores a file that its group can write.
+COPY packaging/cron/leader-catch-up /etc/cron.d/
+RUN chmod 644 /etc/cron.d/leader-catch-up
 ENV PATH=/opt/leader/bin:$PATH LEADER_RUNTIME_DIR=/run/leader LEADER_STATE_DIR=/var/lib/leader
 VOLUME ["/run/leader", "/var/lib/leader"]
 USER 900

@@ -14,6 +14,8 @@ from leader.base import clock
 from leader.catch_up import launcher, stamps
 from leader.catch_up.launcher import is_account_expired, launch_missed_runs
 from leader.catch_up.stamps import take_stamp
+from leader.cron import host
+from leader.cron.dialects import CRONIE, DEBIAN, CronDialect
 from leader.doctor.crontab import check_text
 from leader.inventory.schedule import DAY_MS, HOUR_MS, MINUTE_MS
 from leader.job_history.status import MissedRunStatus
@@ -27,6 +29,8 @@ TICK_MS = clock.wall_ms() // DAY_MS * DAY_MS
 RUN = MissedRunStatus("backup", "default", TICK_MS, JOBS, USER, "")
 GUARD = "leader once backup --catch-up 6h"
 LINE = f"0 0 * * * {USER} {GUARD} -- job\n"
+LAUNCHER_FILE = "/etc/cron.d/leader-catch-up"
+LAUNCHER = (PROJECT / "packaging/cron/leader-catch-up").read_text()
 NOBODY = pwd.getpwnam("nobody")
 
 
@@ -103,6 +107,8 @@ def test_forged_list_starts_nothing(machine: Machine, changes: dict) -> None:
         f"{GUARD} -- job | logger",
         f"{GUARD} -- job &",
         f"{GUARD} -c 'leader once inner -- job'",
+        f"sh -c '{GUARD} -- job; rm x'",
+        f"({GUARD} -- job; rm x)",
     ],
 )
 def test_line_without_the_setting_or_a_single_guard_does_not_start(machine: Machine, command: str) -> None:
@@ -114,6 +120,15 @@ def test_line_without_the_setting_or_a_single_guard_does_not_start(machine: Mach
 def test_crontab_that_others_can_write_does_not_start(machine: Machine) -> None:
     """Cron ignores it too."""
     machine.write(LINE, mode=0o666)
+    assert machine.launch(RUN)[0] == []
+
+
+def test_crontab_with_a_syntax_error_does_not_start(
+    machine: Machine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Debian's cron ignores the whole file."""
+    monkeypatch.setattr(host, "detect_cron", lambda: DEBIAN)
+    machine.write(f"{LINE}99 0 * * * {USER} job\n")
     assert machine.launch(RUN)[0] == []
 
 
@@ -196,7 +211,7 @@ def test_root_starts_the_run_if_the_user_withdraws_a_simultaneous_stamp(
 @pytest.mark.parametrize(
     ("text", "name", "has_launcher"),
     [
-        ((PROJECT / "packaging/cron/leader-catch-up").read_text(), "/etc/cron.d/leader-catch-up", True),
+        (LAUNCHER, LAUNCHER_FILE, True),
         ("* * * * * leader job catch-up\n", f"{SPOOL}/daemon", True),
         ("* * * * * bin leader job catch-up\n", "/etc/cron.d/other", False),
         ("0 * * * * root leader job catch-up\n", "/etc/cron.d/other", False),
@@ -216,10 +231,35 @@ def test_scanner_finds_a_launcher_only_if_cron_runs_it_for_that_line(
     assert (line.can_start_late, line.has_launcher) == (True, has_launcher)
 
 
-def test_doctor_has_no_finding_for_the_packaged_launcher() -> None:
+@pytest.mark.parametrize("cron", [DEBIAN, CRONIE], ids=lambda cron: cron.name)
+def test_doctor_has_no_finding_for_the_packaged_launcher(cron: CronDialect) -> None:
     """It belongs on every node, so the doctor must not advise a guard."""
-    text = (PROJECT / "packaging/cron/leader-catch-up").read_text()
-    assert check_text("/etc/cron.d/leader-catch-up", text, ("default",), HOST) == []
+    assert check_text(LAUNCHER_FILE, LAUNCHER, ("default",), replace(HOST, cron=cron)) == []
+
+
+def test_packaged_launcher_does_not_change_an_inventory_without_the_setting(machine: Machine) -> None:
+    """It is no job, finding or scan error."""
+    machine.write(f"0 0 * * * {USER} leader once backup -- job\n")
+    before = scan(machine)
+    machine.write(LAUNCHER, LAUNCHER_FILE)
+    assert scan(machine) == before
+
+
+@pytest.mark.parametrize(
+    ("script", "output"),
+    [(None, ""), ("echo no such command", ""), ('echo "$@" # catch-up', "job catch-up\n")],
+    ids=["removed", "downgraded", "installed"],
+)
+def test_packaged_launcher_calls_only_a_version_that_has_the_command(
+    tmp_path: Path, script: str | None, output: str
+) -> None:
+    """The crontab outlasts a removal or a downgrade, and cron would mail an error every minute."""
+    program = tmp_path / "leader"
+    if script:
+        program.write_text(f"#!/bin/sh\n{script}\n")
+        program.chmod(0o755)
+    command = LAUNCHER.splitlines()[-1].partition(" root ")[2].replace("/usr/bin/leader", str(program))
+    assert subprocess.check_output(["sh", "-c", command], stderr=subprocess.STDOUT, text=True) == output
 
 
 @pytest.mark.parametrize("is_signalled", [False, True])
