@@ -1,5 +1,6 @@
 """The packaged launcher starts a missed run from an ordinary user's crontab."""
 
+import json
 import time
 
 import pytest
@@ -15,35 +16,46 @@ pytestmark = [
     pytest.mark.needs("root", "systemctl", "unshare", "nsenter", "dpkg", "redis-server", "cron"),
     pytest.mark.timeout(600),
 ]
-NOTICE_S = 75
-"""The agent must have known the line for 45 s when it is due, or it cannot vouch for that run."""
+NOTICE_S = 50
+"""The agent must have known the job for 45 s when it is due, or it cannot vouch for that run."""
 MAJORITY = " ".join(f"redis@{port}" for port in PORTS[1:])
+STAMP = "/var/lib/leader-catch-up/backup:default"
+
+
+def install_hourly_job(node: Machine, earliest_in_s: int) -> None:
+    """Install the user's crontab, with a job that is due at the first minute from then on."""
+    minute = time.gmtime(wall_ms() // 1000 + earliest_in_s + 59).tm_min
+    node.write(
+        "/run/crontab",
+        f"SHELL=/usr/bin/leader-once\n{minute} * * * * "
+        "LEADER_JOB=backup LEADER_CATCH_UP=30m; id -un >> runs; echo disk full; exit 3\n",
+    )
+    node.do("crontab -u app /run/crontab")
 
 
 def test_users_run_starts_late_as_that_user_after_the_majority_was_down(node: Machine) -> None:
     """The agent's user cannot remove the stamp that keeps the launcher from starting it again."""
-    due_s = (wall_ms() // 1000 + NOTICE_S + 59) // 60 * 60
-    node.do("useradd -m app")
-    node.write(
-        "/run/crontab",
-        f"SHELL=/usr/bin/leader-once\n{time.gmtime(due_s).tm_min} * * * * "
-        "LEADER_JOB=backup LEADER_CATCH_UP=30m; id -un >> runs; echo disk full; exit 3\n",
-    )
-    node.do("crontab -u app /run/crontab; systemd-run --unit=test-cron cron -f")
+    node.do("useradd -m app; systemd-run --unit=test-cron cron -f")
+    install_hourly_job(node, earliest_in_s=1800)
     lead(node, '[jobs]\nusers = ["app"]\nkeep_output = true\n')
-    until(lambda: node.succeeds("grep -q backup /var/lib/leader/starts-test.json"), "the line is known", 60)
-    assert node.succeeds("leader status --safeguards | grep -E '^catch-up +on'")
+    until(lambda: node.succeeds("grep -q backup /var/lib/leader/starts-test.json"), "the job is known", 60)
+    until(
+        lambda: node.succeeds("leader status --safeguards | grep -E '^catch-up +on'"), "the safeguard is on"
+    )
+    findings = json.loads(node.run("leader doctor --json").output)["findings"]
+    assert [finding for finding in findings if "catch-up" in json.dumps(finding)] == []
+
+    # The real time is chosen last, so that a slow setup cannot overrun it.
     node.do(f"systemctl stop {MAJORITY}")
-    until(
-        lambda: node.succeeds("test -e /var/lib/leader/unconfirmed-misses.json"),
-        "the call ends",
-        240,
-        poll_s=1,
-    )
+    install_hourly_job(node, earliest_in_s=NOTICE_S)
+    misses = "/var/lib/leader/unconfirmed-misses.json"
+    until(lambda: node.succeeds(f"grep -q backup {misses}"), "the scheduled call ends", 240, poll_s=1)
     node.do(f"systemctl start {MAJORITY}")
-    until(
-        lambda: "disk full" in node.run("leader job logs backup").output, "the late run fails", 180, poll_s=1
-    )
+
+    def has_failed() -> bool:
+        return node.succeeds(f"test -e {STAMP} && leader job logs backup | grep -q 'disk full'")
+
+    until(has_failed, "the late run fails", 180, poll_s=1)
     assert node.do("cat /home/app/runs") == "app"
-    assert node.run("rm /var/lib/leader-catch-up/backup:default", "leader").code != 0
-    assert node.succeeds("test -e /var/lib/leader-catch-up/backup:default")
+    assert not node.succeeds(f"rm -f {STAMP}", "leader")
+    assert node.succeeds(f"test -e {STAMP}")

@@ -57,6 +57,12 @@ def test_all_containers_run_and_nodes_become_healthy(cluster: ComposeCluster) ->
     assert all(cluster.state(server)["Running"] for server in SERVERS)
 
 
+def test_image_has_the_launcher_crontab(cluster: ComposeCluster) -> None:
+    """Its owner and mode are those that cron requires, in an image that adds cron."""
+    result = cluster.run(NODES[0], "stat --format=%U:%a /etc/cron.d/leader-catch-up")
+    assert result.output == "root:644\n"
+
+
 def test_exactly_one_node_leads(cluster: ComposeCluster, initial: Leadership) -> None:
     """The other nodes answer "no" (1), not "unknown" (3)."""
     codes = {node: cluster.is_leader_code(node) for node in NODES}

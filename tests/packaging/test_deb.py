@@ -19,6 +19,7 @@ pytestmark = [
 ]
 NEXT = "9.9.9"
 PACKAGES = "usr/lib/leader/lib/python3*/site-packages"
+LAUNCHER_CRONTAB = "/etc/cron.d/leader-catch-up"
 TWO_MINUTES_S = 130.0
 COMPLETIONS = {
     "bash-completion/completions": "leader",
@@ -58,6 +59,7 @@ def files_of(booted: Machine) -> list[str]:
     """Return the package's paths that still exist."""
     places = "/etc/leader /var/lib/leader /run/leader /usr/lib/leader /usr/bin/leader /usr/share/doc/leader"
     units = "/etc/systemd/system/multi-user.target.wants/leader.service /lib/systemd/system/leader.service"
+    places += f" {LAUNCHER_CRONTAB} /var/lib/leader-catch-up"
     return booted.do(f"for f in {places} {units}; do test ! -e $f -a ! -L $f || echo $f; done").split()
 
 
@@ -69,6 +71,7 @@ def test_deb_installs_upgrades_while_leading_and_purges_cleanly(fresh: Machine) 
     fresh.do("crontab -u nobody /srv/tab; (cron -f -L 0 > /tmp/cron.log 2>&1 &)")
     lead(fresh, "# mine\n")
     before = term(fresh)
+    fresh.do(f"echo '# mine' >> {LAUNCHER_CRONTAB}; mkdir /var/lib/leader-catch-up")
 
     fresh.do(f"dpkg --install {SHARED}/next.deb")
     fresh.wait_for_log("leader", f"version={NEXT}")
@@ -77,6 +80,7 @@ def test_deb_installs_upgrades_while_leading_and_purges_cleanly(fresh: Machine) 
     assert "no longer leads" not in fresh.log("leader")  # the old version's lines precede the new one's
     assert fresh.shown("leader", "NRestarts") == "0"
     assert fresh.do(f"tail -1 {FILE}") == "# mine"
+    assert fresh.do(f"tail -1 {LAUNCHER_CRONTAB}") == "# mine"
     until(lambda: fresh.succeeds("test -s /tmp/ran"), "cron has run the job", TWO_MINUTES_S, poll_s=0.5)
 
     fresh.do("dpkg --remove leader")

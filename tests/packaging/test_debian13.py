@@ -87,6 +87,7 @@ def test_quick_start_cluster_starts_each_run_once_and_survives_a_stopped_cron(
             assert inventory["complete"]
             assert [line["job"] for line in inventory["lines"]] == ["report"]
             assert critical_findings(node) == []
+            assert "leader-catch-up" not in json.dumps(inventory)
 
         loads_dotted_names = variant.cron == "cronie"
         for node in nodes:

@@ -61,6 +61,11 @@ def wait_for_active_units(host: Machine) -> None:
     host.wait_for("leader", lambda: active_units(host) == UNITS, "all units are active")
 
 
+def assert_launcher_is_silent(host: Machine) -> None:
+    """Run the command in the launcher's crontab, if that file exists. Cron would mail any output."""
+    assert host.do("sed -n 's/^[* ]*root //p' /etc/cron.d/leader-catch-up 2>/dev/null | sh 2>&1") == ""
+
+
 def wait_for_leader(host: Machine, version: str = __version__) -> None:
     """Wait until an agent of that version leads."""
     running = f"grep version= /var/log/leader.log | tail -1 | grep -F version={version}"
@@ -73,6 +78,7 @@ def test_reinstallation_restores_enabled_services(host: Machine, package: Path) 
     host.do("leader setup 10.0.0.11 && systemctl enable --now leader-contend@default")
     assert "leader: warning" not in host.do(f"{REMOVE[package.suffix]} 2>&1")
     assert active_units(host) == ()
+    assert_launcher_is_silent(host)
 
     assert "leader: " not in install(host, package)
     wait_for_active_units(host)
@@ -146,6 +152,7 @@ def test_upgrade_and_downgrade_keep_the_term_and_the_job_records(
         assert (term(host), host.shown("leader-redis", "MainPID")) == before
         assert host.do("systemctl --failed --no-legend") == ""
         wait_for_active_units(host)
+        assert_launcher_is_silent(host)
         assert "no such table" in host.do("leader job logs backup")
         assert host.do("leader once backup --gap 1ms -- echo ran 2>/dev/null") == "", "the job is disabled"
 

@@ -38,6 +38,7 @@ def test_rpm_has_valid_digests_and_dependencies(rpm: Path) -> None:
         "/etc/leader",
         "/usr/lib/systemd/system/leader.service",
     } <= set(files)
+    assert query(rpm, "--configfiles").split() == ["/etc/cron.d/leader-catch-up"]
 
 
 def test_rpm_is_installed_upgraded_while_leading_and_erased(rpm: Path) -> None:
@@ -54,4 +55,6 @@ def test_rpm_is_installed_upgraded_while_leading_and_erased(rpm: Path) -> None:
         booted.do("rpm --erase leader")
         booted.wait_for_log("leader", "cause=released")
         assert booted.do("ls /etc/leader") == "leader.toml"
-        assert not booted.succeeds("test -e /usr/lib/leader -o -L /usr/bin/leader")
+        assert not booted.succeeds(
+            "test -e /usr/lib/leader -o -L /usr/bin/leader -o -e /etc/cron.d/leader-catch-up"
+        )
