@@ -4,9 +4,10 @@ import json
 import os
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import psutil
@@ -23,10 +24,44 @@ from tests.support.receivers import SHORT_DELAYS_SCRIPT
 
 pytestmark = [needs_cron_cluster, pytest.mark.slow, pytest.mark.timeout(420)]
 LAUNCHER = (PROJECT / "packaging/cron/leader-catch-up").read_text()
-AGENT = SHORT_DELAYS_SCRIPT.format(
+SHORT_UPDATE_INTERVAL = """
+from leader import __version__
+if not __version__.startswith("0.2."):
+    from leader.catch_up import service
+    service.UPDATE_INTERVAL_NS //= 5
+"""
+AGENT = SHORT_UPDATE_INTERVAL + SHORT_DELAYS_SCRIPT.format(
     minute_ms=2000, boot_minutes=10**12, timeout_s=NOTIFICATION_TIMEOUT_S, waits_for_signal=False
 )
-"""The agent with alert minutes of two seconds. Cron's minutes are real."""
+"""The agent with alert minutes and catch-up updates of two seconds. Cron's minutes are real."""
+STEPS = "stamped", "claimed", "saved", "running"
+PAUSES = """
+import asyncio, pathlib
+from leader.catch_up.service import CatchUpService
+from leader.claims.coordinator import JobCoordinator
+
+check_late_run, save_start = CatchUpService.check_late_run, JobCoordinator.save_start
+
+async def pause(request, step):
+    file = pathlib.Path("{directory}", request.job + ".pause")
+    if request.job.endswith(step) and file.exists():
+        file.write_text("paused")
+        while file.exists():
+            await asyncio.sleep(0.1)
+
+async def check_after_pause(self, request):
+    await pause(request, "stamped")
+    return await check_late_run(self, request)
+
+async def save_between_pauses(self, request):
+    await pause(request, "claimed")
+    is_saved = await save_start(self, request)
+    await pause(request, "saved")
+    return is_saved
+
+CatchUpService.check_late_run, JobCoordinator.save_start = check_after_pause, save_between_pauses
+"""
+"""Makes the agent hold a late start at the step in the job's name, while that job has a pause file."""
 LAUNCH = "job", "catch-up", "--timeout=20s"
 """With an option, the command does not wait for the agent's signal."""
 LATE_START_TIMEOUT_S = 150
@@ -40,6 +75,7 @@ class DailyJobs:
         self.cluster = cluster
         self.minute = cluster.next_minute() + 10
         self.tick_ms = self.minute * MINUTE_S * 1000
+        self.agent = AGENT
         self.crontab = "SHELL=/usr/bin/leader-once\n"
         self.add_line("backup", command=f"echo $LEADER_TICK > {cluster.directory}/tick; record backup")
 
@@ -53,7 +89,7 @@ class DailyJobs:
         """Install the crontabs and an alert command."""
         command = f'echo "$LEADER_TEXT" >> {self.cluster.directory}/messages'
         node.configure(replace(self.cluster.settings, more=f"[jobs]\non_trouble = {json.dumps([command])}"))
-        node.program = sys.executable, "-c", AGENT
+        node.program = sys.executable, "-c", self.agent
         node.write_crontab(self.crontab)
         if has_launcher:
             node.write_crontab(LAUNCHER, "leader-catch-up")
@@ -64,16 +100,15 @@ class DailyJobs:
             self.prepare(node, has_launcher=has_launchers and node.name != older)
         leader = self.cluster.start()
         for node in self.cluster.nodes.values():
-            until(lambda node=node: "schedule-checks/" in saved(node, "records-*.log"), "a checkpoint", 90)
-            if node.name != older:
-                until(
-                    lambda node=node: saved(node, "starts-*.json").count('["default",') == 3, "a record", 60
-                )
+            until(partial(has_saved_evidence, node, older), f"{node} has saved its evidence", 90)
+        epoch_key = f"leader:{CLUSTER}:data-epoch"
+        for index in range(3):
+            until(partial(self.cluster.quorum.execute, index, "HGET", epoch_key, "id"), "a data epoch begins")
         return leader
 
     def skip_the_run(self) -> None:
-        """Move the clocks to some minutes after the run was due."""
-        self.cluster.skip_to_minute(35, at_least=self.minute + 4)
+        """Move the clocks to some minutes after the run was due. The next launchers run in 20 s."""
+        self.cluster.skip_to_minute(20, at_least=self.minute + 4)
 
     def stop_crons(self) -> None:
         """Stop cron on every node."""
@@ -114,6 +149,15 @@ def saved(node: CronNode, pattern: str) -> str:
     return "".join(file.read_text() for file in node.state.glob(pattern))
 
 
+def has_saved_evidence(node: CronNode, older: str) -> bool:
+    """Return whether the node has saved the checked time, the age of the lines, and the three candidates."""
+    records = saved(node, "records-*.log")
+    # While an older agent runs, no line history is kept.
+    has_history = bool(older) or "line-history/" in records
+    has_candidates = node.name == older or saved(node, "starts-*.json").count('["default",') == 3
+    return "schedule-checks/" in records and has_history and has_candidates
+
+
 def obstacles(node: CronNode) -> dict[str, str]:
     """Return the reason why each missed run waits, by job."""
     return {run["job"]: run["obstacle"] for run in request(node, "/v1/catch-up")[1].get("missed_runs", ())}
@@ -127,7 +171,7 @@ def stamp_of(node: CronNode, job: str) -> Path:
 @pytest.fixture
 def jobs() -> Iterator[DailyJobs]:
     """Provide three nodes that are not started yet."""
-    with cron_cluster(lease="4s") as cluster:
+    with cron_cluster(lease="10s") as cluster:
         yield DailyJobs(cluster)
         # Pytest shows this only after a failure.
         for node in cluster.nodes.values():
@@ -138,13 +182,14 @@ def test_run_starts_late_after_the_majority_was_down(jobs: DailyJobs) -> None:
     """Cron calls the job on every node in vain, and two servers return empty."""
     cluster = jobs.cluster
     jobs.start()
-    cluster.skip_to_minute(12, at_least=jobs.minute)
     for index in (1, 2):
         cluster.quorum.kill(index)
-    until(
-        lambda: all(saved(n, "unconfirmed-misses.json") for n in cluster.nodes.values()), "the calls end", 90
-    )
+    cluster.skip_to_minute(12, at_least=jobs.minute)
+    nodes = cluster.nodes.values()
+    until(lambda: all("backup" in saved(n, "unconfirmed-misses.json") for n in nodes), "the calls end", 90)
     cluster.quorum.start()
+    cluster.wait_for_leader()
+    jobs.skip_the_run()
     jobs.assert_one_late_start()
 
 
@@ -160,12 +205,16 @@ def test_run_starts_late_once_all_machines_are_back(jobs: DailyJobs) -> None:
     jobs.skip_the_run()
     for node in cluster.others(last):
         node.start()
-    jobs.start_crons()
-    leader = cluster.wait_for_leader()
-    until(lambda: f"and {last.name} may have" in obstacles(leader).get("backup", ""), "the doubt", 90)
+
+    def doubting_leader() -> CronNode | None:
+        doubt = f"and {last.name} may have"
+        return next((n for n in cluster.others(last) if doubt in obstacles(n).get("backup", "")), None)
+
+    leader = until(doubting_leader, "the run waits for the last node", 90)
     assert (leader.run(*LAUNCH).code, cluster.runs("backup")) == (0, [])
     last.start()
-    last.start_cron()
+    jobs.skip_the_run()
+    jobs.start_crons()
     jobs.assert_one_late_start()
 
 
@@ -180,6 +229,8 @@ def test_run_starts_late_after_all_machines_were_replaced(jobs: DailyJobs) -> No
     for node in map(cluster.add, "def"):
         jobs.prepare(node)
         node.start()
+    wait_until_startable(cluster, ["backup"])
+    jobs.skip_the_run()
     jobs.start_crons()
     jobs.assert_one_late_start()
 
@@ -191,7 +242,7 @@ def test_only_the_uncancelled_run_starts_late_after_cron_was_down(jobs: DailyJob
     for job, setting in (
         ("expired", "2m"),
         ("plain", ""),
-        *((j, "6h") for j in ("manual", "clear", "disable")),
+        *((j, "6h") for j in ("manual", "force", "clear", "disable")),
     ):
         jobs.add_line(job, setting)
     jobs.start()
@@ -202,30 +253,45 @@ def test_only_the_uncancelled_run_starts_late_after_cron_was_down(jobs: DailyJob
     )
     jobs.stop_crons()
     jobs.skip_the_run()
-    leader = until(lambda: ready_leader(cluster, "disable"), "the last miss is recorded", 90)
-    assert obstacles(leader) == dict.fromkeys(("backup", "manual", "clear", "disable"), "")
+    startable = ["backup", "manual", "force", "clear", "disable"]
+    leader = wait_until_startable(cluster, startable)
+    assert obstacles(leader).keys() == set(startable)
     assert leader.run("job", "run", "manual").code == 0
+    assert cluster.others(leader)[0].run("job", "run", "force", "--force").code == 0
     for action in ("clear", "disable"):
         operate(leader, action, action)
     operate(leader, "disable", "enable")
     jobs.add_line("new")
     for node in cluster.nodes.values():
         jobs.prepare(node)
+    until(lambda: status_of(leader, "new"), "the new line is scanned", 60)
     jobs.start_crons()
     jobs.assert_one_late_start()
-    counts = {
-        job: len(cluster.runs(job))
-        for job in ("ran", "manual", "expired", "plain", "clear", "disable", "new")
-    }
-    assert counts == dict.fromkeys(counts, 0) | {"ran": 1, "manual": 1}
+    started, not_started = ("ran", "manual", "force"), ("expired", "plain", "clear", "disable", "new")
+    counts = {job: len(cluster.runs(job)) for job in started + not_started}
+    assert counts == dict.fromkeys(started, 1) | dict.fromkeys(not_started, 0)
 
 
-def test_agent_refuses_a_late_call_that_no_launcher_would_make(jobs: DailyJobs) -> None:
-    """The run is not missed, and the safeguard shows that the launchers are missing."""
-    leader = jobs.start(has_launchers=False)
-    yesterday_ms = jobs.tick_ms - 86_400_000
-    result = leader.run("once", "backup", f"--late={yesterday_ms}", "--", "record", "backup")
-    assert (result.code, jobs.cluster.runs("backup")) == (75, [])
+def test_forced_run_without_a_majority_cancels_the_late_start(jobs: DailyJobs) -> None:
+    """The servers return empty, so only the disk of the node that ran it knows of the run."""
+    cluster = jobs.cluster
+    jobs.add_line("other")
+    jobs.start(has_launchers=False)
+    jobs.skip_the_run()
+    node = cluster.others(wait_until_startable(cluster, ["backup", "other"]))[0]
+    for index in range(3):
+        cluster.quorum.kill(index)
+    assert node.run("job", "run", "backup", "--force").code == 0
+    node.kill()
+    cluster.quorum.start()
+    node.start()
+    leader = wait_until_startable(cluster, ["other"])
+    assert leader.run(*LAUNCH, within_s=60).code == 0
+    assert (len(cluster.runs("backup")), len(cluster.runs("other"))) == (1, 1)
+
+    # The agent also refuses a late call that no launcher would make.
+    result = leader.run("once", "other", f"--late={jobs.tick_ms}", "--", "record", "other", within_s=60)
+    assert (result.code, len(cluster.runs("other"))) == (75, 1)
     assert "cron runs no launcher on a, b, c" in leader.run("status", "--safeguards").output
 
 
@@ -259,55 +325,82 @@ def kill_tree(pid: int) -> None:
                 process.kill()
 
 
-@pytest.mark.parametrize("victim", ["launcher", "agent", "machine"])
-def test_kill_at_each_step_of_a_late_start_never_repeats_the_run(jobs: DailyJobs, victim: str) -> None:
-    """Each job is interrupted at one step. Afterwards its stamps are removed, so only the agents decide."""
+def test_kill_at_each_step_of_a_late_start_never_repeats_the_run(jobs: DailyJobs) -> None:
+    """Each victim has one job for each step. All of them wait at their steps for the kill."""
     cluster = jobs.cluster
-    steps: dict[str, Callable[[CronNode], object]] = {
-        "stamped": lambda node: stamp_of(node, "stamped").exists(),
-        "claimed": lambda _node: b"leader.late-" in cluster.quorum.execute(0, "HGET", jobs_key, "claimed"),
-        "saved": lambda node: f'["saved", "default", {jobs.tick_ms}]' in saved(node, "starts-*.json"),
-        "running": lambda _node: cluster.runs("running"),
+    jobs.agent = PAUSES.format(directory=cluster.directory) + AGENT
+    by_victim = {
+        victim: [f"{victim}-{step}" for step in STEPS] for victim in ("launcher", "agent", "machine")
     }
-    jobs_key = f"leader:{CLUSTER}:jobs"
-    for step in steps:
-        jobs.add_line(step, command=f"record {step}; sleep 1")
+    all_jobs = [job for names in by_victim.values() for job in names]
+    for job in all_jobs:
+        pause_file = cluster.directory / f"{job}.pause"
+        pause_file.touch()
+        wait = f"; echo paused > {pause_file}; while test -e {pause_file}; do sleep 0.2; done"
+        jobs.add_line(job, command=f"record {job}" + (wait if job.endswith("running") else ""))
     jobs.start(has_launchers=False)
     jobs.skip_the_run()
-    for step, is_reached in steps.items():
-        leader = until(lambda step=step: ready_leader(cluster, step), "the run may start", 90)
-        allow_only(cluster, step, [*steps, "backup"])
-        launcher = leader.begin(*LAUNCH, output=leader.log_file)
-        until(lambda: is_reached(leader), f"the run is {step}", poll_s=0.005)  # noqa: B023 - called at once
-        if victim != "launcher":
-            leader.kill()
-        if victim != "agent":
-            kill_tree(launcher.pid)
-        if victim == "machine":
-            for index in range(3):
-                cluster.quorum.flush(index)
-        if not leader.runs:
-            leader.start()
-        launcher.wait(60)
+    for victim, names in by_victim.items():
+        allow_only(cluster, names, ["backup", *all_jobs])
+        kill_during_late_starts(cluster, victim, names)
         # The job backup is never started here, so it shows when the evidence is complete again.
-        leader = until(lambda: ready_leader(cluster, "backup"), "the cluster has recovered", 90)
-        allow_only(cluster, step, [*steps, "backup"])
-        leader.run(*LAUNCH, within_s=60)
-        assert len(cluster.runs(step)) <= 1
-        assert cluster.runs(step) or status_of(leader, step)["recent"] != ["done"]
-    assert len(cluster.runs("running")) == 1
+        leader = wait_until_startable(cluster, ["backup"])
+        # Without the stamps, only the agents prevent a second start.
+        allow_only(cluster, names, ["backup", *all_jobs])
+        leader.run(*LAUNCH, within_s=90)
+        assert_started_once_or_reported(cluster, names)
+    assert_started_once_or_reported(cluster, all_jobs)
 
 
-def ready_leader(cluster: CronCluster, job: str) -> CronNode | None:
-    """Return the node that may start the job late now, if any."""
-    return next((node for node in cluster.nodes.values() if obstacles(node).get(job) == ""), None)
+def kill_during_late_starts(cluster: CronCluster, victim: str, names: list[str]) -> None:
+    """Launch these jobs, kill the victim once each has paused, and let the survivors continue."""
+    leader = wait_until_startable(cluster, names)
+    pause_files = [cluster.directory / f"{job}.pause" for job in names]
+    launcher = leader.begin(*LAUNCH, output=leader.log_file)
+    until(lambda: all(file.read_text() for file in pause_files), f"each of {names} has paused", 60)
+    if victim != "launcher":
+        leader.kill()
+    if victim != "agent":
+        kill_tree(launcher.pid)
+    if victim == "machine":  # the servers go down with it
+        for index in range(3):
+            cluster.quorum.flush(index)
+    for file in pause_files:
+        file.unlink()
+    if not leader.runs:
+        leader.start()
+    launcher.wait(90)
 
 
-def allow_only(cluster: CronCluster, job: str, all_jobs: list[str]) -> None:
-    """Stamp all other jobs on every node, and remove this job's stamps."""
+def assert_started_once_or_reported(cluster: CronCluster, names: list[str]) -> None:
+    """Assert that no job has started twice, and that the history shows each job that has not started."""
+    for job in names:
+        starts = len(cluster.runs(job))
+        assert starts <= 1, job
+        if starts == 0:
+            # A run that was not claimed before the kill can still be caught up.
+            assert not job.endswith(("stamped", "running")), job
+            node = cluster.nodes["a"]
+            until(lambda: status_of(node, job)["failure"], f"{job} is reported", 60)  # noqa: B023 - called at once
+
+
+def wait_until_startable(cluster: CronCluster, names: list[str]) -> CronNode:
+    """Return the node that may start all these jobs late."""
+
+    def find() -> CronNode | None:
+        expected = dict.fromkeys(names, "").items()
+        return next((node for node in cluster.nodes.values() if expected <= obstacles(node).items()), None)
+
+    return until(find, f"{names} may start late", 90)
+
+
+def allow_only(cluster: CronCluster, names: list[str], all_jobs: list[str]) -> None:
+    """Remove these jobs' stamps on every node, and stamp all other jobs."""
     for node in cluster.nodes.values():
-        stamp_of(node, job).parent.mkdir(exist_ok=True)
-        for other in all_jobs:
-            stamp_of(node, other).touch()
-            os.utime(stamp_of(node, other), (node.time(), node.time()))
-        stamp_of(node, job).unlink()
+        for job in all_jobs:
+            stamp = stamp_of(node, job)
+            stamp.parent.mkdir(exist_ok=True)
+            stamp.touch()
+            os.utime(stamp, (node.time(), node.time()))
+            if job in names:
+                stamp.unlink()
