@@ -158,6 +158,9 @@ class AlertService:
                     with state.isolate_job(key):
                         self._record_missed(key, due_ms)
                     await asyncio.sleep(0)  # there may be thousands after an outage
+                if missed:
+                    # The checkpoint has passed these runs, so a crash before their write would hide them.
+                    self._jobs.history.write_due()
 
     async def _watch_programs(self, heartbeats: RedisHeartbeatSchedule) -> None:
         while True:
