@@ -121,6 +121,13 @@ class DailyJobs:
             if node.runs:
                 node.start_cron()
 
+    def skip_to_the_launchers(self) -> None:
+        """Wait until every node has the miss, and then shorten the wait for cron's next minute."""
+        # Moving the clocks kills the agents, which must not lose a miss that they are still recording.
+        for node in self.cluster.nodes.values():
+            until(lambda node=node: status_of(node, "backup").get("recent") == ["missed"], "the miss", 90)
+        self.skip_the_run()
+
     def messages(self) -> list[str]:
         """Return the notified lines about the job backup."""
         file = self.cluster.directory / "messages"
@@ -189,7 +196,7 @@ def test_run_starts_late_after_the_majority_was_down(jobs: DailyJobs) -> None:
     until(lambda: all("backup" in saved(n, "unconfirmed-misses.json") for n in nodes), "the calls end", 90)
     cluster.quorum.start()
     cluster.wait_for_leader()
-    jobs.skip_the_run()
+    jobs.skip_to_the_launchers()
     jobs.assert_one_late_start()
 
 
@@ -213,7 +220,7 @@ def test_run_starts_late_once_all_machines_are_back(jobs: DailyJobs) -> None:
     leader = until(doubting_leader, "the run waits for the last node", 90)
     assert (leader.run(*LAUNCH).code, cluster.runs("backup")) == (0, [])
     last.start()
-    jobs.skip_the_run()
+    jobs.skip_to_the_launchers()
     jobs.start_crons()
     jobs.assert_one_late_start()
 
@@ -229,8 +236,7 @@ def test_run_starts_late_after_all_machines_were_replaced(jobs: DailyJobs) -> No
     for node in map(cluster.add, "def"):
         jobs.prepare(node)
         node.start()
-    wait_until_startable(cluster, ["backup"])
-    jobs.skip_the_run()
+    jobs.skip_to_the_launchers()
     jobs.start_crons()
     jobs.assert_one_late_start()
 
