@@ -2,7 +2,7 @@
 
 import socket
 from collections.abc import Iterable
-from http.client import HTTPConnection
+from http.client import HTTPConnection, IncompleteRead
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
@@ -47,12 +47,14 @@ def fetch(
     """Send one request on a new connection.
 
     Raises:
-        OSError: the server is unreachable.
+        OSError: the server is unreachable, or has closed the connection during its response.
     """
     connection = HTTPConnection(host, port, timeout=HTTP_TIMEOUT_S)
     try:
         connection.request(method, path, body, {"Connection": "close"})
         response = connection.getresponse()
         return FetchResponse(response.status, dict(response.headers), response.read())
+    except IncompleteRead as error:
+        raise ConnectionError("the response is incomplete") from error
     finally:
         connection.close()
