@@ -91,6 +91,12 @@ class NodeRegistryReadRotation:
         if name == self._turn and any(reader.problem is None for reader in self._readers.values()):
             self._advance(clock.now_ns())
 
+    def record_recovery(self, name: str) -> None:
+        """Give the turn to the Redis server `name` if it is the first to respond after an outage of all."""
+        # Until the next read, every other node would look dead, and this one would send their alerts too.
+        if all(reader.problem is not None for other, reader in self._readers.items() if other != name):
+            self._advance(clock.now_ns())
+
     def _advance(self, now: Instant) -> None:
         names = list(self._readers)
         after = names.index(self._turn) + 1 if self._turn else SystemRandom().randrange(len(names))
@@ -308,6 +314,7 @@ class RedisElectionWorker:
         if self.problem is None:
             return
         self.problem = None
+        self._context.rotation.record_recovery(self.name)
         outage_ms = (clock.now_ns() - (self._failing_since or clock.now_ns())) // NS_PER_MS
         self._failing_since = None
         self._context.event_bus.publish(

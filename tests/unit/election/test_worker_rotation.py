@@ -88,3 +88,16 @@ def test_failed_registry_read_passes_turn_to_next_responsive_server(now: list[in
         worker.problem = explain_timeout(RedisErrorContext("b", "127.0.0.1:1", "test"), "answering", 5)
     rotation.record_failure(second)
     assert ask_once(rotation, "abc") == ""
+
+
+@pytest.mark.usefixtures("now")
+def test_first_server_to_recover_from_an_outage_gets_a_turn_at_once() -> None:
+    """The failed turn does not delay it. Later recoveries cause no further reads."""
+    problem = explain_timeout(RedisErrorContext("b", "127.0.0.1:1", "test"), "answering", 5)
+    workers = {name: FakeWorker(problem) for name in "abc"}
+    rotation = NodeRegistryReadRotation(workers, HEARTBEAT_NS)
+    rotation.record_failure(ask_with_retry(rotation, "abc"))
+    for name, expected in (("b", "b"), ("c", ""), ("a", "")):
+        workers[name].problem = None
+        rotation.record_recovery(name)
+        assert ask_once(rotation, "abc") == expected
