@@ -72,10 +72,11 @@ class NodeRegistry:
                 del by_node[node]
         self._merge()
 
-    def drop(self, node: str) -> None:
-        """Forget one node."""
+    def mark_as_left(self, node: str, left_at: Instant) -> None:
+        """Record a deregistration that this node has just written for another one."""
+        # Deleting the entries would let a server that missed the write bring the node back.
         for by_node in self._registrations.values():
-            by_node.pop(node, None)
+            by_node[node] = left_at, ""
         self._merge()
 
     def nodes(self) -> Mapping[str, tuple[Instant, NodeRegistryEntry]]:

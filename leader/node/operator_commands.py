@@ -351,12 +351,13 @@ class OperatorCommandHandler:
         try:
             self._check_gone(node, nodes, clock.now_ns())
             # Later than its last entry on any server, but not so recent that its jobs seem to be running.
-            age_ms = (clock.now_ns() - nodes[node][0] - self._lease_ns) // clock.MILLISECOND_NS
+            left_at = nodes[node][0] + self._lease_ns
+            age_ms = (clock.now_ns() - left_at) // clock.MILLISECOND_NS
             self._check_dropped(node, await self._forget(node, age_ms))
         except Refused as error:
             log_denied(f"to forget {node}", str(error), peer)
             raise
-        self._registry.drop(node)
+        self._registry.mark_as_left(node, left_at)
         self._event_bus.publish(
             "forgotten", f"{node} was removed from the registry", dropped=node, uid=peer.uid, pid=peer.pid
         )

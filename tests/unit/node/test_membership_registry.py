@@ -48,6 +48,18 @@ def test_registry_uses_most_recent_entry_of_a_node() -> None:
     assert registry.nodes()["b"][0] == 9 * SECOND
 
 
+def test_forgotten_node_returns_only_with_a_newer_entry() -> None:
+    """The server that missed the deregistration may be the next one to be read."""
+    registry = NodeRegistry()
+    for server in ("one", "two"):
+        registry.update(server, [RawNodeRegistryEntry("b", 3_000, encode(ENTRY))], 10 * SECOND)
+    registry.mark_as_left("b", 9 * SECOND)
+    registry.update("one", [RawNodeRegistryEntry("b", 4_000, encode(ENTRY))], 11 * SECOND)
+    assert "b" not in registry.nodes()
+    registry.update("one", [RawNodeRegistryEntry("b", 0, encode(ENTRY))], 12 * SECOND)
+    assert "b" in registry.nodes()
+
+
 def test_candidate_server_processes_are_mapped_to_local_server_names() -> None:
     """Nodes share a server's address, but each node may give it a different name."""
     registry = NodeRegistry({"10.0.0.1:6379/0": "one"})
