@@ -35,6 +35,9 @@ get_context("forkserver").set_forkserver_preload(
     [
         __name__,
         "leader.cli.app",
+        # From 0.29, typer imports these in every command. The fork server skips modules that are missing.
+        "pydantic.functional_validators",
+        "pydantic.type_adapter",
         *QUICK.values(),
         *(module for module, _ in COMMANDS.values()),
     ]
