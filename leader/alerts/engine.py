@@ -1,7 +1,8 @@
 """One node's part in alerting: it times the problems, and raises and resolves the alerts that it sends.
 
 All nodes time all problems, so a change of sender restarts no delay. The caller invokes `update` a few times
-a minute, stores the missed runs that it returns, sends `due` and reports each success to `record_delivery`.
+a minute, sends `due` and reports each success to `record_delivery`. It stores the missed runs of each
+schedule check that `update` returns, and then passes the check to `save_checkpoint`.
 """
 
 import hashlib
@@ -14,7 +15,7 @@ from leader.alerts import notification_policy
 from leader.alerts.cluster_state import ClusterState, DeliveryFailure
 from leader.alerts.job_problems import failure_problem, late_start_event
 from leader.alerts.line_history import LineHistory, update_line_history
-from leader.alerts.missed_runs import DRIFT_MINUTES, MissedRunCheckpoint, check_schedule
+from leader.alerts.missed_runs import DRIFT_MINUTES, DueRun, MissedRunCheckpoint, check_schedule
 from leader.alerts.notification_policy import (
     COMMAND_TIMEOUT_MS,
     Alert,
@@ -44,7 +45,6 @@ from leader.alerts.senders import (
     rank_nodes,
 )
 from leader.base.immutable import immutable
-from leader.claims.runs import JobKey
 from leader.inventory.schedule import HOUR_MS, MINUTE_MS
 from leader.job_history.history import UNCALLED_NONCE_PREFIX, JobHistory
 from leader.records.model import Value
@@ -120,6 +120,15 @@ class AlertTables:
     line_histories: ReplicatedTable[LineHistory]
 
 
+class ScheduleCheck(NamedTuple):
+    """The result of comparing an election's schedule with its job histories. Nothing is stored yet."""
+
+    election: str
+    missed: list[DueRun]
+    checkpoint: MissedRunCheckpoint | None
+    line_history: LineHistory
+
+
 class AlertEngine:
     """Raises and resolves alerts on one node, and decides which notifications that node sends.
 
@@ -149,8 +158,8 @@ class AlertEngine:
         )
         return ProblemReport(state.view.node, state.now_ms, tuple(problems))
 
-    def update(self, state: ClusterState, uptime_ms: int) -> list[tuple[JobKey, int]]:
-        """Raise and resolve alerts, and return the job and due time of each newly missed run.
+    def update(self, state: ClusterState, uptime_ms: int) -> list[ScheduleCheck]:
+        """Raise and resolve alerts, and check the schedules that are this node's to check.
 
         `uptime_ms` is the time since this machine booted.
         """
@@ -174,7 +183,15 @@ class AlertEngine:
             self._withdraw_refuted_misses(state)
             self._raise_overtaken_failures(state)
             self._resolve_alerts(state)
-        return list(self._find_missed_runs(state)) if self._is_settled else []
+        return list(self._check_schedules(state)) if self._is_settled else []
+
+    def save_checkpoint(self, check: ScheduleCheck) -> None:
+        """Mark a schedule check as done. Its missed runs must be stored first, or a crash would hide them."""
+        if check.checkpoint is not None:
+            self._tables.checkpoints.put(check.election, check.checkpoint)
+        # This comes last, because the new history no longer shows which runs were unchecked.
+        if check.line_history.updated_ms:  # an election that never had a line needs no record
+            self._tables.line_histories.put(check.election, check.line_history)
 
     def raise_alert(self, problem: Problem, now_ms: int, age_ms: int = 0) -> None:
         """Create or reopen the alert for a problem that began `age_ms` ago."""
@@ -373,7 +390,7 @@ class AlertEngine:
                 if may_resolve and (resolution := find_resolution(state, alert.problem)):
                     self._put(replace(alert, resolution=resolution, resolved_ms=state.now_ms))
 
-    def _find_missed_runs(self, state: ClusterState) -> Iterator[tuple[JobKey, int]]:
+    def _check_schedules(self, state: ClusterState) -> Iterator[ScheduleCheck]:
         if self._checked_minute == state.now_ms // MINUTE_MS:
             return
         # Without lines the check is repeated, or a first scan that ends now would start it a minute late.
@@ -386,13 +403,11 @@ class AlertEngine:
                 checkpoint = self._tables.checkpoints.get(election) or MissedRunCheckpoint(state.now_ms)
                 history = self._tables.line_histories.get(election)
                 history, checkpoint = update_line_history(state, election, history, checkpoint)
-                if history.updated_ms:  # an election that never had a line needs no record
-                    self._tables.line_histories.put(election, history)
-                if not _has_lines(state):
-                    continue
-                missed, checkpoint = check_schedule(state, election, checkpoint)
-                self._tables.checkpoints.put(election, checkpoint)
-                yield from (((run.job, election), run.due_ms) for run in missed)
+                if _has_lines(state):
+                    missed, checkpoint = check_schedule(state, election, checkpoint)
+                    yield ScheduleCheck(election, missed, checkpoint, history)
+                else:
+                    yield ScheduleCheck(election, [], None, history)
 
 
 def alert_key(problem: Problem) -> str:

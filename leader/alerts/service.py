@@ -7,7 +7,7 @@ from functools import cache
 
 from leader.alerts import notification_policy, notifications
 from leader.alerts.cluster_state import ClusterState, DeliveryFailure, NodeConditions, ScanHistory
-from leader.alerts.engine import SETTLE_MINUTES, AlertEngine, AlertTables
+from leader.alerts.engine import SETTLE_MINUTES, AlertEngine, AlertTables, ScheduleCheck
 from leader.alerts.messages import AlertMessage
 from leader.alerts.node_problems import describe_delivery_failure, update_scan_history
 from leader.alerts.notification_policy import CHECKS_PER_MINUTE, Notification, waiting_since_ms
@@ -150,17 +150,23 @@ class AlertService:
                     self._jobs.removed_jobs.update(
                         state.jobs.values(), state.lines, are_inventories_known=state.are_inventories_known
                     )
-                missed = self._engine.update(state, _uptime_ms())
+                checks = self._engine.update(state, _uptime_ms())
                 for receiver in self._receivers:
                     self._start_delivery(group, state, receiver)
                 self._publish_failures()
-                for key, due_ms in missed:
-                    with state.isolate_job(key):
-                        self._record_missed(key, due_ms)
-                    await asyncio.sleep(0)  # there may be thousands after an outage
-                if missed:
-                    # The checkpoint has passed these runs, so a crash before their write would hide them.
-                    self._jobs.history.write_due()
+                for check in checks:
+                    await self._store_schedule_check(state, check)
+
+    async def _store_schedule_check(self, state: ClusterState, check: ScheduleCheck) -> None:
+        for run in check.missed:
+            key = run.job, check.election
+            with state.isolate_job(key):
+                self._record_missed(key, run.due_ms)
+            await asyncio.sleep(0)  # there may be thousands after an outage
+        if check.missed:
+            # Records are saved and sent in order, so a crash before the checkpoint only repeats the check.
+            self._jobs.history.write_due()
+        self._engine.save_checkpoint(check)
 
     async def _watch_programs(self, heartbeats: RedisHeartbeatSchedule) -> None:
         while True:

@@ -223,8 +223,10 @@ class AlertCluster:
         if self._has_majority(name):
             is_known = state.are_inventories_known
             self.removed_jobs.update(self.jobs.values(), state.lines, are_inventories_known=is_known)
-        for (job, _), due_ms in machine.engine.update(state, self.now_ms - machine.booted_ms):
-            self.record(job, "missed", due_ms, name)
+        for check in machine.engine.update(state, self.now_ms - machine.booted_ms):
+            for run in check.missed:
+                self.record(run.job, "missed", run.due_ms, name)
+            machine.engine.save_checkpoint(check)
         if self.is_receiver_up and name in self.notifiers:
             due = machine.engine.due(state, "pager", self.now_ms - machine.booted_ms)
             self.messages += [(self.now_ms, entry) for entry in due]

@@ -1,5 +1,6 @@
 """Missed runs are reported despite unrelated doubt, with real crontab scans and simulated time."""
 
+import sys
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
@@ -108,10 +109,25 @@ def test_schedule_check_starts_in_the_minute_of_the_first_scan() -> None:
     cluster.now_ms += MINUTE_MS
     engine, state = cluster.machines["a"].engine, cluster.state("a")
     uptime_ms = state.now_ms - cluster.machines["a"].booted_ms
-    engine.update(replace(state, inventories={}), uptime_ms)
-    assert not cluster.tables.checkpoints
-    engine.update(state, uptime_ms)
-    assert cluster.tables.checkpoints
+    (before_scan,) = engine.update(replace(state, inventories={}), uptime_ms)
+    assert before_scan.checkpoint is None
+    (after_scan,) = engine.update(state, uptime_ms)
+    assert after_scan.checkpoint is not None
+
+
+@pytest.mark.parametrize("are_machines_new", [False, True])
+def test_miss_is_found_again_after_crash_before_it_was_stored(*, are_machines_new: bool) -> None:
+    """On new machines, only the line history shows that the run was due."""
+    cluster = AlertCluster([PAY])
+    outage(cluster, 3)
+    if are_machines_new:
+        replace_machines(cluster, [PAY])
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(cluster, "record", lambda *_: sys.exit())
+        with pytest.raises(SystemExit):
+            cluster.run(5)
+    outage(cluster, 0)
+    assert notified_misses(cluster, 15) == ["pay"]
 
 
 @pytest.mark.parametrize(
