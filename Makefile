@@ -74,7 +74,7 @@ fuzz: $(STAMP) ## fuzz with a million API requests and a million Redis replies (
 compare: $(STAMP) ## leader and Redlock in the same simulated world, fault by fault
 	@$(BIN)/python -m tests.simulation.compare
 
-bench: $(STAMP) ## benchmark against similar tools: one table, in about an hour (QUICK=1; WITHIN=n minutes; RESUME=1 continues; OUT=folder; PARTS="failover once")
+bench: $(STAMP) ## benchmark against similar tools: one table, in about 80 minutes (QUICK=1; WITHIN=n minutes; RESUME=1 continues; OUT=folder; PARTS="failover once")
 	@$(BIN)/python -m tests.benchmarks $(if $(QUICK),--quick) $(if $(RESUME),--resume) $(if $(OUT),--out $(OUT)) \
 	  $(if $(WITHIN),--within $(WITHIN)) $(if $(MINUTES),--minutes $(MINUTES)) $(PARTS)
 

@@ -1,17 +1,15 @@
 """Rendering of RESULTS.md from the recorded figures; `published` selects the rows."""
 
-import re
 from collections.abc import Iterator, Sequence
 
 from tests.benchmarks.published import COMPARISONS, OTHERS, PublishedRow
 from tests.benchmarks.rows import OWN, Figure, Row, number
 from tests.benchmarks.runs import Run
-from tests.benchmarks.surroundings import NO_ETCD
 
 TEMPLATE = """\
 # Benchmarks
 
-`make bench` takes about an hour and writes this page. All figures are in `data/`, and the guide has
+`make bench` takes about 80 minutes and writes this page. All figures are in `data/`, and the guide has
 [other measurements](../../leader/manual/guide/measurements.md). Unless a row says otherwise, times are
 medians, memory is resident size, and CPU is a share of one core at a 10 s lease.
 
@@ -19,11 +17,9 @@ medians, memory is resident size, and CPU is a share of one core at a 10 s lease
 
 ## Compared with etcd, a Redis lock and flock
 
-| Measurement | leader | Others | Goal | Measured on |
-| --- | --- | --- | --- | --- |
 {comparisons}
 
-- Each row comes from one run on one machine, over loopback. `leader` and etcd have three servers each. etcd
+- Each row comes from one run, over loopback. `leader` and etcd have three servers each. etcd
   writes to disk; the Redis servers do not. `SET NX PX` is redis-py's lock on one server, polled every 100 ms.
 - Failover and hand-over are timed from the signal to the leader's process until another node reports that it
   leads: an agent on its event stream, `etcdctl lock` and `elect` on their output.
@@ -37,8 +33,6 @@ medians, memory is resident size, and CPU is a share of one core at a 10 s lease
 
 ## Reliability, scale and response times
 
-| Measurement | Result | Goal | Measured on |
-| --- | --- | --- | --- |
 {others}
 
 {notes}
@@ -57,26 +51,22 @@ def page(runs: Sequence[Run], rows: Sequence[Row]) -> str:
 def _table(
     entries: Sequence[PublishedRow], runs: Sequence[Run], rows: Sequence[Row], *, with_peers: bool
 ) -> Iterator[str]:
-    labels = _machine_numbers(runs)
-    versions = {
-        run.step: f"{_versions(run)[0].removeprefix(OWN).strip()}, machine {labels[run.machine]}"
-        for run in runs
-    }
+    steps = {run.step for run in runs}
+    columns = ["Measurement", *([OWN, "Others"] if with_peers else ["Result"]), "Goal"]
+    yield _line(columns)
+    yield _line(["---"] * len(columns))
     for entry in entries:
         matches = [row for row in rows if row.case == entry.case]
         own = next((row for row in matches if row.who == OWN), None)
-        if own is None or entry.step not in versions:
+        if own is None or entry.step not in steps:
             continue
         peers = "; ".join(f"{row.who}: {_values(entry, row)}" for row in matches if row is not own)
         goals = "; ".join(_goal(figure) for figure in _figures(entry, own) if figure.reached is not None)
-        cells = [
-            entry.label,
-            _values(entry, own),
-            *([peers] if with_peers else []),
-            goals,
-            versions[entry.step],
-        ]
-        yield "| " + " | ".join(cell.replace("|", r"\|") for cell in cells) + " |"
+        yield _line([entry.label, _values(entry, own), *([peers] if with_peers else []), goals])
+
+
+def _line(cells: Sequence[str]) -> str:
+    return "| " + " | ".join(cell.replace("|", r"\|") for cell in cells) + " |"
 
 
 def _figures(entry: PublishedRow, row: Row) -> list[Figure]:
@@ -99,13 +89,16 @@ def _prefix(figure: Figure) -> str:
     return "p99 " if figure.name == "p99" else ""
 
 
-def _versions(run: Run) -> list[str]:
-    """Split the versions at commas outside parentheses; leader's comes first."""
-    return re.split(r", (?![^(]*\))", run.versions)
-
-
-def _machine_numbers(runs: Sequence[Run]) -> dict[str, int]:
-    return {machine: index for index, machine in enumerate(dict.fromkeys(run.machine for run in runs), 1)}
+def _environments(runs: Sequence[Run]) -> dict[str, list[str]]:
+    """Return the notes about machines and software. Only steps that differ from the majority are named."""
+    steps: dict[str, list[str]] = {}
+    for run in runs:
+        steps.setdefault(f"{run.machine}; {run.versions}", []).append(run.step)
+    environments = sorted(steps, key=lambda environment: -len(steps[environment]))
+    return {
+        f"Except {', '.join(steps[environment])}" if index else "Measured on": [environment]
+        for index, environment in enumerate(environments)
+    }
 
 
 def _notes(runs: Sequence[Run], rows: Sequence[Row]) -> Iterator[str]:
@@ -117,8 +110,7 @@ def _notes(runs: Sequence[Run], rows: Sequence[Row]) -> Iterator[str]:
             for figure in row.figures
             if figure.reached is False and (row.case, figure.name) not in published
         ],
-        **{f"Machine {index}": [machine] for machine, index in _machine_numbers(runs).items()},
-        "Software": sorted(version for run in runs for version in _versions(run)[1:] if version != NO_ETCD),
+        **_environments(runs),
         "Measured with few repetitions (`QUICK=1`)": [run.step for run in runs if run.quick],
         "Failed, so figures are missing": [run.step for run in runs if not run.is_complete],
     }

@@ -26,10 +26,13 @@ class Panel:
 
 PANELS = (
     Panel("Failover after a crash, 2 s lease, median", "failover", CRASH.format(2)),
-    Panel("Planned hand-over, from signal to next leader, median", "failover", HAND_OVER.format(3)),
+    Panel("Planned hand-over among 3 nodes, median", "failover", HAND_OVER.format(3)),
+    Panel("Planned hand-over among 20 nodes, median", "failover", HAND_OVER.format(20)),
     Panel("Leadership check on the leader, median", "is_leader", "on the leader"),
     Panel("Leadership check on a follower, median", "is_leader", "on a follower"),
     Panel("Resident memory on each node", "footprint", "1 election, 3 instances", "RSS"),
+    Panel("CPU time to start and supervise one job", "job_cost", "one running job", "CPU"),
+    Panel("Memory of one running job", "job_cost", "one running job", "PSS"),
 )
 
 

@@ -52,13 +52,19 @@ def test_peer_ratio_is_relative_to_own_figure_of_same_case() -> None:
     assert ratios(RESULTS.rows) == ["", "", "2.50 x", ""]
 
 
-def test_page_row_shows_peers_goal_and_measured_version() -> None:
-    """The version comes from the row's own step, and an absent peer is named."""
-    older = replace(run_of(CRASHES), versions="leader 0.1.0 (abc, changed), etcd 3.4")
-    text = page((run_of(IS_LEADER), older), RESULTS.rows)
+def test_page_row_shows_peers_and_goal() -> None:
+    """An absent peer is named."""
+    text = page(RESULTS.runs, RESULTS.rows)
     peers = "etcd 3.4: 2,000 ms; another: absent: apt install another"
-    assert f"| 800 ms | {peers} | ≤ 1,100 ms: met | 0.1.0 (abc, changed), machine 1 |" in text
-    assert "- Machine 1: a machine\n- Software: etcd 3.4\n" in text
+    assert f"| 800 ms | {peers} | ≤ 1,100 ms: met |" in text
+    assert text.endswith("- Measured on: a machine; versions\n")
+
+
+def test_page_names_steps_that_were_measured_with_other_versions() -> None:
+    """A partial run must not pass older figures off as current."""
+    older = replace(run_of(CRASHES), versions="leader 0.1.0")
+    text = page((older, run_of(IS_LEADER), run_of("once")), RESULTS.rows)
+    assert f"- Measured on: a machine; versions\n- Except {CRASHES}: a machine; leader 0.1.0\n" in text
 
 
 def test_results_page_lists_quick_and_failed_steps() -> None:
