@@ -1,0 +1,24 @@
+"""`leader config set` commands for remedies, quoted so that they can be pasted into a shell."""
+
+import json
+from collections.abc import Sequence
+
+
+def add_job_user_command(user: str) -> str:
+    """Return the command that allows `user` to run jobs, and keeps the other users."""
+    return f"leader config set jobs.users --add {format_list_arguments([user])}"
+
+
+def format_list_arguments(items: Sequence[str]) -> str:
+    """Return the arguments that `leader config set` reads as the list `items`."""
+    if items and all(map(_is_plain_word, items)):
+        return " ".join(items)
+    # In a TOML list, an item is neither split at spaces and commas nor taken as an option.
+    toml_list = json.dumps(list(items), ensure_ascii=False)
+    # A literal single quote would end the shell's quoting, so it is written as a TOML escape.
+    return "'" + toml_list.replace("'", r"\u0027") + "'"
+
+
+def _is_plain_word(item: str) -> bool:
+    """Return whether both a shell and `leader config set` read `item` literally."""
+    return bool(item) and not item.startswith("-") and all(char.isalnum() or char in "_/.@-" for char in item)
