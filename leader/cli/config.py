@@ -3,6 +3,7 @@
 import contextlib
 import os
 import pwd
+import shlex
 import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -13,7 +14,9 @@ import typer
 from leader.api.queries import ReadOnlyAgentClient
 from leader.base.durations import format_duration
 from leader.base.paths import agent_state_directory
+from leader.base.sanitize import printable
 from leader.cli.problems import send_test_alert
+from leader.config.address import hide_password
 from leader.config.keys import VARIABLES
 from leader.config.load import MAX_FILE_BYTES, configuration_path, load
 from leader.config.model import Config
@@ -23,8 +26,11 @@ from leader.doctor.configuration import check_health_check, check_values
 from leader.errors import AgentUnreachable, ConfigurationError, Refused, UsageError
 from leader.reconfigure.local_agent import TIMEOUT_S, fetch_running_quorum, is_agents_file
 from leader.reconfigure.setting_syntax import (
-    KeyPath,
+    QUORUM_OPTIONS,
+    SettingChange,
+    check_list_key,
     parse_key,
+    parse_quorum_value,
     parse_value,
     refuse_cluster_wide_key,
     split_assignment,
@@ -49,6 +55,9 @@ ValueArguments = Annotated[
     typer.Argument(
         help="The value, or the items of a list; - reads it from standard input.", metavar="VALUE"
     ),
+]
+AddOption = Annotated[
+    bool, typer.Option("--add", help="Add the items to a list, and keep each node's others.")
 ]
 SshOption = Annotated[
     list[str] | None, typer.Option("--ssh", help="Also change this node; repeatable.", metavar="USER@HOST")
@@ -105,19 +114,32 @@ def show(config: ConfigOption = None) -> None:
 
 @config.command("set", short_help="Change a setting and reload, also on other nodes.")
 def set_key(
-    key: KeyArgument, values: ValueArguments = None, ssh: SshOption = None, config: FileOption = None
+    key: KeyArgument,
+    values: ValueArguments = None,
+    *,
+    add: AddOption = False,
+    ssh: SshOption = None,
+    config: FileOption = None,
 ) -> None:
     """Change a setting and reload the agent, on this node and on those given with --ssh.
 
     All nodes are checked before any file is written. Comments are kept. If an agent refuses the reload, its
-    file is restored. A list is replaced as a whole. Put a command in single quotes. For the Redis servers and
-    the lease, use `leader quorum`.
+    file is restored. Without --add, a list is replaced as a whole. Put a command in single quotes.
+
+    For quorum.instances and quorum.lease, it runs `leader quorum` with --set or --lease.
     """
     key, words = split_assignment(key, values or [])
-    refuse_cluster_wide_key(key, words, ssh or ())
+    if key not in QUORUM_OPTIONS:
+        refuse_cluster_wide_key(key)
     path = parse_key(key)
-    value = parse_value(path, [_read_standard_input()] if words == ["-"] else words)
-    _run_change(path, value, ssh or (), config)
+    if add:
+        check_list_key(key)
+    if words == ["-"]:
+        words = [_read_standard_input()]
+    if key in QUORUM_OPTIONS:
+        _run_quorum_change(*parse_quorum_value(key, words), ssh or (), config)
+    else:
+        _run_change(SettingChange(path, parse_value(path, words), add), ssh or (), config)
 
 
 @config.command("unset", short_help="Remove a setting and reload, also on other nodes.")
@@ -126,8 +148,8 @@ def unset_key(key: KeyArgument, ssh: SshOption = None, config: FileOption = None
 
     The key elections.NAME removes a whole election.
     """
-    refuse_cluster_wide_key(key, (), ssh or ())
-    _run_change(parse_key(key, allow_election=True), None, ssh or (), config)
+    refuse_cluster_wide_key(key)
+    _run_change(SettingChange(parse_key(key, allow_election=True), None), ssh or (), config)
 
 
 @config.command()
@@ -154,22 +176,49 @@ def _read_standard_input() -> str:
     return sys.stdin.buffer.read(MAX_FILE_BYTES + 1).decode(errors="surrogateescape").strip()
 
 
-def _run_change(path: KeyPath, value: object, destinations: Sequence[str], file: str | None) -> None:
+def _run_quorum_change(
+    addresses: Sequence[str], lease: str | None, destinations: Sequence[str], file: str | None
+) -> None:
+    """Print the equivalent `leader quorum` command, and run it."""
+    # `leader config check` runs before each reload, and should not wait for this import.
+    from leader.cli.quorum import plan_change, run_change  # noqa: PLC0415
+
+    command = [
+        "leader",
+        "quorum",
+        *(["--lease", lease] if lease else ["--set", *map(_hide_secrets, addresses)]),
+    ]
+    for destination in destinations:
+        command += ["--ssh", destination]
+    if file:
+        command += ["--config", file]
+    print(f"Running: {printable(shlex.join(command))}", flush=True)
+    run_change(plan_change(file, addresses, lease), destinations, (), abort=False)
+
+
+def _hide_secrets(argument: str) -> str:
+    """Redact an argument of --set. A URL with a password is refused, but only after it has been printed."""
+    # One argument may list several addresses, which would be redacted as a single malformed one.
+    is_harmless = all(hide_password(address) == address for address in argument.replace(",", " ").split())
+    return argument if is_harmless else hide_password(argument)
+
+
+def _run_change(change: SettingChange, destinations: Sequence[str], file: str | None) -> None:
     # `leader config check` runs before each reload, and should not wait for these imports.
     from leader.reconfigure.setting_change import change_setting  # noqa: PLC0415
     from leader.reconfigure.setting_host import LocalSettingHost  # noqa: PLC0415
     from leader.reconfigure.ssh import connect  # noqa: PLC0415
     from leader.tui.progress import ProgressDisplay  # noqa: PLC0415
 
-    if destinations and path[0] == "node":
+    if destinations and change.path[0] == "node":
         # All nodes would get the same name, or all would become observers.
-        raise UsageError(f"{'.'.join(path)} describes one machine: run this command there, without --ssh")
+        raise UsageError(f"{change.key} describes one machine: run this command there, without --ssh")
     local = LocalSettingHost(configuration_path(file, os.environ))
     if destinations:
-        local.check_setting(path, value)  # report a mistake before ssh asks for a passphrase
+        local.check_setting(change)  # report a mistake before ssh asks for a passphrase
     with contextlib.ExitStack() as stack:
         remote = [stack.enter_context(connect(destination)) for destination in dict.fromkeys(destinations)]
-        change_setting(path, value, [local, *remote], stack.enter_context(ProgressDisplay()))
+        change_setting(change, [local, *remote], stack.enter_context(ProgressDisplay()))
 
 
 def write_example(path: Path, *, force: bool) -> None:

@@ -83,11 +83,11 @@ def quorum(  # noqa: PLR0913 - one for each option
         raise UsageError(
             "--token needs --set; `leader setup --token` prints the token for the current servers"
         )
-    path = configuration_path(config, os.environ)
     if serve:
+        path = configuration_path(config, os.environ)
         serve_requests(LocalQuorumChangeHost(path), LocalSettingHost(path))
     elif is_change:
-        plan = make_plan(read_config_file(path), addresses or (), lease)
+        plan = plan_change(config, addresses or (), lease)
         if token:
             print(encode_token(join_files(plan.joint)))
         else:
@@ -95,6 +95,11 @@ def quorum(  # noqa: PLR0913 - one for each option
     else:
         loaded = load(config or None)
         raise typer.Exit(purge_all(loaded, force=force) if purge else show_all(loaded))
+
+
+def plan_change(file: str | None, addresses: Sequence[str], lease: str | None) -> QuorumChangePlan:
+    """Plan the change of the servers to `addresses`, or of the lease. `file` is the value of --config."""
+    return make_plan(read_config_file(configuration_path(file, os.environ)), addresses, lease)
 
 
 def run_change(

@@ -5,13 +5,11 @@ from collections.abc import Sequence
 from leader.errors import LeaderError, Refused
 from leader.reconfigure.change import ProgressReporter
 from leader.reconfigure.setting_host import SettingCheckReport, SettingHost
-from leader.reconfigure.setting_syntax import KeyPath
+from leader.reconfigure.setting_syntax import SettingChange
 
 
-def change_setting(
-    path: KeyPath, value: object, hosts: Sequence[SettingHost], progress: ProgressReporter
-) -> None:
-    """Set a key on all `hosts`, or remove it if `value` is None. The first host is the local one.
+def change_setting(change: SettingChange, hosts: Sequence[SettingHost], progress: ProgressReporter) -> None:
+    """Apply a change on all `hosts`. The first host is the local one.
 
     The value is never shown, because it may be a secret.
 
@@ -19,23 +17,23 @@ def change_setting(
         LeaderError: a check failed and nothing was changed, or a node failed and later ones were skipped.
     """
     progress.show_wait("checking the configuration")
-    reports = [host.check_setting(path, value) for host in hosts]
+    reports = [host.check_setting(change) for host in hosts]
     _check_same_cluster(reports)
     nodes = [report["node"] for report in reports]
     for index, (host, report) in enumerate(zip(hosts, reports, strict=True)):
         progress.show_wait(f"updating {nodes[index]}")
         try:
-            outcome = host.apply_setting(path, value)
+            outcome = host.apply_setting(change)
         except LeaderError as error:
             if len(hosts) == 1:
                 raise
             # The cause may affect every node, so the others are left alone.
             raise Refused(f"{error}; not finished on {', '.join(nodes[index:])}") from None
-        progress.announce(f"{nodes[index]}: {'.'.join(path)} {outcome}")
+        progress.announce(f"{nodes[index]}: {change.key} {outcome}")
         for warning in report["warnings"]:
             progress.announce(f"{nodes[index]}: warning: {warning}")
     omitted = [node for node in reports[0]["other_nodes"] if node not in nodes]
-    if omitted and path[0] != "node":
+    if omitted and change.path[0] != "node":
         progress.announce(f"Not changed: {', '.join(omitted)}. To include a node, add --ssh USER@HOST.")
 
 

@@ -2,11 +2,11 @@
 
 import os
 import pwd
-import shutil
 import subprocess
 from collections.abc import Collection, Iterator
 
-from leader.config.model import Config, HealthCheckConfig, WatchdogMode
+from leader.config.model import Config, WatchdogMode
+from leader.doctor.configuration import check_health_check
 from leader.errors import ConfigurationError, Refused
 from leader.node.vitals import ContainerLoadAverage, check_limits, check_requirements, read_vitals
 from leader.reconfigure.setting_syntax import KeyPath
@@ -22,15 +22,18 @@ def check_shell_syntax(key: str, commands: list[str]) -> None:
             raise ConfigurationError(f"{key}: command {number} has a shell syntax error: check its quotes")
 
 
-def check_health(key: str, health_check: HealthCheckConfig) -> None:
+def check_health(key: str, config: Config) -> None:
     """Refuse a health check that fails now. A typo on all nodes would leave the cluster without a leader.
 
     Its command is not run, because it would have this process's privileges instead of the agent's.
     """
-    vitals = read_vitals(health_check.min_free_disk_percent, ContainerLoadAverage())
-    problems = check_limits(health_check, vitals) + check_requirements(health_check)
-    if health_check.command and not shutil.which(health_check.command[0]):
-        problems.append("the program is not executable, or not found")
+    limits = config.fitness
+    problems = [finding.what for finding in check_health_check(config, is_agent_path=True)]
+    if limits.command and "/" in limits.command[0] and not limits.command[0].startswith("/"):
+        # The program cannot be looked up, because the agent has another working directory.
+        problems.append("the program's path is not absolute")
+    vitals = read_vitals(limits.min_free_disk_percent, ContainerLoadAverage())
+    problems += check_limits(limits, vitals) + check_requirements(limits)
     if problems:
         raise _cannot_lead_error(key, "; ".join(problems))
 

@@ -12,7 +12,7 @@ from tomlkit.exceptions import TOMLKitError
 
 from leader.config.jobs_tables import merge_jobs_tables
 from leader.errors import Refused
-from leader.reconfigure.setting_syntax import KeyPath
+from leader.reconfigure.setting_syntax import KeyPath, SettingChange
 from leader.setup.toml_edit import replace_key
 
 BYTE_ORDER_MARK = "\ufeff"
@@ -27,6 +27,18 @@ def parse_document(text: str) -> Document:
         TOMLDecodeError: it is not TOML.
     """
     return tomllib.loads(merge_jobs_tables(_normalize(text)))
+
+
+def resolve_value(text: str, change: SettingChange) -> object:
+    """Return the value that the key must have after `change`, given the configuration file's `text`."""
+    if not (change.is_addition and isinstance(change.value, list)):
+        return change.value
+    current = _lookup(parse_document(text), change.path)
+    if current is None:
+        return change.value
+    # A single value without brackets must not be lost. The loader checks the resulting list.
+    items = current if isinstance(current, list) else [current]
+    return [*items, *(item for item in change.value if item not in items)]
 
 
 def edit_setting(text: str, path: KeyPath, value: object) -> str:

@@ -22,8 +22,8 @@ from leader.election.rules.reload_policy import ActiveQuorumConfig
 from leader.errors import AgentUnreachable, ConfigurationError, LeaderError, Refused
 from leader.reconfigure.local_agent import fetch_running_quorum, is_agents_file, reload_agent, reload_and_wait
 from leader.reconfigure.setting_checks import check_health, check_shell_syntax, check_watchdog, find_warnings
-from leader.reconfigure.setting_edit import edit_setting, parse_document
-from leader.reconfigure.setting_syntax import KeyPath, holds_shell_commands
+from leader.reconfigure.setting_edit import edit_setting, parse_document, resolve_value
+from leader.reconfigure.setting_syntax import SettingChange, holds_shell_commands
 from leader.setup.files import replace_file
 
 LOCK_TIMEOUT_MS = 60_000
@@ -45,12 +45,12 @@ class SettingCheckReport(TypedDict):
 
 
 class SettingHost(Protocol):
-    """A local or remote machine on which a setting is changed. A `value` of None removes the key."""
+    """A local or remote machine on which a setting is changed."""
 
-    def check_setting(self, path: KeyPath, value: object) -> SettingCheckReport:
+    def check_setting(self, change: SettingChange) -> SettingCheckReport:
         """Raise a `LeaderError` unless the setting can be changed. This changes nothing."""
 
-    def apply_setting(self, path: KeyPath, value: object) -> str:
+    def apply_setting(self, change: SettingChange) -> str:
         """Write the setting, reload the agent, and describe the outcome. On an error, restore the file."""
 
 
@@ -70,11 +70,11 @@ class LocalSettingHost:
     def __init__(self, file: str) -> None:
         self._file = file
 
-    def check_setting(self, path: KeyPath, value: object) -> SettingCheckReport:
+    def check_setting(self, change: SettingChange) -> SettingCheckReport:
         """Raise a `LeaderError` unless the setting can be changed. This changes nothing."""
-        edit = self._check_edit(path, value)
-        if value is not None:
-            self._check_value(path, value, edit)
+        edit = self._check_edit(change)
+        if change.value is not None:
+            self._check_value(change, edit)
         quorum = edit.config.configuration()
         old_elections = parse_document(edit.old_text).get("elections") or {"default": {}}
         return SettingCheckReport(
@@ -84,14 +84,14 @@ class LocalSettingHost:
                 fingerprint for fingerprint in (quorum.fingerprint, quorum.previous) if fingerprint
             ],
             other_nodes=sorted(edit.agent.generations) if edit.agent else [],
-            warnings=list(find_warnings(path, edit.config, old_elections)),
+            warnings=list(find_warnings(change.path, edit.config, old_elections)),
         )
 
-    def apply_setting(self, path: KeyPath, value: object) -> str:
+    def apply_setting(self, change: SettingChange) -> str:
         """Write the setting, reload the agent, and describe the outcome. On an error, restore the file."""
         with _lock_directory(Path(self._file).resolve().parent):
             # The file is read again, so that an edit made since the check is kept.
-            edit = self._check_edit(path, value)
+            edit = self._check_edit(change)
             outcome = "unchanged" if edit.new_text == edit.old_text else "saved"
             if edit.new_text != edit.old_text:
                 replace_file(Path(self._file), edit.new_text)
@@ -106,9 +106,9 @@ class LocalSettingHost:
             return f"{outcome}; the agent runs an older version, so check in its log that it has reloaded"
         return f"{outcome}; the agent has reloaded"
 
-    def _check_edit(self, path: KeyPath, value: object) -> CheckedEdit:
+    def _check_edit(self, change: SettingChange) -> CheckedEdit:
         old_text = self._read()
-        new_text = edit_setting(old_text, path, value)
+        new_text = edit_setting(old_text, change.path, resolve_value(old_text, change))
         if len(new_text.encode()) > MAX_FILE_BYTES:
             raise Refused(f"{self._file} would exceed its limit of {MAX_FILE_BYTES} bytes")
         # Only the result must be valid, so that this command can correct an invalid value.
@@ -119,9 +119,9 @@ class LocalSettingHost:
             raise ConfigurationError([*error.problems, "the setting was not saved"]) from None
         return CheckedEdit(old_text, new_text, config, self._check_agent(config))
 
-    def _check_value(self, path: KeyPath, value: object, edit: CheckedEdit) -> None:
+    def _check_value(self, change: SettingChange, edit: CheckedEdit) -> None:
         """Refuse a value that is valid, but cannot work on this machine."""
-        key = ".".join(path)
+        key, path, value = change.key, change.path, change.value
         if isinstance(value, list) and holds_shell_commands(path):
             check_shell_syntax(key, value)
         # A machine without a running agent may still be getting its mounts, programs and devices.
@@ -130,7 +130,7 @@ class LocalSettingHost:
         if path[0] == "fitness":
             # The other keys are left out, so that an unhealthy node can still change its settings.
             document = parse_document(edit.new_text) | {"fitness": {path[-1]: value}}
-            check_health(key, from_document(document, self._file, os.environ).fitness)
+            check_health(key, from_document(document, self._file, os.environ))
         if path[0] == "watchdog":
             check_watchdog(key, edit.config)
 

@@ -10,8 +10,8 @@ import tomllib
 from collections.abc import Sequence
 from contextlib import suppress
 from difflib import get_close_matches
+from typing import NamedTuple
 
-from leader.base.durations import parse_duration_ms
 from leader.base.sanitize import NAME_RULE, is_valid_name
 from leader.config.keys import COMMANDS, SECTIONS, ConfigKeyDoc
 from leader.errors import UsageError
@@ -19,8 +19,27 @@ from leader.errors import UsageError
 KeyPath = Sequence[str]
 """A key's tables and its name, such as `("elections", "reports", "priority")`."""
 
+
+class SettingChange(NamedTuple):
+    """A requested change of one key. It is sent to other nodes as a JSON list."""
+
+    path: KeyPath
+    value: object
+    """None removes the key."""
+    is_addition: bool = False
+    """Whether `value` is a list of items to add to the key's current list."""
+
+    @property
+    def key(self) -> str:
+        """The key's dotted name."""
+        return ".".join(self.path)
+
+
 KEYS = {f"{section.name}.{key.name}".lstrip("."): key for section in SECTIONS for key in section.keys}
 """The documentation of each key by its full name. The keys of elections are under `elections.default`."""
+
+QUORUM_OPTIONS = {"quorum.instances": "--set ADDRESS…", "quorum.lease": "--lease DURATION"}
+"""The keys that `leader quorum` changes, with its option for each."""
 
 BOOLEANS = {"true": True, "yes": True, "on": True, "false": False, "no": False, "off": False}
 SHELL_OPERATORS = frozenset({"|", "||", "&", "&&", ";", "<", ">", ">>", "2>&1", ">/dev/null", "2>/dev/null"})
@@ -85,10 +104,8 @@ def _unknown_key_error(key: str, election: str = "default") -> UsageError:
     return UsageError(f"there is no key {key}: {advice}")
 
 
-def refuse_cluster_wide_key(key: str, words: Sequence[str], destinations: Sequence[str]) -> None:
+def refuse_cluster_wide_key(key: str) -> None:
     """Refuse a key that cannot be changed one node at a time, and name the right way to change it.
-
-    `words` are the typed values, and `destinations` the hosts given with --ssh.
 
     Raises:
         UsageError: the key is `cluster`, or in [quorum].
@@ -98,27 +115,35 @@ def refuse_cluster_wide_key(key: str, words: Sequence[str], destinations: Sequen
             "nodes with different cluster names would each elect a leader: "
             "to rename the cluster, stop all agents and edit their files"
         )
-    table, _, name = key.partition(".")
-    if table != "quorum":
-        return
-    if name.partition(".")[0] in {"username", "password", "password_file", "tls"}:
+    if key in QUORUM_OPTIONS:
+        raise UsageError(
+            f"{key} cannot be removed, because all nodes must agree on it: "
+            f"change it with `leader quorum {QUORUM_OPTIONS[key]} --ssh USER@HOST`"
+        )
+    table, _, rest = key.partition(".")
+    name = rest.partition(".")[0]
+    if table == "quorum" and name in {"username", "password", "password_file", "tls"}:
         raise UsageError(
             "neither this command nor `leader quorum` changes the login or TLS settings in [quorum]: "
             "edit the file, then run `leader config check` and reload the agent"
         )
-    # Server addresses are not repeated, because a URL may contain a password.
-    option = f"--lease {_duration_or_placeholder(words)}" if name == "lease" else "--set ADDRESS…"
-    ssh = "".join(f" --ssh {destination}" for destination in destinations or ["USER@HOST"])
-    raise UsageError(f"all nodes must change [quorum] together: run `leader quorum {option}{ssh}`")
+    if table == "quorum" and name in {"generation", "previous"}:
+        raise UsageError(
+            f"`leader quorum` writes quorum.{name} itself when it changes the servers or the lease"
+        )
 
 
-def _duration_or_placeholder(words: Sequence[str]) -> str:
-    text = "".join(words)
-    try:
-        parse_duration_ms(text)
-    except ValueError:
-        return "DURATION"
-    return text
+def check_list_key(key: str) -> None:
+    """Refuse --add for a key that is not a list of independent items.
+
+    Raises:
+        UsageError: items cannot be added to this key.
+    """
+    if key == "quorum.instances":
+        raise UsageError("--add does not work for quorum.instances: list all servers")
+    # The health check's list is a single command.
+    if key == "fitness.command" or not isinstance(_example_value(parse_key(key)), list):
+        raise UsageError(f"{key} takes one value: leave out --add")
 
 
 def holds_shell_commands(path: KeyPath) -> bool:
@@ -130,7 +155,36 @@ def _documentation(path: KeyPath) -> ConfigKeyDoc:
     return KEYS[f"elections.default.{path[-1]}" if path[0] == "elections" else ".".join(path)]
 
 
+def _example_value(path: KeyPath) -> object:
+    """Return a value of the type that the key at `path` takes."""
+    documentation = _documentation(path)
+    return _parse_toml(documentation.example or documentation.default)
+
+
 # Values.
+
+
+def parse_quorum_value(key: str, words: Sequence[str]) -> tuple[list[str], str | None]:
+    """Return the server addresses and the lease to pass to `leader quorum`, which validates them.
+
+    `key` is one of `QUORUM_OPTIONS`. The result has no addresses for the lease, and no lease for the servers.
+
+    Raises:
+        UsageError: the value is missing, or there are several leases.
+    """
+    # A value that was copied from a configuration file is still TOML.
+    copied = _parse_toml(" ".join(words))
+    items = [copied] if isinstance(copied, str) else copied
+    if isinstance(items, list) and all(isinstance(item, str) for item in items):
+        words = items
+    is_missing = not words or not all(word.strip() for word in words)
+    if key == "quorum.lease":
+        if is_missing or len(words) > 1:
+            raise UsageError("quorum.lease takes one duration, such as 8s")
+        return [], words[0]
+    if is_missing:
+        raise UsageError("quorum.instances takes the addresses of all Redis servers")
+    return list(words), None
 
 
 def parse_value(path: KeyPath, words: Sequence[str]) -> object:
@@ -145,7 +199,7 @@ def parse_value(path: KeyPath, words: Sequence[str]) -> object:
         raise UsageError(f"{key} takes {documentation.takes}; to remove it, run `leader config unset {key}`")
     if any(re.search("[\0\ud800-\udfff]", word) for word in words):
         raise UsageError(f"the value of {key} must be text in UTF-8, without NUL")
-    example = _parse_toml(documentation.example or documentation.default)
+    example = _example_value(path)
     if isinstance(example, list):
         return _parse_list(path, words)
     if isinstance(example, dict):

@@ -17,7 +17,7 @@ from typing import IO, Any, cast
 from leader.errors import LeaderError, Refused, UsageError
 from leader.reconfigure.machine import MachinePreflightReport, QuorumChangeHost
 from leader.reconfigure.setting_host import SettingCheckReport, SettingHost
-from leader.reconfigure.setting_syntax import KeyPath
+from leader.reconfigure.setting_syntax import SettingChange
 from leader.setup.files import SetupFiles
 from leader.setup.quorum_edit import QuorumStep
 
@@ -48,6 +48,8 @@ def serve_requests(machine: QuorumChangeHost, settings: SettingHost) -> None:
         if operation not in QUORUM_OPERATIONS + SETTING_OPERATIONS:
             raise UsageError(f"{UNKNOWN_REQUEST} the option --ssh of the same version only")
         host = machine if operation in QUORUM_OPERATIONS else settings
+        if operation in SETTING_OPERATIONS:
+            arguments = [SettingChange(*arguments)]
         try:
             response = {"result": getattr(host, operation)(*arguments)}
         except LeaderError as error:
@@ -93,13 +95,13 @@ class SshHost:
         """Stop the machine's Redis server if the quorum no longer lists it; return whether it was stopped."""
         return bool(self._request("stop_retired_server"))
 
-    def check_setting(self, path: KeyPath, value: object) -> SettingCheckReport:
+    def check_setting(self, change: SettingChange) -> SettingCheckReport:
         """Raise a `LeaderError` unless the setting can be changed. This changes nothing."""
-        return cast("SettingCheckReport", self._request("check_setting", path, value))
+        return cast("SettingCheckReport", self._request("check_setting", *change))
 
-    def apply_setting(self, path: KeyPath, value: object) -> str:
+    def apply_setting(self, change: SettingChange) -> str:
         """Write the setting, reload the agent, and describe the outcome. On an error, restore the file."""
-        return str(self._request("apply_setting", path, value))
+        return str(self._request("apply_setting", *change))
 
     def _request(self, operation: str, *arguments: object) -> object:
         assert self._process.stdin is not None

@@ -1,4 +1,4 @@
-"""`leader config set` on real agents. tests/packaging covers ssh and systemd."""
+"""`leader config set` and `check` on real agents. tests/packaging covers ssh and systemd."""
 
 import socket
 from collections.abc import Iterator
@@ -92,3 +92,22 @@ def test_pending_edit_of_the_cluster_name_blocks_the_change(cluster: Cluster) ->
         assert node.config.read_text() == edited
     finally:
         node.config.write_text(before)
+
+
+def test_check_exits_78_if_the_health_check_of_a_healthy_node_cannot_start(cluster: Cluster) -> None:
+    """Once the node is unhealthy, the same file gets only a warning, so that it can still be reloaded."""
+    node = cluster.nodes["b"]
+    before = node.config.read_text()
+    until(lambda: not node.status()["unfit"], "the node is healthy")
+    missing = cluster.directory / "missing-check"
+    node.config.write_text(f'{before}\n[fitness]\ncommand = ["{missing}"]\ninterval = "200ms"\n')
+    try:
+        result = config(node, "check")
+        assert (result.code, "fitness.command cannot start" in result.stderr) == (78, True), result
+        node.reload()  # a plain SIGHUP is not checked
+        until(lambda: node.status()["unfit"], "the node is unhealthy")
+        result = config(node, "check")
+        assert (result.code, "warning: fitness.command cannot start" in result.output) == (0, True), result
+    finally:
+        node.config.write_text(before)
+        node.reload()

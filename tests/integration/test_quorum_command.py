@@ -2,6 +2,8 @@
 
 import asyncio
 import json
+import os
+import shlex
 import signal
 from collections.abc import Iterator
 from dataclasses import replace
@@ -12,7 +14,7 @@ from leader.api.transport import send_request
 from leader.base.clock import SECOND_NS, now_ns, wall_ms
 from leader.claims.redis_calls import call_jobs
 from leader.claims.runs import JobRunsRedisRequest, ReportRunOutcome, RunRecord, RunState
-from leader.config.load import from_document
+from leader.config.load import from_document, load
 from leader.demo.local_servers import LocalRedisServers
 from leader.errors import Refused
 from leader.reconfigure.job_copy import copy_jobs
@@ -105,6 +107,41 @@ def test_quorum_lease_command_on_each_node_changes_the_lease(cluster: Cluster) -
     assert result.code == 0, result
     assert {(node.status()["generation"], node.status()["lease_ms"]) for node in (a, b)} == {(3, 3000)}
     assert a.config.stat().st_mode & 0o777 == 0o640
+
+
+def connect_by_fake_ssh(node: Node, remote: Node) -> None:
+    """Give `node` an ssh program that runs the remote side with the file and agent of `remote`."""
+    environment = remote.base_environment() | {"LEADER_CONFIG": str(remote.config)}
+    variables = [f"{name}={value}" for name, value in environment.items()]
+    ssh = node.directory / "bin" / "ssh"
+    ssh.parent.mkdir()
+    ssh.write_text(f"#!/bin/sh\nexec env {shlex.join([*variables, *remote.command('quorum', '--serve')])}\n")
+    ssh.chmod(0o755)
+    node.environment["PATH"] = os.pathsep.join((str(ssh.parent), os.environ["PATH"]))
+
+
+def test_config_set_changes_the_lease_on_all_nodes(cluster: Cluster) -> None:
+    """It names the command that it runs, and goes through both steps of a quorum change."""
+    a, b = cluster.nodes.values()
+    connect_by_fake_ssh(a, b)
+    result = run(a, "config", "set", "quorum.lease", "3s", "--ssh", "b")
+    assert result.code == 0, result
+    assert result.output.startswith(f"Running: leader quorum --lease 3s --ssh b --config {a.config}\n")
+    assert {(node.status()["generation"], node.status()["lease_ms"]) for node in (a, b)} == {(3, 3000)}
+
+
+def test_config_set_of_the_servers_behaves_as_leader_quorum(
+    cluster: Cluster, servers: LocalRedisServers
+) -> None:
+    """A server that is down is refused in the same way. With one that is up, the change begins."""
+    a = cluster.nodes["a"]
+    direct = run(a, "quorum", "--set", servers.urls[4])
+    forwarded = run(a, "config", "set", "quorum.instances", servers.urls[4])
+    assert (forwarded.code, direct.code) == (1, 1)
+    assert all("must answer before the change" in result.stderr for result in (direct, forwarded))
+    assert "run the same command on b" in run(a, "config", "set", "quorum.instances", servers.urls[3]).stderr
+    joint = load(str(a.config), {}).quorum
+    assert (joint.generation, len(joint.instances), joint.previous is not None) == (2, 1, True)
 
 
 def test_run_copied_to_new_servers_still_enforces_the_gap(

@@ -17,6 +17,7 @@ from leader.election.rules.reload_policy import ActiveQuorumConfig
 from leader.errors import AgentUnreachable, ConfigurationError, LeaderError, Refused, UsageError
 from leader.reconfigure import setting_host
 from leader.reconfigure.setting_host import LocalSettingHost
+from leader.reconfigure.setting_syntax import SettingChange
 from tests.support.agents import short_directory
 
 NOBODY = 65_534
@@ -115,7 +116,14 @@ def test_options_of_a_health_check_follow_two_dashes() -> None:
         ("set elections.default.priority 1.5", ConfigurationError, "whole number"),
         ("""set jobs.on_trouble 'send "SECRET'""", ConfigurationError, "syntax error"),
         ("set jobs.on_truble='send SECRET'", UsageError, "did you mean jobs.on_trouble?"),
-        ("set quorum.lease 15s", UsageError, "leader quorum --lease 15s"),
+        ("set quorum.lease", UsageError, "one duration"),
+        ("set quorum.lease 8s 9s", UsageError, "one duration"),
+        ("set quorum.leese 8s", UsageError, "did you mean quorum.lease?"),
+        ("set quorum.instances []", UsageError, "all Redis servers"),
+        ("set quorum.instances --add redis://10.0.0.12", UsageError, "list all servers"),
+        ("set quorum.password SECRET", UsageError, "edit the file"),
+        ("set jobs.keep_output --add true", UsageError, "leave out --add"),
+        ("set fitness.command --add true", UsageError, "leave out --add"),
         ("unset quorum.instances", UsageError, "leader quorum --set"),
         ("set node.observer true --ssh web2", UsageError, "without --ssh"),
         ("set jobs.keep_output maybe --ssh down", ConfigurationError, "true or false"),
@@ -218,7 +226,11 @@ def test_concurrent_commands_keep_each_others_settings(file: Path) -> None:
     names = [f"election{number}" for number in range(4)]
     host = LocalSettingHost(str(file))
     with ThreadPoolExecutor() as pool:
-        list(pool.map(lambda name: host.apply_setting(("elections", name, "priority"), 5), names))
+        list(
+            pool.map(
+                lambda name: host.apply_setting(SettingChange(("elections", name, "priority"), 5)), names
+            )
+        )
     assert set(load().elections) == {"default", *names}
 
 
@@ -233,6 +245,33 @@ def test_ssh_changes_the_other_node_and_keeps_its_own_settings(file: Path) -> No
     ]
     assert load().jobs.on_trouble == load(str(other)).jobs.on_trouble == ('echo "$LEADER_TEXT" SECRET',)
     assert load(str(other)).jobs.keep_output
+
+
+def test_add_keeps_the_items_of_each_node(file: Path) -> None:
+    """The nodes' lists differ, and the first node has none yet. The command can be repeated."""
+    other = file.with_name("web2.toml")
+    other.write_text(TEXT.format(node="web2") + '[jobs]\nusers = ["daemon", "bin"]\n')
+    run("set jobs.users --add root bin --ssh web2")
+    assert load().jobs.users == ("root", "bin")
+    assert load(str(other)).jobs.users == ("daemon", "bin", "root")
+    assert "unchanged" in run("set jobs.users --add root")
+
+
+@pytest.mark.usefixtures("file")
+@pytest.mark.parametrize(
+    ("value", "shown"),
+    [
+        ("redis://:SECRET@10.0.0.12", "'redis://***@10.0.0.12'"),
+        ("redis://10.0.0.12?password=a,SECRET", "'redis://…'"),
+        ("10.0.0.12,10.0.0.13", "10.0.0.12,10.0.0.13"),
+    ],
+)
+def test_forwarded_quorum_command_is_printed_without_passwords(value: str, shown: str) -> None:
+    """`leader quorum` then refuses each of these addresses."""
+    result = CliRunner().invoke(app, ["set", "quorum.instances", value, "--ssh", "web2"])
+    assert result.output == f"Running: leader quorum --set {shown} --ssh web2\n"
+    assert isinstance(result.exception, UsageError)
+    assert "SECRET" not in str(result.exception)
 
 
 @pytest.mark.parametrize(
@@ -300,6 +339,7 @@ def test_file_that_the_agent_does_not_use_is_saved_without_a_reload(
         "fitness.required_processes no-such-process",
         "fitness.min_free_disk /no/such/disk=1%",
         "fitness.command 'no-such-program SECRET'",
+        "fitness.command ./relative-check",
         "watchdog.mode required",
     ],
 )

@@ -6,7 +6,13 @@ import tomllib
 import pytest
 
 from leader.errors import UsageError
-from leader.reconfigure.setting_syntax import KEYS, parse_key, parse_value, refuse_cluster_wide_key
+from leader.reconfigure.setting_syntax import (
+    KEYS,
+    parse_key,
+    parse_quorum_value,
+    parse_value,
+    refuse_cluster_wide_key,
+)
 
 SETTABLE_KEYS = [key for key in KEYS if not key.startswith(("cluster", "quorum"))]
 
@@ -114,18 +120,42 @@ def test_misspelled_key_is_not_taken_for_an_election_to_remove() -> None:
 
 
 @pytest.mark.parametrize(
-    ("key", "value", "message"),
+    ("key", "message"),
     [
-        ("quorum.lease", "15s", "`leader quorum --lease 15s --ssh root@web2`"),
-        ("quorum.instances", "redis://:SECRET@web1", "`leader quorum --set ADDRESS… --ssh root@web2`"),
-        ("quorum.password", "SECRET", "edit the file"),
-        ("quorum.tls.ca_file", "/ca.pem", "edit the file"),
-        ("cluster", "other", "stop all agents"),
+        ("quorum.lease", "`leader quorum --lease DURATION --ssh USER@HOST`"),
+        ("quorum.instances", "`leader quorum --set ADDRESS… --ssh USER@HOST`"),
+        ("quorum.generation", "writes quorum.generation itself"),
+        ("quorum.previous.lease", "writes quorum.previous itself"),
+        ("quorum.password", "edit the file"),
+        ("quorum.tls.ca_file", "edit the file"),
+        ("cluster", "stop all agents"),
     ],
 )
-def test_cluster_wide_key_is_refused_with_the_right_procedure(key: str, value: str, message: str) -> None:
+def test_cluster_wide_key_is_refused_with_the_right_procedure(key: str, message: str) -> None:
     """Changing one of these node by node would stop or split the cluster."""
     with pytest.raises(UsageError) as raised:
-        refuse_cluster_wide_key(key, [value], ["root@web2"])
+        refuse_cluster_wide_key(key)
     assert message in str(raised.value)
-    assert "SECRET" not in str(raised.value)
+
+
+@pytest.mark.parametrize("key", [key for key in KEYS if key not in SETTABLE_KEYS])
+def test_no_quorum_key_is_edited_as_an_ordinary_setting(key: str) -> None:
+    """A key that is added to [quorum] later must get a rule too."""
+    with pytest.raises(UsageError):
+        refuse_cluster_wide_key(key)
+
+
+@pytest.mark.parametrize(
+    ("key", "words", "expected"),
+    [
+        ("quorum.lease", ["8s"], ([], "8s")),
+        ("quorum.lease", ['"8s"'], ([], "8s")),
+        ("quorum.instances", ["10.0.0.1", "[fd00::1]"], (["10.0.0.1", "[fd00::1]"], None)),
+        ("quorum.instances", ['["redis://a", "redis://b"]'], (["redis://a", "redis://b"], None)),
+    ],
+)
+def test_quorum_value_becomes_the_arguments_of_leader_quorum(
+    key: str, words: list[str], expected: object
+) -> None:
+    """A value may be copied from a configuration file."""
+    assert parse_quorum_value(key, words) == expected
