@@ -12,6 +12,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from leader.alerts.programs import DEFAULT_PATH, missing_program_error
+from leader.base.setting_commands import format_list_arguments
 from leader.config.model import Config
 from leader.config.table import format_value
 from leader.doctor import DoctorFinding, FindingSeverity
@@ -37,7 +38,9 @@ def check_health_check(config: Config, *, is_agent_path: bool) -> Iterator[Docto
     for mount in config.fitness.required_mounts:
         if not mount.startswith("/"):
             summary = f"fitness.required_mounts has {format_value(mount)}, which is not an absolute path"
-            yield _finding("configuration-list", summary, NEVER_LEADS, "write the mount point's full path")
+            full_paths = [os.path.normpath(Path("/", path)) for path in config.fitness.required_mounts]
+            remedy = f"write its full path, as in {_set_list_command('fitness.required_mounts', full_paths)}"
+            yield _finding("configuration-list", summary, NEVER_LEADS, remedy)
     if not config.fitness.command:
         return
     # The messages do not quote the command, which may contain a token.
@@ -47,10 +50,15 @@ def check_health_check(config: Config, *, is_agent_path: bool) -> Iterator[Docto
         return
     if has_arguments:
         summary = "fitness.command cannot start: its whole first string is taken as the program's name"
-        remedy = 'write ["PROGRAM", "ARGUMENT"], or ["/bin/sh", "-c", "COMMAND LINE"]'
+        remedy = (
+            "run `leader config set fitness.command -- PROGRAM ARGUMENT`, "
+            "or `leader config set fitness.command -- /bin/sh -c 'COMMAND'`"
+        )
     else:
         summary = "fitness.command cannot start: its program is missing or not executable"
-        remedy = "install the program, or correct its path"
+        remedy = (
+            "install the program, or correct its path: leader config set fitness.command -- PROGRAM ARGUMENT"
+        )
     yield _finding("configuration-command", summary, NEVER_LEADS, remedy)
 
 
@@ -90,7 +98,10 @@ def _check_shell_commands(key: str, commands: Sequence[str]) -> Iterator[DoctorF
         if command.startswith("-") or (has_program and missing_program_error(command, _search_path())):
             summary = f"string {number} of {key} is not a command that can start"
             impact = "each string runs as a separate shell command, and is no argument of the first"
-            remedy = 'write a command with its arguments as one string, ["PROGRAM ARGUMENT"], or install it'
+            remedy = (
+                "install it, or list all commands again, each quoted together with its arguments: "
+                f"leader config set {key} 'PROGRAM ARGUMENT'"
+            )
             yield _finding("configuration-command", summary, impact, remedy)
             return
 
@@ -102,25 +113,36 @@ def _check_lists(config: Config) -> Iterator[DoctorFinding]:
     joined = (
         (
             "jobs.users",
+            config.jobs.users,
             [name for name in config.jobs.users if not _is_user(name)],
             "none of them may run jobs",
         ),
         (
             "fitness.required_mounts",
+            fitness.required_mounts,
             [path for path in fitness.required_mounts if re.search(r"[, ]/", path)],
             NEVER_LEADS,
         ),
         (
             "fitness.required_processes",
+            fitness.required_processes,
             [name for name in fitness.required_processes if "," in name],
             NEVER_LEADS,
         ),
     )
-    for key, values, impact in joined:
-        for value in filter(SEPARATOR.search, values):
-            names = ", ".join(map(format_value, filter(None, SEPARATOR.split(value))))
-            summary = f"{key} has {format_value(value)}, which is taken as a single name"
-            yield _finding("configuration-list", summary, impact, f"write {names}")
+    for key, items, suspects, impact in joined:
+        splits = {
+            item: list(filter(None, SEPARATOR.split(item))) for item in suspects if SEPARATOR.search(item)
+        }
+        # The command replaces the list, so it must include the correct items too.
+        corrected = [name for item in items for name in splits.get(item, [item])]
+        for item in splits:
+            summary = f"{key} has {format_value(item)}, which is taken as a single name"
+            yield _finding("configuration-list", summary, impact, f"run {_set_list_command(key, corrected)}")
+
+
+def _set_list_command(key: str, items: Sequence[str]) -> str:
+    return f"`leader config set {key} {format_list_arguments(items)}`"
 
 
 def _is_user(name: str) -> bool:

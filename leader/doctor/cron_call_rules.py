@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterator
 from difflib import get_close_matches
 
+from leader.base.setting_commands import add_job_user_command
 from leader.cron.guard_coverage import IncompleteCrontabGuard
 from leader.cron.guarded_lines import (
     COMMANDS,
@@ -327,7 +328,7 @@ def check_job_permission(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
                 f"the user {user} may not run jobs under leader once",
                 "so the job runs on no node",
             )
-            remedy = f'allow it in leader.toml on every node: [jobs] users = ["{user}"]'
+            remedy = f"to allow it, run on every node: {add_job_user_command(user)}"
             yield CrontabProblem(CRITICAL, "crontab-user-refused", line.entry.number, summary, impact, remedy)
 
 

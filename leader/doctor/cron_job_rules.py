@@ -154,7 +154,7 @@ def check_mailed_output(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         )
         # A redirection would hide the output of a `once` job from `leader job logs`.
         keep = (
-            "set keep_output = true under [jobs]"
+            "run `leader config set jobs.keep_output true` on every node"
             if any(line.once_jobs for line in mailing)
             else "redirect it (>>FILE 2>&1)"
         )

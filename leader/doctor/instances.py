@@ -266,7 +266,8 @@ def _persistence(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Iterato
             "instance-fork",
             f"Redis server {probe.name} paused for {fork_ms:.0f} ms at its last save",
             f"requests time out after {timeout_ms:.0f} ms, a tenth of the lease",
-            "turn saving off there (leases do not need it), move other data elsewhere, or raise quorum.lease",
+            "turn saving off there (leases do not need it), move other data elsewhere, "
+            "or raise the lease: leader config set quorum.lease DURATION --ssh USER@HOST",
         )
 
 

@@ -5,6 +5,7 @@ from typing import Any
 
 from leader.alerts.node_problems import describe_scan_error
 from leader.base.capacity import MAX_LINES
+from leader.base.setting_commands import add_job_user_command
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.inventory.model import (
     LOCAL_SCAN_ERRORS,
@@ -81,7 +82,7 @@ def _check_users(nodes: str, inventory: Mapping[str, Any]) -> Iterator[DoctorFin
             "crontab-user-unprotected",
             f"{line['file']}:{line['number']} on {nodes}: the user {user} is not in [jobs] users",
             "this user's lines run, but hand-overs do not wait for them and leadership does not follow them",
-            f'to protect them, add "{user}" to [jobs] users in leader.toml on every node',
+            f"to protect them, run on every node: {add_job_user_command(user)}",
         )
 
 

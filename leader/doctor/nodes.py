@@ -153,7 +153,7 @@ def _duplicate_names(node: str, facts: ClusterDiagnosticData) -> Iterator[Doctor
                 "node-twin",
                 f"two agents run under the name {node}",
                 "they cannot be told apart: elections, status and history mix them up",
-                "give each machine a name of its own: node.name in its file, or LEADER_NODE; "
+                "give each machine its own name with `leader config set node.name NAME`, or LEADER_NODE; "
                 "look for machines that were cloned",
             )
             return

@@ -166,7 +166,8 @@ def _ineligibility(view: ClusterStatusView) -> Iterator[DoctorFinding]:
             "agent-unfit",
             f"this node is unhealthy: {view.unfit}",
             "it cannot lead until its health check passes",
-            "fix the cause, or change the limit under [fitness], or the mode under [watchdog]",
+            "fix the cause, or change the [fitness] or [watchdog] setting, "
+            "as in `leader config set fitness.max_memory 95%`",
         )
 
 
@@ -251,7 +252,7 @@ def _socket(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
             "host-socket",
             f"this user may not use the agent's socket {facts.socket}",
             "jobs of this user cannot ask whether the node leads, and so do not run",
-            'add it to the group under [api] group, or set socket_mode = "0666" there; reload the agent',
+            "add it to the group under [api] group, or run as root: leader config set api.socket_mode 0666",
         )
 
 
@@ -273,5 +274,6 @@ def _watchdog(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
             "host-watchdog",
             f"the watchdog {facts.missing_watchdog} does not exist",
             "nothing resets this machine if it freezes as leader; where it is required, it never leads",
-            "load a driver (modprobe softdog, where the board has none), or change [watchdog]",
+            "load a driver (modprobe softdog, where the board has none), "
+            "or run: leader config set watchdog.mode off",
         )

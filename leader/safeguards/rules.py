@@ -8,6 +8,7 @@ from typing import NamedTuple
 from leader.alerts.cluster_state import ClusterState
 from leader.alerts.node_problems import DOCTOR, TEST_ALERT, describe_scan_error, rejection_remedy
 from leader.base.durations import format_duration
+from leader.base.setting_commands import add_job_user_command
 from leader.base.snapshot import NodeView
 from leader.cron_failover.readiness import CronHandoverBlock, CronHandoverBlockReason, CronReadiness
 from leader.inventory.model import CronGuardCommand, CrontabIssue, GuardedCrontabLine
@@ -143,7 +144,8 @@ def _uncovered_lines(state: ClusterState) -> Iterator[SafeguardReason]:
         if line.may_claim:
             cause, remedy = "an unpredictable run time", PREDICTABLE_LINE_REMEDY
         else:
-            cause, remedy = f"the unauthorized user {line.user}", "if trusted, add the user to [jobs] users"
+            cause = f"the unauthorized user {line.user}"
+            remedy = f"if trusted, run on every node: {add_job_user_command(line.user)}"
         yield reason_on(nodes, f"{line.job} ({line.location}) has {cause}", remedy)
 
 
@@ -174,7 +176,7 @@ def _cron_failover(state: ClusterState, checks: CronFailoverChecks) -> Safeguard
         elif check is None or check.term != entry.term:  # an earlier leader's answer says nothing
             doubts.append(SafeguardReason(f"{leader} has not reported it for {election} yet", (leader,)))
         elif not check.follows_cron:
-            remedy = "remove that setting, then run: systemctl reload leader"
+            remedy = f"run there: leader config unset elections.{election}.follow_cron"
             faults.append(reason_on([leader], f"{election} has follow_cron = false", remedy))
         elif check.block is not None:
             message = f"{leader} would keep leading {election} because {check.block.message}"
@@ -253,7 +255,7 @@ def _alert_delivery(state: ClusterState) -> Safeguard:
     ]
     # A node whose alerts are down does not publish whether it has a command.
     if not faults and set(state.alive).isdisjoint(state.notifiers):
-        remedy = "set it under [jobs], then run: systemctl reload leader"
+        remedy = "run on every node: leader config set jobs.on_trouble 'COMMAND'"
         nodes = sorted(set(state.alive).difference(state.outdated_nodes))  # those do not publish it either
         faults.append(reason_on(nodes, "on_trouble is not set", remedy))
     return _conclude(SafeguardName.ALERT_DELIVERY, faults)

@@ -35,11 +35,11 @@ def diagnose(setting: str) -> list[str]:
         ('jobs.on_trouble = ["/usr/bin/tee", "-a", "/srv/log"]', "string 2 of jobs.on_trouble"),
         ('elections.x.on_gained = ["touch", "/nowhere/flag"]', "string 2 of elections.x.on_gained"),
         ('elections.x.on_lost = ["/nowhere/hook", "--stop"]', "string 2 of elections.x.on_lost"),
-        ('jobs.users = ["www-data, deploy"]', 'write "www-data", "deploy"'),
-        ('jobs.users = ["www-data deploy"]', 'write "www-data", "deploy"'),
-        ('fitness.required_mounts = ["/srv, /data"]', 'write "/srv", "/data"'),
+        ('jobs.users = ["www-data, deploy"]', "set jobs.users www-data deploy`"),
+        ('jobs.users = ["www-data deploy"]', "set jobs.users www-data deploy`"),
+        ('fitness.required_mounts = ["/srv, /data"]', "required_mounts /srv /data`"),
         ('fitness.required_mounts = ["srv"]', "not an absolute path"),
-        ('fitness.required_processes = ["nginx,php"]', 'write "nginx", "php"'),
+        ('fitness.required_processes = ["nginx,php"]', "required_processes nginx php`"),
     ],
 )
 def test_value_that_cannot_work_is_reported(setting: str, expected: str) -> None:

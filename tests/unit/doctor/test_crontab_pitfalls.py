@@ -181,7 +181,7 @@ def test_mail_note_never_advises_redirecting_output_that_can_be_kept() -> None:
     keeping = replace(HOST, keeps_output=True)
     assert check_text("stdin", ONCE + JOB, (), keeping) == []
     (finding,) = check_text("stdin", ONCE + JOB, (), HOST)
-    assert finding.remedy.startswith("set keep_output = true")
+    assert finding.remedy.startswith("run `leader config set jobs.keep_output true`")
     (finding,) = check_text("stdin", EVERY + "leader is-leader && job\n", (), keeping)
     assert finding.remedy.startswith("redirect it")
 

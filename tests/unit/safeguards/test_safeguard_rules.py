@@ -65,7 +65,7 @@ CASES = {
     ),
     "is-leader line of an unauthorized user": (
         with_lines(HEALTHY, "ab", guard=CronGuardCommand.IS_LEADER, user="deploy", may_claim=False),
-        ("missed-run-detection", "unauthorized user deploy", ("a", "b"), "[jobs] users"),
+        ("missed-run-detection", "unauthorized user deploy", ("a", "b"), "jobs.users --add deploy"),
         [],
     ),
     "failed inventory": (
@@ -117,7 +117,7 @@ CASES = {
     ),
     "no alert command": (
         replace(HEALTHY, notifiers=()),
-        ("alert-delivery", "not set", ("a", "b"), "reload"),
+        ("alert-delivery", "not set", ("a", "b"), "leader config set jobs.on_trouble"),
         [],
     ),
     "missing program": (
