@@ -122,7 +122,10 @@ class AlertService:
             Refused: no alert command is configured.
         """
         if not self._receivers:
-            raise Refused("the agent has no [jobs] on_trouble command: add one and reload the agent")
+            raise Refused(
+                "the agent has no [jobs] on_trouble command: "
+                "run `leader config set jobs.on_trouble 'COMMAND'`"
+            )
         text = f"test alert from {self._node} in cluster {self._cluster}: no action is needed"
         message = AlertMessage(text, text)
         errors = await asyncio.gather(*(receiver.send(message) for receiver in self._receivers))

@@ -8,6 +8,7 @@ from leader.api.client import Client
 from leader.api.job_control import fetch_job_status
 from leader.base.clock import utc_iso
 from leader.base.sanitize import printable
+from leader.base.setting_commands import add_job_user_command
 from leader.claims.runs import RunState
 from leader.cron.job_lines import LocalJobCrontabLine, read_job_lines
 from leader.cron.manual_run import run_line
@@ -103,7 +104,8 @@ def _runnable_lines(job: JobStatus, node: str, socket: str) -> list[LocalJobCron
     # Any user can write a line with this name, so those who may not claim jobs are left out.
     allowed = [line for line in listed if line.may_claim]
     if not allowed:
-        raise Refused(f"{listed[0].user} may not run jobs: add that user to [jobs] users")
+        user = listed[0].user
+        raise Refused(f"{user} may not run jobs: run `{add_job_user_command(user)}` on every node")
     sources = {(line.file, line.user) for line in allowed if os.geteuid() == 0 or line.user == current_user()}
     if not sources:
         raise Refused(f"{job.job} runs as {allowed[0].user}: run this command as that user or with sudo")

@@ -337,7 +337,8 @@ class JobManagementService:
         if not keys:
             _require_once(jobs, "keep its output")
             reason = "only failed runs of leader once or leader-once keep it"
-            advice = reason if self._keeps_output else "set [jobs] keep_output = true on every node"
+            remedy = "run `leader config set jobs.keep_output true` on every node"
+            advice = reason if self._keeps_output else remedy
             raise Refused(f"no output of {jobs[0].job} is stored: {advice}")
         key = max(keys, key=lambda key: self._outputs[record_key(key)].run.ended_ms)
         output = self._outputs[record_key(key)]

@@ -12,6 +12,7 @@ import struct
 from collections.abc import Collection
 
 from leader.base.immutable import immutable
+from leader.base.setting_commands import add_job_user_command
 
 SO_PEERGROUPS = 59
 GROUPS_BYTES = 1024
@@ -94,8 +95,8 @@ def claim_denial_reason(peer: PeerCredentials | None, group: str, users: Collect
     if user in users:
         return ""
     return (
-        f"user {user} may not run jobs under leader once: add it to [jobs] users in the configuration of "
-        f"each node, and reload; or {_how_to_join(user, group)}"
+        f"user {user} may not run jobs under leader once: add it to [jobs] users on each node with "
+        f"`{add_job_user_command(user)}`; or {_how_to_join(user, group)}"
     )
 
 

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from leader.alerts.problems import Problem, ProblemKind, list_names
 from leader.base.clock import utc_iso
+from leader.base.setting_commands import add_job_user_command
 from leader.claims.gap import late_delay_ms
 from leader.job_history.status import JobCrontabLineView, JobRunSummary, JobStatusReport
 from leader.tui.formatting import cell, format_age, short_duration
@@ -162,7 +163,7 @@ def crontab_line_details(line: JobCrontabLineView, command: str = "") -> Iterato
     yield cell(f"{origin} (user {line.user}, {line.guard}, {line.time_zone})")
     yield cell(f"{line.schedule}  {command}".rstrip(), "bold")
     if not line.may_claim and line.guard != "is-leader":
-        yield cell(f"this line cannot run: add {line.user} to [jobs] users", "red")
+        yield cell(f"this line cannot run: run `{add_job_user_command(line.user)}` on every node", "red")
 
 
 def run_table(*jobs: JobStatusPresenter, attempts: Mapping[str, int] | None = None) -> TableData:
