@@ -48,9 +48,9 @@ def measure(cluster: Cluster, quorum: LocalRedisServers, directory: Path) -> flo
         stderr=subprocess.DEVNULL,
     ) as run:
         until(job.has_begun, "the job has begun")
+        deadline_ns = lease_deadline_ns(node)
         for index in range(INSTANCES):
             quorum.hang(index)
-        deadline_ns = 0
         while job.alive():
             deadline_ns = max(deadline_ns, lease_deadline_ns(node))
             time.sleep(0.001)
@@ -60,6 +60,7 @@ def measure(cluster: Cluster, quorum: LocalRedisServers, directory: Path) -> flo
         for index in range(INSTANCES):
             quorum.resume(index)
         run.wait()
+    assert deadline_ns, "the lease was lost before the servers hung, so there is no deadline to compare"
     return (deadline_ns - gone_ns) / NS_PER_MS
 
 

@@ -104,6 +104,8 @@ def emulate_followers(url: str, count: int) -> Iterator[FollowerStats]:
         while crowd.calls < 2 * count and thread.is_alive():
             over.wait(0.1)
         yield crowd
+        # A server without its followers would look idle.
+        assert thread.is_alive(), "an emulated follower failed, so the figures are invalid"
     finally:
         over.set()
         thread.join()
