@@ -36,6 +36,8 @@ from leader.inventory.cluster_inventory import ClusterCrontabInventory
 from leader.inventory.local_inventory import LocalCrontabInventory, configured_cron_root
 from leader.inventory.model import NodeCronSnapshot
 from leader.job_history.recent_runs import RecentRunDisplay
+from leader.job_history.trend_file import JobTrendFile
+from leader.job_history.trend_service import JobTrendService
 from leader.node.history import LeadershipHistory
 from leader.node.history_file import LeadershipHistoryFile
 from leader.node.history_recorder import LeadershipHistoryRecorder
@@ -96,6 +98,7 @@ class FeatureWiring:
         features.leadership_history.start(self._start_leadership_history)
         features.cron_failover.start(self._start_cron_failover)
         features.job_history.start(self._start_job_history)
+        features.job_trend.start(self._start_job_trend)
         features.alerts.start(self._start_alerts)
         features.safeguards.start(self._start_safeguards)
         features.catch_up.start(self._start_catch_up)
@@ -214,6 +217,16 @@ class FeatureWiring:
         scope.add_task(misses.file.run)
         scope.on_close(misses.file.close)
         return display
+
+    def _start_job_trend(self, scope: FeatureScope) -> JobTrendService:
+        history = self._agent.job_service.history
+        trends = JobTrendService(history, JobTrendFile(self._directories.state, self._config.cluster))
+        scope.listen(history.listeners, trends.on_history_change)
+        scope.add_task(partial(trends.count_changes, self._agent.records.loaded))
+        scope.add_task(trends.save_changes)
+        # After a failure the agent keeps running, so its event loop must not wait for the disk.
+        scope.on_close(lambda: None if scope.failed.is_set() else trends.close())
+        return trends
 
     def _start_alerts(self, scope: FeatureScope) -> AlertService:
         agent, features, history = self._agent, self._features, self._features.leadership_history

@@ -31,6 +31,7 @@ from leader.inventory.cluster_inventory import ClusterCrontabInventory
 from leader.inventory.local_inventory import LocalCrontabInventory
 from leader.inventory.model import NodeCronSnapshot, NodeCronStatus
 from leader.job_history.recent_runs import RecentRunDisplay
+from leader.job_history.trend_service import JobTrendService
 from leader.node.history import LeadershipHistory
 from leader.node.history_recorder import LeadershipHistoryRecorder
 from leader.node.membership import ClusterNameTypoDetector, NodeRegistry
@@ -103,6 +104,7 @@ class AgentFeatures:
         self.cron_failover = SupervisedFeature[CronFailoverComponents](CRON_FAILOVER, lease_s)
         self.leadership_history = SupervisedFeature[LeadershipHistoryComponents]("leadership_history")
         self.job_history = SupervisedFeature[RecentRunDisplay]("job_history")
+        self.job_trend = SupervisedFeature[JobTrendService]("job_trend")
         self.alerts = SupervisedFeature[AlertService](ALERTS, full_check_interval_s())
         self.safeguards = SupervisedFeature[SafeguardService]("safeguards")
         self.catch_up = SupervisedFeature[CatchUpService]("catch_up")
@@ -116,6 +118,7 @@ class AgentFeatures:
             self.cron_failover,
             self.leadership_history,
             self.job_history,
+            self.job_trend,
             self.alerts,
             self.safeguards,
             self.catch_up,

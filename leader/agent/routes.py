@@ -37,6 +37,7 @@ from leader.inventory.routes import register_inventory_routes
 from leader.job_history.attempt_routes import JobAttemptRoutes
 from leader.job_history.routes import JobControlRoutes, JobListRoutes
 from leader.job_history.status import JobStatusReport
+from leader.job_history.trend_service import register_job_trend_route
 from leader.node.routes import OperatorRoutes, history_view, register_history_routes
 from leader.records.store import LOADING_MESSAGE
 from leader.safeguards.service import register_safeguard_route
@@ -99,6 +100,9 @@ def _register_features(router: Router, agent: Agent, permissions: ApiPermissions
     job_routes = RoutesAfterLoading(display.name, router, display.route_context, agent.records.loaded)
     display.probe = job_routes.probe
     job_list.register(job_routes)
+    register_job_trend_route(
+        routes_of(features.job_trend), lambda job: features.job_trend.require().report(job)
+    )
     alerts = AlertRoutes(features.alerts.require, partial(_refresh_runs, agent), permissions)
     alerts.register(routes_of(features.alerts))
     register_safeguard_route(
@@ -231,6 +235,7 @@ async def _page_data(agent: Agent, job: str) -> WebPageData:
     if job:
         details = (service.run_control.details((each.job, each.election)) for each in jobs.jobs)
         attempts = {run.nonce: run.attempts for runs in details for run in runs if run.attempts > 1}
-        return WebPageData(view, history, jobs, problems, attempts=attempts)
+        trends = features.job_trend.call(lambda feature: feature.report(job).trends, ())
+        return WebPageData(view, history, jobs, problems, attempts=attempts, trends=trends)
     safeguards = features.safeguards.call(lambda safeguards: safeguards.report(), None)
     return WebPageData(view, history, jobs, problems, safeguards)

@@ -14,13 +14,15 @@ from leader.api.transport import (
 )
 from leader.base.clock import SECOND_NS, now_ns
 from leader.base.immutable import immutable
-from leader.errors import Refused, UsageError
+from leader.errors import AgentUnreachable, Refused, UsageError
 from leader.fastpath import quote
 from leader.job_history.status import (
     CatchUpReport,
     JobOutputView,
     JobStatus,
     JobStatusReport,
+    JobTrend,
+    JobTrendReport,
     decode_job_document,
 )
 
@@ -82,6 +84,14 @@ def fetch_job_attempts(client: AgentClientBase, job: str) -> Mapping[str, int]:
         return _request(client, JobAttempts, f"/v1/job-attempts/{quote(job)}").attempts
     except OutdatedAgentError:
         return {}
+
+
+def fetch_job_trends(client: AgentClientBase, job: str) -> tuple[JobTrend, ...]:
+    """Fetch the job's daily totals in each election; none if the agent is older or that feature is down."""
+    try:
+        return _request(client, JobTrendReport, f"/v1/job-trend/{quote(job)}").trends
+    except (OutdatedAgentError, AgentUnreachable):
+        return ()
 
 
 def fetch_missed_runs(client: AgentClientBase) -> CatchUpReport:

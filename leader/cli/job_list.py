@@ -4,7 +4,13 @@ import sys
 from collections.abc import Iterator, Mapping, Sequence
 
 from leader.alerts.problems import Problem
-from leader.api.job_control import OutdatedAgentError, UnknownJobError, fetch_job_attempts, fetch_job_status
+from leader.api.job_control import (
+    OutdatedAgentError,
+    UnknownJobError,
+    fetch_job_attempts,
+    fetch_job_status,
+    fetch_job_trends,
+)
 from leader.api.queries import ReadOnlyAgentClient
 from leader.base.clock import wall_ms
 from leader.base.sanitize import MAX_NAME_LENGTH, printable
@@ -13,10 +19,11 @@ from leader.cli.crontab_commands import read_commands
 from leader.cli.output import show, show_json
 from leader.cli.problems import fetch_problems
 from leader.errors import AgentUnreachable, Refused
-from leader.job_history.status import JobStatusReport
+from leader.job_history.status import JobStatusReport, JobTrend
 from leader.tui.decode import read_agent, read_job
 from leader.tui.formatting import cell
 from leader.tui.job_list import JobStatusPresenter, report_from_views, summarize_jobs
+from leader.tui.job_trend import displayed_days, trend_lines
 from leader.tui.jobs import (
     BLANK,
     CrontabCommands,
@@ -52,7 +59,10 @@ def show_jobs(agent: ReadOnlyAgentClient, name: str, *, as_json: bool) -> None:
         return
     warnings = list(cluster_warnings(report, problems))
     commands = read_commands(report)
-    parts = _details(jobs, commands, attempts, _fetch_leaders(agent)) if name else _listing(jobs, commands)
+    if name:
+        parts = _details(jobs, commands, attempts, _fetch_leaders(agent), fetch_job_trends(agent, name))
+    else:
+        parts = _listing(jobs, commands)
     show(*warnings, *([BLANK] if warnings else []), *parts)
 
 
@@ -117,11 +127,14 @@ def _details(
     commands: CrontabCommands,
     attempts: Mapping[str, int],
     leaders: Mapping[str, str],
+    trends: Sequence[JobTrend],
 ) -> Iterator[OutputPart]:
     for index, job in enumerate(jobs):
         if index:
             yield BLANK
         yield from job_details(job, commands, leaders.get(job.status.election, ""))
         yield from section(run_table(job, attempts=attempts))
+        if lines := trend_lines(displayed_days(trends, job.status.election), job.now_ms):
+            yield from (BLANK, *lines)
         if job.status.has_output:
             yield from (BLANK, cell(f"output of the last failure: leader job logs {job.status.job}"))

@@ -48,27 +48,28 @@ def record_key(key: JobKey) -> str:
     return ":".join(key)
 
 
-def _number(value: object, maximum: int = _MAX_NUMBER, minimum: int = 0) -> int:
+def decode_number(value: object, maximum: int = _MAX_NUMBER, minimum: int = 0) -> int:
+    """Validate an integer."""
     if type(value) is not int or not minimum <= value <= maximum:
         raise ValueError("invalid or out-of-range integer")
     return value
 
 
-def _decode_run(values: list[Any]) -> JobHistoryEntry:
+def decode_run(values: list[Any]) -> JobHistoryEntry:
     """Validate a history entry."""
     run = JobHistoryEntry(*values)
     return JobHistoryEntry(
         require_name(run.nonce),
         _STATES[run.state],
         require_name(run.node),
-        _number(run.term),
-        _number(run.tick_ms, clock.MAX_WALL_MS),
-        _number(run.order_ms),
-        _number(run.duration_ms),
-        _number(run.code, _MAX_EXIT_CODE),
-        _number(run.gap_ms, MAX_GAP_MS, UNKNOWN_GAP_MS),
+        decode_number(run.term),
+        decode_number(run.tick_ms, clock.MAX_WALL_MS),
+        decode_number(run.order_ms),
+        decode_number(run.duration_ms),
+        decode_number(run.code, _MAX_EXIT_CODE),
+        decode_number(run.gap_ms, MAX_GAP_MS, UNKNOWN_GAP_MS),
         bool(run.in_crontab),
-        _number(run.streak),
+        decode_number(run.streak),
     )
 
 
@@ -82,7 +83,7 @@ def _decode_history(values: list[Any]) -> JobHistory:
     if len(runs) > _MAX_RUNS:
         raise ValueError("too many runs")
     key = require_name(job), require_name(election)
-    return JobHistory(key, tuple(map(_decode_run, runs)), *map(_number, totals))
+    return JobHistory(key, tuple(map(decode_run, runs)), *map(decode_number, totals))
 
 
 def _history_priority(history: JobHistory) -> int:
@@ -101,8 +102,8 @@ def _decode_disable(values: list[Any] | None) -> JobDisableRecord | None:
         return None
     since_ms, until_ms, reason, user, node = values
     return JobDisableRecord(
-        _number(since_ms, clock.MAX_WALL_MS),
-        None if until_ms is None else _number(until_ms, clock.MAX_WALL_MS),
+        decode_number(since_ms, clock.MAX_WALL_MS),
+        None if until_ms is None else decode_number(until_ms, clock.MAX_WALL_MS),
         printable(require_string(reason), MAX_REASON_CHARS),
         printable(require_string(user)),
         require_name(node),
@@ -118,7 +119,7 @@ def _unreadable_disable(record: SharedRecord) -> JobDisableRecord:
 def _decode_output(values: list[Any]) -> FailedRunOutput:
     run, user, truncated, data = values
     return FailedRunOutput(
-        _decode_run(run), printable(require_string(user)), bool(truncated), b64decode(data, validate=True)
+        decode_run(run), printable(require_string(user)), bool(truncated), b64decode(data, validate=True)
     )
 
 

@@ -8,6 +8,8 @@ from typing import Any, TypeVar
 
 from leader.base.immutable import immutable
 
+DAY_MS = 86_400_000
+TREND_DAYS = 30
 MAX_REASON_CHARS = 200
 
 
@@ -126,7 +128,39 @@ class CatchUpReport:
 
 
 Model = TypeVar("Model")
+
+
+@immutable
+class JobDayView:
+    """A job's runs on the UTC day from `start_ms`. The durations are those of its successful runs."""
+
+    start_ms: int
+    done: int
+    failed: int
+    missed: int
+    mean_ms: int | None
+    max_ms: int | None
+
+
+@immutable
+class JobTrend:
+    """Those of a job's last `TREND_DAYS` days that have runs, oldest first."""
+
+    job: str
+    election: str
+    days: tuple[JobDayView, ...] = ()
+
+
+@immutable
+class JobTrendReport:
+    """The daily totals of the jobs with one name, as this node has counted them."""
+
+    trends: tuple[JobTrend, ...] = ()
+
+
 FIELD_MODELS: dict[str, type] = {
+    "trends": JobTrend,
+    "days": JobDayView,
     "jobs": JobStatus,
     "lines": JobCrontabLineView,
     "disabled": JobDisableRecord,

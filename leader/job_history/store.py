@@ -48,6 +48,8 @@ class JobHistoryStore:
         self.is_in_crontab: Callable[[JobKey], bool] = lambda _key: False
         self.may_be_due: Callable[[JobKey, int, int], bool] = lambda _key, _after_ms, _until_ms: True
         """Returns whether this node's cron may have had a run of the job due between two times."""
+        self.listeners: list[Callable[[JobHistory], None]] = []
+        """Callbacks that get each changed history. They must not raise: claims depend on the store."""
         self._faults = FaultLog("the history of job %s cannot be updated")
         schema = replace(HISTORY_SCHEMA, is_pinned=self.is_protected)
         self.disables = records.table(DISABLE_SCHEMA) if records else ReplicatedRecordTable(DISABLE_SCHEMA)
@@ -415,3 +417,5 @@ class JobHistoryStore:
         # Renewing the time for a start that is already known would extend its gap.
         if key not in self._last_starts or self._last_starts[key][0] != nonce:
             self._last_starts[key] = nonce, clock.now_ns()
+        for listener in self.listeners:
+            listener(history)

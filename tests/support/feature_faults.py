@@ -36,6 +36,7 @@ FAULTS = {
     "job_history.start": "leader.job_history.run_counter:RunOutcomeCounter.__init__",
     "job_history.callback": "leader.job_history.run_counter:RunOutcomeCounter.count",
     "job_history.route": "leader.job_history.recent_runs:RecentRunDisplay.views",
+    "job_trend.callback": "leader.job_history.trend_service:JobTrendService.on_history_change",
     "metrics.start": "leader.agent.counters:AgentEventCounters.__init__",
     "metrics.callback": "leader.agent.counters:AgentEventCounters.on_event",
     "metrics.route": "leader.agent.metrics:AgentMetricsCollector.collect",

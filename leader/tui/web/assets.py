@@ -30,9 +30,15 @@ small { display: block }
 .green { color: light-dark(#1b6e20, #81c784) }
 svg { display: block; width: 100%; max-width: 45rem; fill: currentColor; font-size: 12px }
 svg text { text-anchor: middle }
+svg .start { text-anchor: start }
+svg .end { text-anchor: end }
 svg line { stroke: #888 }
+svg .scale { stroke-dasharray: 2 4 }
+svg .max { fill-opacity: .3 }
 svg .running rect { fill-opacity: .3; stroke: currentColor; stroke-dasharray: 4 3 }
 @media (min-width: 60rem) {
+  .charts { display: flex; gap: 3rem }
+  .charts section { flex: 1 }
   th, .jobs td:nth-child(n+2):nth-child(-n+6), .notes td:not(:last-child) { overflow-wrap: normal }
   .jobs td:is(:nth-child(2), :nth-child(3), :nth-child(6)) { white-space: nowrap }
   .jobs td:first-child { width: 25% }

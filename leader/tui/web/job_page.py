@@ -1,13 +1,15 @@
-"""The web page of one job: what `leader jobs NAME` shows without its commands, and a chart of durations."""
+"""The web page of one job: what `leader jobs NAME` shows without its commands, and charts of durations."""
 
 from collections.abc import Iterator
 
 from leader.base.sanitize import printable
 from leader.tui.job_list import summarize_jobs
+from leader.tui.job_trend import displayed_days
 from leader.tui.jobs import crontab_line_details, job_state_lines, run_table
 from leader.tui.web.chart import duration_chart
 from leader.tui.web.markup import Html, element, styled, table_section
 from leader.tui.web.model import WebPageData, WebPageQuery
+from leader.tui.web.trend_chart import trend_chart
 
 
 def job_page(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
@@ -25,5 +27,7 @@ def job_page(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
             # A name that starts with a dash would be read as an option.
             command = f"leader job logs {'-- ' if status.job.startswith('-') else ''}{printable(status.job)}"
             yield element("p", "output of the last failure: ", element("code", command))
-        yield duration_chart(job, data.attempts)
+        days = displayed_days(data.trends, status.election)
+        charts = duration_chart(job, data.attempts), trend_chart(days, job.now_ms)
+        yield element("div", *(element("section", chart) for chart in charts if chart), class_="charts")
         yield table_section("Runs", run_table(job, attempts=data.attempts))

@@ -7,7 +7,7 @@ from urllib.parse import parse_qsl, urlencode
 from leader.alerts.problems import ProblemReport
 from leader.base.immutable import immutable
 from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView
-from leader.job_history.status import JobStatusReport
+from leader.job_history.status import JobStatusReport, JobTrend
 from leader.safeguards.model import SafeguardReport
 
 DEFAULT_REFRESH_S = 10
@@ -68,7 +68,7 @@ class WebPageData:
     """The data of one page.
 
     For a job's page, `jobs` has only the jobs of that name, with their runs. `attempts` then has the number
-    of attempts of each retried run, by run ID.
+    of attempts of each retried run, by run ID, and `trends` has the daily totals.
     """
 
     view: ClusterStatusView
@@ -77,3 +77,4 @@ class WebPageData:
     problems: ProblemReport
     safeguards: SafeguardReport | None = None
     attempts: Mapping[str, int] = field(default_factory=dict)
+    trends: tuple[JobTrend, ...] = ()

@@ -30,8 +30,9 @@ from leader.inventory.model import NodeCronSnapshot
 from leader.inventory.routes import register_inventory_routes
 from leader.job_history.attempt_routes import JobAttemptRoutes
 from leader.job_history.routes import JobControlRoutes, JobListRoutes
-from leader.job_history.status import JobStatusReport
+from leader.job_history.status import JobStatusReport, JobTrendReport
 from leader.job_history.store import JobHistoryStore
+from leader.job_history.trend_service import register_job_trend_route
 from leader.node.operator_commands import HandoverResult, NodePauseResult
 from leader.node.routes import OperatorRoutes, register_history_routes
 from leader.node.step_down import RunningJobsSummary, StepDownRequest
@@ -244,6 +245,7 @@ def fake_router(source: "FakeSource") -> Router:
     claims.register(router.feature("claims"))
     OperatorRoutes(source.operator, source.names, permissions).register(router.feature("node"))
     JobListRoutes(lambda: jobs, source.jobs).register(router.feature("job_history"))
+    register_job_trend_route(router.feature("job_trend"), lambda _job: JobTrendReport())
     JobControlRoutes(lambda: jobs, permissions).register(router.feature("job_control"))
     attempts = JobAttemptRoutes(
         JobHistoryStore(), source.run_control, driver, lambda _: source.term, permissions
