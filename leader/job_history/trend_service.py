@@ -21,7 +21,7 @@ COUNT_DELAY_S = 2.0
 """Counting waits this long, so that it does not compete with the jobs that start at the same time."""
 SAVE_DELAY_S = 600.0
 """After a crash, the history still has the last ten minutes of a job that runs every minute."""
-CLOSE_TIMEOUT_S = 0.25
+CLOSE_TIMEOUT_S = 0.5
 JOBS_PER_SLICE = 10
 
 
@@ -85,7 +85,7 @@ class JobTrendService:
 
     def close(self) -> None:
         """Save the totals. A hanging disk delays a reload or shutdown by at most `CLOSE_TIMEOUT_S`."""
-        # A periodic write may not finish before the process exits.
+        # A periodic write that is in progress may not finish before the process exits, so it is repeated.
         if not (self._has_unsaved.is_set() or self._is_writing):
             return
         self._drop_expired_jobs()

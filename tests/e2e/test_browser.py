@@ -7,6 +7,7 @@ import pytest
 from tests.e2e.timeouts import STABLE_LEASE
 from tests.support.agents import Cluster, Settings, quorum_of, short_directory
 from tests.support.browser import Page, browser
+from tests.support.job_api import run_job
 from tests.support.polling import until
 from tests.support.ports import free_port
 
@@ -41,6 +42,9 @@ def url() -> Iterator[str]:
                 ("a-job-with-a-rather-long-name.of-64-letters", "false"),
             ):
                 leader.run("once", job, "--", program)
+            # The failing job is listed first. With more than ten runs, its page has both charts.
+            for code in (*[0] * 10, 1):
+                run_job(leader, job, code, gap_ms=0)
             yield f"http://127.0.0.1:{port}/"
 
 
@@ -56,7 +60,7 @@ def test_page_is_readable_on_phone_and_desktop(page: Page, url: str, width: int)
     """No text is clipped or off the screen, in the light overview and in the dark page of its first job."""
     # Without refreshing, the requests do not depend on the machine's speed.
     url, colours = f"{url}?every=0", set()
-    for scheme, selector, min_count in (("light", "table", 5), ("dark", "svg rect", 1)):
+    for scheme, selector, min_count in (("light", "table", 5), ("dark", "svg:has(rect)", 2)):
         page.open(url, width, scheme)
         assert page.value(f"document.querySelectorAll('{selector}').length") >= min_count
         assert page.value(PAGE_WIDTH) <= width

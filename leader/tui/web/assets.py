@@ -24,6 +24,7 @@ tr { border-bottom: 1px solid #8886 }
 th, .dim, .empty { font-weight: normal; color: light-dark(#555, #aaa) }
 small { display: block }
 .marks span { display: inline-block; width: 1em; text-align: center }
+.word, code { display: inline-block }
 .bold { font-weight: bold }
 .red { color: light-dark(#b00020, #ff8a80) }
 .yellow { color: light-dark(#7a5200, #ffd54f) }
@@ -42,6 +43,7 @@ svg .running rect { fill-opacity: .3; stroke: currentColor; stroke-dasharray: 4 
   th, .jobs td:nth-child(n+2):nth-child(-n+6), .notes td:not(:last-child) { overflow-wrap: normal }
   .jobs td:is(:nth-child(2), :nth-child(3), :nth-child(6)) { white-space: nowrap }
   .jobs td:first-child { width: 25% }
+  .notes td:first-child { white-space: nowrap }
   .notes td:last-child { min-width: 15rem }
 }
 @media not (min-width: 60rem) {

@@ -10,7 +10,7 @@ from leader.base.sanitize import printable
 from leader.claims.gap import late_delay_ms
 from leader.job_history.status import JobRunSummary
 from leader.tui.job_list import FAILURE_MARK, RUN_MARKS, SKIPPED_STATES, STATE_STYLES, JobStatusPresenter
-from leader.tui.web.markup import Html, element, join
+from leader.tui.web.markup import Html, element, join, legend
 
 MAX_BARS = 10
 SLOT_PERCENT = 100 / MAX_BARS
@@ -50,8 +50,7 @@ def duration_chart(job: JobStatusPresenter, attempts: Mapping[str, int]) -> Html
         role="img",
         aria_label="Durations of the runs in the table below",
     )
-    legend = element("div", *(element("span", entry) for entry in LEGEND), class_="inline-list dim")
-    return join([element("h2", "Durations, newest last"), chart, legend])
+    return join([element("h2", "Durations, newest last"), chart, legend(LEGEND)])
 
 
 def _labels(run: JobRunSummary, attempts: int) -> Iterator[str]:

@@ -7,7 +7,7 @@ from leader.tui.job_list import summarize_jobs
 from leader.tui.job_trend import displayed_days
 from leader.tui.jobs import crontab_line_details, job_state_lines, run_table
 from leader.tui.web.chart import duration_chart
-from leader.tui.web.markup import Html, element, styled, table_section
+from leader.tui.web.markup import Html, element, styled, table_section, unbroken_words
 from leader.tui.web.model import WebPageData, WebPageQuery
 from leader.tui.web.trend_chart import trend_chart
 
@@ -20,7 +20,9 @@ def job_page(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
     for job in summarize_jobs(data.jobs, data.problems.problems):
         status = job.status
         yield element("h2", printable(f"Job {status.job}, election {status.election}"))
-        yield from (styled("p", line) for line in job_state_lines(job))
+        yield from (
+            element("p", unbroken_words(line.text), class_=line.style) for line in job_state_lines(job)
+        )
         for line in status.lines:
             yield from (styled("p", detail) for detail in crontab_line_details(line))
         if status.has_output:

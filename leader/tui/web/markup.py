@@ -42,6 +42,19 @@ def styled(tag: str, text: StyledText) -> Html:
     return element(tag, text.text, class_=text.style)
 
 
+def unbroken_words(text: str) -> Html:
+    """Return text whose dates and names do not wrap at a hyphen, unless they are wider than the line."""
+    words = [
+        element("span", word, class_="word") if "-" in word else escape(word) for word in text.split(" ")
+    ]
+    return Html(" ".join(words))
+
+
+def legend(entries: Iterable[str]) -> Html:
+    """Return a legend that wraps only between its entries."""
+    return element("div", *(element("span", entry) for entry in entries), class_="inline-list dim")
+
+
 def table(name: str, titles: Sequence[str], rows: Iterable[Sequence[StyledText | Html]]) -> Html:
     """Return a table with the class `name`. Each cell repeats its column's title for the phone layout."""
     header = element("tr", *[element("th", title, scope="col") for title in titles])

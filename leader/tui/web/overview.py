@@ -21,7 +21,7 @@ from leader.tui.jobs import UNTRACKED_NOTE, unlisted_problem
 from leader.tui.safeguards import safeguard_table
 from leader.tui.status import election_table, headline, instance_table, node_table, summary_lines
 from leader.tui.table import StyledText
-from leader.tui.web.markup import Html, element, join, start_tag, styled, table, table_section
+from leader.tui.web.markup import Html, element, join, legend, start_tag, styled, table, table_section
 from leader.tui.web.model import DEFAULT_REFRESH_S, WebPageData, WebPageQuery
 
 JOBS_PER_PAGE = 100
@@ -90,7 +90,7 @@ def _job_section(jobs: Sequence[JobStatusPresenter], query: WebPageQuery) -> Ite
     rows = (_job_row(job, query, with_election=has_several_elections) for job in shown)
     pagination = _pagination(query, start, len(jobs))
     yield from (pagination, table("jobs", JOB_TITLES, rows), pagination)
-    yield element("p", f"{RUN_MARKS_LEGEND}  (newest last)", class_="dim")
+    yield legend([*RUN_MARKS_LEGEND.split("  "), "(newest last)"])
     if any(job.is_untracked for job in shown):
         yield element("p", UNTRACKED_NOTE, class_="dim")
 

@@ -9,7 +9,7 @@ from leader.tui.jobs import cluster_warnings
 from leader.tui.verdict import NagiosCheckSeverity, verdict
 from leader.tui.web.assets import ASSETS_VERSION, SCRIPT, STYLE
 from leader.tui.web.job_page import job_page
-from leader.tui.web.markup import Html, element, join, start_tag, styled
+from leader.tui.web.markup import Html, element, join, start_tag, styled, unbroken_words
 from leader.tui.web.model import DEFAULT_REFRESH_S, WebPageData, WebPageQuery
 from leader.tui.web.overview import overview, search_form
 
@@ -65,5 +65,8 @@ def _refresh_line(data: WebPageData, query: WebPageQuery) -> Html:
     origin = cell(f"as of {utc_iso(data.problems.now_ms)} on {data.view.node}").text
     label, every = ("stop refreshing", 0) if query.every else ("refresh automatically", DEFAULT_REFRESH_S)
     return element(
-        "p", f"{origin}; ", element("a", label, href=replace(query, every=every).url), class_="dim"
+        "p",
+        unbroken_words(f"{origin}; "),
+        element("a", label, href=replace(query, every=every).url),
+        class_="dim",
     )

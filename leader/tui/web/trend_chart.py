@@ -7,7 +7,7 @@ from leader.tui.formatting import short_duration
 from leader.tui.job_list import FAILURE_MARK, RUN_MARKS
 from leader.tui.job_trend import describe_counts, trend_lines, utc_date
 from leader.tui.web.chart import BASELINE_PX, LABEL_GAP_PX, LINE_PX, MAX_BAR_PX, MIN_BAR_PX
-from leader.tui.web.markup import Html, element, join, styled
+from leader.tui.web.markup import Html, element, join, legend, styled
 
 SLOT_PERCENT = 100 / TREND_DAYS
 BAR_PERCENT = 0.7 * SLOT_PERCENT
@@ -38,9 +38,8 @@ def trend_chart(days: Sequence[JobDayView], now_ms: int) -> Html:
         role="img",
         aria_label="Mean and max duration of the successful runs of each day",
     )
-    legend = element("div", *(element("span", entry) for entry in LEGEND), class_="inline-list dim")
     summary = (styled("p", line) for line in trend_lines(days, now_ms))
-    return join([element("h2", f"Last {TREND_DAYS} days"), chart, legend, *summary])
+    return join([element("h2", f"Last {TREND_DAYS} days"), chart, legend(LEGEND), *summary])
 
 
 def _bar(day: JobDayView, index: int, scale_ms: int) -> Html:
