@@ -36,7 +36,7 @@ from leader.errors import Refused
 from leader.inventory.routes import register_inventory_routes
 from leader.job_history.attempt_routes import JobAttemptRoutes
 from leader.job_history.routes import JobControlRoutes, JobListRoutes
-from leader.job_history.status import JobStatusReport
+from leader.job_history.status import JobStatusReport, JobTrendReport
 from leader.job_history.trend_service import register_job_trend_route
 from leader.node.routes import OperatorRoutes, history_view, register_history_routes
 from leader.records.store import LOADING_MESSAGE
@@ -235,7 +235,7 @@ async def _page_data(agent: Agent, job: str) -> WebPageData:
     if job:
         details = (service.run_control.details((each.job, each.election)) for each in jobs.jobs)
         attempts = {run.nonce: run.attempts for runs in details for run in runs if run.attempts > 1}
-        trends = features.job_trend.call(lambda feature: feature.report(job).trends, ())
+        trends = features.job_trend.call(lambda feature: feature.report(job), JobTrendReport()).trends
         return WebPageData(view, history, jobs, problems, attempts=attempts, trends=trends)
     safeguards = features.safeguards.call(lambda safeguards: safeguards.report(), None)
     return WebPageData(view, history, jobs, problems, safeguards)

@@ -127,9 +127,6 @@ class CatchUpReport:
     missed_runs: tuple[MissedRunStatus, ...] = ()
 
 
-Model = TypeVar("Model")
-
-
 @immutable
 class JobDayView:
     """A job's runs on the UTC day from `start_ms`. The durations are those of its successful runs."""
@@ -158,6 +155,7 @@ class JobTrendReport:
     trends: tuple[JobTrend, ...] = ()
 
 
+Model = TypeVar("Model")
 FIELD_MODELS: dict[str, type] = {
     "trends": JobTrend,
     "days": JobDayView,

@@ -23,6 +23,8 @@ SAVE_DELAY_S = 600.0
 """After a crash, the history still has the last ten minutes of a job that runs every minute."""
 CLOSE_TIMEOUT_S = 0.5
 JOBS_PER_SLICE = 10
+VERSIONS_PER_RUN = 2
+"""A run changes the history when it starts and when it ends."""
 
 
 class JobTrendService:
@@ -85,6 +87,10 @@ class JobTrendService:
 
     def close(self) -> None:
         """Save the totals. A hanging disk delays a reload or shutdown by at most `CLOSE_TIMEOUT_S`."""
+        # Counting every queued job could delay a reload. The next start finds their runs in the history,
+        # unless a burst of runs has already pushed some out.
+        for key in [key for key, versions in self._pending.items() if len(versions) > VERSIONS_PER_RUN]:
+            self._count(key)
         # A periodic write that is in progress may not finish before the process exits, so it is repeated.
         if not (self._has_unsaved.is_set() or self._is_writing):
             return

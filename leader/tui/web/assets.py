@@ -43,7 +43,6 @@ svg .running rect { fill-opacity: .3; stroke: currentColor; stroke-dasharray: 4 
   th, .jobs td:nth-child(n+2):nth-child(-n+6), .notes td:not(:last-child) { overflow-wrap: normal }
   .jobs td:is(:nth-child(2), :nth-child(3), :nth-child(6)) { white-space: nowrap }
   .jobs td:first-child { width: 25% }
-  .notes td:first-child { white-space: nowrap }
   .notes td:last-child { min-width: 15rem }
 }
 @media not (min-width: 60rem) {

@@ -84,9 +84,10 @@ async def test_burst_of_runs_is_counted_once_across_restart(
         add_runs(store, range(1, 40))
         assert done_count(service) == 40
         assert not file.path.exists()
-    add_runs(store, range(40, 45))
+        add_runs(store, range(40, 60))  # still queued at shutdown
+    add_runs(store, range(60, 65))
     async with running(store, file) as service:
-        assert done_count(service) == 45
+        assert done_count(service) == 65
 
 
 async def test_unchanged_totals_are_not_saved(store: JobHistoryStore, file: JobTrendFile) -> None:
