@@ -18,7 +18,10 @@ PROBLEM_IMPACTS: dict[str, str] = {
     ProblemKind.BARRED: "it cannot take over",
     ProblemKind.QUORUM_CHANGE: "elections may need both server lists, and no other change can begin",
     ProblemKind.FEATURE_DOWN: "elections and jobs continue without these features",
+    ProblemKind.STORAGE: "this node may lack jobs' results and disables, and may not start catch-up jobs",
+    ProblemKind.JOB_LIMIT: "beyond the limit, jobs lose their history",
 }
+DEFAULT_REMEDIES: dict[str, str] = {ProblemKind.QUORUM_CHANGE: "repeat the command that began it"}
 SAFEGUARD_OF_PROBLEM: dict[str, str] = {
     ProblemKind.UNDELIVERED: SafeguardName.ALERT_DELIVERY,
     ProblemKind.SCAN_INCOMPLETE: SafeguardName.MISSED_RUNS,
@@ -33,7 +36,7 @@ def check_safeguards(safeguards: Iterable[Safeguard], problems: Sequence[Problem
             yield _safeguard_finding(safeguard, is_fault=safeguard.name in broken)
     for problem in problems:
         if impact := PROBLEM_IMPACTS.get(problem.kind):
-            remedy = problem.command or "repeat the command that began it"
+            remedy = problem.command or DEFAULT_REMEDIES.get(problem.kind, "see: journalctl -u leader")
             yield DoctorFinding(
                 FindingSeverity.WARNING, "safeguard-weakened", problem.message, impact, remedy
             )

@@ -110,6 +110,14 @@ def test_doctor_warns_about_the_faults_that_health_warns_about() -> None:
     assert (rejection.severity, rejection.remedy) == ("warning", "leader quorum --ssh USER@b")
 
 
+@pytest.mark.parametrize("field", ["storage_problem", "limit_warning"])
+def test_doctor_warns_about_the_job_history(field: str) -> None:
+    """With a full disk, its verdict must not be "Nothing is wrong"."""
+    state = replace(HEALTHY, **{field: "the history is in trouble"})
+    findings = check_safeguards(report_of(state).safeguards, find_problems(state))
+    assert [finding.what for finding in findings if needs_attention([finding])] == [getattr(state, field)]
+
+
 def test_commands_without_an_agent_notice_missing_program_and_long_lease(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
