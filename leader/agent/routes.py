@@ -33,7 +33,7 @@ from leader.cron_failover.routes import register_uncertain_run_routes
 from leader.election.driver import ElectionDriver
 from leader.election.leadership_status import leadership
 from leader.errors import Refused
-from leader.inventory.routes import register_inventory_routes
+from leader.inventory.routes import register_inventory_routes, register_scanned_leader_route, scanned_leaders
 from leader.job_history.attempt_routes import JobAttemptRoutes
 from leader.job_history.routes import JobControlRoutes, JobListRoutes
 from leader.job_history.status import JobStatusReport, JobTrendReport
@@ -114,7 +114,12 @@ def _register_features(router: Router, agent: Agent, permissions: ApiPermissions
         agent.config.node.name,
         lambda: features.catch_up.require().missed_runs(),
     )
-    register_inventory_routes(routes_of(features.inventory), agent.config.node.name, features.inventories)
+    inventory_routes = routes_of(features.inventory)
+    register_inventory_routes(inventory_routes, agent.config.node.name, features.inventories)
+    register_scanned_leader_route(
+        inventory_routes,
+        lambda: scanned_leaders(agent.status.view(with_jobs=False).elections, features.inventories()),
+    )
     register_uncertain_run_routes(
         routes_of(features.cron_failover), lambda: features.cron_failover.require().uncertain_runs
     )
@@ -232,10 +237,12 @@ async def _page_data(agent: Agent, job: str) -> WebPageData:
     )
     if problems is None:
         problems = report_from_status(view, view.jobs, history.incidents, clock.wall_ms(), features.failed())
+    leaders = scanned_leaders(view.elections, features.inventories())
     if job:
-        details = (service.run_control.details((each.job, each.election)) for each in jobs.jobs)
-        attempts = {run.nonce: run.attempts for runs in details for run in runs if run.attempts > 1}
+        notes = service.run_control.run_notes(job)
         trends = features.job_trend.call(lambda feature: feature.report(job), JobTrendReport()).trends
-        return WebPageData(view, history, jobs, problems, attempts=attempts, trends=trends)
+        return WebPageData(
+            view, history, jobs, problems, run_notes=notes, trends=trends, scanned_leaders=leaders
+        )
     safeguards = features.safeguards.call(lambda safeguards: safeguards.report(), None)
-    return WebPageData(view, history, jobs, problems, safeguards)
+    return WebPageData(view, history, jobs, problems, safeguards, scanned_leaders=leaders)

@@ -13,6 +13,7 @@ from leader.claims.runs import JobKey
 from leader.cron_failover.readiness import NodeCronReadinessFault
 from leader.inventory.model import GuardedCrontabLine, NodeCronSnapshot
 from leader.job_history.history import JobHistory
+from leader.job_history.run_details import RunDetails
 from leader.job_history.status import JobDisableRecord
 
 
@@ -69,8 +70,8 @@ class ClusterState:
     disables: Mapping[JobKey, JobDisableRecord] = field(default_factory=dict)
     removed_jobs: Container[JobKey] = ()
     """The jobs that were in no crontab when all crontabs were last known."""
-    surviving_runs: Callable[[JobKey], Container[str]] = lambda _key: ()
-    """Returns the IDs of a job's runs that had a process which could not be killed."""
+    run_details: Callable[[JobKey, str], RunDetails] = lambda _key, nonce: RunDetails(nonce)
+    """Returns the details that the guard of a job's run has reported, given the run's ID."""
     unconfirmed_misses: Sequence[str] = ()
     """The names of the jobs that were called on this node, which has seen no start and cannot tell why."""
     started_ms: int = 0

@@ -7,9 +7,11 @@ from leader.alerts.cluster_state import ClusterState, parse_utc
 from leader.alerts.problems import Problem, ProblemKind
 from leader.base.durations import format_duration
 from leader.claims.runs import FINISHED_STATES, RunState
+from leader.claims.stop_causes import StopCause
 from leader.election.rules.events import LeadershipEndCause
 from leader.inventory.schedule import DAY_MS, HOUR_MS, MINUTE_MS
 from leader.job_history.history import FAILURE_STATES, JobHistory, JobHistoryEntry
+from leader.job_history.run_details import RunDetails
 
 WARNING_WINDOW_MS = HOUR_MS
 """How long a missed or interrupted run, a freeze or a clock jump stays a warning."""
@@ -17,6 +19,16 @@ STUCK_SKIPS = 3
 PLANNED_ENDS = (LeadershipEndCause.HANDED_OVER, LeadershipEndCause.PAUSED, LeadershipEndCause.PREEMPTED)
 PLANNED_END_WINDOW_MS = 10_000
 """How long after its scheduled time cron may still be starting a job."""
+STOP_EXPLANATIONS = {
+    StopCause.HANDOVER: "the node handed its leadership over",
+    StopCause.LEADERSHIP_LOST: "the node lost its leadership",
+    StopCause.LEADERSHIP_UNCONFIRMED: "the node could not confirm its leadership",
+    StopCause.LIBRARY_EXCEPTION: "its code raised LeadershipLost",
+    StopCause.STOP_REQUEST: "an operator ran leader job stop",
+    StopCause.SUPERVISOR_FAILED: "its supervisor process was killed or hung",
+    StopCause.SURVIVOR: "it left a process that could not be killed",
+    StopCause.SYSTEM_ERROR: "a system call of its guard failed",
+}
 
 
 def job_problems(state: ClusterState) -> Iterator[Problem]:
@@ -45,9 +57,7 @@ def failure_problem(state: ClusterState, job: JobHistory, run: JobHistoryEntry) 
     if run.state == RunState.MISSED:
         outcome = f"was missed{_describe_miss(state, job, run)}"
     elif run.state == RunState.STOPPED:
-        # The exit code is leader's own, and a run's record does not tell the two causes apart.
-        lasted = format_duration(round(run.duration_ms, -3))  # whole seconds
-        outcome = f"was stopped on {run.node} after {lasted}, at its time limit or on loss of leadership"
+        outcome = _describe_stop(run, state.run_details(job.key, run.nonce))
     else:
         verb = "failed" if run.state == RunState.FAILED else f"was {run.state}"
         outcome = f"{verb} on {run.node}" + (f" with exit code {run.code}" if run.code else "")
@@ -69,6 +79,16 @@ def late_start_event(state: ClusterState, job: JobHistory) -> Problem | None:
     return replace(
         _job_problem(state, job, run, ProblemKind.LATE_START, outcome), command="", at_ms=run.started_ms
     )
+
+
+def _describe_stop(run: JobHistoryEntry, details: RunDetails) -> str:
+    """Describe a stopped run with its cause. Its exit code is omitted, because that is leader's own."""
+    if details.stop_cause == StopCause.TIME_LIMIT and details.time_limit_ms:
+        return f"exceeded its {format_duration(details.time_limit_ms)} limit on {run.node}"
+    lasted = format_duration(round(run.duration_ms, -3))  # whole seconds
+    # An older guard or agent reports no cause, and a newer one may report an unknown code.
+    explanation = STOP_EXPLANATIONS.get(details.stop_cause)
+    return f"was stopped on {run.node} after {lasted}" + (f" because {explanation}" if explanation else "")
 
 
 def _describe_miss(state: ClusterState, job: JobHistory, run: JobHistoryEntry) -> str:
@@ -108,7 +128,7 @@ def _describe_missing_leader(state: ClusterState, election: str, at_ms: int) -> 
 def _stuck_run(state: ClusterState, job: JobHistory) -> Iterator[Problem]:
     # A run that survives its time limit stays running, so no failure would ever report it.
     for survivor in job.running:
-        if survivor.nonce in state.surviving_runs(job.key) and survivor.order_ms > job.cleared_ms:
+        if state.run_details(job.key, survivor.nonce).survived_kill and survivor.order_ms > job.cleared_ms:
             outcome = f"is stuck on {survivor.node}: a process of another user could not be killed"
             problem = _job_problem(state, job, survivor, ProblemKind.STUCK, outcome)
             yield replace(problem, at_ms=survivor.started_ms)

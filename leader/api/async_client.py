@@ -25,6 +25,7 @@ from leader.api.run_reporting import RECONNECT_INTERVAL_NS, JobRunReportBuilder,
 from leader.api.transport import open_socket
 from leader.base.clock import SECOND_NS, now_ns
 from leader.base.snapshot import LeadershipStatus
+from leader.claims.stop_causes import StopCause
 from leader.fastpath import quote
 
 
@@ -52,6 +53,7 @@ class AsyncJobRunReporter:
 
     def __init__(self, run: JobRunReportBuilder) -> None:
         self._run = run
+        self._run.stop_cause = StopCause.LIBRARY_EXCEPTION  # see `classify_exit`
         self._owner_pid = os.getpid()
         self._task: asyncio.Task[None]
 

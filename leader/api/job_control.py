@@ -14,11 +14,12 @@ from leader.api.transport import (
 )
 from leader.base.clock import SECOND_NS, now_ns
 from leader.base.immutable import immutable
-from leader.errors import AgentUnreachable, Refused, UsageError
+from leader.errors import AgentUnreachable, LeaderError, Refused, UsageError
 from leader.fastpath import quote
 from leader.job_history.status import (
     CatchUpReport,
     JobOutputView,
+    JobRunNotes,
     JobStatus,
     JobStatusReport,
     JobTrend,
@@ -49,10 +50,10 @@ class JobChangeResult:
 
 
 @immutable
-class JobAttempts:
-    """The number of attempts of a job's retried runs, by run ID."""
+class ScannedLeaders:
+    """The leader of each election, if its crontab scan is complete."""
 
-    attempts: Mapping[str, int]
+    leaders: Mapping[str, str]
 
 
 def fetch_job_status(client: AgentClientBase, job: str = "") -> JobStatusReport:
@@ -74,15 +75,23 @@ def fetch_job_output(client: AgentClientBase, job: str, election: str | None = N
     return _request(client, JobOutputView, f"/v1/jobs/{quote(job)}/logs", {"election": election})
 
 
-def fetch_job_attempts(client: AgentClientBase, job: str) -> Mapping[str, int]:
-    """Fetch the number of attempts of the job's retried runs, by run ID. An older agent knows none.
+def fetch_run_notes(client: AgentClientBase, job: str) -> JobRunNotes:
+    """Fetch the attempts and stop causes of the job's runs. An older agent knows none.
 
     Raises:
         LeaderError: the agent is unreachable.
     """
     try:
-        return _request(client, JobAttempts, f"/v1/job-attempts/{quote(job)}").attempts
+        return _request(client, JobRunNotes, f"/v1/job-attempts/{quote(job)}")
     except OutdatedAgentError:
+        return JobRunNotes()
+
+
+def fetch_scanned_leaders(client: AgentClientBase) -> Mapping[str, str]:
+    """Fetch the leader of each election whose crontab scan is complete, or nothing if the request fails."""
+    try:
+        return _request(client, ScannedLeaders, "/v1/scanned-leaders").leaders
+    except LeaderError:  # the agent may be older, or its inventory may be down
         return {}
 
 

@@ -40,6 +40,7 @@ CONNECT_AFTER_DENIAL = "join after a no"
 
 REASON_HANDOVER = "this node hands its leadership over"
 REASON_NOT_LEADER = "this node no longer leads"
+REASON_NEW_TERM = "this node leads with term"
 REASON_UNCONFIRMED = "it is no longer certain that this node leads"
 REASON_TIME_LIMIT = "it ran for longer than it may"
 
@@ -127,7 +128,7 @@ class JobStopPolicy:
         if term == self.term:
             self.until_ns = max(self.until_ns, until_ns)
         elif term:
-            self.end(f"this node leads with term {term} now")
+            self.end(f"{REASON_NEW_TERM} {term} now")
         grace_ns = self.deadline_ns - self._grace_ns
         if now >= grace_ns and (self._last_query_ns >= grace_ns or now >= self.deadline_ns - self._margin_ns):
             self.end(REASON_UNCONFIRMED)

@@ -26,6 +26,7 @@ from leader.api.run_reporting import JobRunLivenessConnection, JobRunReportBuild
 from leader.api.transport import open_socket
 from leader.base.clock import SECOND_MS
 from leader.claims.gap import DEFAULT_GAP_MS, max_wait_ms
+from leader.claims.stop_causes import StopCause
 from leader.errors import LeadershipLost, Undecided, UsageError
 
 DEFAULT_GAP_S = DEFAULT_GAP_MS / SECOND_MS
@@ -147,6 +148,7 @@ class JobRunReporter:
 
     def __init__(self, run: JobRunReportBuilder) -> None:
         self._run = run
+        self._run.stop_cause = StopCause.LIBRARY_EXCEPTION  # see `classify_exit`
         self._owner_pid = os.getpid()
         self._stop_reader, self._stop_writer = socket.socketpair()
         self._thread = threading.Thread(target=self._keep_connected, name="leader-once", daemon=True)

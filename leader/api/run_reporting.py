@@ -61,6 +61,10 @@ class JobRunReportBuilder:
         self.output: bytes | None = None
         """The end of the job's output, which is reported if the run fails."""
         self.output_truncated = False
+        self.stop_cause = ""
+        """The `StopCause` that is reported if the run ends as stopped."""
+        self.time_limit_ms = 0
+        """The time limit that the run has exceeded, if any."""
         self.needs_majority = True
         """Whether the result is resent until a majority has stored it, or only until the agent has it."""
         self.retry_in_background = self._retry_in_thread
@@ -88,6 +92,8 @@ class JobRunReportBuilder:
             "duration_ms": duration_ms,
             "term": self._term,
         }
+        if state == "stopped":  # an older agent ignores these fields
+            payload |= {"stop_cause": self.stop_cause, "time_limit_ms": self.time_limit_ms}
         if self.output is not None and state != "done":
             from binascii import b2a_base64  # noqa: PLC0415 - only failed runs need it
 

@@ -31,6 +31,7 @@ from leader.claims.gap import (
 )
 from leader.claims.responses import claim_response, conflict_response, job_error_response, with_flag
 from leader.claims.runs import RunRecord, RunState
+from leader.claims.stop_causes import MAX_STOP_CAUSE_CHARS
 from leader.claims.tick_claim import JobClaimDecision, JobClaimRequest
 from leader.config.model import Config
 from leader.election.driver import ElectionDriver
@@ -76,7 +77,7 @@ class StartManualRun(Protocol):
 
 
 class RunStopRequests(Protocol):
-    """The requests of `leader job stop`; see `leader/job_history/run_control.py`."""
+    """The requests of `leader job stop`, and the causes of stops; see `leader/job_history/run_control.py`."""
 
     def is_stop_requested(self, run: RunRecord) -> bool:
         """Return whether an operator has asked to stop this run."""
@@ -86,6 +87,9 @@ class RunStopRequests(Protocol):
 
     def clear_requested_stop(self, run: RunRecord) -> asyncio.Event | None:
         """Clear a run that was stopped on request; the event is set once that is stored."""
+
+    def record_stop_cause(self, run: RunRecord, cause: str, time_limit_ms: int) -> None:
+        """Share the `StopCause` of a stopped run with all nodes."""
 
 
 @immutable
@@ -333,8 +337,11 @@ class ClaimRoutes:
         state = RunState(body.choice("state", tuple(map(str, END_STATES))))
         ended, output = self._parse_run(job, body, state), _parse_output(body)
         truncated = body.flag("output_truncated") or len(output) > MAX_OUTPUT_BYTES
+        cause, time_limit_ms = _parse_stop_cause(body), body.number("time_limit_ms", 0)
 
         def record() -> asyncio.Event:
+            # The cause is sent first, so that alerts can name it. The result does not wait for it.
+            self._callbacks.stop_requests.record_stop_cause(ended, cause, time_limit_ms)
             written = self._jobs.runs.report_end(ended)
             if body.has("output") and peer is not None:
                 self._callbacks.store_output(ended, output[-MAX_OUTPUT_BYTES:], peer, truncated=truncated)
@@ -379,6 +386,12 @@ def _called_at(body: JsonRequestBody) -> int:
 def _rounded(wait_ms: int) -> int:
     """Round a timeout of 1 s or more to the nearest 100 ms, so that a message shows 4,987 ms as 5 s."""
     return round(wait_ms, -2) if wait_ms >= clock.SECOND_MS else wait_ms
+
+
+def _parse_stop_cause(body: JsonRequestBody) -> str:
+    """Return the reported cause of a stop, or "" for an older guard. A newer guard may send any code."""
+    cause = body.text("stop_cause", MAX_STOP_CAUSE_CHARS)
+    return cause and validate_name(cause, "stop_cause")
 
 
 def _parse_output(body: JsonRequestBody) -> bytes:

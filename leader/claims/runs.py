@@ -50,7 +50,7 @@ class RunState(StrEnum):
     FAILED = "failed"
     """The command exited with a nonzero code."""
     STOPPED = "stopped"
-    """The command was stopped because leadership was lost or it timed out."""
+    """The command was stopped; `stop_causes.py` lists the causes."""
     INTERRUPTED = "interrupted"
     """The claimant died before reporting a result; the command may not have started."""
     TAKEN = "taken"

@@ -7,9 +7,10 @@ from leader.alerts.problems import Problem
 from leader.api.job_control import (
     OutdatedAgentError,
     UnknownJobError,
-    fetch_job_attempts,
     fetch_job_status,
     fetch_job_trends,
+    fetch_run_notes,
+    fetch_scanned_leaders,
 )
 from leader.api.queries import ReadOnlyAgentClient
 from leader.base.clock import wall_ms
@@ -19,8 +20,8 @@ from leader.cli.crontab_commands import read_commands
 from leader.cli.output import show, show_json
 from leader.cli.problems import fetch_problems
 from leader.errors import AgentUnreachable, Refused
-from leader.job_history.status import JobStatusReport, JobTrend
-from leader.tui.decode import read_agent, read_job
+from leader.job_history.status import JobRunNotes, JobStatusReport, JobTrend
+from leader.tui.decode import read_job
 from leader.tui.formatting import cell
 from leader.tui.job_list import JobStatusPresenter, report_from_views, summarize_jobs
 from leader.tui.job_trend import displayed_days, trend_lines
@@ -52,17 +53,16 @@ def show_jobs(agent: ReadOnlyAgentClient, name: str, *, as_json: bool) -> None:
         return
     report = _fetch_report(agent, name)
     problems = fetch_problems(agent).problems
-    jobs = summarize_jobs(report, problems)
-    attempts = fetch_job_attempts(agent, name) if name else {}
+    jobs = summarize_jobs(report, problems, fetch_scanned_leaders(agent))
+    notes = fetch_run_notes(agent, name) if name else JobRunNotes()
     if not sys.stdout.isatty():
-        show(run_table(*jobs, attempts=attempts) if name else piped_job_table(jobs))
+        show(run_table(*jobs, notes=notes) if name else piped_job_table(jobs))
         return
     warnings = list(cluster_warnings(report, problems))
     commands = read_commands(report)
-    if name:
-        parts = _details(jobs, commands, attempts, _fetch_leaders(agent), fetch_job_trends(agent, name))
-    else:
-        parts = _listing(jobs, commands)
+    parts = (
+        _details(jobs, commands, notes, fetch_job_trends(agent, name)) if name else _listing(jobs, commands)
+    )
     show(*warnings, *([BLANK] if warnings else []), *parts)
 
 
@@ -73,13 +73,15 @@ def job_section(
 
     If the request for the job status fails, use the runs in `view`, the cluster status fetched earlier.
     """
+    leaders: Mapping[str, str] = {}
     try:
         report = _fetch_report(agent)
+        leaders = fetch_scanned_leaders(agent)
     except AgentUnreachable:
         report = report_from_views(view.node, view.jobs, wall_ms())
     if not report.jobs:
         return []
-    jobs = summarize_jobs(report, problems)
+    jobs = summarize_jobs(report, problems, leaders)
     return [BLANK, *(_listing(jobs, {}) if sys.stdout.isatty() else [piped_job_table(jobs)])]
 
 
@@ -101,14 +103,6 @@ def _fetch_report(agent: ReadOnlyAgentClient, name: str = "") -> JobStatusReport
     return report
 
 
-def _fetch_leaders(agent: ReadOnlyAgentClient) -> dict[str, str]:
-    """Return the leader of each election, or nothing if the request fails."""
-    try:
-        return {view.election: view.leader for view in read_agent(agent.status()).elections}
-    except (AgentUnreachable, ValueError):
-        return {}
-
-
 def _no_runs_error(name: str) -> Refused:
     return Refused(f"no run of job {name!r} is known: `leader jobs` lists the known ones")
 
@@ -125,15 +119,14 @@ def _listing(jobs: Sequence[JobStatusPresenter], commands: CrontabCommands) -> I
 def _details(
     jobs: Sequence[JobStatusPresenter],
     commands: CrontabCommands,
-    attempts: Mapping[str, int],
-    leaders: Mapping[str, str],
+    notes: JobRunNotes,
     trends: Sequence[JobTrend],
 ) -> Iterator[OutputPart]:
     for index, job in enumerate(jobs):
         if index:
             yield BLANK
-        yield from job_details(job, commands, leaders.get(job.status.election, ""))
-        yield from section(run_table(job, attempts=attempts))
+        yield from job_details(job, commands)
+        yield from section(run_table(job, notes=notes))
         if lines := trend_lines(displayed_days(trends, job.status.election), job.now_ms):
             yield from (BLANK, *lines)
         if job.status.has_output:

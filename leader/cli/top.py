@@ -99,10 +99,16 @@ class DashboardSocketClient:
             return await self._request(f"/v1/job-status/{quote(job)}" if job else "/v1/job-status")
         return None
 
-    async def job_attempts(self, job: str) -> Mapping[str, int]:
-        """Fetch the number of attempts of the job's retried runs, by run ID. An older agent knows none."""
+    async def run_notes(self, job: str) -> Mapping[str, Any]:
+        """Fetch the attempts and stop causes of the job's runs. An older agent knows none."""
         with suppress(UnsupportedApiRouteError):
-            return dict((await self._request(f"/v1/job-attempts/{quote(job)}")).get("attempts", {}))
+            return await self._request(f"/v1/job-attempts/{quote(job)}")
+        return {}
+
+    async def scanned_leaders(self) -> Mapping[str, str]:
+        """Fetch the leaders whose scan is complete; none if the agent is too old or its inventory is down."""
+        with suppress(AgentRejectedRequestError):
+            return dict((await self._request("/v1/scanned-leaders")).get("leaders", {}))
         return {}
 
     async def problems(self) -> Mapping[str, Any] | None:

@@ -1,8 +1,9 @@
-"""`GET /v1/inventory`: each node's cron status, and each distinct inventory with its next runs."""
+"""The inventory's routes: each node's cron status and lines, and the leaders whose lines are all known."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 
 from leader.base import clock
+from leader.base.snapshot import ElectionView
 from leader.inventory.model import CrontabInventory, NodeCronSnapshot
 from leader.inventory.schedule import TimeZone
 from leader.server.http import HttpRequest, HttpResponse, json_response
@@ -18,6 +19,19 @@ def register_inventory_routes(
         return json_response(200, inventory_document(own_node, nodes(), clock.wall_ms()))
 
     routes.get("/v1/inventory", inventory)
+
+
+def register_scanned_leader_route(routes: FeatureRoutes, leaders: Callable[[], Mapping[str, str]]) -> None:
+    """Register the route. `leaders` returns the current result of `scanned_leaders`."""
+    routes.get("/v1/scanned-leaders", lambda _request: json_response(200, {"leaders": leaders()}))
+
+
+def scanned_leaders(
+    elections: Iterable[ElectionView], nodes: Mapping[str, NodeCronSnapshot]
+) -> dict[str, str]:
+    """Return the leader of each election, if its scan is complete. Others may have unlisted lines."""
+    known = {name for name, node in nodes.items() if node.is_known}
+    return {view.election: view.leader for view in elections if view.leader in known}
 
 
 def inventory_document(

@@ -93,9 +93,5 @@ class JobAttemptRoutes:
         return json_response(200, {"recorded": True})
 
     def _attempts(self, _request: HttpRequest, job: str) -> HttpResponse:
-        """Respond with the number of attempts of each retried run of the job, by run ID."""
-        keys = [key for key in self._history.jobs() if key[0] == job]
-        details = [run for key in keys for run in self._control.details(key)]
-        return json_response(
-            200, {"attempts": {run.nonce: run.attempts for run in details if run.attempts > 1}}
-        )
+        """Respond with the attempts of the job's retried runs and the causes of its stopped runs."""
+        return json_response(200, self._control.run_notes(job))

@@ -4,6 +4,7 @@ Output is read with a POST. Browsers add an Origin header to every POST, and tho
 page can read it even through a proxy to the Unix socket.
 """
 
+import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from difflib import get_close_matches
@@ -13,9 +14,9 @@ from leader.base.durations import MAX_PAUSE_MS
 from leader.base.sanitize import MAX_NAME_LENGTH
 from leader.base.snapshot import JobView
 from leader.errors import Refused
-from leader.job_history.service import JobManagementService
-from leader.job_history.status import MAX_REASON_CHARS, JobStatus
-from leader.server.http import HttpRequest, HttpResponse, deferred, error_response, json_response
+from leader.job_history.service import JOBS_PER_SLICE, JobManagementService
+from leader.job_history.status import MAX_REASON_CHARS, JobStatus, JobStatusReport
+from leader.server.http import HttpRequest, HttpResponse, deferred, error_response, json_line, json_response
 from leader.server.peers import PeerCredentials
 from leader.server.permissions import ApiPermissions
 from leader.server.request_body import BadRequestError, JsonRequestBody
@@ -74,10 +75,10 @@ class JobListRoutes:
         async def produce() -> HttpResponse:
             service = self._service()
             await service.wait_synced()
-            report = service.report(job)
+            report = await service.report_in_slices(job)
             if job and not report.jobs:
-                return _no_such_job(service, job)
-            return json_response(200, report)
+                return await _no_such_job(service, job)
+            return HttpResponse(200, await encode_in_slices(report))
 
         return deferred(produce)
 
@@ -127,7 +128,7 @@ async def _execute(
     await service.wait_synced()
     jobs = service.report(name).jobs
     if not jobs:
-        return _no_such_job(service, name)
+        return await _no_such_job(service, name)
     if selected := [job for job in jobs if election in (None, job.election)]:
         return json_response(200, await action(service, selected, body, peer))
     elections = ", ".join(job.election for job in jobs)
@@ -135,10 +136,21 @@ async def _execute(
     return json_response(404, {"error": message, "matches": []})
 
 
-def _no_such_job(service: JobManagementService, name: str) -> HttpResponse:
+async def encode_in_slices(report: JobStatusReport) -> bytes:
+    """Return `json_line(report)`, and let the event loop run meanwhile, so that renewals are not delayed."""
+    slices = []
+    for start in range(0, len(report.jobs), JOBS_PER_SLICE):
+        array = json_line(report.jobs[start : start + JOBS_PER_SLICE])
+        slices.append(array.removeprefix(b"[").removesuffix(b"]\n"))
+        await asyncio.sleep(0)
+    # Quotes inside strings are escaped, so only the field itself can match.
+    return json_line(replace(report, jobs=())).replace(b'"jobs": []', b'"jobs": [%b]' % b", ".join(slices))
+
+
+async def _no_such_job(service: JobManagementService, name: str) -> HttpResponse:
     """Build a 404 response for an unknown job that suggests similar job names, substring matches first."""
     name = name[: MAX_NAME_LENGTH + 1]
-    names = sorted({job.job for job in service.report().jobs})
+    names = sorted({job.job for job in (await service.report_in_slices()).jobs})
     containing = [other for other in names if name.lower() in other.lower()]
     matches = list(dict.fromkeys(containing + get_close_matches(name, names)))[:MAX_MATCHES]
     advice = f"did you mean {', '.join(matches)}?" if matches else "see leader jobs"

@@ -1,4 +1,4 @@
-"""The shared state of runs that their history entries cannot hold: stop requests, attempts and survivors.
+"""The shared state of runs that their history entries cannot hold: stop requests, and details of runs.
 
 Released agents reject unknown fields in a history, so this state has two tables of its own. Each record is a
 JSON array under the key `job:election`, and the last write wins.
@@ -7,18 +7,22 @@ JSON array under the key `job:election`, and the last write wins.
 import asyncio
 from collections.abc import Callable, Iterable
 from dataclasses import replace
-from typing import Any, NamedTuple
+from typing import Any
 
 from leader.base.event_bus import EventListener
 from leader.base.validators import require_name, require_strings
 from leader.claims.gap import STOP_EVENT
 from leader.claims.runs import MAX_STORED_RUNS, JobKey, RunRecord, RunState
+from leader.claims.stop_causes import MAX_STOP_CAUSE_CHARS
 from leader.job_history.history import MAX_RUNNING_RUNS, JobHistoryEntry
 from leader.job_history.records import record_key
+from leader.job_history.run_details import RunDetails
+from leader.job_history.status import JobRunNotes
 from leader.job_history.store import JobHistoryStore
 from leader.records.model import ReplicatedTableSchema
 from leader.records.store import SharedRecordStore
 from leader.records.table import ReplicatedRecordTable
+from leader.server.request_body import MAX_DURATION_MS
 
 MAX_ATTEMPTS = 9999
 """The limit of the stored number. It leaves room above the limit of the guards."""
@@ -26,25 +30,23 @@ MAX_DETAILED_RUNS = 2 * MAX_STORED_RUNS
 """How many runs of one job keep their details."""
 
 
-class RunDetails(NamedTuple):
-    """The details of a run that was retried or could not be killed. They are stored by field position."""
-
-    nonce: str
-    attempts: int = 1
-    survived_kill: bool = False
-
-
 def _decode_nonces(values: object) -> tuple[str, ...]:
     return tuple(map(require_name, require_strings(values)))
 
 
 def _decode_details(rows: list[Any]) -> tuple[RunDetails, ...]:
-    details = []
-    for nonce, attempts, survived_kill, *_ in rows[:MAX_DETAILED_RUNS]:
-        if type(attempts) is not int or not 1 <= attempts <= MAX_ATTEMPTS:
-            raise ValueError("invalid number of attempts")
-        details.append(RunDetails(require_name(nonce), attempts, bool(survived_kill)))
-    return tuple(details)
+    # A newer release may append fields.
+    return tuple(_validate(RunDetails(*row[: len(RunDetails._fields)])) for row in rows[:MAX_DETAILED_RUNS])
+
+
+def _validate(run: RunDetails) -> RunDetails:
+    if type(run.attempts) is not int or not 1 <= run.attempts <= MAX_ATTEMPTS:
+        raise ValueError("invalid number of attempts")
+    if type(run.time_limit_ms) is not int or not 0 <= run.time_limit_ms <= MAX_DURATION_MS:
+        raise ValueError("invalid time limit")
+    if run.stop_cause != "" and len(require_name(run.stop_cause)) > MAX_STOP_CAUSE_CHARS:
+        raise ValueError("invalid stop cause")
+    return run._replace(nonce=require_name(run.nonce), survived_kill=bool(run.survived_kill))
 
 
 def _has_survivor(details: tuple[RunDetails, ...]) -> bool:
@@ -56,7 +58,7 @@ STOP_REQUEST_SCHEMA: ReplicatedTableSchema[tuple[str, ...]] = ReplicatedTableSch
 )
 """The value lists the IDs of the runs that the job's latest `leader job stop` applies to."""
 RUN_DETAILS_SCHEMA: ReplicatedTableSchema[tuple[RunDetails, ...]] = ReplicatedTableSchema(
-    "run-details", 1000, 100 * MAX_DETAILED_RUNS, list, _decode_details, is_pinned=_has_survivor
+    "run-details", 1000, 130 * MAX_DETAILED_RUNS, list, _decode_details, is_pinned=_has_survivor
 )
 """The most recently changed run comes first. A survivor is pinned, since its eviction would end its alert."""
 
@@ -124,20 +126,34 @@ class JobRunControl:
         """Return the details of the job's recent runs. A run without any had one attempt."""
         return self._details.get(record_key(key), ())
 
-    def surviving_runs(self, key: JobKey) -> set[str]:
-        """Return the IDs of the job's runs that had a process which could not be killed."""
-        return {run.nonce for run in self.details(key) if run.survived_kill}
+    def find_details(self, key: JobKey, nonce: str) -> RunDetails:
+        """Return the details of one run, with the default values if none are stored."""
+        return next((run for run in self.details(key) if run.nonce == nonce), RunDetails(nonce))
+
+    def run_notes(self, job: str) -> JobRunNotes:
+        """Return the attempts and stop causes of the runs of a job name, in all elections."""
+        runs = [run for name, runs in self._details.items() if name.partition(":")[0] == job for run in runs]
+        return JobRunNotes(
+            attempts={run.nonce: run.attempts for run in runs if run.attempts > 1},
+            stop_causes={run.nonce: run.stop_cause for run in runs if run.stop_cause},
+        )
 
     def record_attempt(self, key: JobKey, nonce: str, attempt: int) -> None:
         """Record that a run begins the attempt with this number."""
-        self._put_details(key, self._find_details(key, nonce)._replace(attempts=attempt))
+        self._put_details(key, self.find_details(key, nonce)._replace(attempts=attempt))
 
     def record_survivor(self, key: JobKey, nonce: str) -> None:
         """Record that a process of a run could not be killed."""
-        self._put_details(key, self._find_details(key, nonce)._replace(survived_kill=True))
+        self._put_details(key, self.find_details(key, nonce)._replace(survived_kill=True))
 
-    def _find_details(self, key: JobKey, nonce: str) -> RunDetails:
-        return next((run for run in self.details(key) if run.nonce == nonce), RunDetails(nonce))
+    def record_stop_cause(self, run: RunRecord, cause: str, time_limit_ms: int) -> None:
+        """Record the `StopCause` that the guard of a stopped run has reported, if any."""
+        # A write to a partly loaded table would replace the details of the job's other runs.
+        if run.state is not RunState.STOPPED or not cause or not self._history.is_loaded:
+            return
+        key = run.job, run.election
+        details = self.find_details(key, run.nonce)
+        self._put_details(key, details._replace(stop_cause=cause, time_limit_ms=time_limit_ms))
 
     def _put_details(self, key: JobKey, changed: RunDetails) -> None:
         history = self._history.get(key)

@@ -4,6 +4,7 @@ These classes are the JSON of `/v1/job-status`. Points in time are Unix millisec
 """
 
 from collections.abc import Mapping
+from dataclasses import field
 from typing import Any, TypeVar
 
 from leader.base.immutable import immutable
@@ -92,6 +93,14 @@ class JobStatusReport:
     outdated_nodes: tuple[str, ...] = ()
     storage_problem: str = ""
     limit_warning: str = ""
+
+
+@immutable
+class JobRunNotes:
+    """The JSON of `/v1/job-attempts`, by run ID: the attempts of retried runs, and the causes of stops."""
+
+    attempts: Mapping[str, int] = field(default_factory=dict)
+    stop_causes: Mapping[str, str] = field(default_factory=dict)
 
 
 @immutable

@@ -6,7 +6,15 @@
 import os
 
 from leader.api.claims import Headers, JobInvocation, RequestFields, exchange, read_head
-from leader.api.lease_policy import NEVER_NS, JobStopPolicy
+from leader.api.lease_policy import (
+    NEVER_NS,
+    REASON_HANDOVER,
+    REASON_NEW_TERM,
+    REASON_NOT_LEADER,
+    REASON_TIME_LIMIT,
+    REASON_UNCONFIRMED,
+    JobStopPolicy,
+)
 from leader.api.run_reporting import (
     JobRunLivenessConnection,
     JobRunReportBuilder,
@@ -14,10 +22,20 @@ from leader.api.run_reporting import (
     retry_end_report,
 )
 from leader.base.clock import MILLISECOND_NS, now_ns
+from leader.claims.stop_causes import StopCause
 from leader.errors import AgentUnreachable, suppress
 from leader.jobs.processes import ignored_signals
 from leader.jobs.start import job_environment, print_error
-from leader.jobs.supervisor import TERMINATING_SIGNALS, ForegroundJobRunner, JobExitStatus, SignalPipe
+from leader.jobs.supervisor import (
+    REASON_STOP_REQUEST,
+    REASON_SUPERVISOR_HUNG,
+    REASON_SUPERVISOR_KILLED,
+    REASON_SURVIVOR,
+    TERMINATING_SIGNALS,
+    ForegroundJobRunner,
+    JobExitStatus,
+    SignalPipe,
+)
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -38,6 +56,18 @@ REPORT_TIMEOUT_NS = 30_000_000_000
 """Time for the supervisor to kill the job and report, before it counts as hung."""
 SURVIVOR_POLL_NS = 1_000_000_000
 SERVER_ERROR = 500
+STOP_CAUSES = {
+    REASON_TIME_LIMIT: StopCause.TIME_LIMIT,
+    REASON_HANDOVER: StopCause.HANDOVER,
+    REASON_NOT_LEADER: StopCause.LEADERSHIP_LOST,
+    REASON_NEW_TERM: StopCause.LEADERSHIP_LOST,
+    REASON_UNCONFIRMED: StopCause.LEADERSHIP_UNCONFIRMED,
+    REASON_STOP_REQUEST: StopCause.STOP_REQUEST,
+    REASON_SUPERVISOR_KILLED: StopCause.SUPERVISOR_FAILED,
+    REASON_SUPERVISOR_HUNG: StopCause.SUPERVISOR_FAILED,
+    REASON_SURVIVOR: StopCause.SURVIVOR,
+}
+"""The cause to report, by the beginning of the stop reason. A term or a second reason may follow it."""
 
 
 class JobRunOptions:
@@ -101,7 +131,7 @@ class ClaimedJobRun:
                 self._wait_for_survivors(attempt.runner)
         except OSError:
             # Without a report, the agent would record the run as interrupted, and it could be rerun.
-            report_end(self._report, "stopped", UNDECIDED)
+            self._report_stop(StopCause.SYSTEM_ERROR)
             raise
         finally:
             self._connection.close()
@@ -109,7 +139,8 @@ class ClaimedJobRun:
             # With --stop-on-loss, the job must not run beside a new leader.
             # The tick stays claimed, so its end is reported.
             self._print("the command was not started: this node no longer leads")
-            report_end(self._report, "stopped", UNDECIDED)
+            # An agent that does not respond also ends here, so the leadership may not be lost.
+            self._report_stop(StopCause.LEADERSHIP_UNCONFIRMED)
             return UNDECIDED
         return self._report_result(attempt)
 
@@ -163,12 +194,19 @@ class ClaimedJobRun:
             lines = "".join(f"{self._options.program}: {message}\n" for message in messages)
             self._report.output = relay.tail + lines.encode()
         if attempt.stop_reason:
-            report_end(self._report, "stopped", code)
+            self._report_stop(stop_cause(attempt.stop_reason))
             return code
         report_end(self._report, "failed" if code else "done", code)
         if relay:
             relay.wait_drained()
         return code
+
+    def _report_stop(self, cause: str) -> None:
+        self._report.stop_cause = cause
+        # A limit that was not reached can be too large for the agent, which would reject the result.
+        if cause == StopCause.TIME_LIMIT:
+            self._report.time_limit_ms = self._options.max_run_ms
+        report_end(self._report, "stopped", UNDECIDED)
 
     def _request(self, action: str, fields: RequestFields) -> tuple[int, Headers] | None:
         """Send the agent a request about this run. Return its response, or None if it must be repeated."""
@@ -182,6 +220,11 @@ class ClaimedJobRun:
 
     def _print(self, message: str) -> None:
         print_error(self._options.program, message)
+
+
+def stop_cause(stop_reason: str) -> str:
+    """Return the `StopCause` for a supervisor's stop reason, or "" if there is none."""
+    return next((cause for prefix, cause in STOP_CAUSES.items() if stop_reason.startswith(prefix)), "")
 
 
 def start_relay() -> "JobOutputRelay | None":

@@ -27,6 +27,9 @@ if TYPE_CHECKING:
 SIGNALLED = 128
 MAX_POLL_MS = 3_600_000
 REASON_STOP_REQUEST = "an operator stopped it with `leader job stop`"
+REASON_SUPERVISOR_KILLED = "its supervisor was killed"
+REASON_SUPERVISOR_HUNG = "its supervisor does not respond"
+REASON_SURVIVOR = "something that it started belongs to another user and could not be killed"
 TERMINATING_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
 FORWARDED = tuple(
     n for n in HANDLED_SIGNALS if n not in (signal.SIGCHLD, signal.SIGTTIN, signal.SIGTTOU, signal.SIGTSTP)
@@ -223,9 +226,9 @@ class ForegroundJobRunner:
                 for text in lines:
                     self._handle_report(text.decode())
                 if not chunk and self._result is None:
-                    self._kill_job("its supervisor was killed")
+                    self._kill_job(REASON_SUPERVISOR_KILLED)
             elif now_ns() >= self._deadline_ns:
-                self._kill_job("its supervisor does not respond")
+                self._kill_job(REASON_SUPERVISOR_HUNG)
         processes.reap()
         return self._result
 
@@ -473,6 +476,5 @@ class JobSupervisor:
     def _kill(self) -> None:
         if not processes.kill_all(self._pid):
             self._done = True
-            reason = self._policy.stop_reason or ""
-            reason += "; something that it started belongs to another user and could not be killed"
+            reason = f"{self._policy.stop_reason or ''}; {REASON_SURVIVOR}"
             self._policy.stop_reason = reason.lstrip("; ")

@@ -1,6 +1,6 @@
 """Each job's status joined with its problem, in the order and wording that all displays share."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from enum import IntEnum
 from typing import NamedTuple
 
@@ -48,6 +48,14 @@ class JobStatusPresenter(NamedTuple):
     status: JobStatus
     problem: Problem | None
     now_ms: int
+    scanned_leader: str = ""
+    """The leader of the job's election, or "" unless all its crontab lines are known."""
+
+    @property
+    def is_missing_on_leader(self) -> bool:
+        """Whether only followers have a line for the job, so that cron starts it nowhere."""
+        lines, leader = self.status.lines, self.scanned_leader
+        return bool(leader and lines) and not any(leader in line.nodes for line in lines)
 
     @property
     def last_run(self) -> JobRunSummary | None:
@@ -128,6 +136,8 @@ class JobStatusPresenter(NamedTuple):
         job = self.status
         if job.disabled:
             return StyledText("disabled", "bold yellow")
+        if self.is_missing_on_leader:
+            return StyledText("not on leader", "bold red", piped_text="not-on-leader")
         if job.next_run_ms is None:
             return cell("removed" if job.removed else "")
         return StyledText(prefix + short_duration(max(SECOND_MS, job.next_run_ms - self.now_ms)))
@@ -195,10 +205,15 @@ class JobStatusPresenter(NamedTuple):
         return f"disabled by {disable.user} on {disable.node}{left}{reason}"
 
 
-def summarize_jobs(report: JobStatusReport, problems: Iterable[Problem] = ()) -> list[JobStatusPresenter]:
+def summarize_jobs(
+    report: JobStatusReport,
+    problems: Iterable[Problem] = (),
+    scanned_leaders: Mapping[str, str] | None = None,
+) -> list[JobStatusPresenter]:
     """Return a presenter for each job in `report`, with the job's current problem attached.
 
-    The jobs are sorted by `JobGroup`, and keep the report's order within a group.
+    The jobs are sorted by `JobGroup`, and keep the report's order within a group. `scanned_leaders` has
+    the leader of each election, if all its crontab lines are known.
     """
     by_job, refusals = {}, {}
     for problem in problems:
@@ -211,7 +226,11 @@ def summarize_jobs(report: JobStatusReport, problems: Iterable[Problem] = ()) ->
         locations = (f"{line.file}:{line.number}" for line in job.lines if line.next_run_ms is None)
         return next(filter(None, map(refusals.get, locations)), by_job.get((job.job, job.election)))
 
-    jobs = [JobStatusPresenter(job, problem_of(job), report.now_ms) for job in report.jobs]
+    leaders = scanned_leaders or {}
+    jobs = [
+        JobStatusPresenter(job, problem_of(job), report.now_ms, leaders.get(job.election, ""))
+        for job in report.jobs
+    ]
     return sorted(jobs, key=lambda job: job.group(LONG_RUN_MS))
 
 

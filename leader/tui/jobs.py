@@ -9,7 +9,7 @@ from leader.alerts.problems import Problem, ProblemKind, list_names
 from leader.base.clock import utc_iso
 from leader.base.setting_commands import add_job_user_command
 from leader.claims.gap import late_delay_ms
-from leader.job_history.status import JobCrontabLineView, JobRunSummary, JobStatusReport
+from leader.job_history.status import JobCrontabLineView, JobRunNotes, JobRunSummary, JobStatusReport
 from leader.tui.formatting import cell, format_age, short_duration
 from leader.tui.job_list import STATE_STYLES, JobStatusPresenter
 from leader.tui.table import EMPTY_VALUE, OutputPart, StyledText, TableColumn, TableData
@@ -102,7 +102,8 @@ def unlisted_problem(job: JobStatusPresenter) -> str:
     # A refused line is among the warnings above the table.
     if problem is None or problem.kind == ProblemKind.CRONTAB:
         return ""
-    is_failure = problem.kind in (ProblemKind.FAILED, ProblemKind.STOPPED, ProblemKind.INTERRUPTED)
+    # The row of a stopped run lacks its cause, so that message is kept.
+    is_failure = problem.kind in (ProblemKind.FAILED, ProblemKind.INTERRUPTED)
     # While a later run is active, the row shows that run instead of the failure.
     is_rerunning = run is not None and run.state == "running"
     return "" if is_failure and not is_rerunning else problem.message
@@ -120,16 +121,11 @@ def cluster_warnings(report: JobStatusReport, problems: Iterable[Problem]) -> It
         yield cell(f"the older version of leader on {nodes} still runs disabled jobs", "bold red")
 
 
-def job_details(job: JobStatusPresenter, commands: CrontabCommands, leader: str = "") -> list[OutputPart]:
-    """Describe a job's state and crontab lines. `leader` is its election's leader, if known."""
+def job_details(job: JobStatusPresenter, commands: CrontabCommands) -> list[OutputPart]:
+    """Describe a job's state and crontab lines."""
     status = job.status
     parts: list[OutputPart] = [cell(f"job {status.job}, election {status.election}", "bold")]
     parts += job_state_lines(job)
-    if leader and status.lines and not any(leader in line.nodes for line in status.lines):
-        # The leader's scan may be incomplete, so the line is not certain to be missing.
-        parts.append(
-            cell(f"its line was not found on the leader, {leader}, which alone starts it", "bold red")
-        )
     for line in status.lines:
         parts += BLANK, *crontab_line_details(line, commands.get(line, ""))
     return parts
@@ -142,7 +138,9 @@ def job_state_lines(job: JobStatusPresenter) -> list[StyledText]:
         parts.append(cell(job.problem.message, "bold red"))
     if status.disabled:
         parts.append(cell(job.describe_disable(), "bold yellow"))
-    elif status.next_run_ms is not None:
+    if job.is_missing_on_leader:
+        parts.append(cell(f"no next run: the leader, {job.scanned_leader}, lacks this line", "bold red"))
+    elif status.next_run_ms is not None and not status.disabled:
         parts.append(StyledText(f"next run {job.next_run().text}, at {utc_iso(status.next_run_ms)}"))
     if (success_ms := status.last_success_ms) is not None:
         age = format_age(max(0, job.now_ms - success_ms))
@@ -166,12 +164,12 @@ def crontab_line_details(line: JobCrontabLineView, command: str = "") -> Iterato
         yield cell(f"this line cannot run: run `{add_job_user_command(line.user)}` on every node", "red")
 
 
-def run_table(*jobs: JobStatusPresenter, attempts: Mapping[str, int] | None = None) -> TableData:
+def run_table(*jobs: JobStatusPresenter, notes: JobRunNotes | None = None) -> TableData:
     """Build a table of the jobs' recent runs, grouped by job and newest first within each job.
 
-    Several jobs are passed when the same job name exists in more than one election. `attempts` has the
-    number of attempts of each retried run, by run ID.
+    Several jobs are passed when the same job name exists in more than one election.
     """
+    notes = notes or JobRunNotes()
     table = TableData(
         TableColumn("STARTED", piped_title="TICK"),
         *RUN_COLUMNS,
@@ -180,17 +178,16 @@ def run_table(*jobs: JobStatusPresenter, attempts: Mapping[str, int] | None = No
         TableColumn("ELECTION", rank=1),
         TableColumn("ATTEMPTS", rank=1),
         TableColumn("LATE", rank=1),
+        TableColumn("CAUSE"),
     )
     for job in jobs:
         election = cell(job.status.election if len(jobs) > 1 else "")
         for run in job.status.runs:
             term, manual = cell(str(run.term or "")), cell("yes" if run.manual else "")
             late = cell(short_duration(delay_ms) if (delay_ms := late_delay_ms(run.id)) else "")
-            started, attempt_count = (
-                cell(utc_iso(run.started_ms)),
-                cell(str((attempts or {}).get(run.id, ""))),
-            )
-            table.add_row(started, *_run_cells(job, run), term, manual, election, attempt_count, late)
+            started, attempts = cell(utc_iso(run.started_ms)), cell(str(notes.attempts.get(run.id, "")))
+            cause = cell(notes.stop_causes.get(run.id, ""))
+            table.add_row(started, *_run_cells(job, run), term, manual, election, attempts, late, cause)
     return table
 
 

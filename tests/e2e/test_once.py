@@ -311,6 +311,20 @@ def test_stop_on_loss_stops_job_before_next_leader_starts(cluster: Cluster, job:
     leader.wait()
 
 
+def test_run_stopped_by_step_down_is_reported_as_hand_over(
+    cluster: Cluster, job: str, tmp_path: Path
+) -> None:
+    """Its time limit was not reached, and is larger than any number that the agent accepts."""
+    leader, ready = cluster.wait_for_leader(), tmp_path / "ready"
+    options = "--stop-on-loss", "--max-run", "999999999w"
+    process = start(leader, job, "sh", "-c", f": >{ready}; exec sleep 1000", options=options)
+    until(ready.exists, "the job runs")
+    leader.run("step-down")
+    assert finish(process)[0] == UNDECIDED
+    successor = cluster.wait_for_leader(other_than=leader)
+    until(lambda: "hand-over" in successor.run("jobs", job).output.split(), "the successor lists the cause")
+
+
 def test_job_exceeding_max_run_is_stopped(cluster: Cluster, job: str) -> None:
     """It gets SIGTERM, `once` exits with 75 and one line, and the run is recorded as stopped."""
     leader = cluster.wait_for_leader()
@@ -319,6 +333,9 @@ def test_job_exceeding_max_run_is_stopped(cluster: Cluster, job: str) -> None:
     assert "was stopped" in complaint
     assert "longer" in complaint
     assert state(leader, job) == "stopped"
+    message, follower = f"{job} exceeded its 300ms limit on {leader.name}", cluster.others(leader)[0]
+    until(lambda: message in follower.run("health").output, "the follower names the cause")
+    until(lambda: "time-limit" in follower.run("jobs", job).output.split(), "the follower lists the cause")
 
 
 def test_overlap_skip_skips_tick_while_previous_run_is_active(cluster: Cluster, job: str) -> None:

@@ -168,6 +168,7 @@ def test_job_status_includes_crontab_lines_of_all_nodes(cluster: Cluster, leader
         check(report, "job-status")
         assert (status["recent"], status["lines"][0]["number"], status["lines"][0]["nodes"]) == ([], 2, ["c"])
         assert status["next_run_ms"] > report["now_ms"]
+        assert request(leader, "/v1/scanned-leaders")[0] == 200
         assert operate(leader, "yearly", "disable")["jobs"][0]["disabled"]
         (plain,) = (job["job"] for job in report["jobs"] if job["lines"] and job["job"] != "yearly")
         for action in ("disable", "logs"):

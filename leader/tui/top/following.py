@@ -51,8 +51,11 @@ class DashboardAgentClient(Protocol):
         Return None if the agent's version does not support the request.
         """
 
-    async def job_attempts(self, job: str) -> Mapping[str, int]:
-        """Request the number of attempts of the job's retried runs, by run ID."""
+    async def run_notes(self, job: str) -> Mapping[str, Any]:
+        """Request the attempts and stop causes of the job's runs."""
+
+    async def scanned_leaders(self) -> Mapping[str, str]:
+        """Request the leader of each election whose crontab scan is complete."""
 
     async def problems(self) -> Mapping[str, Any] | None:
         """Request the cluster's current problems; return None if the agent cannot report them."""
@@ -130,7 +133,8 @@ class DashboardAgentPoller:
             tasks.create_task(
                 self._refresh(status, REFRESH_S, [(self._status, self._state.update_status), problems])
             )
-            tasks.create_task(self._refresh(jobs, REFRESH_S, [job_status]))
+            leaders = self._agent.scanned_leaders, self._state.update_scanned_leaders
+            tasks.create_task(self._refresh(jobs, REFRESH_S, [job_status, leaders]))
             requests: list[tuple[Callable[[], Awaitable[Any]], Callable[[Any, int], None]]] = [
                 (self._agent.history, self._state.update_history),
                 (self._agent.jobs, self._state.update_jobs),

@@ -1,13 +1,19 @@
 """The dialog of `leader top` that shows one job's crontab lines, output and runs."""
 
 import asyncio
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from typing import ClassVar
 
 from textual.binding import BindingType
 
 from leader.base.clock import utc_iso
-from leader.job_history.status import JobOutputView, JobStatus, JobStatusReport, decode_job_document
+from leader.job_history.status import (
+    JobOutputView,
+    JobRunNotes,
+    JobStatus,
+    JobStatusReport,
+    decode_job_document,
+)
 from leader.tui.formatting import cell
 from leader.tui.job_list import JobStatusPresenter
 from leader.tui.jobs import BLANK, CrontabCommands, job_details, run_table
@@ -45,7 +51,7 @@ class JobDialog(TextDialog):
         self.find_job, self._agent = find, agent
         self._with_runs: JobStatus | None = None
         self._commands: CrontabCommands = {}
-        self._attempts: Mapping[str, int] = {}
+        self._notes = JobRunNotes()
         self._output: list[OutputPart] = []
         self._output_version: object = None
         super().__init__(lambda: TerminalReportRenderer(self._parts()), status_line)
@@ -61,7 +67,7 @@ class JobDialog(TextDialog):
             return
         yield from job_details(job, self._commands)
         with_runs = job._replace(status=self._with_runs or job.status)
-        yield from section(run_table(with_runs, attempts=self._attempts))
+        yield from section(run_table(with_runs, notes=self._notes))
         yield from self._output
 
     async def _poll(self) -> None:
@@ -87,7 +93,7 @@ class JobDialog(TextDialog):
         report = decode_job_document(JobStatusReport, document)
         self._with_runs = job = next((each for each in report.jobs if each.election == job.election), job)
         self._commands = self._agent.read_commands(report)
-        self._attempts = await self._agent.job_attempts(job.job)
+        self._notes = decode_job_document(JobRunNotes, await self._agent.run_notes(job.job))
         failures = [run.id for run in job.runs if run.state in ("failed", "stopped")]
         if self._output_version != (job.has_output, failures):
             self._output = await self._fetch_output(job) if job.has_output or failures else []

@@ -56,6 +56,7 @@ class DashboardStateCache:
     problems: ProblemReport | None = None
     """Like `job_status`, None for an older agent: both are then derived from its other documents."""
     safeguards: SafeguardReport | None = None
+    scanned_leaders: Mapping[str, str] = field(default_factory=dict)
 
     def update_status(self, document: Mapping[str, Any], now: int) -> None:
         """Store a status response.
@@ -92,6 +93,10 @@ class DashboardStateCache:
         """Store a job status response; raise ValueError if it is incompatible."""
         self.job_status = None if document is None else decode_job_document(JobStatusReport, document)
 
+    def update_scanned_leaders(self, leaders: Mapping[str, str], _now: int) -> None:
+        """Store the leader of each election whose crontab scan is complete."""
+        self.scanned_leaders = leaders
+
     def update_problems(self, document: Mapping[str, Any] | None, _now: int) -> None:
         """Store a problems response; raise ValueError if it is incompatible."""
         self.problems = None if document is None else read_problems(document)
@@ -114,7 +119,8 @@ class DashboardStateCache:
         report = self.job_status or report_from_views(
             view.node, self.with_earlier_runs(view.jobs, now), wall_ms
         )
-        return summarize_jobs(replace(report, now_ms=wall_ms), self.problems_at(view, now, wall_ms).problems)
+        problems = self.problems_at(view, now, wall_ms).problems
+        return summarize_jobs(replace(report, now_ms=wall_ms), problems, self.scanned_leaders)
 
     def add_event(self, event: StreamEvent) -> None:
         """Add an event from the agent to the dashboard's event log, which is ordered newest first."""

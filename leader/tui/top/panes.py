@@ -159,13 +159,14 @@ def job_key(job: JobStatusPresenter) -> str:
 
 def _job_row(job: JobStatusPresenter) -> DashboardPaneRow:
     status, run, result = job.status, job.displayed_run, job.result()
+    next_run_ms = None if status.disabled or job.is_missing_on_leader else status.next_run_ms
     return _row(
         job_key(job),
         _text(status.job),
         (job.recent(), status.recent.count("done") - len(status.recent)),
         (result, result.text),
         _duration(job.elapsed_ms(run) if run else None),
-        (job.next_run(), status.next_run_ms if status.next_run_ms and not status.disabled else float("inf")),
+        (job.next_run(), next_run_ms or float("inf")),
         _text(job.schedule),
         _text(run.node if run and run.state != "missed" else ""),
         _duration(job.duration_ms(run), job.duration(run).text),

@@ -17,7 +17,7 @@ def job_page(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
     yield element("nav", element("a", "← All jobs and problems", href=WebPageQuery(every=query.every).url))
     if not data.jobs.jobs:
         yield element("p", f"This node knows no job “{printable(query.job)}”.")
-    for job in summarize_jobs(data.jobs, data.problems.problems):
+    for job in summarize_jobs(data.jobs, data.problems.problems, data.scanned_leaders):
         status = job.status
         yield element("h2", printable(f"Job {status.job}, election {status.election}"))
         yield from (
@@ -30,6 +30,6 @@ def job_page(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
             command = f"leader job logs {'-- ' if status.job.startswith('-') else ''}{printable(status.job)}"
             yield element("p", "output of the last failure: ", element("code", command))
         days = displayed_days(data.trends, status.election)
-        charts = duration_chart(job, data.attempts), trend_chart(days, job.now_ms)
+        charts = duration_chart(job, data.run_notes.attempts), trend_chart(days, job.now_ms)
         yield element("div", *(element("section", chart) for chart in charts if chart), class_="charts")
-        yield table_section("Runs", run_table(job, attempts=data.attempts))
+        yield table_section("Runs", run_table(job, notes=data.run_notes))

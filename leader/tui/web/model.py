@@ -7,7 +7,7 @@ from urllib.parse import parse_qsl, urlencode
 from leader.alerts.problems import ProblemReport
 from leader.base.immutable import immutable
 from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView
-from leader.job_history.status import JobStatusReport, JobTrend
+from leader.job_history.status import JobRunNotes, JobStatusReport, JobTrend
 from leader.safeguards.model import SafeguardReport
 
 DEFAULT_REFRESH_S = 10
@@ -67,8 +67,10 @@ def _parse_number(name: str, text: str) -> int:
 class WebPageData:
     """The data of one page.
 
-    For a job's page, `jobs` has only the jobs of that name, with their runs. `attempts` then has the number
-    of attempts of each retried run, by run ID, and `trends` has the daily totals.
+    For a job's page, `jobs` has only the jobs of that name, with their runs. `run_notes` then describes
+    those runs, and `trends` has the daily totals.
+
+    `scanned_leaders` has the leader of each election, if all its crontab lines are known.
     """
 
     view: ClusterStatusView
@@ -76,5 +78,6 @@ class WebPageData:
     jobs: JobStatusReport
     problems: ProblemReport
     safeguards: SafeguardReport | None = None
-    attempts: Mapping[str, int] = field(default_factory=dict)
+    run_notes: JobRunNotes = field(default_factory=JobRunNotes)
+    scanned_leaders: Mapping[str, str] = field(default_factory=dict)
     trends: tuple[JobTrend, ...] = ()

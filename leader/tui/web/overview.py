@@ -58,7 +58,9 @@ def overview(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
     """Render the jobs, the safeguards and the cluster."""
     view, history = data.view, data.history.filtered("", MAX_HISTORY_ROWS)
     if data.jobs.jobs:
-        yield from _job_section(summarize_jobs(data.jobs, data.problems.problems), query)
+        yield from _job_section(
+            summarize_jobs(data.jobs, data.problems.problems, data.scanned_leaders), query
+        )
     if data.safeguards:
         yield table_section("Safeguards", safeguard_table(data.safeguards))
     yield element("h2", "Cluster")

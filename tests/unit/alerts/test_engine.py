@@ -15,6 +15,7 @@ from leader.cron_failover.readiness import CronHandoverBlockReason, CronReadines
 from leader.inventory.model import CrontabIssue, NodeCronSnapshot
 from leader.inventory.schedule import DAY_MS, HOUR_MS, MINUTE_MS, TimeZone
 from leader.job_history.history import JobHistory, JobHistoryEntry
+from leader.job_history.run_details import RunDetails
 from leader.job_history.status import JobDisableRecord
 from tests.simulation import alert_cluster
 from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry
@@ -58,7 +59,7 @@ def test_run_that_survives_kill_raises_stuck_alert_without_skips(cluster: AlertC
     started_ms = cluster.now_ms
     cluster.record("manual-work", "running", started_ms)
     assert sent(cluster, 2) == []
-    cluster.overrides["surviving_runs"] = lambda _key: {f"run-{started_ms}"}
+    cluster.overrides["run_details"] = lambda _key, nonce: RunDetails(nonce, survived_kill=True)
     assert sent(cluster, 2) == ["stuck"]
 
 

@@ -1,12 +1,39 @@
 """The alert for a run that `leader` stopped."""
 
-from leader.alerts.job_problems import failure_problem
+from dataclasses import replace
+
+import pytest
+
+from leader.alerts.job_problems import STOP_EXPLANATIONS, failure_problem
+from leader.claims.stop_causes import MAX_STOP_CAUSE_CHARS, StopCause
 from leader.job_history.history import JobHistory, JobHistoryEntry
+from leader.job_history.run_details import RunDetails
 from tests.unit.safeguards.examples import healthy_state
 
 
-def test_stopped_run_is_described_by_its_duration_and_not_by_exit_code_75() -> None:
-    """The job did not return that code."""
-    run = JobHistoryEntry("nonce", "stopped", "a", 1, 1000, 1000, duration_ms=3020, code=75)
-    problem = failure_problem(healthy_state(), JobHistory(("slow", "default")), run)
-    assert problem.message == "slow was stopped on a after 3s, at its time limit or on loss of leadership"
+@pytest.mark.parametrize(
+    ("cause", "time_limit_ms", "expected"),
+    [
+        (StopCause.TIME_LIMIT, 3000, "slow exceeded its 3s limit on a"),
+        (
+            StopCause.LEADERSHIP_LOST,
+            0,
+            "slow was stopped on a after 13s because the node lost its leadership",
+        ),
+        ("", 0, "slow was stopped on a after 13s"),
+        ("from-newer-release", 0, "slow was stopped on a after 13s"),
+    ],
+)
+def test_message_names_only_a_reported_cause(cause: str, time_limit_ms: int, expected: str) -> None:
+    """The duration includes the grace period, so it is not the limit. The exit code is not the job's."""
+    run = JobHistoryEntry("nonce", "stopped", "a", 1, 1000, 1000, duration_ms=13_020, code=75)
+    details = {(("slow", "default"), "nonce"): RunDetails("nonce", 1, False, cause, time_limit_ms)}
+    state = replace(healthy_state(), run_details=lambda key, nonce: details[key, nonce])
+    assert failure_problem(state, JobHistory(("slow", "default")), run).message == expected
+
+
+def test_each_cause_has_a_wording_and_fits_its_length_limit() -> None:
+    """The agent would reject a result with a longer cause."""
+    causes = {value for name, value in vars(StopCause).items() if name.isupper()}
+    assert causes == {StopCause.TIME_LIMIT, *STOP_EXPLANATIONS}
+    assert max(map(len, causes)) <= MAX_STOP_CAUSE_CHARS

@@ -173,6 +173,9 @@ class FakeJobService:
     def report(self, _only: str = "") -> JobStatusReport:
         return JobStatusReport(self.source.node, NOW_MS)
 
+    async def report_in_slices(self, only: str = "") -> JobStatusReport:
+        return self.report(only)
+
     async def check_late_run(self, _request: JobClaimRequest) -> int:
         return self.source.term
 

@@ -1,5 +1,6 @@
 """Stop requests, and the details of retried and surviving runs."""
 
+import json
 from dataclasses import replace
 
 import pytest
@@ -8,16 +9,20 @@ from leader.base.clock import wall_ms
 from leader.base.event_bus import AgentEvent
 from leader.base.sanitize import MAX_NAME_LENGTH
 from leader.claims.runs import RunRecord, RunState
+from leader.claims.stop_causes import MAX_STOP_CAUSE_CHARS, StopCause
 from leader.job_history.history import MAX_RUNNING_RUNS
 from leader.job_history.run_control import (
+    MAX_ATTEMPTS,
     MAX_DETAILED_RUNS,
     RUN_DETAILS_SCHEMA,
     JobRunControl,
-    RunDetails,
 )
+from leader.job_history.run_details import RunDetails
+from leader.job_history.status import JobRunNotes
 from leader.job_history.store import JobHistoryStore
 from leader.records.model import SharedRecord
 from leader.records.table import ReplicatedRecordTable
+from leader.server.request_body import MAX_DURATION_MS
 
 KEY = "backup", "default"
 RUN = RunRecord("backup", "first", RunState.RUNNING, "a", "default", 7, wall_ms())
@@ -80,7 +85,26 @@ async def test_details_keep_attempts_and_survivor_and_drop_forgotten_runs() -> N
     control.record_attempt(KEY, RUN.nonce, 3)
     control.record_survivor(KEY, RUN.nonce)
     assert control.details(KEY) == (RunDetails(RUN.nonce, 3, survived_kill=True),)
-    assert control.surviving_runs(KEY) == {RUN.nonce}
+
+
+def test_stop_cause_is_shared_and_keeps_the_attempts() -> None:
+    """The table on another node decodes the same details."""
+    control, table = JobRunControl(JobHistoryStore()), ReplicatedRecordTable(RUN_DETAILS_SCHEMA)
+    control.record_attempt(KEY, RUN.nonce, 2)
+    control.record_stop_cause(replace(RUN, state=RunState.STOPPED), StopCause.TIME_LIMIT, 3000)
+    assert control.run_notes("backup") == JobRunNotes({RUN.nonce: 2}, {RUN.nonce: "time-limit"})
+    assert control.run_notes("back") == JobRunNotes()
+    text = json.dumps(RUN_DETAILS_SCHEMA.encode(control.details(KEY)))
+    table.receive(SharedRecord.create("run-details/backup:default", 1, text, pinned=False))
+    assert table["backup:default"] == (RunDetails(RUN.nonce, 2, False, "time-limit", 3000),)
+
+
+@pytest.mark.parametrize(("state", "cause"), [(RunState.STOPPED, ""), (RunState.FAILED, "time-limit")])
+def test_result_without_stop_cause_stores_no_details(state: RunState, cause: str) -> None:
+    """An older guard reports no cause."""
+    control = JobRunControl(JobHistoryStore())
+    control.record_stop_cause(replace(RUN, state=state), cause, 0)
+    assert control.details(KEY) == ()
 
 
 def test_full_details_table_evicts_attempts_before_survivor() -> None:
@@ -89,7 +113,7 @@ def test_full_details_table_evicts_attempts_before_survivor() -> None:
     control.record_survivor(KEY, RUN.nonce)
     for number in range(RUN_DETAILS_SCHEMA.max_records):
         control.record_attempt((f"job-{number}", "default"), "retried", 2)
-    assert control.surviving_runs(KEY) == {RUN.nonce}
+    assert control.find_details(KEY, RUN.nonce).survived_kill
 
 
 def test_largest_stop_request_and_details_fit_into_their_records() -> None:
@@ -97,12 +121,25 @@ def test_largest_stop_request_and_details_fit_into_their_records() -> None:
     nonces = [str(number).rjust(MAX_NAME_LENGTH, "x") for number in range(MAX_RUNNING_RUNS + 1)]
     control, table = JobRunControl(JobHistoryStore()), ReplicatedRecordTable(RUN_DETAILS_SCHEMA)
     control.request_stop(KEY, nonces)
-    table.put("backup:default", tuple(RunDetails(nonce, 101) for nonce in nonces[:MAX_DETAILED_RUNS]))
+    largest = MAX_ATTEMPTS, False, "x" * MAX_STOP_CAUSE_CHARS, MAX_DURATION_MS
+    table.put("backup:default", tuple(RunDetails(nonce, *largest) for nonce in nonces[:MAX_DETAILED_RUNS]))
     assert len(control.stop_requests["backup:default"]) == MAX_RUNNING_RUNS
     assert len(table["backup:default"]) == MAX_DETAILED_RUNS
 
 
-@pytest.mark.parametrize("text", ['[["a",0,false]]', '[["a","2",false]]', '[["a b",2,false]]', "[[]]", "{}"])
+@pytest.mark.parametrize(
+    "text",
+    [
+        '[["a",0,false]]',
+        '[["a","2",false]]',
+        '[["a b",2,false]]',
+        "[[]]",
+        "{}",
+        '[["a",1,false,7,0]]',
+        '[["a",1,false,"a b",0]]',
+        '[["a",1,false,"time-limit",-1]]',
+    ],
+)
 def test_invalid_details_record_is_rejected(text: str) -> None:
     """Records from Redis are untrusted."""
     record = SharedRecord.create("run-details/backup:default", 1, text, pinned=False)

@@ -45,6 +45,7 @@ class FakeAgent:
         self.safeguard_report: SafeguardReport | None = None
         self.safeguard_report_if_paused: SafeguardReport | None = None
         self.attempts: dict[str, int] = {}
+        self.leaders: dict[str, str] = {}
         self.calls: list[str] = []
         self.past = LeadershipHistoryView((), ())
         self._queue: asyncio.Queue[Mapping[str, Any] | None] = asyncio.Queue()
@@ -70,8 +71,11 @@ class FakeAgent:
         jobs = tuple(each for each in self.job_report.jobs if job in ("", each.job))
         return json.loads(json_line(replace(self.job_report, jobs=jobs)))
 
-    async def job_attempts(self, _job: str) -> Mapping[str, int]:
-        return self.attempts
+    async def run_notes(self, _job: str) -> Mapping[str, Any]:
+        return {"attempts": self.attempts}
+
+    async def scanned_leaders(self) -> Mapping[str, str]:
+        return self.leaders
 
     async def problems(self) -> None:
         """Let top derive the problems from `view`."""

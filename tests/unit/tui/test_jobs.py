@@ -7,13 +7,13 @@ import pytest
 
 from leader.alerts.problems import Problem
 from leader.cli.crontab_commands import read_commands
-from leader.job_history.status import JobStatus
+from leader.job_history.status import JobRunNotes, JobStatus
 from leader.tui.job_list import LONG_RUN_MS, JobStatusPresenter, summarize_jobs
 from leader.tui.jobs import cluster_warnings, job_details, job_notes, job_table, piped_job_table, run_table
 from leader.tui.terminal import MAX_LAYOUT_ROWS
 from leader.tui.verdict import verdict
 from tests.unit.tui.examples import HEALTHY
-from tests.unit.tui.job_examples import FAILED, JOBS, LINE, PROBLEMS, WALL_MS
+from tests.unit.tui.job_examples import FAILED, JOBS, LINE, PROBLEMS, SCHEDULED, WALL_MS
 from tests.unit.tui.rendering import render
 
 SUMMARIES = summarize_jobs(JOBS, PROBLEMS.problems)
@@ -139,12 +139,26 @@ def test_warnings_cover_drift_stale_data_and_outdated_nodes() -> None:
 
 
 @pytest.mark.parametrize(("leader", "is_warned"), [("web-1", True), ("web-2", False), ("", False)])
-def test_job_details_warn_if_the_leader_lacks_the_line(leader: str, *, is_warned: bool) -> None:
-    """The time of the next run alone would be misleading."""
-    job = JobStatusPresenter(JobStatus("report", lines=(replace(LINE, nodes=("web-2",)),)), None, WALL_MS)
-    assert (
-        "not found on the leader, web-1" in render(*job_details(job, {}, leader), width=None)
-    ) == is_warned
+def test_next_run_is_replaced_if_the_leader_lacks_the_line(leader: str, *, is_warned: bool) -> None:
+    """Only web-2 has the line. An empty name stands for a leader whose lines are unknown."""
+    (job,) = summarize_jobs(replace(JOBS, jobs=(SCHEDULED,)), (), {"default": leader})
+    details = render(*job_details(job, {}), width=80)
+    assert ("no next run: the leader, web-1, lacks this line" in details) == is_warned
+    assert ("next run in 1h" in details) != is_warned
+    assert ("not on leader" if is_warned else "in 1h") in render(job_table([job], {}), width=80)
+    assert ("not-on-leader" if is_warned else "1h") in render(piped_job_table([job]), width=None).split()
+
+
+def test_job_without_crontab_line_is_not_missing_on_the_leader() -> None:
+    """A timer or a program may call it there."""
+    assert not JobStatusPresenter(JobStatus("job"), None, WALL_MS, "web-1").is_missing_on_leader
+
+
+def test_run_table_shows_stop_cause_in_80_columns() -> None:
+    """A run that was stopped on request has no problem message that could name the cause."""
+    job = JobStatusPresenter(JobStatus("job", runs=(replace(FAILED, state="stopped"),)), None, WALL_MS)
+    table = run_table(job, notes=JobRunNotes(stop_causes={FAILED.id: "leadership-unconfirmed"}))
+    assert render(table, width=80).splitlines()[1].endswith("leadership-unconfirmed")
 
 
 def test_escape_sequences_in_crontabs_are_not_sent_to_the_terminal() -> None:

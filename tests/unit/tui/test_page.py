@@ -10,7 +10,7 @@ import pytest
 from leader.alerts.problems import Problem
 from leader.base.snapshot import LeadershipHistoryView, NodePauseView, StallOrClockJumpView
 from leader.claims.gap import late_nonce_prefix
-from leader.job_history.status import JobDisableRecord, JobRunSummary, JobStatus
+from leader.job_history.status import JobDisableRecord, JobRunNotes, JobRunSummary, JobStatus
 from leader.safeguards.model import Safeguard, SafeguardReason, SafeguardReport
 from leader.tui.health import evaluate_health
 from leader.tui.web.assets import POLICY
@@ -89,7 +89,9 @@ def parse_page(data: WebPageData = DATA, **query) -> Element:
 def parse_job_page(*runs: JobRunSummary, attempts: dict[str, int] | None = None) -> Element:
     """Render and parse the page of a job with these runs, newest first."""
     job = replace(SCHEDULED, runs=runs, recent=tuple(run.state for run in runs))
-    return parse_page(replace(DATA, jobs=replace(JOBS, jobs=(job,)), attempts=attempts or {}), job=job.job)
+    return parse_page(
+        replace(DATA, jobs=replace(JOBS, jobs=(job,)), run_notes=JobRunNotes(attempts or {})), job=job.job
+    )
 
 
 def data_with_text(text: str) -> WebPageData:
@@ -214,6 +216,13 @@ def test_search_matches_job_names_and_crontab_files(search: str, count: int) -> 
     assert sum(text.startswith("job-") for text in page.links()) == min(count, JOBS_PER_PAGE)
     assert page.find("input")[0].attributes["value"] == search
     assert page.links().get("Next") == ("?search=cron.d%2Fjobs&page=2" if count > JOBS_PER_PAGE else None)
+
+
+def test_pages_show_no_next_run_if_the_leader_lacks_the_line() -> None:
+    """Only web-2 has the line."""
+    data = replace(DATA, jobs=replace(JOBS, jobs=(SCHEDULED,)), scanned_leaders={"default": "web-1"})
+    assert "not on leader" in parse_page(data).rows()[0].values()
+    assert "no next run: the leader, web-1, lacks this line" in parse_page(data, job="archive").texts("p")
 
 
 def test_job_page_shows_attempts_and_late_manual_stopped_and_active_runs() -> None:

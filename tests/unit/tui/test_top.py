@@ -186,6 +186,17 @@ async def test_denied_job_output_is_requested_once_and_runs_are_still_shown() ->
     assert agent.calls == ["logs send-mails default"]
 
 
+async def test_job_list_and_details_show_that_the_leader_lacks_a_line() -> None:
+    """Only web-2 has the line."""
+    agent = FakeAgent(HEALTHY)
+    agent.job_report, agent.leaders = replace(JOBS, jobs=JOBS.jobs[:1]), {"default": "web-1"}
+    app = top(agent)
+    async with app.run_test(size=(80, 24)) as pilot:
+        await shows(pilot, app, "archive", "not on leader")
+        await pilot.press("5", "enter")
+        await shows(pilot, app, "the leader, web-1, lacks this line")
+
+
 async def test_run_key_runs_selected_job_after_confirmation(monkeypatch: pytest.MonkeyPatch) -> None:
     """The job's details show the attempts of its runs, and then the exit code."""
     agent = FakeAgent(HEALTHY)

@@ -1,0 +1,20 @@
+"""The causes of a stopped run, which its guard reports to the agent.
+
+This module is on the fast path, so it imports nothing.
+"""
+
+MAX_STOP_CAUSE_CHARS = 24
+
+
+class StopCause:
+    """The codes that are stored and displayed. A newer release may report others."""
+
+    TIME_LIMIT = "time-limit"
+    HANDOVER = "hand-over"
+    LEADERSHIP_LOST = "leadership-lost"
+    LEADERSHIP_UNCONFIRMED = "leadership-unconfirmed"
+    LIBRARY_EXCEPTION = "exception"
+    STOP_REQUEST = "stop-request"
+    SUPERVISOR_FAILED = "supervisor-failed"
+    SURVIVOR = "unkillable-process"
+    SYSTEM_ERROR = "system-error"
