@@ -314,7 +314,7 @@ class AlertService:
             recently_seen=self._registry.seen_since(clock.now_ns() - NODE_RETURN_TIMEOUT_NS),
             disables={(job, election): disable for (job, _, election), disable in disables if disable},
             removed_jobs=self._jobs.removed_jobs,
-            surviving_runs=self._jobs.run_control.surviving_runs,
+            run_details=self._jobs.run_control.find_details,
             unconfirmed_misses=self._unconfirmed_misses(),
             started_ms=clock.wall_ms() - (_uptime_ms() - self._started_uptime_ms),
             cron_faults=self._cron_faults(),
