@@ -141,8 +141,7 @@ class DailyJobs:
         until(lambda: status_of(leader, "backup")["recent"] == ["done"], "the run replaces the miss")
         assert (cluster.directory / "tick").read_text().strip() == utc_iso(self.tick_ms)
         header, row = leader.run("jobs", "backup").output.splitlines()[-2:]
-        assert header.endswith("LATE")
-        assert not row.endswith("-")
+        assert dict(zip(header.split(), row.split(), strict=True))["LATE"] != "-"
         until(lambda: any(LATE_MESSAGE in line for line in self.messages()), "the message", 60)
         for node in cluster.nodes.values():
             if node.runs and "PYTHONPATH" not in node.environment:

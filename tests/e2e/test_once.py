@@ -33,6 +33,7 @@ from tests.support.agents import (
     short_directory,
     term_of,
 )
+from tests.support.job_api import request
 from tests.support.polling import until
 
 pytestmark = [pytest.mark.xdist_group("once"), pytest.mark.timeout(180)]
@@ -334,7 +335,12 @@ def test_job_exceeding_max_run_is_stopped(cluster: Cluster, job: str) -> None:
     assert "longer" in complaint
     assert state(leader, job) == "stopped"
     message, follower = f"{job} exceeded its 300ms limit on {leader.name}", cluster.others(leader)[0]
-    until(lambda: message in follower.run("health").output, "the follower names the cause")
+
+    # `leader health` would show only a few of the shared cluster's failing jobs.
+    def problems() -> list[str]:
+        return [problem["message"] for problem in request(follower, "/v1/problems")[1]["problems"]]
+
+    until(lambda: message in problems(), "the follower names the cause")
     until(lambda: "time-limit" in follower.run("jobs", job).output.split(), "the follower lists the cause")
 
 

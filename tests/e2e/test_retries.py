@@ -324,6 +324,26 @@ def test_refused_line_is_listed_and_reported_by_name() -> None:
 
 
 @pytest.mark.slow
+def test_job_list_shows_line_that_the_leader_lacks() -> None:
+    """The follower is paused, so that the cron daemons of other tests cannot cause a hand-over."""
+    common = "@yearly root leader once common -- true\n"
+    with new_cluster("ab", "5s") as cluster:
+        leader, follower = cluster.nodes.values()
+        install_crontab(leader, common)
+        install_crontab(follower, f"{common}@yearly root leader once extra -- true\n")
+        leader.start()
+        until(leader.leads, "the first node leads")
+        follower.start()
+        assert follower.run("pause", LONG_TIMEOUT).code == 0
+
+        def missing_jobs(node: Node) -> list[str]:
+            rows = map(str.split, node.run("jobs", LONG_TIMEOUT).output.splitlines())
+            return [row[0] for row in rows if "not-on-leader" in row]
+
+        until(lambda: missing_jobs(leader) == missing_jobs(follower) == ["extra"], "both nodes show it")
+
+
+@pytest.mark.slow
 @pytest.mark.needs("root", "setpriv")
 def test_run_that_survives_being_killed_stays_running_and_raises_alert(
     agents: Cluster, leader: Node, tmp_path: Path

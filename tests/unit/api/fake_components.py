@@ -27,7 +27,7 @@ from leader.claims.tick_claim import JobClaimRequest
 from leader.cron_failover.routes import register_uncertain_run_routes
 from leader.errors import Refused
 from leader.inventory.model import NodeCronSnapshot
-from leader.inventory.routes import register_inventory_routes
+from leader.inventory.routes import register_inventory_routes, register_scanned_leader_route
 from leader.job_history.attempt_routes import JobAttemptRoutes
 from leader.job_history.routes import JobControlRoutes, JobListRoutes
 from leader.job_history.status import JobStatusReport, JobTrendReport
@@ -260,6 +260,7 @@ def fake_router(source: "FakeSource") -> Router:
     register_catch_up_route(router.feature("catch_up"), source.node, tuple)
     inventories = {source.node: NodeCronSnapshot(source.node)}
     register_inventory_routes(router.feature("inventory"), source.node, lambda: inventories)
+    register_scanned_leader_route(router.feature("inventory"), dict)
     register_uncertain_run_routes(router.feature("cron_failover"), lambda: SimpleNamespace(reports=tuple))
     register_history_routes(router.feature("leadership_history"), lambda: history)
     register_metrics_route(router.feature("metrics"), metrics_snapshot)

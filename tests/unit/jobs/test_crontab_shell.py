@@ -77,7 +77,9 @@ def test_unsupported_arguments_exit_2_and_suggest_leader_once(
 ) -> None:
     """Some crons pass a file instead of a line."""
     assert crontab_shell.main(arguments) == 2
-    assert "leader once JOB -c 'LINE'" in capfd.readouterr().err
+    message = capfd.readouterr().err
+    assert "with systemd-cron" in message
+    assert "guard each line with leader once JOB -c 'LINE'" in message
 
 
 def test_leader_job_variable_applies_only_at_start_of_line(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -149,6 +149,21 @@ def test_next_run_is_replaced_if_the_leader_lacks_the_line(leader: str, *, is_wa
     assert ("not-on-leader" if is_warned else "1h") in render(piped_job_table([job]), width=None).split()
 
 
+def test_job_of_refused_line_is_listed_as_refused() -> None:
+    """The problem names the line, not the job."""
+    problem = Problem("crontab", "", subject=f"crontab-refused {LINE.file}", location=f"{LINE.file}:2")
+    status = JobStatus("mistyped", lines=(replace(LINE, next_run_ms=None),))
+    (job,) = summarize_jobs(replace(JOBS, jobs=(status,)), [problem])
+    assert job.result().text == "refused"
+
+
+def test_job_list_keeps_the_message_of_a_stopped_run() -> None:
+    """Its row does not name the cause."""
+    status = JobStatus("slow", failure=replace(FAILED, state="stopped"), recent=("stopped",))
+    job = JobStatusPresenter(status, Problem("stopped", "slow exceeded its 3s limit on web-1"), WALL_MS)
+    assert [note.text for note in job_notes([job])] == ["slow exceeded its 3s limit on web-1"]
+
+
 def test_job_without_crontab_line_is_not_missing_on_the_leader() -> None:
     """A timer or a program may call it there."""
     assert not JobStatusPresenter(JobStatus("job"), None, WALL_MS, "web-1").is_missing_on_leader
