@@ -8,6 +8,7 @@ printed immediately with the command that reproduces it, and the exit code is 1.
 """
 
 import argparse
+import logging
 import sys
 from collections.abc import Callable, Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, as_completed, wait
@@ -179,6 +180,8 @@ def main() -> int:
         outcome = RUNNERS[options.world].run_seed(options.seed, keeps_log=True)
         print_line("\n".join((*outcome.log, outcome.what or "every promise held")))
         return int(bool(outcome.broken))
+    # Simulated agents warn about the injected faults, which would bury the report.
+    logging.getLogger("leader").setLevel(logging.ERROR)
     if options.mutants:
         return int(not _soak_mutants(options.limit, options.jobs, options.only))
     return int(not _soak_seeds(options.minutes, options.jobs, options.first, options.world))
