@@ -26,6 +26,7 @@ class Panel:
 
 PANELS = (
     Panel("Failover after a crash, 2 s lease, median", "failover", CRASH.format(2)),
+    Panel("Failover after a crash, 10 s lease, median", "failover", CRASH.format(10)),
     Panel("Planned hand-over among 3 nodes, median", "failover", HAND_OVER.format(3)),
     Panel("Planned hand-over among 20 nodes, median", "failover", HAND_OVER.format(20)),
     Panel("Leadership check on the leader, median", "is_leader", "on the leader"),
