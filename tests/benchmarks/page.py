@@ -35,6 +35,9 @@ medians, memory is resident size, and CPU is a share of one core at a 10 s lease
 
 {others}
 
+- The four kinds of stress run at the same time for 15 minutes, at leases of 1, 2, 5 and 10 s.
+- Most commands load typer. Its version 0.29, which pip installs, starts more slowly than 0.28,
+  which the packages contain. The guards load neither.
 {notes}
 """
 
