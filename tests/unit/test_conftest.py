@@ -67,8 +67,10 @@ def run_pytest(sources: dict[str, str], *options: str, ci: bool, prefix: tuple[s
             "[pytest]\nmarkers = needs(*things): x\nconsole_output_style = classic\n"
             f"pythonpath = {PROJECT}\naddopts = -p no:valkey -p no:hypothesispytest --no-header\n"
         )
+        # With the default, this run would delete the large temporary directories of earlier test runs.
+        base_temp = f"--basetemp={folder / 'temp'}"
         return subprocess.run(
-            [*prefix, sys.executable, "-m", "pytest", *options, directory],
+            [*prefix, sys.executable, "-m", "pytest", base_temp, *options, directory],
             env=environ | ({"CI": "true"} if ci else {}),
             cwd=folder,
             capture_output=True,
