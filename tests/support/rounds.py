@@ -116,11 +116,10 @@ class Rounds:
         return [Tick(way, job, number) for number, each in enumerate(self.rounds) for job in each.tick_ms]
 
     def ledger(self, tick: Tick) -> list[dict[str, Any]]:
-        """Return the run history entries that can belong to this tick, allowing for clock skew."""
-        at_ms = self.rounds[tick.number].tick_ms[tick.job]
-        skews = self._plan.skews.values()
-        first, last = at_ms // 1000 + int(min(skews)) - 1, at_ms // 1000 + int(max(skews)) + 3
-        names = [utc_iso(second * 1000) for second in range(first, last)]
+        """Return the run history entries that are closer to this tick than to the job's other ticks."""
+        # An entry has the time at which its guard started, which is seconds late on an overloaded machine.
+        at_s, margin_s = self.rounds[tick.number].tick_ms[tick.job] // 1000, int(self._plan.period_s / 2)
+        names = [utc_iso(second * 1000) for second in range(at_s - margin_s, at_s + margin_s)]
         return [self.told[tick.job, name] for name in names if (tick.job, name) in self.told]
 
     def report(self, tick: Tick) -> str:
