@@ -28,11 +28,17 @@ class AlertMessage(NamedTuple):
     summary: str
     text: str
     notifications: Sequence[Notification] = ()
+    outage_jobs: Sequence[str] = ()
+    """The failing jobs whose own alerts must wait for a majority. A message about its loss names them."""
 
     @property
     def jobs(self) -> list[str]:
         """The sorted names of the affected jobs."""
-        return sorted({entry.alert.problem.job for entry in self.notifications} - {""})
+        problems = [entry.alert.problem for entry in self.notifications]
+        jobs = {problem.job for problem in problems if problem.job}
+        if any(problem.kind == ProblemKind.NO_MAJORITY for problem in problems):
+            jobs.update(self.outage_jobs)
+        return sorted(jobs)
 
     def environment(self) -> dict[str, str]:
         """Return the message as environment variables."""
@@ -49,7 +55,7 @@ def build_message(notifications: Sequence[Notification]) -> AlertMessage:
 
 def build_short_message(notifications: Sequence[Notification]) -> AlertMessage:
     """Build a message for a receiver with a size limit: the first lines, then counts and a command."""
-    summary, text, _ = build_message(notifications)
+    summary, text = format_summary(notifications), format_text(notifications)
     if len(text.encode()) > MAX_SHORT_TEXT_BYTES:
         footer = _format_counts(notifications)
         start = _truncate(text, MAX_SHORT_TEXT_BYTES - len(footer) - len("\n"))

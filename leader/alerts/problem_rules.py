@@ -71,11 +71,17 @@ def report_from_status(
     return ProblemReport(view.node, now_ms, (*find_problems(state), *unexplained))
 
 
+def outage_jobs(state: ClusterState) -> list[str]:
+    """Return the missed or failing jobs during a lost majority, when their own alerts have no sender."""
+    if state.view.tolerates >= 0:
+        return []
+    return [problem.job for problem in job_problems(state) if problem.kind in FAILURE_KINDS]
+
+
 def _leadership(state: ClusterState) -> Iterator[Problem]:
     view = state.view
     if view.tolerates < 0:
-        # The jobs' own alerts have no sender until the majority is back.
-        jobs = [problem.job for problem in job_problems(state) if problem.kind in FAILURE_KINDS]
+        jobs = outage_jobs(state)
         groups = ("this node saw no start of", list(state.unconfirmed_misses)), ("missed or failing", jobs)
         detail = "; ".join(f"{label}: {list_names(names)}" for label, names in groups if names)
         yield Problem(

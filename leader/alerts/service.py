@@ -12,6 +12,7 @@ from leader.alerts.messages import AlertMessage
 from leader.alerts.node_problems import describe_delivery_failure, update_scan_history
 from leader.alerts.notification_policy import CHECKS_PER_MINUTE, Notification, waiting_since_ms
 from leader.alerts.notifications import AlertCommandRunner, without_output
+from leader.alerts.problem_rules import outage_jobs
 from leader.alerts.problems import ProblemReport
 from leader.alerts.programs import missing_program_error
 from leader.alerts.records import MAX_FAILURES_PER_NODE
@@ -196,6 +197,8 @@ class AlertService:
         due = self._due[receiver.name] = self._engine.due(state, receiver.name, _uptime_ms())
         if not receiver.is_busy and (messages := receiver.attempts.plan(due, state.now_ms)):
             receiver.is_busy = True
+            jobs = outage_jobs(state)
+            messages = [message._replace(outage_jobs=jobs) for message in messages]
             is_first = any(self._engine.is_sender(state, entry.alert.problem) for entry in due)
             group.create_task(
                 self._deliver(receiver, messages, is_first_sender=is_first), name="notification"

@@ -117,6 +117,22 @@ def test_health_and_test_alert_name_the_oldest_undelivered_alert() -> None:
             assert re.search(expected, test.output)
 
 
+@pytest.mark.slow
+def test_outage_alert_lists_the_failing_jobs(tmp_path: Path) -> None:
+    """The majority is lost before their own alert is sent. The text names only three of them."""
+    received, jobs = tmp_path / "received", ["a1", "a2", "a3", "a4"]
+    command = f'echo "[$LEADER_JOBS] $LEADER_SUMMARY" >>{received}'
+    options = {"reports_outages": True, "waits_for_signal": True}
+    with alerting_cluster("a", "10s", command, **options) as (cluster, leader):
+        assert {run_job(leader, job, 1) for job in jobs} == {run_job(leader, "healthy")} == {"yours"}
+        for index in range(3):
+            cluster.quorum.kill(index)
+        until(lambda: leader.status()["tolerates"] < 0, "the majority is lost")
+        leader.signal(signal.SIGUSR1)  # ends the minute for which an outage must last
+        (alert,) = until(lambda: lines_with("a reports: no majority", received), "the outage is reported")
+        assert alert.startswith("[a1 a2 a3 a4] ")
+
+
 def test_short_message_follows_one_that_exceeds_the_size_limit(tmp_path: Path) -> None:
     """It covers all jobs, and is not repeated."""
     texts, names = tmp_path / "texts", tmp_path / "names"
