@@ -54,10 +54,13 @@ def _problems_of_job(state: ClusterState, stored: JobHistory) -> Iterator[Proble
 
 def failure_problem(state: ClusterState, job: JobHistory, run: JobHistoryEntry) -> Problem:
     """Build the `Problem` that reports a failed, stopped, interrupted or missed run of a job."""
+    details = state.run_details(job.key, run.nonce)
     if run.state == RunState.MISSED:
         outcome = f"was missed{_describe_miss(state, job, run)}"
     elif run.state == RunState.STOPPED:
-        outcome = _describe_stop(run, state.run_details(job.key, run.nonce))
+        outcome = _describe_stop(run, details)
+    elif run.state == RunState.INTERRUPTED and details.stop_cause == StopCause.UNSAVED_START:
+        outcome = f"was not started on {run.node} because the agent could not save the start to its disk"
     else:
         verb = "failed" if run.state == RunState.FAILED else f"was {run.state}"
         outcome = f"{verb} on {run.node}" + (f" with exit code {run.code}" if run.code else "")

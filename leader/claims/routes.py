@@ -30,7 +30,7 @@ from leader.claims.gap import (
     max_wait_ms,
 )
 from leader.claims.responses import claim_response, conflict_response, job_error_response, with_flag
-from leader.claims.runs import RunRecord, RunState
+from leader.claims.runs import JobKey, RunRecord, RunState
 from leader.claims.stop_causes import MAX_STOP_CAUSE_CHARS
 from leader.claims.tick_claim import JobClaimDecision, JobClaimRequest
 from leader.config.model import Config
@@ -90,6 +90,9 @@ class RunStopRequests(Protocol):
 
     def record_stop_cause(self, run: RunRecord, cause: str, time_limit_ms: int) -> None:
         """Share the `StopCause` of a stopped run with all nodes."""
+
+    def record_unsaved_start(self, key: JobKey, nonce: str) -> None:
+        """Share with all nodes that a claimed run was refused, because its start could not be saved."""
 
 
 @immutable
@@ -244,6 +247,7 @@ class ClaimRoutes:
         if tick.decision is JobClaimDecision.DISABLED:  # older clients would treat a new decision as an error
             return with_flag(claim_response(request, JobClaimDecision.TAKEN), "Leader-Disabled")
         if tick.decision is JobClaimDecision.UNSAVED:
+            self._callbacks.stop_requests.record_unsaved_start(request.job_key, request.nonce)
             return claim_response(request, decision, error=UNSAVED_MESSAGE)
         if tick.decision is JobClaimDecision.MISSED:
             waited, reason = (

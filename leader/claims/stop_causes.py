@@ -18,3 +18,5 @@ class StopCause:
     SUPERVISOR_FAILED = "supervisor-failed"
     SURVIVOR = "unkillable-process"
     SYSTEM_ERROR = "system-error"
+    UNSAVED_START = "unsaved-start"
+    """The agent itself sets this one, for an interrupted run whose command it did not let start."""

@@ -13,7 +13,7 @@ from leader.base.event_bus import EventListener
 from leader.base.validators import require_name, require_strings
 from leader.claims.gap import STOP_EVENT
 from leader.claims.runs import MAX_STORED_RUNS, JobKey, RunRecord, RunState
-from leader.claims.stop_causes import MAX_STOP_CAUSE_CHARS
+from leader.claims.stop_causes import MAX_STOP_CAUSE_CHARS, StopCause
 from leader.job_history.history import MAX_RUNNING_RUNS, JobHistoryEntry
 from leader.job_history.records import record_key
 from leader.job_history.run_details import RunDetails
@@ -154,6 +154,10 @@ class JobRunControl:
         key = run.job, run.election
         details = self.find_details(key, run.nonce)
         self._put_details(key, details._replace(stop_cause=cause, time_limit_ms=time_limit_ms))
+
+    def record_unsaved_start(self, key: JobKey, nonce: str) -> None:
+        """Record that a claimed run was refused, because its start could not be saved."""
+        self._put_details(key, RunDetails(nonce, stop_cause=StopCause.UNSAVED_START))
 
     def _put_details(self, key: JobKey, changed: RunDetails) -> None:
         history = self._history.get(key)

@@ -17,7 +17,7 @@ from tests.e2e.released import install_release
 from tests.integration.long_leases import seed_released_lease
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.cron_cluster import CronCluster, cron_cluster, needs_cron_cluster
-from tests.support.inventories import inventory_of
+from tests.support.inventories import CrontabTree, inventory_of
 from tests.support.job_api import claim, operate, request, run_job
 from tests.support.polling import NS_PER_S, always, until
 from tests.support.receivers import Receiver, receiver, start_with_short_minutes
@@ -172,6 +172,27 @@ def test_server_outage_and_differing_settings_raise_and_resolve_alerts(
         run_job(silent, "pay", 1)
         expect(pager, "pay failed on c", "settings differ between (a, b) and (c)")
     expect(pager, "resolved: the [jobs] settings")
+
+
+@pytest.mark.slow
+def test_alert_says_that_a_job_did_not_start_if_its_start_cannot_be_saved(
+    cluster: Cluster, pager: Receiver, tmp_path: Path
+) -> None:
+    """A directory takes the place of the file of starts. An interrupted job might have done its work."""
+    cluster.settings = replace(cluster.settings, lease="10s")  # the call must find the node leading
+    node, marker = cluster.add("a"), tmp_path / "started"
+    node.environment["LEADER_CRON_ROOT"] = str(tmp_path)
+    line = f"0 0 29 2 * root leader once pay --catch-up 1h --socket {node.socket} -- true\n"
+    CrontabTree(tmp_path).write(line)
+    start(cluster, "a")
+    (starts,) = until(lambda: list(node.state.glob("starts-*.json")), "the agent saves the job's starts")
+    starts.unlink()
+    starts.mkdir()
+    assert node.run("once", "pay", "--", "touch", str(marker)).code == 75
+    # There are other alerts too, since the node has a crontab but no cron.
+    until(lambda: "pay was not started on a because" in str(pager.heard), "the alert names the cause", 90)
+    assert "unsaved-start" in node.run("jobs", "pay").output
+    assert not marker.exists()
 
 
 @pytest.mark.slow
