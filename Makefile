@@ -5,14 +5,21 @@ BIN := .venv/bin
 STAMP := .venv/.installed
 TOOLS := build/tools
 DEMO := .venv/.demo
-FAST_TESTS := $(wildcard tests/unit tests/rules tests/scenarios tests/fuzz tests/simulation/test_seeds.py)
+FAST_TESTS := tests/unit tests/rules tests/scenarios tests/fuzz tests/simulation/test_seeds.py tests/models --ignore tests/unit/test_conftest.py
+# `make test` adds the main paths through real Redis servers, agents and cron. A new file runs only with ALL=1 until it is listed here.
+EVERYDAY_TESTS := $(FAST_TESTS) \
+  $(patsubst %,tests/simulation/test_%.py,jobs catch_up) \
+  $(patsubst %,tests/integration/test_%.py,instances_verdicts instances_jobs instances_reconnect conformance) \
+  $(patsubst %,tests/integration/test_%.py,agent lease_files job_operations shared_records alerts health) \
+  $(patsubst %,tests/e2e/test_%.py,once is_leader cron_shell)
 # Seven workers, because many tests wait (at first, three of them for cron). Tests that share an external resource
 # have the same xdist_group. The collection order is kept, so the longest tests start first.
 PYTEST := $(BIN)/python -m pytest -n 7 --dist loadgroup --no-loadscope-reorder \
   $(if $(SHUFFLE),--random-order-seed $(SHUFFLE) --random-order-bucket module) $(if $(FIGURES),--figures)
 SLOW := -m "slow and not saturating"
 # These need the root directories that .ci/debian13 and .ci/podman create.
-DEBIAN13_TESTS := tests/packaging/test_debian13.py tests/packaging/test_cron_dialects.py tests/packaging/test_container_cluster.py
+DEBIAN13_TESTS := tests/packaging/test_debian13.py tests/packaging/test_cron_dialects.py tests/packaging/test_container_cluster.py \
+  tests/packaging/test_late_run_conditions.py
 PACKAGE_OPTIONS = $(if $(ARCH),--arch $(ARCH)) $(if $(PYTHON),--python $(PYTHON))
 # Resolves for the oldest supported Python, which needs the most backports. The header would record local options.
 LOCK = uv pip compile --quiet --generate-hashes --no-header --no-annotate --python-version 3.11.0 --python-platform linux \
@@ -21,7 +28,7 @@ LOCK = uv pip compile --quiet --generate-hashes --no-header --no-annotate --pyth
 # Tests start thousands of processes; cached bytecode saves each from compiling the modules.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help venv demo test cron-test simulation-test check lint format soak chaos peers fuzz compare bench man reference completions pictures deb rpm lock packages-test load-test debian13-test clean
+.PHONY: help venv demo test cron-test simulation-test model-test check lint format soak chaos peers fuzz compare bench man reference completions pictures deb rpm lock packages-test load-test debian13-test clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' Makefile
@@ -31,10 +38,14 @@ venv: $(STAMP) ## set up .venv with the development dependencies
 demo: $(DEMO) ## three agents on an embedded quorum, with jobs, crashes and fail-overs
 	@$(BIN)/leader demo
 
-test: $(STAMP) ## the everyday tests (ALL=1 adds the extended ones; SEEDS=n for each simulation; SHUFFLE=seed; FIGURES=1 prints statistics)
+test: $(STAMP) ## the everyday tests, in about three minutes (ALL=1 runs all; SEEDS=n for each simulation; SHUFFLE=seed; FIGURES=1 prints statistics)
+ifdef ALL
 	@# Caches the bytecode, which every worker would otherwise compile for itself. The real run reports any error.
 	@$(BIN)/python -m pytest --collect-only >/dev/null || true
-	@$(PYTEST) $(if $(ALL),,-m "not slow and not extended") $(if $(SEEDS),--seeds $(SEEDS))
+	@$(PYTEST) $(if $(SEEDS),--seeds $(SEEDS))
+else
+	@$(PYTEST) -n 4 --seeds $(or $(SEEDS),4) $(EVERYDAY_TESTS)
+endif
 
 cron-test: $(STAMP) ## the slow tests of failover, hand-overs and alerts under real cron; as root
 	@$(PYTEST) -n 8 $(SLOW) tests/e2e tests/integration --ignore tests/e2e/test_browser.py
@@ -42,8 +53,11 @@ cron-test: $(STAMP) ## the slow tests of failover, hand-overs and alerts under r
 simulation-test: $(STAMP) ## the slow simulations: months of alerts, cron mutants and the Redlock comparison
 	@$(PYTEST) -n 2 -m slow tests/simulation
 
+model-test: $(STAMP) ## the exhaustive searches of the lease and claim models; needs spin and gcc
+	@$(PYTEST) -n 2 -m slow tests/models
+
 check: lint ## format, lint, types, unit tests, rules and some seeds, in about a minute
-	@$(PYTEST) -n 3 --seeds 4 --ignore tests/unit/test_conftest.py $(FAST_TESTS)
+	@$(PYTEST) -n 3 --seeds 4 $(FAST_TESTS)
 
 lint: $(STAMP) ## format, lint and types
 	@$(BIN)/ruff format --check
@@ -74,7 +88,7 @@ fuzz: $(STAMP) ## fuzz with a million API requests and a million Redis replies (
 compare: $(STAMP) ## leader and Redlock in the same simulated world, fault by fault
 	@$(BIN)/python -m tests.simulation.compare
 
-bench: $(STAMP) ## benchmark against similar tools: one table, in about 80 minutes (QUICK=1; WITHIN=n minutes; RESUME=1 continues; OUT=folder; PARTS="failover once")
+bench: $(STAMP) ## benchmark against similar tools: one table, in about 90 minutes (QUICK=1; WITHIN=n minutes; RESUME=1 continues; OUT=folder; PARTS="failover once")
 	@$(BIN)/python -m tests.benchmarks $(if $(QUICK),--quick) $(if $(RESUME),--resume) $(if $(OUT),--out $(OUT)) \
 	  $(if $(WITHIN),--within $(WITHIN)) $(if $(MINUTES),--minutes $(MINUTES)) $(PARTS)
 
@@ -88,7 +102,7 @@ reference: $(STAMP) ## regenerate the command and configuration reference, and t
 completions: $(STAMP) ## bash, zsh and fish completions, in build/completions
 	@$(BIN)/python -m leader.manual completions build/completions
 
-pictures: $(STAMP) ## the terminal pictures of the README, from real runs
+pictures: $(STAMP) ## the screenshots of the README and the manual, from real runs; as root, with cron and chromium
 	@$(BIN)/python -m tests.pictures
 
 deb: $(TOOLS)/.installed ## a Debian package for this distribution, in dist/ (ARCH=arm64 or amd64; PYTHON=python3.12)

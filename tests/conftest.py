@@ -17,7 +17,7 @@ from tests.support.requirements import IN_CI, is_available, skip_for
 DEFAULT_SEEDS = 100 if IN_CI else 10
 """With 100 seeds, each simulation also checks that every kind of fault occurred."""
 CPU_BOUND_TIMEOUT_S = 300
-CPU_BOUND = {"simulation", "scenarios", "rules", "fuzz"}
+CPU_BOUND = {"simulation", "scenarios", "rules", "fuzz", "models"}
 """Directories of CPU-bound tests."""
 
 # No deadlines: in a fresh clone, Hypothesis first builds its character tables.

@@ -1,19 +1,19 @@
-"""The README's terminal screenshots of `leader status`, `top` and `demo`, from real runs.
+"""The screenshots of `leader status`, `top`, `demo` and the web page, from real runs.
 
-`make pictures` regenerates them in leader/manual/pictures, using an embedded quorum. Rich renders the
-programs' output as SVG, and its remote font is removed. Needs root and cron, which runs in private namespaces
-that hide this machine's crontabs.
+    python -m tests.pictures [cluster] [demo]
+
+`make pictures` regenerates them in leader/manual/pictures, in about six minutes. It needs root, cron and
+Chromium. Each node has its own cron daemon and crontabs, in private namespaces. Rich renders the terminal
+output as SVG, and its remote font is removed.
 """
 
 import asyncio
 import io
-import json
 import re
-import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from rich.console import Console, RenderableType
 from rich.text import Text
@@ -21,33 +21,36 @@ from rich.text import Text
 from leader.base import clock
 from leader.cli.demo import running_cluster
 from leader.cli.top import DashboardSocketClient
+from leader.demo.chapters import wait_for_runs
 from leader.demo.live import DemoChapterRunner, DemoEventLog
+from leader.demo.stage import KILLED
 from leader.tui.demo import render_frame
 from leader.tui.top.app import TopApp
+from tests.e2e.daily_jobs import LAUNCHER
 from tests.e2e.terminal import on_terminal
+from tests.pictures_page import page_as_svg
 from tests.support.agents import PROJECT, Cluster, Settings, quorum_of, short_directory
-from tests.support.example_jobs import CRONTAB, install_crontab
-from tests.support.inventories import inventory_of
+from tests.support.browser import browser
+from tests.support.cron_cluster import MINUTE_S, CronCluster
 from tests.support.node import CLUSTER, Node
 from tests.support.polling import eventually, until
+from tests.support.ports import free_port
 
 PICTURES = PROJECT / "leader" / "manual" / "pictures"
-WIDTH = 100
+WIDTH, DEMO_WIDTH, PAGE_WIDTH_PX = 100, 84, 1120
 TOP_SIZE = (120, 28)
-ELECTIONS = ("default", "mail")
-JOBS = ("invoices", "report", "db-backup")
-START_CRON = """\
-for directory in /etc/cron.d /var/spool/cron /run; do mount -t tmpfs tmpfs "$directory"; done
-mount --bind /dev/null /etc/crontab
-/usr/sbin/cron
-"$@"
+CRONTAB = """\
+SHELL=/usr/bin/leader-once
+* * * * *    root  LEADER_JOB=send-mail LEADER_OVERLAP=skip sleep 2
+* * * * *    root  LEADER_JOB=sync-orders LEADER_OVERLAP=skip sleep 7
+*/2 * * * *  root  LEADER_JOB=refresh-cache LEADER_CATCH_UP=1h sleep 4
 """
+ALERTS = "[jobs]\non_trouble = ['logger \"$LEADER_SUMMARY\"']\n"
+MINUTES_PER_LEADER = 2
+DEMO_TIMEOUT_S = 120
 NAMES = ("redis-1", "redis-2", "redis-3")
 FONT = re.compile(r"@font-face \{.*?\}\s*", re.DOTALL)
 FAMILY = "ui-monospace, Menlo, Consolas, 'DejaVu Sans Mono', monospace"
-RUNS = 6
-FAIL_OVERS = 3
-"""The number of demo failovers before the screenshot."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,34 +81,39 @@ def without_font(svg: str) -> str:
     return plain.replace("<svg ", '<svg xml:space="preserve" ', 1)
 
 
+class ScreenshotCluster(CronCluster):
+    """Nodes with real cron daemons, whose clocks agree with the Redis servers' clocks."""
+
+    def boot(self, ports: dict[str, int]) -> None:
+        """Start one node for each name, with its web page on the given port."""
+        self._ahead_s = 0
+        for name, port in ports.items():
+            node = self.add(name, replace(self.settings, more=f'{ALERTS}[api]\nlisten = "127.0.0.1:{port}"'))
+            node.write_crontab(CRONTAB)
+            node.write_crontab(LAUNCHER, "leader-catch-up")
+            node.start_cron()
+        Cluster.__enter__(self)
+
+
 @contextmanager
-def nodes() -> Iterator[list[Node]]:
-    """Yield three nodes, leader first, of a cluster with several elections and completed jobs."""
-    with quorum_of(3) as quorum, short_directory() as directory:
-        settings = ScreenshotSettings(quorum.urls, lease="10s", elections=dict.fromkeys(ELECTIONS, 100))
-        with Cluster(directory, settings, "") as cluster:
-            found = [cluster.add(f"web-{number}") for number in (1, 2, 3)]
-            for node in found:
-                install_crontab(node, "".join(CRONTAB.splitlines(keepends=True)[:4]))
-                node.start(wait=False)
-            until(lambda: _all_led(found), "each election has its leader")
-            leader = next(node for node in found if node.leads())
-            inventory_of(leader)
-            for job in JOBS:
-                assert leader.run("once", job, "--", "true").code == 0
-            until(lambda: _elections_with_leader(leader) == set(ELECTIONS), "it is seen who leads")
-            yield sorted(found, key=lambda node: node is not leader)
-
-
-def _all_led(found: list[Node]) -> bool:
-    """Return whether each election has a leader."""
-    return all(any(node.leads(election) for node in found) for election in ELECTIONS)
-
-
-def _elections_with_leader(node: Node) -> set[str]:
-    """Return the elections that have a leader according to the node registry."""
-    roles = (seen["roles"].items() for seen in node.status()["nodes"])
-    return {election for pairs in roles for election, role in pairs if role == "holder"}
+def cluster_with_history() -> Iterator[tuple[Node, str]]:
+    """Let cron run the jobs before and after a hand-over, and yield the leader and its page's URL."""
+    ports = {f"web-{number}": free_port() for number in (1, 2, 3)}
+    with (
+        quorum_of(3) as quorum,
+        short_directory() as directory,
+        ScreenshotCluster(directory, ScreenshotSettings(quorum.urls, lease="10s"), quorum) as cluster,
+    ):
+        cluster.boot(ports)
+        cluster.wait_for_leader()
+        last_minute = cluster.next_minute() + MINUTES_PER_LEADER - 1
+        cluster.sleep_until(last_minute, MINUTE_S / 3)
+        assert cluster.wait_for_leader().run("step-down").code == 0
+        cluster.sleep_until(last_minute + MINUTES_PER_LEADER, MINUTE_S / 3)
+        leader = cluster.wait_for_leader()
+        health = leader.run("health")
+        assert health.code == 0, health.output
+        yield leader, f"http://127.0.0.1:{ports[leader.name]}/"
 
 
 def draw_status(node: Node) -> str:
@@ -115,22 +123,6 @@ def draw_status(node: Node) -> str:
         assert terminal.ends() == 0
         printed = terminal.output.replace("\r", "")
     return picture(Text.from_ansi(f"$ leader status\n{printed.rstrip()}"), "leader status")
-
-
-def make_history(node: Node, others: list[Node]) -> None:
-    """Run the jobs several times, hand an election over, disable one job and let another fail."""
-    for job in JOBS:
-        until(lambda job=job: _run_and_count(node, job, "true") >= RUNS, f"{job} has run some times")
-    assert next(each for each in (node, *others) if each.leads("mail")).run("step-down", "mail").code == 0
-    assert node.run("job", "disable", JOBS[0]).code == 0
-    ran = _run_and_count(node, JOBS[-1], "false")
-    until(lambda: _run_and_count(node, JOBS[-1], "false") > ran, "a job has failed")
-
-
-def _run_and_count(node: Node, job: str, command: str) -> int:
-    """Run a job once more, and return its number of recorded runs."""
-    node.run("once", job, "--gap", "0s", "--", command)
-    return len(json.loads(node.run("jobs", job, "--json").output)["runs"])
 
 
 async def draw_top(node: Node) -> str:
@@ -143,31 +135,28 @@ async def draw_top(node: Node) -> str:
 
 
 def draw_demo() -> str:
-    """Capture the live display of `leader demo` as SVG, partway through."""
+    """Capture the live display of `leader demo` after a crash of the leader, while a Redis server is down."""
     events = DemoEventLog()
-    with running_cluster(events.log) as stage, DemoChapterRunner(stage, events) as director:
-        until(
-            lambda: director.chapter.endswith(": done") and _fail_overs(events) >= FAIL_OVERS, "it has played"
-        )
-        return picture(render_frame(director.frame()), "leader demo")
-
-
-def _fail_overs(events: DemoEventLog) -> int:
-    return sum("leads" in event for event in events.recent())
+    with running_cluster(events.log) as cluster, DemoChapterRunner(cluster, events) as runner:
+        until(lambda: KILLED in cluster.states.values(), "a server is killed", DEMO_TIMEOUT_S)
+        first = cluster.crontab.started
+        until(lambda: cluster.crontab.finished > first, "a run is due")
+        wait_for_runs(cluster, range(cluster.crontab.finished))
+        frame = runner.frame()
+        assert not runner.outcome.failures, runner.outcome.failures
+        return picture(render_frame(frame), "leader demo", DEMO_WIDTH)
 
 
 def main() -> None:
-    """Generate all screenshots."""
-    if sys.argv[1:] != ["--cron-is-running"]:
-        unshare = ["unshare", "--pid", "--mount-proc", "--propagation", "private", "--kill-child"]
-        program = [sys.executable, "-m", "tests.pictures", "--cron-is-running"]
-        sys.exit(subprocess.call([*unshare, "sh", "-ec", START_CRON, "sh", *program]))
-    PICTURES.mkdir(parents=True, exist_ok=True)
-    with nodes() as (leader, *others):
-        (PICTURES / "status.svg").write_text(draw_status(leader))
-        make_history(leader, others)
-        (PICTURES / "top.svg").write_text(asyncio.run(draw_top(leader)))
-    (PICTURES / "demo.svg").write_text(draw_demo())
+    """Generate the screenshots that the arguments select, or all of them."""
+    parts = sys.argv[1:] or ["cluster", "demo"]
+    if "cluster" in parts:
+        with cluster_with_history() as (leader, url), browser() as page:
+            (PICTURES / "status.svg").write_text(draw_status(leader))
+            (PICTURES / "top.svg").write_text(asyncio.run(draw_top(leader)))
+            (PICTURES / "page.svg").write_text(page_as_svg(page, url, PAGE_WIDTH_PX))
+    if "demo" in parts:
+        (PICTURES / "demo.svg").write_text(draw_demo())
 
 
 if __name__ == "__main__":

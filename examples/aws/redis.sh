@@ -18,7 +18,7 @@ cat >>/etc/redis/redis.conf <<END
 bind *
 maxmemory-policy noeviction
 user default off resetpass
-user agent on #$hash resetkeys ~leader:prod:* resetchannels &leader:prod:* -@all +evalsha +script|load +hget +hmget +hset +hdel +hgetall +hlen +hexists +del +info +time +publish +subscribe +ping +select +client|setname
+user agent on #$hash resetkeys ~leader:prod:* resetchannels &leader:prod:* -@all +evalsha +script|load +hget +hmget +hset +hdel +hgetall +hscan +hlen +hexists +del +info +time +publish +subscribe +ping +select +client|setname
 END
 systemctl enable redis-server
 systemctl restart redis-server

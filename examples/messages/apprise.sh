@@ -12,8 +12,8 @@
 # The URLs are secrets: give the file mode 0640 and the group leader. Check it with `leader config test-alert`.
 #
 # - Without mode=private, apprise may take your ntfy server's name for a topic of the public service.
-# - workflows:// is for Teams, and needs a newer apprise than Debian 12's.
-# - So does a Slack webhook (slack://A/B/C): Debian 12's reports success as failure. Or use slack.sh.
+# - ntfys:// needs apprise 0.9.8 or later. workflows:// is for Teams, and needs 1.8.1.
+# - Debian 12's apprise 1.2.0 reports the success of a Slack webhook (slack://A/B/C) as failure. Use 1.2.1 or slack.sh.
 # - If one service fails, each retry goes to all of them: prefer one command and file per service.
 # - An invalid URL beside valid ones is skipped.
 # - For a private certificate authority, set REQUESTS_CA_BUNDLE.

@@ -62,6 +62,28 @@ groups:
           summary: "The last run of {{ $labels.leader_job }} went wrong"
           description: "`leader jobs {{ $labels.leader_job }}` shows how, and on which node."
 
+      - alert: LeaderFeatureDown
+        # While the feature "alerts" is down, the node exports neither leader_problems nor leader_job_in_trouble.
+        expr: leader_feature_up == 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The feature {{ $labels.feature }} is down on {{ $labels.instance }}"
+          description: "The agent's log has the error."
+
+      - alert: LeaderProblem
+        # Leaves out the kinds that other rules cover, and those that raise no alert of leader's own.
+        expr: |
+          max by (cluster, kind) (leader_problems{
+            kind!~"no-majority|no-leader|server-down|feature-down|failed|stopped|interrupted|missed",
+            kind!~"paused|unfit|incident|lost-runs"
+          }) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The cluster has a problem of the kind {{ $labels.kind }}"
+          description: "`leader health` describes it. If it is `undelivered`, leader's own alerts do not arrive."
+
       - alert: LeaderTickMissed
         # the second half: the counter has no earlier value if the first run that an agent saw was missed
         expr: |

@@ -347,3 +347,59 @@ tests:
             exp_annotations:
               summary: "a has been paused for four hours"
               description: "Let it lead again with `leader resume`."
+
+  - name: LeaderFeatureDown
+    interval: 1m
+    input_series:
+      - series: 'leader_feature_up{instance="a", feature="alerts"}'
+        values: '0x20'
+      - series: 'leader_feature_up{instance="b", feature="alerts"}'
+        values: '0x3 1x16'
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: LeaderFeatureDown
+        exp_alerts: []
+      - eval_time: 11m
+        alertname: LeaderFeatureDown
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a, feature: alerts }
+            exp_annotations:
+              summary: "The feature alerts is down on a"
+              description: "The agent's log has the error."
+
+  - name: LeaderProblem
+    interval: 1m
+    input_series:
+      - series: 'leader_problems{instance="a", kind="undelivered"}'
+        values: '1x20'
+      - series: 'leader_problems{instance="a", kind="leader-not-ready"}'
+        values: '1x20'
+      - series: 'leader_problems{instance="a", kind="stuck"}'
+        values: '1x20'
+      - series: 'leader_problems{instance="b", kind="stuck"}'
+        values: '1x20'
+      - series: 'leader_problems{instance="a", kind="failed"}'
+        values: '1x20'
+      - series: 'leader_problems{instance="a", kind="paused"}'
+        values: '1x20'
+      - series: 'leader_problems{instance="a", kind="drift"}'
+        values: '0x20'
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: LeaderProblem
+        exp_alerts: []
+      - eval_time: 11m
+        alertname: LeaderProblem
+        exp_alerts:
+          - exp_labels: { severity: warning, kind: undelivered }
+            exp_annotations:
+              summary: "The cluster has a problem of the kind undelivered"
+              description: "`leader health` describes it. If it is `undelivered`, leader's own alerts do not arrive."
+          - exp_labels: { severity: warning, kind: leader-not-ready }
+            exp_annotations:
+              summary: "The cluster has a problem of the kind leader-not-ready"
+              description: "`leader health` describes it. If it is `undelivered`, leader's own alerts do not arrive."
+          - exp_labels: { severity: warning, kind: stuck }
+            exp_annotations:
+              summary: "The cluster has a problem of the kind stuck"
+              description: "`leader health` describes it. If it is `undelivered`, leader's own alerts do not arrive."

@@ -13,22 +13,29 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from leader.agent.cluster_callbacks import make_cluster_callbacks
+from leader.agent.cluster_state import read_cluster_state
+from leader.agent.cluster_view import AgentClusterView
 from leader.agent.features import AgentFeatures, SupervisedCronPolicy
 from leader.agent.job_wiring import make_job_components
 from leader.agent.runtime_files import AgentDirectories
 from leader.agent.status import AgentStatus
 from leader.agent.subscription import subscribe_to_cluster
+from leader.alerts.mute_service import MuteService
 from leader.base import clock
 from leader.base.event_bus import AgentEventBus
 from leader.base.scheduling import RedisHeartbeatSchedule
+from leader.catch_up.owed_line_recorder import OwedLineRecorder
+from leader.catch_up.start_file import StartRecordFile
+from leader.claims.runs import ReportRunOutcome
 from leader.config.model import Config
 from leader.cron_failover.blackout_monitor import wait_for_blackouts
+from leader.election.configuration import compatibility_key, quorum_voters
 from leader.election.driver import ElectionDriver
 from leader.election.elector_factory import make_electors, resume_scope
 from leader.election.eligibility import EligibilityTracker
 from leader.election.freeze_detector import FreezeAndClockJumpDetector, FreezeOrClockJump
 from leader.election.heartbeat import HeartbeatSender
+from leader.election.leadership_status import claim_rejection, leadership
 from leader.election.lease_files import LeaseFileWriter
 from leader.election.notifications import HandoverAnnouncer, LeaseNotificationBatcher, ReceivedNotification
 from leader.election.rules.calls import HandoverAnnouncement, RawNodeRegistryEntry
@@ -43,16 +50,16 @@ from leader.election.shutdown import HandoverBlockingJobs, ShutdownPlan, Shutdow
 from leader.election.store import ResumableLeaseStore, TermStore
 from leader.election.worker import NodeRegistryReadRotation, RedisElectionWorker, RedisElectionWorkerContext
 from leader.election.worker_group import RedisWorkerGroup
+from leader.job_history.older_agents import older_agent_shares_records
+from leader.membership.client import NodeRegistryClient, forget_on_all_servers
+from leader.membership.registry import NodeRegistry
+from leader.model.cluster_state import ClusterState
 from leader.node.health_checker import HealthChecker
 from leader.node.hooks import LeadershipHookRunner
-from leader.node.membership import (
-    NodeRegistry,
-    NodeRegistryEntryBuilder,
-    SuccessorWaiter,
-)
 from leader.node.operator_commands import OperatorCommandHandler
+from leader.node.own_entry import NodeRegistryEntryBuilder
 from leader.node.pause import PauseStore
-from leader.node.registry_client import NodeRegistryClient, forget_on_all_servers
+from leader.node.successor_waiter import SuccessorWaiter
 from leader.node.watchdog import WatchdogController, configured_device
 from leader.records.store import SharedRecordStore
 from leader.redis_client.client import RedisServerClient
@@ -93,16 +100,21 @@ class Agent:
             "LEADER_CLUSTER": config.cluster,
             "LEADER_SOCKET": str(socket),
         }
+        self.hooks = LeadershipHookRunner(config.elections, environment)
+        self.driver = self._make_driver(directories, socket)
+        self.cluster = AgentClusterView(
+            config, self.driver.electors, self._servers, self.registry, self.features, self._read_state
+        )
         self.records = SharedRecordStore(
             directories.state / f"records-{config.cluster}.log",
             instances,
-            config.quorum.voters(),
+            quorum_voters(config.quorum),
             self.lease_ns,
             self._servers.responding,
+            partial(older_agent_shares_records, self.cluster),
         )
-        self.hooks = LeadershipHookRunner(config.elections, environment)
-        self.driver = self._make_driver(directories, socket)
-        self.cluster = make_cluster_callbacks(config, self.driver.electors, self._servers, self.registry)
+        # Starts are saved even while catching up is down, or the file would vouch for ticks that have run.
+        self.starts = StartRecordFile(directories.state, config.cluster)
         self._record_batcher = LeaseNotificationBatcher(
             config.node.name,
             self.driver.electors,
@@ -129,7 +141,7 @@ class Agent:
         )
         context = self._make_worker_context(addresses)
         for instance in instances:
-            sender = HeartbeatSender(instance, config.configuration())
+            sender = HeartbeatSender(instance, compatibility_key(config))
             self.workers[instance.name] = RedisElectionWorker(sender, context)
         self.jobs, self.job_service, self._job_upkeep = make_job_components(
             config,
@@ -137,12 +149,21 @@ class Agent:
             timeout_ns=context.timeout_ns,
             records=self.records,
             cluster=self.cluster,
-            driver=self.driver,
+            saved_starts=self.starts,
+            hold_miss=self._hold_miss,
+            guards=self.driver.guards,
             event_bus=self.event_bus,
             heartbeats=self.heartbeats,
-            registry=self.registry,
-            inventories=self.features.inventories,
         )
+        self.owed_lines = OwedLineRecorder(
+            config.elections,
+            records=self.records,
+            cluster=self.cluster,
+            registry=self.registry,
+            last_scan=self.features.last_scan,
+        )
+        self.event_bus.subscribe(self.owed_lines.on_event)
+        self.mutes = MuteService(self.records, self.event_bus, self.cluster)
         self.controller = self._make_controller(PauseStore(directories.state), instances)
         self._watchdog = self._make_watchdog()
         self.status: AgentStatus = AgentStatus(
@@ -153,6 +174,7 @@ class Agent:
             registry=self.registry,
             controller=self.controller,
             features=self.features,
+            records=self.records,
         )
 
     def _make_worker_context(self, addresses: Mapping[str, str]) -> RedisElectionWorkerContext:
@@ -195,7 +217,7 @@ class Agent:
             announce=self._handovers.announce,
             cron_failover=self.features,
             shutdown_signal=self.shutdown_signal,
-            voters=self.config.quorum.voters(),
+            voters=quorum_voters(self.config.quorum),
         )
 
     def _make_watchdog(self) -> WatchdogController | None:
@@ -226,6 +248,21 @@ class Agent:
         open_to_all = self.config.api.socket_mode & stat.S_IWOTH != 0
         leases = LeaseFileWriter(socket, self.config.node.name, self.lease_ns, open_to_all=open_to_all)
         return ElectionDriver(electors, (terms, holders, leases), (guards, self.hooks), self.event_bus)
+
+    def _hold_miss(self, report: ReportRunOutcome) -> bool:
+        leader = leadership(self.driver.electors[report.run.election], clock.now_ns()).holder
+        return self.features.hold_miss(report, leader)
+
+    def _read_state(self) -> ClusterState:
+        return read_cluster_state(
+            self.cluster,
+            self.status.view(),
+            claim_rejection(self.driver.electors.values(), clock.now_ns()),
+            registry=self.registry,
+            records=self.records,
+            jobs=self.job_service,
+            features=self.features,
+        )
 
     # Lifecycle.
 
@@ -274,6 +311,7 @@ class Agent:
         yield "jobs", self.jobs.run()
         yield "job history upkeep", self._job_upkeep.run()
         yield "records", self.records.run()
+        yield "owed lines", self.owed_lines.run(self.heartbeats)
         yield "time", self.driver.run_timers()
         yield "hooks", self.hooks.run()
         yield "fitness", self.health_checker.run()

@@ -27,8 +27,6 @@ class AgentMetricCounters:
     """Clock incidents, by kind."""
     round_trips: Mapping[str, LatencyHistogram] = field(default_factory=dict)
     """Round-trip times, by instance."""
-    runs: Mapping[tuple[str, str], int] = field(default_factory=dict)
-    """Runs on any node that were reported to this node, by job and result."""
 
 
 class AgentEventCounters:

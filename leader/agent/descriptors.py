@@ -11,7 +11,7 @@ from leader.server.limits import TCP_LIMITS, HttpServerLimits
 RESERVED_FILES = 128
 """Descriptors reserved for the agent and its child processes."""
 FILES_PER_INSTANCE = 8
-"""Per Redis server: two connections, their replacements, and DNS lookups."""
+"""Per Redis server: three connections, their replacements, and DNS lookups."""
 
 
 def connection_limits(files: int, instances: int) -> tuple[HttpServerLimits, HttpServerLimits]:

@@ -4,46 +4,50 @@ A component does not register itself with the core. Its listeners, timers and ta
 here, so that their exceptions stop only this feature, and a restart leaves none behind.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 
 from leader.agent.agent import Agent
 from leader.agent.counters import AgentEventCounters
-from leader.agent.features import CronFailoverComponents, InventoryComponents, LeadershipHistoryComponents
+from leader.agent.features import (
+    CronFailoverComponents,
+    InventoryComponents,
+    JobHistoryComponents,
+    LeadershipHistoryComponents,
+)
 from leader.agent.runtime_files import AgentDirectories
 from leader.agent.supervisor import FeatureScope
 from leader.alerts.event_recorder import EventAlertRecorder
 from leader.alerts.records import SCAN_HISTORY_SCHEMA, open_alert_tables
+from leader.alerts.safeguard_service import CRON_FAILOVER_CHECK_SCHEMA, SafeguardService
 from leader.alerts.service import AlertService
-from leader.alerts.unconfirmed_misses import UnconfirmedMissQueue
-from leader.base import clock
 from leader.catch_up.service import CatchUpService
-from leader.catch_up.start_file import StartRecordFile
 from leader.catch_up.start_reports import START_REPORT_SCHEMA
-from leader.claims.runs import ReportRunOutcome
 from leader.config.model import Config
 from leader.cron_failover.blackout_monitor import HandoverBlackoutMonitor
 from leader.cron_failover.policy import CronHandoverPolicy
 from leader.cron_failover.readiness_monitor import CronReadinessMonitor
-from leader.cron_failover.state_file import CronFailoverStateFile
-from leader.cron_failover.uncertain_run_checkpoint import CHECKPOINT_SCHEMA
-from leader.cron_failover.uncertain_run_checkpointer import IsLeaderCheckpointer
-from leader.cron_failover.uncertain_run_recorder import PossiblyMissedRunRecorder
-from leader.election.leadership_status import leadership
-from leader.election.store import boot_id
 from leader.inventory.cluster_inventory import ClusterCrontabInventory
-from leader.inventory.local_inventory import LocalCrontabInventory, configured_cron_root
-from leader.inventory.model import NodeCronSnapshot
+from leader.inventory.local_inventory import LocalCrontabInventory
 from leader.job_history.recent_runs import RecentRunDisplay
 from leader.job_history.trend_file import JobTrendFile
 from leader.job_history.trend_service import JobTrendService
+from leader.missed_runs.call_queue import UnconfirmedMissQueue
+from leader.missed_runs.records import (
+    IS_LEADER_LINES_SCHEMA,
+    LEASE_CHECK_SCHEMA,
+    LINE_HISTORY_SCHEMA,
+    SCHEDULE_CHECK_SCHEMA,
+)
+from leader.missed_runs.reports import publish_missed_run
+from leader.missed_runs.schedule_check import ScheduleChecker
+from leader.missed_runs.service import PossiblyMissedRunRecorder
+from leader.node.cluster_name import ClusterNameTypoDetector
 from leader.node.history import LeadershipHistory
 from leader.node.history_file import LeadershipHistoryFile
 from leader.node.history_recorder import LeadershipHistoryRecorder
-from leader.node.membership import ClusterNameTypoDetector, claim_rejection
 from leader.redis_client.client import RedisServerClient
-from leader.safeguards.service import CRON_FAILOVER_CHECK_SCHEMA, SafeguardService
 
 
 def make_agent(
@@ -51,7 +55,7 @@ def make_agent(
 ) -> Agent:
     """Build an agent's core and start its features."""
     agent = Agent(config, directories, socket, instances)
-    wiring = FeatureWiring(agent, directories, socket, agent.environment)
+    wiring = FeatureWiring(agent, directories, socket)
     agent.records.start_loading()  # all tables exist now
     wiring.start_all()
     return agent
@@ -60,33 +64,21 @@ def make_agent(
 class FeatureWiring:
     """Builds each feature's components from the agent's core."""
 
-    _unconfirmed_misses: UnconfirmedMissQueue
-    """Part of the feature `job_history`, since it must outlast a failure of `inventory`."""
-
-    def __init__(
-        self, agent: Agent, directories: AgentDirectories, socket: Path, environment: Mapping[str, str]
-    ) -> None:
-        """`environment` has the variables for alert commands.
-
-        Raises:
-            ConfigurationError: `LEADER_CRON_ROOT` is not a directory.
-        """
-        # No restart could repair an invalid setting, so it keeps the agent from starting.
-        self._scans_crontabs = configured_cron_root() is not None
+    def __init__(self, agent: Agent, directories: AgentDirectories, socket: Path) -> None:
         self._agent = agent
         self._config = agent.config
         self._features = agent.features
         self._directories = directories
         self._socket = socket
-        self._environment = environment
         # Tables belong to the shared records: they are loaded once, and replicate while alerts are down.
-        self._alert_tables = open_alert_tables(agent.records)
+        self._alert_tables = open_alert_tables(agent.records, agent.mutes.table)
         self._scan_histories = agent.records.table(SCAN_HISTORY_SCHEMA)
         self._cron_failover_checks = agent.records.table(CRON_FAILOVER_CHECK_SCHEMA)
-        self._is_leader_checkpoints = agent.records.table(CHECKPOINT_SCHEMA)
+        self._schedule_checks = agent.records.table(SCHEDULE_CHECK_SCHEMA)
+        self._line_histories = agent.records.table(LINE_HISTORY_SCHEMA)
+        self._is_leader_checkpoints = agent.records.table(LEASE_CHECK_SCHEMA)
+        self._is_leader_line_dates = agent.records.table(IS_LEADER_LINES_SCHEMA)
         self._start_reports = agent.records.table(START_REPORT_SCHEMA)
-        # Starts are saved even while catching up is down, or the file would vouch for ticks that have run.
-        self._starts = agent.jobs.saved_starts = StartRecordFile(directories.state, self._config.cluster)
         has_receivers = bool(self._config.jobs.on_trouble)
         recorder = EventAlertRecorder(self._alert_tables.alerts, agent.registry, has_receivers=has_receivers)
         agent.event_bus.subscribe(recorder.on_event)
@@ -105,33 +97,18 @@ class FeatureWiring:
         features.metrics.start(self._start_metrics)
         features.page.start(lambda _scope: None)  # it consists of a route
         features.cluster_name_check.start(self._start_cluster_name_check)
-        self._agent.jobs.hold_miss = self._hold_miss
 
     def _start_inventory(self, scope: FeatureScope) -> InventoryComponents:
         agent = self._agent
         local = LocalCrontabInventory(self._config, self._socket, agent.heartbeats)
         cluster = ClusterCrontabInventory(self._config, local, agent.registry, agent.workers)
-        cluster.subscribe(agent.job_service.on_inventory_change)
-        scope.on_close(agent.job_service.on_inventory_change)  # its cached crontab lines would be stale
+        crontab_jobs = agent.job_service.history.crontabs
+        cluster.subscribe(crontab_jobs.on_inventory_change)
+        scope.on_close(crontab_jobs.on_inventory_change)  # its cached crontab lines would be stale
+        scope.listen(local.listeners, agent.owed_lines.update)
         scope.add_task(local.run)
         scope.add_task(cluster.run)
         return InventoryComponents(local, cluster)
-
-    def _hold_miss(self, report: ReportRunOutcome) -> bool:
-        """Queue a miss for confirmation; return False if that is not possible."""
-        leader = leadership(self._agent.driver.electors[report.run.election], clock.now_ns()).holder
-        return self._features.job_history.call(
-            lambda _display: self._unconfirmed_misses.add(report, leader), default=False
-        )
-
-    def _known_inventories(self) -> Mapping[str, NodeCronSnapshot] | None:
-        """Return each node's crontab lines, or None while this node does not know them."""
-        nodes = self._features.inventory.call(lambda inventory: inventory.cluster.nodes(), None)
-        # A restarted inventory lacks the other nodes' lines at first. It counts as up only after a lease.
-        if nodes is None or not self._features.inventory.is_up:
-            return None
-        is_first_scan = self._scans_crontabs and nodes[self._config.node.name].inventory is None
-        return None if is_first_scan else nodes
 
     def _start_leadership_history(self, scope: FeatureScope) -> LeadershipHistoryComponents:
         agent = self._agent
@@ -156,13 +133,13 @@ class FeatureWiring:
             config,
             driver=agent.driver,
             inventory=inventory,
-            inventories=self._features.inventories,
+            cluster=agent.cluster,
             jobs=agent.jobs,
             workers=agent.workers,
             registry=agent.registry,
             event_bus=agent.event_bus,
             policies=policies,
-            state_file=CronFailoverStateFile(self._directories.runtime, boot_id()),
+            runtime_directory=self._directories.runtime,
             make_timer=scope.timer,
         )
         scope.listen(agent.jobs.call_listeners, readiness.on_call)
@@ -176,47 +153,43 @@ class FeatureWiring:
         scope.add_task(partial(blackouts.run, agent.heartbeats))
         scope.on_close(lambda: blackouts.release_electors() if scope.failed.is_set() else None)
 
-        checkpointer = IsLeaderCheckpointer(
-            config,
-            self._is_leader_checkpoints,
-            electors=agent.driver.electors,
-            inventory=inventory,
-            registry=agent.registry,
-            alive=agent.cluster.alive,
-            is_synced=lambda: agent.records.is_first_sync_over,
-        )
         uncertain_runs = PossiblyMissedRunRecorder(
             config,
             self._directories.state,
+            checkpoints=self._is_leader_checkpoints,
+            line_histories=self._is_leader_line_dates,
+            cluster=agent.cluster,
+            cron=inventory,
             driver=agent.driver,
-            inventory=inventory,
-            event_bus=agent.event_bus,
             registry=agent.registry,
-            checkpointer=checkpointer,
+            event_bus=agent.event_bus,
+            is_synced=lambda: agent.records.is_first_sync_over,
             is_restart=scope.is_restart,
         )
         scope.subscribe(agent.event_bus.subscribe, uncertain_runs.on_event)
         scope.listen(inventory.listeners, uncertain_runs.on_inventory_change)
         scope.add_task(lambda: uncertain_runs.run(agent.heartbeats, is_reloaded=agent.is_reloaded))
+        scope.add_task(uncertain_runs.file.run)
         scope.on_close(uncertain_runs.close)
         return CronFailoverComponents(policies, readiness, blackouts, uncertain_runs)
 
-    def _start_job_history(self, scope: FeatureScope) -> RecentRunDisplay:
+    def _start_job_history(self, scope: FeatureScope) -> JobHistoryComponents:
         agent = self._agent
-        display = RecentRunDisplay(agent.job_service.history, agent.cluster.alive)
+        display = RecentRunDisplay(agent.job_service.history, agent.cluster)
         scope.listen(agent.jobs.runs.run_listeners, display.on_runs)
-        misses = self._unconfirmed_misses = UnconfirmedMissQueue(
+        misses = UnconfirmedMissQueue(
             self._config,
             self._directories.state,
             history=agent.job_service.history,
             records=agent.records,
             runs=agent.jobs.runs,
-            inventories=self._known_inventories,
+            cluster=agent.cluster,
         )
+        scope.listen(agent.jobs.call_listeners, misses.on_call)
         scope.add_task(misses.run)
         scope.add_task(misses.file.run)
-        scope.on_close(misses.file.close)
-        return display
+        scope.on_close(misses.file.flush)
+        return JobHistoryComponents(display, misses)
 
     def _start_job_trend(self, scope: FeatureScope) -> JobTrendService:
         history = self._agent.job_service.history
@@ -229,27 +202,19 @@ class FeatureWiring:
         return trends
 
     def _start_alerts(self, scope: FeatureScope) -> AlertService:
-        agent, features, history = self._agent, self._features, self._features.leadership_history
+        agent = self._agent
+        on_missed = partial(publish_missed_run, agent.event_bus)
+        checker = ScheduleChecker(
+            self._schedule_checks, self._line_histories, agent.job_service.history, on_missed
+        )
         alerts = AlertService(
             self._config,
-            self._environment,
+            agent.environment,
             tables=self._alert_tables,
             scan_histories=self._scan_histories,
-            records=agent.records,
-            jobs=agent.job_service,
-            registry=agent.registry,
-            event_bus=agent.event_bus,
-            alive=agent.cluster.alive,
-            view=partial(agent.status.view, with_jobs=False),
-            inventories=features.inventories,
-            cron_faults=lambda: features.cron_failover.call(lambda cron: cron.readiness.faults(), []),
-            incidents=lambda: history.call(lambda parts: parts.history.incidents(), ()),
-            leaderships=lambda: history.call(lambda parts: parts.history.leaderships(clock.now_ns()), ()),
-            unconfirmed_misses=lambda: features.job_history.call(
-                lambda _display: self._unconfirmed_misses.jobs(), []
-            ),
-            failed_features=features.failed,
-            rejection=lambda: claim_rejection(agent.driver.electors.values(), clock.now_ns()),
+            cluster=agent.cluster,
+            update_removed_jobs=agent.job_service.removed_jobs.update,
+            schedule_check=checker,
         )
 
         async def run_when_loaded() -> None:
@@ -261,21 +226,12 @@ class FeatureWiring:
         return alerts
 
     def _start_safeguards(self, scope: FeatureScope) -> SafeguardService:
-        agent, features = self._agent, self._features
-
-        def has_jobs(election: str) -> bool:
-            has_lines = any(node.has_lines(election) for node in features.inventories().values())
-            return has_lines or any(key[1] == election for key in agent.job_service.history.jobs())
-
+        agent = self._agent
         safeguards = SafeguardService(
             self._config,
-            checks=self._cron_failover_checks,
-            electors=agent.driver.electors,
-            cluster_state=lambda: features.alerts.call(lambda alerts: alerts.state(), None),
-            handover_block=lambda election: features.cron_failover.call(
-                lambda cron: cron.readiness.handover_block(election), None
-            ),
-            has_jobs=has_jobs,
+            self._cron_failover_checks,
+            agent.cluster,
+            lambda: self._features.alerts.call(lambda alerts: alerts.state(), None),
         )
 
         async def run_when_loaded() -> None:
@@ -291,14 +247,14 @@ class FeatureWiring:
             self._config,
             self._socket,
             instances=[worker.instance for worker in agent.workers.values()],
-            starts=self._starts,
+            owed_lines=agent.owed_lines,
+            starts=agent.starts,
             reports=self._start_reports,
             records=agent.records,
             history=agent.job_service.history,
             jobs=agent.jobs,
             cluster=agent.cluster,
             registry=agent.registry,
-            inventories=self._features.inventories,
         )
         scope.add_task(partial(service.run, agent.heartbeats))
         scope.on_close(service.close)
@@ -313,7 +269,7 @@ class FeatureWiring:
         agent = self._agent
         instances = [worker.instance for worker in agent.workers.values()]
         detector = ClusterNameTypoDetector(
-            self._config.cluster, instances, agent.cluster.alive, agent.heartbeats, agent.lease_ns
+            self._config.cluster, instances, agent.cluster, agent.heartbeats, agent.lease_ns
         )
         scope.add_task(detector.run)
         return detector

@@ -8,19 +8,18 @@ from typing import Any
 
 from leader.agent.counters import AgentEventCounters
 from leader.agent.supervisor import SupervisedFeature
+from leader.alerts.safeguard_service import SafeguardService
 from leader.alerts.service import AlertService, full_check_interval_s
-from leader.base.clock import SECOND_MS
+from leader.base.clock import SECOND_MS, now_ns
 from leader.base.immutable import immutable
-from leader.base.snapshot import JobView
+from leader.base.snapshot import JobView, LeadershipPeriodView
+from leader.base.steps import Steps
 from leader.catch_up.service import CatchUpService
-from leader.claims.runs import MAX_STORED_RUNS
+from leader.claims.runs import ReportRunOutcome
 from leader.config.model import Config
 from leader.cron_failover.blackout_monitor import HandoverBlackoutMonitor
-from leader.cron_failover.handover import HandoverBlackoutWindow
 from leader.cron_failover.policy import CronHandoverPolicy, cron_report
-from leader.cron_failover.readiness import CronReadinessReport
 from leader.cron_failover.readiness_monitor import CronReadinessMonitor
-from leader.cron_failover.uncertain_run_recorder import PossiblyMissedRunRecorder
 from leader.cron_failover.waiting_calls import CallAnnouncement
 from leader.election.freeze_detector import FreezeOrClockJump
 from leader.election.rules.calls import HandoverAnnouncement, LeaseHolder, LeaseRecord
@@ -28,15 +27,21 @@ from leader.election.rules.elector import Elector
 from leader.election.rules.events import CandidateNode, HandoverPolicyEvent, Instant
 from leader.election.rules.handover_policy import HandoverProposal
 from leader.inventory.cluster_inventory import ClusterCrontabInventory
-from leader.inventory.local_inventory import LocalCrontabInventory
-from leader.inventory.model import NodeCronSnapshot, NodeCronStatus
+from leader.inventory.local_inventory import LocalCrontabInventory, configured_cron_root
 from leader.job_history.recent_runs import RecentRunDisplay
 from leader.job_history.trend_service import JobTrendService
+from leader.membership.entry import ALERTS, CRON_FAILOVER, INVENTORY, PublishedLeadershipEndCause
+from leader.membership.registry import NodeRegistry
+from leader.missed_runs.call_queue import UnconfirmedMissQueue
+from leader.missed_runs.service import PossiblyMissedRunRecorder
+from leader.model.cron_readiness import CronReadinessReport
+from leader.model.handover import HandoverBlackoutWindow
+from leader.model.inventory import CrontabInventory, NodeCronSnapshot, NodeCronStatus
+from leader.model.job_status import LateRunForecast
+from leader.model.runs import JobKey
+from leader.node.cluster_name import ClusterNameTypoDetector
 from leader.node.history import LeadershipHistory
 from leader.node.history_recorder import LeadershipHistoryRecorder
-from leader.node.membership import ClusterNameTypoDetector, NodeRegistry
-from leader.node.registry_entry import ALERTS, CRON_FAILOVER, INVENTORY, PublishedLeadershipEndCause
-from leader.safeguards.service import SafeguardService
 
 
 @immutable
@@ -63,6 +68,14 @@ class LeadershipHistoryComponents:
 
     history: LeadershipHistory
     recorder: LeadershipHistoryRecorder
+
+
+@immutable
+class JobHistoryComponents:
+    """The display of recent runs, and this node's misses, whose queue must outlast a failed inventory."""
+
+    display: RecentRunDisplay
+    misses: UnconfirmedMissQueue
 
 
 class SupervisedCronPolicy:
@@ -97,13 +110,22 @@ class AgentFeatures:
     """All supervised features. No method raises an exception, whatever state a feature is in."""
 
     def __init__(self, config: Config, registry: NodeRegistry) -> None:
+        """List the features; `FeatureWiring` starts them.
+
+        Raises:
+            ConfigurationError: `LEADER_CRON_ROOT` is not a directory.
+        """
+        # No restart could repair an invalid setting, so it keeps the agent from starting.
+        self._scans_crontabs = configured_cron_root() is not None
         self._node = config.node.name
         self._registry = registry
+        self.is_config_refused = False
+        """Whether a reload would refuse the configuration file, as `node/config_watcher.py` last found."""
         lease_s = config.quorum.held_lease_ms / SECOND_MS
         self.inventory = SupervisedFeature[InventoryComponents](INVENTORY, lease_s)
         self.cron_failover = SupervisedFeature[CronFailoverComponents](CRON_FAILOVER, lease_s)
         self.leadership_history = SupervisedFeature[LeadershipHistoryComponents]("leadership_history")
-        self.job_history = SupervisedFeature[RecentRunDisplay]("job_history")
+        self.job_history = SupervisedFeature[JobHistoryComponents]("job_history")
         self.job_trend = SupervisedFeature[JobTrendService]("job_trend")
         self.alerts = SupervisedFeature[AlertService](ALERTS, full_check_interval_s())
         self.safeguards = SupervisedFeature[SafeguardService]("safeguards")
@@ -149,7 +171,7 @@ class AgentFeatures:
     def on_lease_record(self, election: str, record: LeaseRecord) -> None:
         """Pass on a lease record that a Redis server published."""
         self.leadership_history.call(lambda parts: parts.recorder.on_record(election, record), None)
-        self.cron_failover.call(lambda cron: cron.uncertain_runs.on_record(election, record), None)
+        self.cron_failover.call(lambda cron: cron.uncertain_runs.gaps.on_record(election, record), None)
 
     def on_announcement(self, announcement: HandoverAnnouncement) -> None:
         """Pass on another node's announcement of a hand-over."""
@@ -168,6 +190,10 @@ class AgentFeatures:
         self.leadership_history.call(
             lambda parts: parts.history.record_incident(stall.kind, stall.duration_ms, stall.message), None
         )
+
+    def hold_miss(self, report: ReportRunOutcome, leader: str) -> bool:
+        """Queue a miss for confirmation; return False if that is not possible."""
+        return self.job_history.call(lambda parts: parts.misses.add(report, leader), default=False)
 
     # This node's registry entry.
 
@@ -190,7 +216,7 @@ class AgentFeatures:
 
     def on_shutdown(self) -> None:
         """Confirm the `is-leader` runs up to now, because this process is about to end."""
-        self.cron_failover.call(lambda cron: cron.uncertain_runs.on_shutdown(), None)
+        self.cron_failover.call(lambda cron: cron.uncertain_runs.update(is_final=True), None)
 
     def open_window(self, election: str) -> HandoverBlackoutWindow | None:
         """Return the blackout window in effect now, if any."""
@@ -216,9 +242,27 @@ class AgentFeatures:
             return {node: NodeCronSnapshot(node) for node in (self._node, *self._registry.nodes())}
         return nodes
 
-    def job_views(self, only: str = "", limit: int = MAX_STORED_RUNS) -> tuple[JobView, ...]:
-        """Return all jobs, or those named `only`, each with up to `limit` recent runs."""
-        return self.job_history.call(lambda display: display.views(only, limit), ())
+    def known_inventories(self) -> Mapping[str, NodeCronSnapshot] | None:
+        """Return each node's crontab lines, or None while this node does not know them."""
+        nodes = self.inventory.call(lambda parts: parts.cluster.nodes(), None)
+        # A restarted inventory lacks the other nodes' lines at first. It counts as up only after a lease.
+        if nodes is None or not self.inventory.is_up:
+            return None
+        is_first_scan = self._scans_crontabs and nodes[self._node].inventory is None
+        return None if is_first_scan else nodes
+
+    def last_scan(self) -> CrontabInventory | None:
+        """Return this node's lines, or None during a scan. While the inventory is down, no line is known."""
+        no_lines: CrontabInventory | None = CrontabInventory()
+        return self.inventory.call(lambda parts: parts.local.last_scan(), no_lines)
+
+    def job_views(self, limit: int) -> Steps[list[JobView]]:
+        """Return all jobs, each with up to `limit` recent runs."""
+        return self.job_history.call_in_steps(lambda parts: parts.display.views(limit=limit), [])
+
+    def leaderships(self) -> tuple[LeadershipPeriodView, ...]:
+        """Return the past leaderships, newest first."""
+        return self.leadership_history.call(lambda parts: parts.history.leaderships(now_ns()), ())
 
     def other_clusters(self) -> tuple[str, ...]:
         """Return the other clusters on the Redis servers, if this node is alone in its own."""
@@ -227,3 +271,7 @@ class AgentFeatures:
     def delivery_problem(self) -> str:
         """Return a warning if notifications cannot be delivered, or an empty string."""
         return self.alerts.call(lambda alerts: alerts.delivery_problem, "")
+
+    def late_run_forecast(self, key: JobKey) -> LateRunForecast | None:
+        """Return whether the job's missed run will start late, or None while catching up is down."""
+        return self.catch_up.call(lambda service: service.forecast(key), None)

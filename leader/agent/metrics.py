@@ -3,10 +3,12 @@
 Names and units follow Prometheus conventions. There is no global registry.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import field
+from typing import TypeVar
 
-from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
+from prometheus_client import ProcessCollector, generate_latest
 from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4
 from prometheus_client.metrics_core import (
     CounterMetricFamily,
@@ -17,80 +19,108 @@ from prometheus_client.metrics_core import (
 from prometheus_client.registry import Collector
 
 from leader.agent.counters import INCIDENTS, AgentMetricCounters
-from leader.alerts.problems import EVENT_KINDS, FAILURE_KINDS, Problem, ProblemKind
 from leader.base.clock import SECOND_MS
 from leader.base.immutable import immutable
 from leader.base.snapshot import ClusterStatusView, ElectionView, RedisServerView
+from leader.base.steps import STEPS_PER_SLICE, Steps
 from leader.election.rules.events import LeadershipEndCause
-from leader.job_history.status import JobStatus
-from leader.server.http import HttpResponse
+from leader.model.job_status import JobStatus
+from leader.model.runs import JobKey
+from leader.problems.model import EVENT_KINDS, FAILURE_KINDS, Problem, ProblemKind
+from leader.server.http import HttpResponse, sliced
 from leader.server.router import FeatureRoutes
 
 INSTANCE, JOB = "redis_instance", "leader_job"
 """Label names; Prometheus reserves `instance` and `job`."""
+ItemT = TypeVar("ItemT")
+
+
+@immutable
+class JobMetricsSnapshot:
+    """The state of the jobs, which takes many steps to read and to render."""
+
+    run_counts: Sequence[tuple[tuple[str, str], int]]
+    """The number of runs, by job name and result."""
+    with_runs: Sequence[JobKey]
+    """The jobs that the status lists."""
+    problems: Sequence[Problem] | None
+    """None while the alerts are down or the job history is loading."""
+    statuses: Sequence[JobStatus]
 
 
 @immutable
 class MetricsSnapshot:
-    """The agent's state at the time of a scrape."""
+    """The rest of the agent's state, at the end of a scrape."""
 
     view: ClusterStatusView
     is_ready: bool
     counters: AgentMetricCounters
     problems: Sequence[Problem] | None
     """None while the alerts are down or the job history is loading."""
-    jobs: Sequence[JobStatus]
     features: Mapping[str, bool] = field(default_factory=dict)
     """Whether each supervised feature is up, by name."""
 
 
-def register_metrics_route(routes: FeatureRoutes, take_snapshot: Callable[[], MetricsSnapshot]) -> None:
-    """Register `/metrics`, which calls `take_snapshot` for each scrape."""
-    routes.get("/metrics", lambda _request: _scrape_response(take_snapshot()))
+def register_metrics_route(
+    routes: FeatureRoutes,
+    read_jobs: Callable[[], Steps[JobMetricsSnapshot]],
+    take_snapshot: Callable[[Sequence[Problem] | None], MetricsSnapshot],
+) -> None:
+    """Register `/metrics`. A scrape calls `read_jobs`, then `take_snapshot` with the jobs' problems."""
 
-
-def _scrape_response(snapshot: MetricsSnapshot) -> HttpResponse:
-    """Build the response to a Prometheus scrape."""
-    registry = CollectorRegistry()
-    registry.register(ProcessCollector(registry=None))
-    registry.register(AgentMetricsCollector(snapshot))
-    return HttpResponse(200, generate_latest(registry), content_type=CONTENT_TYPE_PLAIN_0_0_4)
-
-
-class AgentMetricsCollector(Collector):
-    """Prometheus collector for one scrape of the agent."""
-
-    def __init__(self, snapshot: MetricsSnapshot) -> None:
-        self._snapshot = snapshot
-
-    def describe(self) -> list[Metric]:
-        """Return no metric descriptions, so that the Prometheus registry skips its duplicate name check.
-
-        The check is unnecessary because each scrape uses a new registry.
-        """
-        return []
-
-    def collect(self) -> Iterator[Metric]:
-        """Yield all metrics except the process metrics."""
-        snapshot = self._snapshot
-        view, counters = snapshot.view, snapshot.counters
-        yield from _agent(view, ready=snapshot.is_ready)
-        yield from _elections(view)
-        yield from _transitions(view, counters)
-        yield from _instances(view.instances, counters)
-        yield _features(snapshot.features)
-        yield _job_runs(counters)
+    def scrape() -> Steps[HttpResponse]:
+        jobs = yield from read_jobs()
+        runs = yield from _render_in_steps(_job_runs, jobs.run_counts)
+        trouble = yield from _render_in_steps(_jobs_in_trouble, _trouble_by_job(jobs))
+        statuses = yield from _render_in_steps(_job_status, jobs.statuses)
+        snapshot = take_snapshot(jobs.problems)  # it has the leadership, so no step may follow (rule R6)
+        parts = [_render(ProcessCollector(registry=None).collect()), _render(agent_metrics(snapshot)), runs]
         # Unknown problems are left out, because zeros would look like a recovery.
         if snapshot.problems is not None:
-            yield _problems(snapshot.problems)
-            yield _jobs_in_trouble(view, snapshot.problems)
-        yield from _job_status(snapshot.jobs)
-        yield _counter(
-            "leader_clock_incidents_total",
-            "How often the agent stalled, or the wall clock jumped, by kind.",
-            "kind",
-            dict.fromkeys(INCIDENTS, 0) | dict(counters.incidents),
-        )
+            parts += _render([_problems(snapshot.problems)]), trouble
+        parts += statuses, _render([_incidents(snapshot.counters)])
+        return HttpResponse(200, b"".join(parts), content_type=CONTENT_TYPE_PLAIN_0_0_4)
+
+    routes.get("/metrics", lambda request: sliced(request, scrape))
+
+
+class _FixedCollector(Collector):
+    """A Prometheus collector of metrics that already exist."""
+
+    def __init__(self, metrics: Iterable[Metric]) -> None:
+        self._metrics = metrics
+
+    def collect(self) -> Iterable[Metric]:
+        """Return the metrics."""
+        return self._metrics
+
+
+def _render(metrics: Iterable[Metric]) -> bytes:
+    return generate_latest(_FixedCollector(metrics))
+
+
+def _render_in_steps(
+    build: Callable[[Sequence[ItemT]], Iterable[Metric]], items: Sequence[ItemT]
+) -> Steps[bytes]:
+    """Return `_render(build(items))`, with one step for each item. `build` always yields the same metrics."""
+    # The format allows one header for each metric, and all its samples must follow it.
+    texts = [[_render([metric])] for metric in build(())]
+    for start in range(0, len(items), STEPS_PER_SLICE):
+        batch = items[start : start + STEPS_PER_SLICE]
+        for text, metric in zip(texts, build(batch), strict=True):
+            text.append(_render([metric]).removeprefix(text[0]))
+        yield from (None for _ in batch)
+    return b"".join(map(b"".join, texts))
+
+
+def agent_metrics(snapshot: MetricsSnapshot) -> Iterator[Metric]:
+    """Yield the metrics of the agent, its elections, its Redis servers and its features."""
+    view, counters = snapshot.view, snapshot.counters
+    yield from _agent(view, ready=snapshot.is_ready)
+    yield from _elections(view)
+    yield from _transitions(view, counters)
+    yield from _instances(view.instances, counters)
+    yield _features(snapshot.features)
 
 
 def _agent(view: ClusterStatusView, *, ready: bool) -> Iterator[Metric]:
@@ -192,9 +222,10 @@ def _problems(problems: Sequence[Problem]) -> Metric:
     metric = GaugeMetricFamily(
         "leader_problems", "Problems that `leader health` lists, by kind.", labels=["kind"]
     )
+    counts = Counter(problem.kind for problem in problems)
     for kind in ProblemKind:
         if kind not in EVENT_KINDS:
-            metric.add_metric([kind], sum(problem.kind == kind for problem in problems))
+            metric.add_metric([kind], counts[kind])
     return metric
 
 
@@ -228,27 +259,40 @@ def _job_status(jobs: Sequence[JobStatus]) -> Iterator[Metric]:
     yield from (success, duration, next_run, disabled, skipped)
 
 
-def _job_runs(counters: AgentMetricCounters) -> Metric:
+def _job_runs(counts: Sequence[tuple[tuple[str, str], int]]) -> Iterator[Metric]:
     runs = CounterMetricFamily(
         "leader_job_runs_total",
         "Runs of `leader once` on any node that were reported to this node, by result.",
         labels=[JOB, "result"],
     )
-    for (job, result), count in counters.runs.items():
+    for (job, result), count in counts:
         runs.add_metric([job, result], count)
-    return runs
+    yield runs
 
 
-def _jobs_in_trouble(view: ClusterStatusView, problems: Sequence[Problem]) -> Metric:
+def _trouble_by_job(jobs: JobMetricsSnapshot) -> list[tuple[JobKey, bool]]:
+    failing = {(p.job, p.election) for p in jobs.problems or () if p.kind in FAILURE_KINDS}
+    return sorted((dict.fromkeys(jobs.with_runs, False) | dict.fromkeys(failing, True)).items())
+
+
+def _jobs_in_trouble(jobs: Sequence[tuple[JobKey, bool]]) -> Iterator[Metric]:
     trouble = GaugeMetricFamily(
         "leader_job_in_trouble",
         "1 if the last run of a job under `leader once` went wrong.",
         labels=[JOB, "election"],
     )
-    failing = {(problem.job, problem.election) for problem in problems if problem.kind in FAILURE_KINDS}
-    for key in sorted(failing | {(known.job, known.election) for known in view.jobs}):
-        trouble.add_metric(key, key in failing)
-    return trouble
+    for key, is_failing in jobs:
+        trouble.add_metric(key, is_failing)
+    yield trouble
+
+
+def _incidents(counters: AgentMetricCounters) -> Metric:
+    return _counter(
+        "leader_clock_incidents_total",
+        "How often the agent stalled, or the wall clock jumped, by kind.",
+        "kind",
+        dict.fromkeys(INCIDENTS, 0) | dict(counters.incidents),
+    )
 
 
 def _features(states: Mapping[str, bool]) -> Metric:

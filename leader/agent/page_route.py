@@ -1,9 +1,9 @@
 """The route of the web page."""
 
-import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 
-from leader.server.http import HttpRequest, HttpResponse, deferred, error_response
+from leader.base.steps import Steps
+from leader.server.http import HttpRequest, HttpResponse, error_response, sliced
 from leader.server.router import FeatureRoutes
 from leader.tui.web.assets import POLICY
 from leader.tui.web.model import WebPageData, WebPageQuery
@@ -12,16 +12,12 @@ from leader.tui.web.page import write_page
 HEADERS = (("Content-Security-Policy", POLICY), ("X-Content-Type-Options", "nosniff"))
 
 
-def register_page_route(routes: FeatureRoutes, read_data: Callable[[str], Awaitable[WebPageData]]) -> None:
+def register_page_route(routes: FeatureRoutes, read_data: Callable[[str], Steps[WebPageData]]) -> None:
     """Register the page. `read_data` collects the data for the named job, or for the overview if it is ""."""
-    lock = asyncio.Lock()
 
-    async def render(query: WebPageQuery) -> HttpResponse:
-        # Otherwise the steps of concurrent requests would add up in one iteration of the event loop.
-        async with lock:
-            data = await read_data(query.job)
-            await asyncio.sleep(0)
-            body = write_page(data, query).encode()
+    def render(query: WebPageQuery) -> Steps[HttpResponse]:
+        data = yield from read_data(query.job)
+        body = write_page(data, query).encode()
         status = 404 if query.job and not data.jobs.jobs else 200
         return HttpResponse(status, body, HEADERS, content_type="text/html; charset=utf-8")
 
@@ -30,6 +26,6 @@ def register_page_route(routes: FeatureRoutes, read_data: Callable[[str], Awaita
             query = WebPageQuery.parse(request.query)
         except ValueError as error:
             return error_response(400, str(error))
-        return deferred(lambda: render(query))
+        return sliced(request, lambda: render(query))
 
     routes.get("/", page)

@@ -4,9 +4,9 @@ The routes of the core hold their components. Those of a supervised feature look
 because a restart replaces them.
 """
 
-import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import nullcontext
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -14,36 +14,53 @@ from leader.agent.agent import Agent
 from leader.agent.counters import AgentMetricCounters
 from leader.agent.election_routes import AgentIdentity, ElectionRoutes
 from leader.agent.loading_routes import LOAD_TIMEOUT_S, RoutesAfterLoading
-from leader.agent.metrics import MetricsSnapshot, register_metrics_route
+from leader.agent.metrics import JobMetricsSnapshot, MetricsSnapshot, register_metrics_route
 from leader.agent.page_route import register_page_route
 from leader.agent.reload_route import register_reload_route
-from leader.agent.status_routes import StatusRoutes, register_feature_state_route
+from leader.agent.status_routes import (
+    StatusRoutes,
+    register_annotation_routes,
+    register_feature_state_route,
+    register_verdict_route,
+)
 from leader.agent.supervisor import SupervisedFeature
 from leader.agent.view import explain_not_leader
-from leader.alerts.problem_rules import report_from_status
+from leader.alerts.mute_service import register_mute_routes
 from leader.alerts.routes import AlertRoutes
+from leader.alerts.safeguard_service import register_safeguard_route
 from leader.base import clock
+from leader.base.durations import format_duration
 from leader.base.scheduling import wait_for_event
 from leader.base.snapshot import JobView, LeadershipHistoryView, LeadershipStatus
-from leader.catch_up.routes import register_catch_up_route
+from leader.base.steps import Steps, collect
+from leader.catch_up.routes import register_catch_up_routes
 from leader.claims.routes import ClaimRouteCallbacks, ClaimRoutes
-from leader.claims.runs import RunRecord
 from leader.claims.tick_claim import JobClaimRequest
-from leader.cron_failover.routes import register_uncertain_run_routes
 from leader.election.driver import ElectionDriver
 from leader.election.leadership_status import leadership
 from leader.errors import Refused
+from leader.inventory.command_differences import find_command_differences
 from leader.inventory.routes import register_inventory_routes, register_scanned_leader_route, scanned_leaders
 from leader.job_history.attempt_routes import JobAttemptRoutes
 from leader.job_history.routes import JobControlRoutes, JobListRoutes
-from leader.job_history.status import JobStatusReport, JobTrendReport
 from leader.job_history.trend_service import register_job_trend_route
+from leader.missed_runs.routes import register_uncertain_run_routes
+from leader.model.annotations import AnnotationReport
+from leader.model.gap import DEFAULT_GAP_MS
+from leader.model.job_status import CommandDifference, JobStatusReport, JobTrendReport
+from leader.model.mutes import describe_mutes
+from leader.model.runs import RunRecord
+from leader.node.own_entry import clock_ahead_ms
 from leader.node.routes import OperatorRoutes, history_view, register_history_routes
+from leader.problems.model import Problem, ProblemReport
+from leader.problems.problem_rules import report_from_status_in_steps
+from leader.problems.safeguard_rules import without_evidence
+from leader.problems.safeguards import SafeguardReport
 from leader.records.store import LOADING_MESSAGE
-from leader.safeguards.service import register_safeguard_route
 from leader.server.peers import PeerCredentials
 from leader.server.permissions import ApiPermissions
 from leader.server.router import FeatureRoutes, Router
+from leader.tui.verdict import Verdict
 from leader.tui.web.model import WebPageData
 
 SUGGESTED_PATHS = (
@@ -76,6 +93,10 @@ def _register_core(router: Router, agent: Agent, permissions: ApiPermissions) ->
     election.register(router.feature("election"))
     StatusRoutes(agent.status, agent.event_bus).register(router.feature("status"))
     register_feature_state_route(router.feature("status"), agent.features.states)
+    register_annotation_routes(router.feature("status"), partial(_annotations, agent))
+    register_verdict_route(
+        router.feature("status"), partial(_verdict, agent), agent.status.view, partial(_refresh_runs, agent)
+    )
     claims = ClaimRoutes(config, driver, agent.jobs, permissions, _claim_callbacks(agent))
     claims.register(router.feature("claims"))
     OperatorRoutes(agent.controller, driver.electors, permissions).register(router.feature("node"))
@@ -84,6 +105,7 @@ def _register_core(router: Router, agent: Agent, permissions: ApiPermissions) ->
     history, run_control = agent.job_service.history, agent.job_service.run_control
     attempts = JobAttemptRoutes(history, run_control, driver, partial(_leader_term, agent), permissions)
     attempts.register(job_control)
+    register_mute_routes(job_control, agent.mutes, permissions)
 
 
 def _register_features(router: Router, agent: Agent, permissions: ApiPermissions) -> None:
@@ -95,7 +117,10 @@ def _register_features(router: Router, agent: Agent, permissions: ApiPermissions
         feature.probe = routes.probe
         return routes
 
-    job_list = JobListRoutes(lambda: agent.job_service, partial(_read_jobs, agent))
+    def recent_runs(job: str) -> Steps[list[JobView]]:
+        return features.job_history.require().display.views(job)
+
+    job_list = JobListRoutes(lambda: agent.job_service, partial(_refresh_runs, agent), recent_runs)
     display = features.job_history
     job_routes = RoutesAfterLoading(display.name, router, display.route_context, agent.records.loaded)
     display.probe = job_routes.probe
@@ -107,9 +132,9 @@ def _register_features(router: Router, agent: Agent, permissions: ApiPermissions
     alerts.register(routes_of(features.alerts))
     register_safeguard_route(
         routes_of(features.safeguards),
-        lambda if_paused: features.safeguards.require().report(if_paused=if_paused),
+        lambda if_paused: _safeguards(agent, features.safeguards.require().report(if_paused=if_paused)),
     )
-    register_catch_up_route(
+    register_catch_up_routes(
         routes_of(features.catch_up),
         agent.config.node.name,
         lambda: features.catch_up.require().missed_runs(),
@@ -118,7 +143,7 @@ def _register_features(router: Router, agent: Agent, permissions: ApiPermissions
     register_inventory_routes(inventory_routes, agent.config.node.name, features.inventories)
     register_scanned_leader_route(
         inventory_routes,
-        lambda: scanned_leaders(agent.status.view(with_jobs=False).elections, features.inventories()),
+        lambda: scanned_leaders(agent.status.view().elections, features.inventories()),
     )
     register_uncertain_run_routes(
         routes_of(features.cron_failover), lambda: features.cron_failover.require().uncertain_runs
@@ -126,7 +151,9 @@ def _register_features(router: Router, agent: Agent, permissions: ApiPermissions
     register_history_routes(
         routes_of(features.leadership_history), lambda: features.leadership_history.require().history
     )
-    register_metrics_route(routes_of(features.metrics), partial(_metrics_snapshot, agent))
+    register_metrics_route(
+        routes_of(features.metrics), partial(_job_metrics, agent), partial(_metrics_snapshot, agent)
+    )
     register_page_route(routes_of(features.page), partial(_page_data, agent))
 
 
@@ -171,6 +198,11 @@ def _explain_unclaimed(agent: Agent, election: str) -> str:
         return LOADING_MESSAGE
     now, elector = clock.now_ns(), agent.driver.electors[election]
     status = leadership(elector, now)
+    ahead_ms = round(clock_ahead_ms(agent.workers.values()) or 0, -3)  # whole seconds
+    # With such a clock, a follower does not recognize the leader's start as the same run.
+    if not status.leader and abs(ahead_ms) >= DEFAULT_GAP_MS:
+        error = f"{format_duration(abs(ahead_ms))} {'ahead of' if ahead_ms > 0 else 'behind'}"
+        return f"{explain_not_leader(elector, status, now)}; this node's clock is {error} the Redis servers"
     if status.leader and not agent.records.is_first_sync_over:
         return "the agent has not yet read the disabled jobs from a majority of the Redis servers"
     if status.leader:
@@ -184,23 +216,64 @@ async def _refresh_runs(agent: Agent, job: str = "") -> None:
     await agent.jobs.runs.refresh(job)
 
 
-async def _read_jobs(agent: Agent, job: str) -> tuple[JobView, ...]:
-    await _refresh_runs(agent, job)
-    return agent.features.job_history.require().views(job)
-
-
-def _job_report(agent: Agent) -> JobStatusReport:
-    """Return the status of all jobs; there are none while they are loading or their display is down."""
-    empty = JobStatusReport(agent.config.node.name, clock.wall_ms(), ())
-    if not agent.records.loaded.is_set():
+def _job_report(agent: Agent, job: str = "") -> Steps[JobStatusReport]:
+    """Return the status of the jobs; there are none while they are loading or their display is down."""
+    empty = JobStatusReport(agent.config.node.name, clock.wall_ms(), synced=agent.records.loaded.is_set())
+    if not empty.synced:
         return empty
-    return agent.features.job_history.call(lambda _display: agent.job_service.report(), empty)
+    display = agent.features.job_history
+    return (yield from display.call_in_steps(lambda _display: agent.job_service.report(job), empty))
 
 
-def _metrics_snapshot(agent: Agent) -> MetricsSnapshot:
+def _job_problems(agent: Agent) -> Steps[list[Problem] | None]:
+    """Return the problems of the jobs, or None while the alerts are down."""
+    return agent.features.alerts.call_in_steps(lambda alerts: alerts.job_problems(), None)
+
+
+def _problems(agent: Agent, of_jobs: Sequence[Problem] | None) -> ProblemReport | None:
+    """Return the result of `_job_problems` together with all other current problems, or None."""
+    return (
+        None if of_jobs is None else agent.features.alerts.call(lambda alerts: alerts.problems(of_jobs), None)
+    )
+
+
+def _history(agent: Agent) -> LeadershipHistoryView:
+    empty = LeadershipHistoryView((), ())
+    return agent.features.leadership_history.call(lambda parts: history_view(parts.history), empty)
+
+
+def _verdict(agent: Agent) -> Steps[Verdict]:
+    """Return the verdict that all screens show. The status is read in the last step (rule R6)."""
+    # This comes first, because the problems of the first jobs may be evaluated while it is still true.
+    is_pending = agent.status.is_starting()
+    report = _problems(agent, (yield from _job_problems(agent)))
+    if report is None:
+        features, runs = agent.features, (yield from agent.status.recent_runs())
+        incidents = _history(agent).incidents
+        report = yield from report_from_status_in_steps(
+            agent.status.view(), runs, incidents, clock.wall_ms(), features.failed()
+        )
+    mute = describe_mutes(agent.mutes.active(report.now_ms), report.now_ms)
+    return Verdict(agent.status.view(), report, is_pending, mute)
+
+
+def _safeguards(agent: Agent, report: SafeguardReport) -> SafeguardReport:
+    """Return the safeguards without any conclusion or advice while the agent is starting."""
+    return without_evidence(report) if agent.status.is_starting() else report
+
+
+def _job_metrics(agent: Agent) -> Steps[JobMetricsSnapshot]:
+    has_verdict = agent.records.loaded.is_set() and not agent.status.is_starting()
+    runs = agent.features.job_history.call(lambda parts: parts.display.counts, None) or {}
+    counts = [((job, str(state)), count) for job, states in runs.items() for state, count in states.items()]
+    with_runs = [(view.job, view.election) for view in (yield from agent.features.job_views(limit=0))]
+    problems = (yield from _job_problems(agent)) if has_verdict else None
+    return JobMetricsSnapshot(counts, with_runs, problems, (yield from _job_report(agent)).jobs)
+
+
+def _metrics_snapshot(agent: Agent, of_jobs: Sequence[Problem] | None) -> MetricsSnapshot:
     features = agent.features
     events = features.metrics.require()
-    runs = features.job_history.call(lambda display: display.counts, None) or {}
     counters = AgentMetricCounters(
         gained=events.gained,
         resumed=events.resumed,
@@ -208,41 +281,51 @@ def _metrics_snapshot(agent: Agent) -> MetricsSnapshot:
         failed_claims=events.failed_claims,
         incidents=events.incidents,
         round_trips={worker.name: worker.round_trips.histogram for worker in agent.workers.values()},
-        runs={(job, str(state)): count for job, states in runs.items() for state, count in states.items()},
     )
-    problems = features.alerts.call(lambda alerts: alerts.problems().problems, None)
+    report = _problems(agent, of_jobs)
     return MetricsSnapshot(
         view=agent.status.view(),
         is_ready=not agent.status.unready_reasons(),
         counters=counters,
-        problems=problems if agent.records.loaded.is_set() else None,
-        jobs=_job_report(agent).jobs,
+        problems=report.problems if report else None,
         features=features.states(),
     )
 
 
-async def _page_data(agent: Agent, job: str) -> WebPageData:
-    """Collect the data of the web page from memory, and let the event loop run between the steps."""
-    features, service = agent.features, agent.job_service
-    jobs = JobStatusReport(agent.config.node.name, clock.wall_ms(), synced=agent.records.loaded.is_set())
-    if agent.records.loaded.is_set():
-        jobs = await features.job_history.call_async(lambda _display: service.report_in_slices(job), jobs)
-    await asyncio.sleep(0)
-    problems = features.alerts.call(lambda alerts: alerts.problems(), None)
-    await asyncio.sleep(0)
-    # The status lists the jobs in one long step, and only the fallback for the problems needs them.
-    view = agent.status.view(with_jobs=problems is None)
-    history = features.leadership_history.call(
-        lambda parts: history_view(parts.history), LeadershipHistoryView((), ())
+def _annotations(agent: Agent, job: str = "") -> Steps[AnnotationReport]:
+    """Return the annotations of a job name in all elections, or those of the cluster if it is ""."""
+    keys = sorted(key for key in agent.job_service.history.jobs() if job in ("", key[0]))
+    forecasts = yield from collect(agent.features.late_run_forecast, keys)
+    differences = yield from agent.features.inventory.call_in_steps(
+        lambda inventory: find_command_differences(inventory.cluster.nodes().values(), job),
+        list[CommandDifference](),
     )
-    if problems is None:
-        problems = report_from_status(view, view.jobs, history.incidents, clock.wall_ms(), features.failed())
+    now_ms = clock.wall_ms()
+    return AnnotationReport(now_ms, agent.mutes.active(now_ms), tuple(forecasts), tuple(differences))
+
+
+def _page_data(agent: Agent, job: str) -> Steps[WebPageData]:
+    """Collect the data of the web page from memory. The leadership is read in the last step (rule R6)."""
+    features, service = agent.features, agent.job_service
+    jobs = yield from _job_report(agent, job)
+    annotations = yield from _annotations(agent, job)
+    verdict = yield from _verdict(agent)
+    history = _history(agent)
+    view = verdict.view
     leaders = scanned_leaders(view.elections, features.inventories())
+    data = WebPageData(
+        view,
+        history,
+        jobs,
+        verdict.report,
+        scanned_leaders=leaders,
+        annotations=annotations,
+        is_pending=verdict.is_pending,
+        mute=verdict.mute,
+    )
     if job:
         notes = service.run_control.run_notes(job)
         trends = features.job_trend.call(lambda feature: feature.report(job), JobTrendReport()).trends
-        return WebPageData(
-            view, history, jobs, problems, run_notes=notes, trends=trends, scanned_leaders=leaders
-        )
+        return replace(data, run_notes=notes, trends=trends)
     safeguards = features.safeguards.call(lambda safeguards: safeguards.report(), None)
-    return WebPageData(view, history, jobs, problems, safeguards, scanned_leaders=leaders)
+    return replace(data, safeguards=safeguards and _safeguards(agent, safeguards))

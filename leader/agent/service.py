@@ -11,7 +11,7 @@ import os
 import signal
 import socket
 import sys
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
 from typing import NoReturn
@@ -22,18 +22,21 @@ from leader.agent.agent import Agent
 from leader.agent.descriptors import connection_limits
 from leader.agent.feature_wiring import make_agent
 from leader.agent.interpreter import tune_interpreter
-from leader.agent.reload_check import check_reload
 from leader.agent.routes import make_router
 from leader.agent.runtime_files import AgentPaths, RuntimeFileRestorer, SocketsAndLocks
 from leader.agent.systemd import SystemdNotifier
+from leader.alerts import notification_policy
 from leader.base.files import FileLock
 from leader.base.logs import log
 from leader.base.open_file_limit import open_file_limit, raise_limit, restore_limit
 from leader.config.model import Config
+from leader.election.configuration import compatibility_key
 from leader.election.rules.events import NS_PER_MS
 from leader.election.shutdown import ShutdownPlan
 from leader.election.store import directory_id
 from leader.errors import ConfigurationError, LeaderError, Refused
+from leader.node.config_watcher import watch_configuration
+from leader.node.reload_check import check_reload
 from leader.redis_client.client import RedisServerClient
 from leader.server.binding import TcpListener, bind_socket, remove_socket
 from leader.server.permissions import ApiPermissions
@@ -182,6 +185,8 @@ class AgentProcessRunner:
             asyncio.create_task(work)
             for work in (self._ping_systemd(agent), self._restore_files(agent, resources, server))
         ]
+        if self._reload is not None:
+            background.append(asyncio.create_task(_watch_configuration(agent, self._reload)))
         try:
             await agent.run(server.drain, is_reloaded=resources.is_inherited)
         finally:
@@ -302,7 +307,7 @@ class AgentProcessRunner:
             except ConfigurationError as error:
                 _reject_reload(agent, error)
                 return
-            await agent.successor_waiter.wait(config.configuration().watched_lease_ms * NS_PER_MS)
+            await agent.successor_waiter.wait(compatibility_key(config).watched_lease_ms * NS_PER_MS)
             self._restart(agent, resources, approved=config)
 
         if self._pending_reload is not None:
@@ -335,6 +340,18 @@ class AgentProcessRunner:
             ) from error
 
 
+async def _watch_configuration(agent: Agent, load: Callable[[], Config]) -> None:
+    """Check the configuration file once in each minute of the alerts, until cancelled."""
+
+    def sleep() -> Awaitable[int]:
+        return agent.heartbeats.sleep(notification_policy.MINUTE_MS * NS_PER_MS)
+
+    def publish(is_refused: bool) -> None:  # noqa: FBT001 - a callback
+        agent.features.is_config_refused = is_refused
+
+    await watch_configuration(agent.config.source, load, agent.status.running_quorum, sleep, publish)
+
+
 async def _block_signals() -> None:
     """Block signals before the agent re-executes itself, so that they stay pending for the new program.
 
@@ -354,7 +371,7 @@ def _reject_reload(agent: Agent, error: ConfigurationError) -> None:
 
 def _can_resume(new: Config, old: Config) -> bool:
     """Return whether leaderships can be resumed across this configuration change (rule R5 in DESIGN.md)."""
-    return (new.cluster, new.node, new.configuration()) == (old.cluster, old.node, old.configuration())
+    return (new.cluster, new.node, compatibility_key(new)) == (old.cluster, old.node, compatibility_key(old))
 
 
 def _user_facing_error(group: BaseExceptionGroup[BaseException]) -> BaseException:

@@ -5,18 +5,25 @@ from collections.abc import Mapping
 from leader import __version__
 from leader.agent import view
 from leader.agent.features import AgentFeatures
-from leader.agent.reload_check import describe_running_quorum
 from leader.base import clock
-from leader.base.snapshot import ClusterStatusView
+from leader.base.plurals import format_count, format_server_share
+from leader.base.snapshot import FIRST_CHECK_PENDING, ClusterStatusView, JobView
+from leader.base.steps import Steps
 from leader.config.model import Config
+from leader.election.configuration import quorum_voters
 from leader.election.driver import ElectionDriver
 from leader.election.eligibility import EligibilityTracker
 from leader.election.leadership_status import describe_conflict
 from leader.election.rules.events import NS_PER_MS, Instant
 from leader.election.rules.reload_policy import ActiveQuorumConfig
 from leader.election.worker import RedisElectionWorker, responding_workers
-from leader.node.membership import NodeRegistry
+from leader.membership.registry import NodeRegistry
 from leader.node.operator_commands import OperatorCommandHandler
+from leader.node.reload_check import describe_running_quorum
+from leader.records.store import SharedRecordStore
+
+MIN_STARTUP_MS = 10_000
+"""After this time, or a longer lease, evidence that is still missing no longer delays the verdict."""
 
 
 class AgentStatus:
@@ -32,23 +39,26 @@ class AgentStatus:
         registry: NodeRegistry,
         controller: OperatorCommandHandler,
         features: AgentFeatures,
+        records: SharedRecordStore,
     ) -> None:
         self._config = config
         self._lease_ms = config.quorum.held_lease_ms
-        self._voters = config.quorum.voters()
+        self._voters = quorum_voters(config.quorum)
         self._driver = driver
         self._eligibility = eligibility
         self._workers = workers
         self._registry = registry
         self._controller = controller
         self._features = features
+        self._records = records
+        self._starting_until = clock.now_ns() + max(MIN_STARTUP_MS, self._lease_ms) * NS_PER_MS
 
     def running_quorum(self) -> ActiveQuorumConfig:
         """Return the Redis quorum configuration in use, for checking that a new one is safe to load."""
         return describe_running_quorum(self._config, self.view())
 
-    def view(self, *, with_jobs: bool = True) -> ClusterStatusView:
-        """Return a snapshot of elections, Redis servers, nodes and jobs."""
+    def view(self) -> ClusterStatusView:
+        """Return a snapshot of elections, Redis servers and nodes. The jobs come from `recent_runs`."""
         now = clock.now_ns()
         quorum, pause = self._config.quorum, self._controller.current_pause
         spare = self._spare_instances(now)
@@ -69,10 +79,40 @@ class AgentStatus:
             elections=elections,
             instances=tuple(view.instance_view(worker, now) for worker in self._workers.values()),
             nodes=view.with_current_roles(self._registry.views(now, accepted_generation), elections),
-            jobs=self._features.job_views(limit=1) if with_jobs else (),
             other_clusters=self._features.other_clusters(),
             untold=self._features.delivery_problem(),
         )
+
+    def is_starting(self) -> bool:
+        """Return whether the agent has just started or reloaded, and still lacks evidence for a verdict."""
+        now = clock.now_ns()
+        if now < self._starting_until and self._has_local_evidence() and self._has_cluster_evidence(now):
+            self._starting_until = now  # a later rescan or outage is no start
+        return now < self._starting_until
+
+    def _has_local_evidence(self) -> bool:
+        return (
+            self._records.loaded.is_set()
+            and self._features.last_scan() is not None
+            and self._eligibility.unhealthy_reason != FIRST_CHECK_PENDING
+        )
+
+    def _has_cluster_evidence(self, now: Instant) -> bool:
+        if not all(worker.problem or worker.replied_at for worker in self._workers.values()):
+            return False
+        if self._spare_instances(now) < 0:  # nothing more can be read, and that is the verdict
+            return True
+        # Before the registry is read, every run on another node looks interrupted.
+        nodes = self._registry.nodes()
+        live = (name for name, (seen_at, _) in nodes.items() if now - seen_at < self._lease_ms * NS_PER_MS)
+        unread = {
+            n.node for n in self._features.inventories().values() if n.status.is_stale and not n.inventory
+        }
+        return self._records.is_first_sync_over and bool(nodes) and unread.isdisjoint(live)
+
+    def recent_runs(self) -> Steps[list[JobView]]:
+        """Return the jobs of the status, each with its last run."""
+        return self._features.job_views(limit=1)
 
     def unready_reasons(self) -> list[str]:
         """Return the reasons why the agent fails its readiness check.
@@ -83,10 +123,8 @@ class AgentStatus:
         reasons = []
         if (spare := self._spare_instances(now)) < 0:
             voting = len(responding_workers(self._workers, now))
-            reasons.append(
-                f"{voting} of {len(self._workers)} Redis servers responded within the last lease, "
-                f"{-spare} too few"
-            )
+            servers = format_count(len(self._workers), "Redis server")
+            reasons.append(f"{voting} of {servers} responded within the last lease, {-spare} too few")
         barred = (elector.election_state.claim_block(now) for elector in self._driver.electors.values())
         reasons += {describe_conflict(bar): None for bar in barred if bar}
         return reasons
@@ -109,11 +147,8 @@ def quorum_summary(responding: int, instances: int, spare: int) -> str:
     `responding` of the `instances` configured servers respond. `spare` is the number of further failures that
     the quorum tolerates, and is negative if the majority is lost.
     """
+    share = format_server_share(responding, instances, "respond")
     if spare < 0:
-        return (
-            f"no majority: {responding} of {instances} Redis servers respond, "
-            "and this node cannot lead without "
-            f"{-spare} more"
-        )
+        return f"no majority: {share}, and this node cannot lead without {-spare} more"
     more = "none may fail" if spare == 0 else f"{spare} more may fail"
-    return f"{responding} of {instances} Redis servers respond; {more}"
+    return f"{share}; {more}"

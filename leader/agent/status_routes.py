@@ -1,11 +1,26 @@
-"""Routes for the agent's status, its event stream and its health probes."""
+"""Routes for the agent's status and verdict, its event stream and its health probes."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 
 from leader.agent.status import AgentStatus
-from leader.base.event_bus import AgentEventBus
-from leader.server.http import HttpRequest, HttpResponse, json_line, json_response, no_such_election
+from leader.base.event_bus import AgentEvent, AgentEventBus
+from leader.base.snapshot import ClusterStatusView
+from leader.base.steps import Steps
+from leader.model.annotations import AnnotationReport
+from leader.server.http import (
+    HttpRequest,
+    HttpResponse,
+    deferred,
+    json_in_steps,
+    json_line,
+    json_response,
+    json_response_in_steps,
+    no_such_election,
+    respond_in_slices,
+    sliced,
+)
 from leader.server.router import FeatureRoutes, RouteCost
+from leader.tui.verdict import Verdict
 
 
 class StatusRoutes:
@@ -19,10 +34,10 @@ class StatusRoutes:
         """Register the routes."""
         routes.get("/livez", self._liveness, cost=RouteCost.CHEAP)
         routes.get("/readyz", self._readiness, cost=RouteCost.CHEAP)
-        routes.get("/v1/status", lambda _request: json_response(200, self._status.view()))
+        routes.get("/v1/status", lambda request: sliced(request, self._full_status))
         routes.get("/v1/quorum", lambda _request: json_response(200, self._status.running_quorum()))
         routes.get("/v1/elections/{election}", self._one_election)
-        routes.get("/v1/events", self._events, cost=RouteCost.STREAM)
+        routes.get("/v1/events", lambda request: sliced(request, self._events), cost=RouteCost.STREAM)
 
     def _liveness(self, _request: HttpRequest) -> HttpResponse:
         alive = self._status.alive()
@@ -38,10 +53,31 @@ class StatusRoutes:
             return no_such_election(views, election)
         return json_response(200, views[election])
 
-    def _events(self, _request: HttpRequest) -> HttpResponse:
+    def _full_status(self) -> Steps[HttpResponse]:
+        jobs = yield from self._encode_jobs()
+        return HttpResponse(200, _insert_jobs(json_line(self._status.view()), jobs))
+
+    def _events(self) -> Steps[HttpResponse]:
         """Open a stream that starts with the agent's full state, and continues with each event."""
-        snapshot = {"event": "snapshot", "status": self._status.view()}
-        return HttpResponse(200, json_line(snapshot), subscribe=self._event_bus.subscribe)
+        events: list[AgentEvent] = []
+        unsubscribe = self._event_bus.subscribe(events.append)
+        try:
+            jobs = yield from self._encode_jobs()
+        finally:
+            unsubscribe()
+        snapshot = _insert_jobs(json_line({"event": "snapshot", "status": self._status.view()}), jobs)
+        # A job may have changed after its step. All else is read last, so other events would be outdated.
+        job_events = b"".join(json_line(event) for event in events if "job" in event)
+        return HttpResponse(200, snapshot + job_events, subscribe=self._event_bus.subscribe)
+
+    def _encode_jobs(self) -> Steps[bytes]:
+        return (yield from json_in_steps((yield from self._status.recent_runs())))
+
+
+def _insert_jobs(status: bytes, jobs: bytes) -> bytes:
+    """Fill the empty job list of an encoded status, whose leadership is then newer than all steps (R6)."""
+    # Quotes inside strings are escaped, so only the field itself can match.
+    return status.replace(b'"jobs": []', b'"jobs": ' + jobs, 1)
 
 
 def register_feature_state_route(routes: FeatureRoutes, states: Callable[[], Mapping[str, bool]]) -> None:
@@ -51,3 +87,47 @@ def register_feature_state_route(routes: FeatureRoutes, states: Callable[[], Map
         return json_response(200, {"features": [{"name": name, "up": up} for name, up in states().items()]})
 
     routes.get("/v1/features", features, cost=RouteCost.CHEAP)
+
+
+def register_annotation_routes(routes: FeatureRoutes, read: Callable[[str], Steps[AnnotationReport]]) -> None:
+    """Register `/v1/annotations`. `read` takes a job name, or "" for the cluster."""
+
+    def report(job: str) -> Steps[HttpResponse]:
+        return (yield from json_response_in_steps((yield from read(job))))
+
+    def respond(request: HttpRequest, job: str = "") -> HttpResponse:
+        return sliced(request, lambda: report(job))
+
+    routes.get("/v1/annotations", respond)
+    routes.get("/v1/annotations/{job}", respond)
+
+
+def register_verdict_route(
+    routes: FeatureRoutes,
+    read_verdict: Callable[[], Steps[Verdict]],
+    read_status: Callable[[], ClusterStatusView],
+    refresh_runs: Callable[[], Awaitable[object]],
+) -> None:
+    """Register `/v1/verdict`: the problems together with the status, so that no screen contradicts itself.
+
+    With `?refresh`, it first calls `refresh_runs`, as `/v1/problems` does.
+    """
+
+    def encode() -> Steps[HttpResponse]:
+        verdict = yield from read_verdict()
+        report = yield from json_in_steps(verdict.report)
+        # Encoding problems takes steps, and the leadership must be read after the last one (rule R6).
+        status = read_status() if verdict.report.problems else verdict.view
+        rest = json_line({"is_pending": verdict.is_pending, "mute": verdict.mute, "status": status})
+        return HttpResponse(200, report.removesuffix(b"}") + b", " + rest.removeprefix(b"{"))
+
+    async def refresh_and_encode(request: HttpRequest) -> HttpResponse:
+        await refresh_runs()
+        return await respond_in_slices(request, encode())
+
+    def respond(request: HttpRequest) -> HttpResponse:
+        if request.query == "refresh":
+            return deferred(lambda: refresh_and_encode(request))
+        return sliced(request, encode)
+
+    routes.get("/v1/verdict", respond)

@@ -3,12 +3,12 @@
 import json
 from collections.abc import Callable
 
-from leader.claims.runs import RunRecord
 from leader.claims.wire import decode_run
 from leader.cron_failover.waiting_calls import CallAnnouncement
 from leader.cron_failover.wire import decode_calls
 from leader.election.rules.calls import HandoverAnnouncement, PublishedLeaseRecord
 from leader.election.wire import decode_announcement, decode_notice
+from leader.model.runs import RunRecord
 from leader.redis_client.client import RedisServerClient
 from leader.redis_client.pubsub import MessageHandler
 

@@ -17,6 +17,7 @@ from typing import Any, Generic, ParamSpec, TypeVar
 from leader.base import clock
 from leader.base.logs import log
 from leader.base.scheduling import CoalescingTimer, wait_for_event
+from leader.base.steps import Steps
 from leader.server.router import FeatureUnavailableError
 
 MIN_RESTART_DELAY_S, MAX_RESTART_DELAY_S = 1.0, 30.0
@@ -171,6 +172,13 @@ class SupervisedFeature(Generic[Component]):
         if self.is_running:
             with self.scope.contain():
                 return await function(self._component)
+        return default
+
+    def call_in_steps(self, function: Callable[[Component], Steps[Result]], default: Result) -> Steps[Result]:
+        """Run `function(component)`; return `default` if the feature is not running or a step fails."""
+        if self.is_running:
+            with self.scope.contain():
+                return (yield from function(self._component))
         return default
 
     def require(self) -> Component:

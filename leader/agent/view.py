@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import replace
 
+from leader.base.plurals import format_server_share
 from leader.base.snapshot import (
     NO_LEADER_YET,
     ElectionRole,
@@ -80,10 +81,8 @@ def _quorum_obstacle(election_state: ElectionStateTracker, now: Instant) -> str:
     """Return the problem with the Redis servers that prevents leading, or an empty string."""
     responding = [tracker.name for tracker in election_state.trackers.values() if not tracker.unresponsive]
     if (spare := election_state.quorum.spare_votes(responding)) < 0:
-        return (
-            f"{len(responding)} of {len(election_state.trackers)} Redis servers respond, "
-            f"at least {-spare} more must"
-        )
+        share = format_server_share(len(responding), len(election_state.trackers), "respond")
+        return f"{share}, at least {-spare} more must"
     barred = election_state.claim_block(now)
     return describe_conflict(barred) if barred else ""
 

@@ -1,9 +1,17 @@
 """One node's attempts to deliver notifications to one receiver: which messages to try, and when."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
-from leader.alerts.messages import AlertMessage, build_message, build_short_message
+from leader.alerts.messages import (
+    MAX_SHORT_TEXT_BYTES,
+    MAX_TEXT_BYTES,
+    AlertMessage,
+    build_message,
+    build_short_message,
+)
 from leader.alerts.notification_policy import Notification, may_retry
+from leader.base.sanitize import printable
+from leader.problems.model import list_names
 
 
 class DeliveryAttempts:
@@ -34,7 +42,8 @@ class DeliveryAttempts:
         if not new and not may_retry(self._failures, self._failed_ms, now_ms):
             return []
         # The fallback leaves out earlier notifications, because the receiver may refuse their content.
-        full, fallback = build_message(due), build_short_message(new or due)
+        full = _build_with_count(build_message, due, MAX_TEXT_BYTES)
+        fallback = _build_with_count(build_short_message, new or due, MAX_SHORT_TEXT_BYTES)
         return [full, fallback] if new or fallback != full else [full]
 
     def record_success(self, message: AlertMessage) -> None:
@@ -61,6 +70,25 @@ class DeliveryAttempts:
             self._was_first_sender = False  # the command works, so the warning ends with these notifications
         else:
             self.error = ""
+
+
+def _build_with_count(
+    build: Callable[[Sequence[Notification]], AlertMessage], due: Sequence[Notification], max_bytes: int
+) -> AlertMessage:
+    """Build a message whose last line counts the alerts that ended under a mute."""
+    counted = [entry.alert.problem for entry in due if entry.was_muted]
+    if not counted:
+        return build(due)
+    summary = f"{len(counted)} alert{'s' if len(counted) > 1 else ''} ended while muted"
+    names = list_names(sorted({problem.job or problem.kind for problem in counted}))
+    line = printable(f"{summary} ({names}): leader jobs; leader history")
+    described = [entry for entry in due if not entry.was_muted]
+    if not described:
+        return AlertMessage(summary, line, due)
+    message = build(described)
+    text = f"{message.text}\n{line}"
+    # Without room for the line, those alerts stay due, and get the next message.
+    return message._replace(text=text, notifications=due) if len(text.encode()) <= max_bytes else message
 
 
 def _identity(notification: Notification) -> object:

@@ -1,13 +1,14 @@
 """Alerts for events, which happen once and cannot be detected again later."""
 
-from leader.alerts.engine import ReplicatedTable, alert_key
+from leader.alerts.engine import alert_key
 from leader.alerts.notification_policy import Alert
-from leader.alerts.problems import Problem, ProblemKind
 from leader.base import clock
 from leader.base.event_bus import AgentEvent
 from leader.base.fault_log import FaultLog
-from leader.node.membership import NodeRegistry
-from leader.node.registry_entry import ALERTS, FAILED_PREFIX, NOTIFICATIONS
+from leader.membership.entry import ALERTS, FAILED_PREFIX, NOTIFICATIONS
+from leader.membership.registry import NodeRegistry
+from leader.problems.model import Problem, ProblemKind
+from leader.records.model import ReplicatedTable
 
 
 class EventAlertRecorder:

@@ -1,20 +1,26 @@
 """The messages that `[jobs] on_trouble` commands get."""
 
-from collections.abc import Sequence
+from collections.abc import Container, Iterable, Sequence
+from itertools import chain
 from typing import NamedTuple
 
-from leader.alerts.notification_policy import AlertResolution, Notification
-from leader.alerts.problems import EVENT_KINDS, FAILURE_KINDS, ProblemKind, list_names
+from leader.alerts.notification_policy import Notification
 from leader.base import clock
+from leader.base.durations import format_duration
 from leader.base.sanitize import printable
+from leader.problems.model import EVENT_KINDS, FAILURE_KINDS, AlertResolution, ProblemKind, list_names
+from leader.problems.outages import FORECAST_LABELS, LABELS, Outage
 
 MAX_TEXT_BYTES = 100_000
 """The kernel starts no command with a variable of more than 128 KiB. Source: MAX_ARG_STRLEN, execve(2)."""
 MAX_SUMMARY_CHARS = 1000
 MAX_SHORT_SUMMARY_BYTES, MAX_SHORT_TEXT_BYTES = 250, 1000
 """The limits of a short message. Some chat and pager services accept little more."""
+MAX_OUTAGE_RANGE_MS = 600_000
+"""A wider range shows only how rarely the jobs run, since their last start bounds it."""
 NODE_VIEW_KINDS = (ProblemKind.NO_MAJORITY, ProblemKind.STORAGE)
 """The problem kinds whose messages refer to "this node"."""
+FAILING, SUCCEEDED_SINCE = "jobs failing", "succeeded since"
 JOB_RESOLUTIONS = {
     AlertResolution.RECOVERED: "has recovered",
     AlertResolution.CLEARED: "was cleared by an operator",
@@ -77,49 +83,96 @@ def _truncate(text: str, max_bytes: int) -> str:
 
 
 def format_summary(notifications: Sequence[Notification]) -> str:
-    """Summarize the notifications in one line for a chat or pager."""
-    if len(notifications) == 1:
+    """Summarize the notifications in one line for a chat or pager. An outage comes first."""
+    outage = _outage_of(notifications)
+    if len(notifications) == 1 and outage is None:
         return format_line(notifications[0], with_detail=False)[:MAX_SUMMARY_CHARS]
     parts, groups = [], dict[str, list[str]]()
     for entry in notifications:
-        if entry.alert.problem.kind not in FAILURE_KINDS:
+        problem = entry.alert.problem
+        if entry.outage and problem.job:  # the outage lists it
+            if problem.kind in FAILURE_KINDS and entry.alert.resolution is AlertResolution.RECOVERED:
+                groups.setdefault(SUCCEEDED_SINCE, []).append(problem.job)
+        elif problem.kind in FAILURE_KINDS:
+            groups.setdefault(_group_label(entry), []).append(problem.job)
+        else:
             parts.append(_format_outcome(entry))
-            continue
-        label = f"{'failed and ' if entry.reports_problem else ''}{entry.alert.resolution}"
-        groups.setdefault(label if entry.is_final else "failing", []).append(entry.alert.problem.job)
-    jobs = [f"jobs {label}: {list_names(names)}" for label, names in groups.items()]
-    ordered = [*jobs, *parts] if "failing" in groups else [*parts, *jobs]
+    labels = sorted(groups, key=lambda label: (label != SUCCEEDED_SINCE, label != FAILING))
+    jobs = [f"{label}: {list_names(groups[label])}" for label in labels]
+    ordered = [*jobs, *parts] if outage or FAILING in groups else [*parts, *jobs]
+    if outage:
+        ordered = [_describe_outage(outage), *_list_outage_jobs(outage, LABELS), *ordered]
     commands = (entry.alert.problem.command for entry in notifications if entry.reports_problem)
     advice = next((f" (start with: {command})" for command in commands if command), "")
     return printable("; ".join(ordered), MAX_SUMMARY_CHARS) + printable(advice, MAX_SUMMARY_CHARS)
 
 
+def _outage_of(notifications: Sequence[Notification]) -> Outage | None:
+    return next((entry.outage for entry in notifications if entry.outage), None)
+
+
+def _describe_outage(outage: Outage) -> str:
+    """Describe its duration and end, as in "outage of 14s to 35s until 2026-03-01T04:00:14Z"."""
+    durations_ms = outage.until_ms - outage.latest_ms, outage.until_ms - outage.earliest_ms
+    durations = [format_duration(round(duration_ms, -3)) for duration_ms in durations_ms]
+    is_vague = outage.latest_ms - outage.earliest_ms > MAX_OUTAGE_RANGE_MS
+    duration = f"at least {durations[0]}" if is_vague else " to ".join(dict.fromkeys(durations))
+    return f"outage of {duration} until {clock.utc_iso(outage.until_ms)}"
+
+
+def _list_outage_jobs(outage: Outage, labels: Iterable[str], omitted: Container[str] = ()) -> list[str]:
+    """Return a clause for each of these labels that has jobs, such as "missed: backup, sync"."""
+    groups = {label: [job for job in outage.jobs.get(label, ()) if job not in omitted] for label in labels}
+    return [f"{label}: {list_names(jobs)}" for label, jobs in groups.items() if jobs]
+
+
+def _group_label(notification: Notification) -> str:
+    """Return the label under which a summary lists the job of a failure."""
+    resolution = notification.alert.resolution
+    if resolution is None:
+        return FAILING
+    if resolution is AlertResolution.RECOVERED and not notification.is_final:
+        return f"jobs failed, but {SUCCEEDED_SINCE}"
+    return f"jobs {'failed and ' if notification.reports_problem else ''}{resolution}"
+
+
 def _format_outcome(notification: Notification) -> str:
     problem, resolution = notification.alert.problem, notification.alert.resolution
     reporter = f"{problem.node} reports: " if problem.kind in NODE_VIEW_KINDS else ""
-    outcome = reporter + problem.message + (f" at {clock.utc_iso(problem.at_ms)}" if problem.at_ms else "")
-    if resolution is None or not notification.is_final:
+    time = f" at {clock.utc_iso(problem.at_ms)}" if problem.at_ms else ""
+    outcome = reporter + problem.message + time
+    if resolution is None or not (notification.is_final or problem.kind in FAILURE_KINDS):
         return outcome
     if not problem.job:
-        return (
-            f"{'resolved' if resolution is AlertResolution.RECOVERED else 'no longer monitored'}: {outcome}"
-        )
-    has_ended = problem.kind == ProblemKind.STUCK and resolution is AlertResolution.RECOVERED
-    ending = "is no longer stuck" if has_ended else JOB_RESOLUTIONS[resolution]
+        label = "resolved" if resolution is AlertResolution.RECOVERED else "no longer monitored"
+        return f"{label}: {reporter}{problem.fault}{time}"
+    ending = JOB_RESOLUTIONS[resolution]
+    if resolution is AlertResolution.RECOVERED and problem.kind == ProblemKind.STUCK:
+        ending = "is no longer stuck"
+    elif resolution is AlertResolution.RECOVERED and not notification.is_final:
+        ending = f"has {SUCCEEDED_SINCE}"  # the recovery is announced once it has lasted
     return f"{outcome}, and {ending}" if notification.reports_problem else f"{problem.job} {ending}"
 
 
 def format_line(notification: Notification, *, with_detail: bool = True) -> str:
     """Format an alert as one line, with the problem's location and a command for investigating it."""
     problem, is_new = notification.alert.problem, notification.reports_problem
-    notes = "; ".join(filter(None, (problem.location, problem.detail if with_detail and is_new else "")))
+    # Even a summary has the forecast, because it tells the reader whether to run the job by hand.
+    detail = problem.detail if with_detail else problem.forecast
+    outage = _describe_outage(notification.outage) if notification.outage else ""
+    notes = "; ".join(filter(None, (problem.location, outage, detail if is_new else "")))
     command = f": {problem.command}" if problem.command and is_new else ""
     return printable(_format_outcome(notification) + (f" ({notes})" if notes else "") + command)
 
 
 def format_text(notifications: Sequence[Notification]) -> str:
     """Return one line per notification, truncated to fit in an environment variable."""
-    body = "\n".join(map(format_line, notifications)).encode()
-    if len(body) > MAX_TEXT_BYTES:
-        body = body[:MAX_TEXT_BYTES].rpartition(b"\n")[0] + b"\nand more: leader jobs"
+    body, outage = bytearray(), _outage_of(notifications)
+    # A run that may still start late has no alert yet, and so no line of its own.
+    described = {entry.alert.problem.job for entry in notifications}
+    forecasts = _list_outage_jobs(outage, FORECAST_LABELS.values(), described) if outage else []
+    for line in chain(map(format_line, notifications), forecasts):
+        body += (b"\n" if body else b"") + line.encode()
+        if len(body) > MAX_TEXT_BYTES:
+            return body[:MAX_TEXT_BYTES].rpartition(b"\n")[0].decode() + "\nand more: leader jobs"
     return body.decode()

@@ -8,11 +8,11 @@ Times are Unix milliseconds. A time in the future counts as long ago, so a wrong
 
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import field, replace
-from enum import StrEnum
 from typing import NamedTuple
 
-from leader.alerts.problems import EVENT_KINDS, Problem
 from leader.base.immutable import immutable
+from leader.problems.model import EVENT_KINDS, AlertResolution, Problem
+from leader.problems.outages import Outage
 
 MINUTE_MS = 60_000
 """The unit of all alert delays."""
@@ -30,14 +30,6 @@ def has_elapsed(minutes: int, since_ms: int, now_ms: int) -> bool:
     hold back notifications.
     """
     return not -MINUTE_MS < now_ms - since_ms < minutes * MINUTE_MS
-
-
-class AlertResolution(StrEnum):
-    """The way in which a problem ended."""
-
-    RECOVERED = "recovered"
-    CLEARED = "cleared"
-    REMOVED = "removed"
 
 
 class AlertDeliveryRecord(NamedTuple):
@@ -136,6 +128,10 @@ class Notification(NamedTuple):
     alert: Alert
     reports_problem: bool
     is_final: bool
+    was_muted: bool = False
+    """Whether the alert ended while a mute held it, so that a message only counts it."""
+    outage: Outage | None = None
+    """The outage that caused the problem, if any."""
 
 
 def due_notifications(alerts: Iterable[Alert], receiver: str, now_ms: int) -> list[Notification]:

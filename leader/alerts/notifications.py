@@ -1,12 +1,12 @@
 """Execution of `[jobs] on_trouble` commands."""
 
-import hashlib
 from collections.abc import Mapping
 
 from leader.alerts.delivery import DeliveryAttempts
 from leader.alerts.messages import AlertMessage
 from leader.alerts.notification_policy import COMMAND_TIMEOUT_MS
 from leader.base import clock, subprocesses
+from leader.base.digests import blake2b_digest
 from leader.base.logs import log
 
 NOTIFICATION_TIMEOUT_S = COMMAND_TIMEOUT_MS // clock.SECOND_MS
@@ -24,7 +24,7 @@ class AlertCommandRunner:
     """Run one `[jobs] on_trouble` alert command."""
 
     def __init__(self, command: str, environment: Mapping[str, str]) -> None:
-        self.name = hashlib.blake2b(command.encode(), digest_size=3).hexdigest()
+        self.name = blake2b_digest(command.encode(), 3).hex()
         """The receiver's name in shared records; too short to confirm a guess of a token in the command."""
         self.attempts = DeliveryAttempts()
         self.is_busy = False

@@ -6,61 +6,57 @@ from dataclasses import asdict, replace
 from itertools import chain
 from typing import Any
 
-from leader.alerts.cluster_state import DeliveryFailure, ScanHistory
-from leader.alerts.engine import AlertTables, ReplicatedTable, SharedAlertEngineState
-from leader.alerts.line_history_records import LINE_HISTORY_SCHEMA
-from leader.alerts.missed_runs import DueRun, MissedRunCheckpoint
-from leader.alerts.notification_policy import MAX_DELIVERIES, Alert, AlertDeliveryRecord, AlertResolution
-from leader.alerts.problems import NEWER_KINDS, Problem
-from leader.base import clock
+from leader.alerts.engine import AlertTables, SharedAlertEngineState
+from leader.alerts.mute_policy import MuteEntries
+from leader.alerts.notification_policy import MAX_DELIVERIES, Alert, AlertDeliveryRecord
 from leader.base.capacity import MAX_JOBS, MAX_LINES
 from leader.base.sanitize import printable
-from leader.base.validators import require_name
-from leader.records.model import ReplicatedTableSchema
+from leader.base.validators import clamp_int, require_name
+from leader.model.cluster_state import DeliveryFailure, ScanHistory
+from leader.problems.model import NEWER_KINDS, V3_ALERT_KINDS, AlertResolution, Problem
+from leader.records.model import ReplicatedTable, ReplicatedTableSchema
 from leader.records.store import SharedRecordStore
 
 MAX_FIELD_CHARS = 1200
-MAX_ALERT_CHARS, MAX_CHECKPOINT_CHARS = 72_000, 400_000
+MAX_ALERT_CHARS = 72_000
 MAX_FAILURES_PER_NODE, MAX_ERROR_CHARS, MAX_FAILURES_CHARS = 10, 300, 50_000
 
 
 class SplitAlertTable:
-    """All alerts as one table. Those of `NEWER_KINDS` are stored where version 0.2 cannot see them.
+    """All alerts as one table. Each kind is stored where the versions that do not detect it cannot see it.
 
-    It does not detect these problems, so it would report each as resolved as soon as it became the sender.
+    Such a version would report the alert as resolved as soon as it became the sender.
     """
 
-    def __init__(self, common: ReplicatedTable[Alert], node_faults: ReplicatedTable[Alert]) -> None:
-        self._common, self._node_faults = common, node_faults
+    def __init__(
+        self, common: ReplicatedTable[Alert], node_faults: ReplicatedTable[Alert], v3: ReplicatedTable[Alert]
+    ) -> None:
+        self._common, self._node_faults, self._v3 = common, node_faults, v3
 
     def get(self, key: str, /) -> Alert | None:
         """Return the alert stored under `key`, or None."""
-        return self._common.get(key) or self._node_faults.get(key)
+        return self._common.get(key) or self._node_faults.get(key) or self._v3.get(key)
 
     def values(self) -> Iterable[Alert]:
         """Return all alerts."""
-        return chain(self._common.values(), self._node_faults.values())
+        return chain(self._common.values(), self._node_faults.values(), self._v3.values())
 
     def put(self, key: str, value: Alert) -> None:
         """Store an alert in the table of its kind."""
-        (self._node_faults if value.problem.kind in NEWER_KINDS else self._common).put(key, value)
+        if value.problem.kind in V3_ALERT_KINDS:
+            self._v3.put(key, value)
+        else:
+            (self._node_faults if value.problem.kind in NEWER_KINDS else self._common).put(key, value)
 
 
-def open_alert_tables(records: SharedRecordStore) -> AlertTables:
+def open_alert_tables(records: SharedRecordStore, mutes: ReplicatedTable[MuteEntries]) -> AlertTables:
     """Create the replicated tables that hold the alerting state, and load their saved records."""
     return AlertTables(
-        SplitAlertTable(records.table(ALERT_SCHEMA), records.table(NODE_ALERT_SCHEMA)),
-        records.table(CHECKPOINT_SCHEMA),
+        SplitAlertTable(*map(records.table, (ALERT_SCHEMA, NODE_ALERT_SCHEMA, V3_ALERT_SCHEMA))),
         records.table(BASELINE_SCHEMA),
         records.table(DELIVERY_FAILURE_SCHEMA),
-        records.table(LINE_HISTORY_SCHEMA),
+        mutes,
     )
-
-
-def _number(value: object) -> int:
-    if type(value) is not int:
-        raise TypeError("not an integer")
-    return max(0, min(value, clock.MAX_WALL_MS // 2))
 
 
 def _encode_alert(alert: Alert) -> object:
@@ -71,7 +67,7 @@ def _encode_alert(alert: Alert) -> object:
 def _decode_alert(document: dict[str, Any]) -> Alert:
     deliveries = {
         require_name(receiver): AlertDeliveryRecord(
-            _number(episode), run and require_name(run), bool(final), _number(at)
+            clamp_int(episode), run and require_name(run), bool(final), clamp_int(at)
         )
         for receiver, (episode, run, final, at) in list(document["deliveries"].items())[:MAX_DELIVERIES]
     }
@@ -82,25 +78,19 @@ def _decode_alert(document: dict[str, Any]) -> Alert:
         raise ValueError("invalid problem")
     return Alert(
         problem,
-        _number(document["raised_ms"]),
-        _number(document["episode"]),
+        clamp_int(document["raised_ms"]),
+        clamp_int(document["episode"]),
         bool(document["is_flapping"]),
         AlertResolution(document["resolution"]) if document["resolution"] else None,
-        _number(document["resolved_ms"]),
+        clamp_int(document["resolved_ms"]),
         bool(document["is_closed"]),
         deliveries,
     )
 
 
-def _decode_checkpoint(values: list[Any]) -> MissedRunCheckpoint:
-    checked_ms, deferred = values
-    runs = tuple(DueRun(require_name(job), _number(due_ms)) for job, due_ms in deferred)
-    return MissedRunCheckpoint(_number(checked_ms), runs)
-
-
 def _decode_baseline(values: list[Any]) -> SharedAlertEngineState:
     since_ms, has_lines, senders = values
-    return SharedAlertEngineState(_number(since_ms), bool(has_lines), tuple(map(require_name, senders)))
+    return SharedAlertEngineState(clamp_int(since_ms), bool(has_lines), tuple(map(require_name, senders)))
 
 
 def _encode_failures(failures: tuple[DeliveryFailure, ...]) -> object:
@@ -113,9 +103,9 @@ def _decode_failures(document: dict[str, Any]) -> tuple[DeliveryFailure, ...]:
             require_name(values["node"]),
             str(values["version"]),
             require_name(values["receiver"]),
-            _number(values["number"]),
+            clamp_int(values["number"]),
             printable(str(values["error"]), MAX_ERROR_CHARS),
-            None if values["oldest_ms"] is None else _number(values["oldest_ms"]),
+            None if values["oldest_ms"] is None else clamp_int(values["oldest_ms"]),
         )
         for values in document["failures"][:MAX_FAILURES_PER_NODE]
     )
@@ -123,7 +113,7 @@ def _decode_failures(document: dict[str, Any]) -> tuple[DeliveryFailure, ...]:
 
 def _decode_scan_history(document: dict[str, Any]) -> ScanHistory:
     since_ms = document["incomplete_since_ms"]
-    return ScanHistory(str(document["version"]), None if since_ms is None else _number(since_ms))
+    return ScanHistory(str(document["version"]), None if since_ms is None else clamp_int(since_ms))
 
 
 ALERT_SCHEMA = ReplicatedTableSchema(
@@ -136,13 +126,12 @@ ALERT_SCHEMA = ReplicatedTableSchema(
     old_max_records=3000,
 )
 NODE_ALERT_SCHEMA = replace(ALERT_SCHEMA, name="node-alerts", max_records=1000 + MAX_LINES)
+V3_ALERT_SCHEMA = replace(ALERT_SCHEMA, name="alerts-v3", max_records=50, old_max_records=None)
+"""It is small because the stamps of all tables must fit into one Redis reply."""
 SCAN_HISTORY_SCHEMA: ReplicatedTableSchema[ScanHistory] = ReplicatedTableSchema(
     "scan-histories", 1000, 1000, ScanHistory._asdict, _decode_scan_history
 )
 """By node. Each node writes only its own record."""
-CHECKPOINT_SCHEMA: ReplicatedTableSchema[MissedRunCheckpoint] = ReplicatedTableSchema(
-    "schedule-checks", 1000, MAX_CHECKPOINT_CHARS, list, _decode_checkpoint
-)
 BASELINE_SCHEMA: ReplicatedTableSchema[SharedAlertEngineState] = ReplicatedTableSchema(
     "alert-baseline", 1, 1000, list, _decode_baseline
 )

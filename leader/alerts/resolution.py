@@ -1,15 +1,19 @@
 """The rules that decide whether, and how, an alert's problem has ended."""
 
-from leader.alerts.cluster_state import ClusterState
-from leader.alerts.miss_confirmation import has_start
-from leader.alerts.node_problems import find_scan_resolution
-from leader.alerts.notification_policy import AlertResolution
-from leader.alerts.problems import FAILURE_KINDS, Problem, ProblemKind
-from leader.claims.gap import DEFAULT_GAP_MS
-from leader.claims.runs import RunState
-from leader.job_history.history import JobHistory, JobHistoryEntry
+from leader.model.cluster_state import ClusterState
+from leader.model.gap import DEFAULT_GAP_MS
+from leader.model.job_history import JobHistory, JobHistoryEntry, has_start
+from leader.model.runs import RunState
+from leader.problems.model import FAILURE_KINDS, AlertResolution, Problem, ProblemKind
+from leader.problems.node_problems import find_scan_resolution
 
-CRON_KINDS = (ProblemKind.CRON_DOWN, ProblemKind.CRONTAB, ProblemKind.DRIFT, ProblemKind.LEADER_NOT_READY)
+CRON_KINDS = (
+    ProblemKind.CRON_DOWN,
+    ProblemKind.CRONTAB,
+    ProblemKind.USER_REFUSED,
+    ProblemKind.DRIFT,
+    ProblemKind.LEADER_NOT_READY,
+)
 """These are detected from the nodes' inventories and cron reports."""
 
 
@@ -68,6 +72,8 @@ def _is_cleared(job: JobHistory, problem: Problem) -> bool:
     run = job.find(problem.run)
     if run is None:
         return job.cleared_ms >= problem.at_ms
+    if run.state == RunState.MISSED and run in job.failures:  # the stop of an earlier run has not cleared it
+        return False
     # `cleared_ms` is a position in the history. After a wrong clock, it is ahead of the displayed times.
     return job.cleared_ms >= (run.order_ms if problem.kind == ProblemKind.STUCK else run.ended_ms)
 
@@ -80,3 +86,12 @@ def is_refuted_miss(state: ClusterState, problem: Problem) -> bool:
     at_ms = problem.at_ms
     miss = JobHistoryEntry(problem.run, RunState.MISSED, "", 0, at_ms, at_ms, gap_ms=DEFAULT_GAP_MS)
     return has_start(job, miss)
+
+
+def is_refuted_interruption(state: ClusterState, problem: Problem) -> bool:
+    """Return whether the problem is an interrupted run that has continued after all, as after a freeze."""
+    job = state.jobs.get((problem.job, problem.election))
+    run = job.find(problem.run) if job and problem.kind == ProblemKind.INTERRUPTED else None
+    if run is None:
+        return False
+    return run.state == RunState.DONE or (run.state == RunState.RUNNING and run.node in state.alive)

@@ -3,8 +3,18 @@
 from collections.abc import Awaitable, Callable
 
 from leader.alerts.service import AlertService
+from leader.base.steps import Steps
 from leader.errors import Refused
-from leader.server.http import HttpRequest, HttpResponse, deferred, error_response, json_response
+from leader.server.http import (
+    HttpRequest,
+    HttpResponse,
+    deferred,
+    error_response,
+    json_response,
+    json_response_in_steps,
+    respond_in_slices,
+    sliced,
+)
 from leader.server.permissions import ApiPermissions
 from leader.server.router import FeatureRoutes
 
@@ -36,12 +46,17 @@ class AlertRoutes:
         With `?refresh`, first read the job runs from Redis, in case a Pub/Sub message was lost.
         """
         if request.query == "refresh":
-            return deferred(self._refreshed_problems)
-        return json_response(200, self._service().problems())
+            return deferred(lambda: self._refreshed_problems(request))
+        return sliced(request, self._report)
 
-    async def _refreshed_problems(self) -> HttpResponse:
+    async def _refreshed_problems(self, request: HttpRequest) -> HttpResponse:
         await self._refresh_runs()
-        return json_response(200, self._service().problems())
+        return await respond_in_slices(request, self._report())
+
+    def _report(self) -> Steps[HttpResponse]:
+        service = self._service()
+        of_jobs = yield from service.job_problems()
+        return (yield from json_response_in_steps(service.problems(of_jobs)))
 
     def _test_alert(self, request: HttpRequest) -> HttpResponse:
         """Check the client's permission at once, and send a test alert asynchronously."""

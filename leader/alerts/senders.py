@@ -7,30 +7,13 @@ undelivered. It therefore also works if that sender hangs or runs an older relea
 from collections.abc import Collection, Iterable
 
 from leader.alerts import notification_policy
-from leader.alerts.cluster_state import ClusterState
 from leader.alerts.notification_policy import CHECKS_PER_MINUTE, Notification
+from leader.model.cluster_state import ClusterState
 
 ATTEMPTS_BEFORE_TAKEOVER = 2
 MAX_STAGGER_TIMEOUTS = 1.5
 """Limits the total delay in a large cluster. From the fourth node on, all have the same delay."""
 OUTAGE_SENDER_EXPIRY_LEASES = 3
-
-
-def rank_nodes(state: ClusterState, names: Collection[str], election: str) -> list[str]:
-    """Return the nodes in `names` that can handle an election's alerts, the preferred one first.
-
-    A node must be alive and reach a majority of Redis servers. The leader comes first, then the other
-    participants. For cluster-wide problems, `election` is empty and the first election by name is used.
-    """
-    nodes = [n for n in state.view.nodes if n.name in names and n.name in state.alive and n.sees_majority]
-    election = election or min((name for node in nodes for name in node.roles), default="")
-    nodes.sort(key=lambda node: (node.roles.get(election) != "holder", election not in node.roles, node.name))
-    return [node.name for node in nodes]
-
-
-def choose_node(state: ClusterState, names: Collection[str], election: str) -> str:
-    """Return the first node of `rank_nodes`, or "" if there is none."""
-    return next(iter(rank_nodes(state, names, election)), "")
 
 
 def choose_outage_senders(nodes: Collection[str]) -> tuple[str, ...]:
@@ -52,10 +35,15 @@ def plan_outage_senders(state: ClusterState) -> tuple[str, ...]:
     return choose_outage_senders(running - failing or running)
 
 
-def current_outage_senders(state: ClusterState, planned: Collection[str]) -> Collection[str]:
-    """Return the nodes that report the current outage: the `planned` ones, unless they all died with it."""
-    # Without any Redis server, all other nodes look dead, and every node would report.
-    knows_live_nodes = any(server.votes for server in state.view.instances)
+def current_outage_senders(
+    state: ClusterState, planned: Collection[str], reachable_ms: int
+) -> Collection[str]:
+    """Return the nodes that report the current outage: the `planned` ones, unless they all died with it.
+
+    `reachable_ms` is how long at least one Redis server has been responding.
+    """
+    # All other nodes look dead without a server, and until they have registered on one that has returned.
+    knows_live_nodes = reachable_ms >= state.view.lease_ms
     if knows_live_nodes and not any(node in state.alive for node in planned):
         return choose_outage_senders(set(state.alive).intersection(state.notifiers))
     return planned

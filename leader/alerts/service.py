@@ -1,49 +1,35 @@
 """The agent's side of alerting: collect the cluster's state, run the alert engine, deliver its messages."""
 
 import asyncio
-import logging
-from collections.abc import Callable, Collection, Mapping, Sequence
-from functools import cache
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from typing import Protocol
 
+from leader import __version__
 from leader.alerts import notification_policy, notifications
-from leader.alerts.cluster_state import ClusterState, DeliveryFailure, NodeConditions, ScanHistory
-from leader.alerts.engine import SETTLE_MINUTES, AlertEngine, AlertTables, ScheduleCheck
+from leader.alerts.engine import SETTLE_MINUTES, AlertEngine, AlertTables
 from leader.alerts.messages import AlertMessage
-from leader.alerts.node_problems import describe_delivery_failure, update_scan_history
 from leader.alerts.notification_policy import CHECKS_PER_MINUTE, Notification, waiting_since_ms
 from leader.alerts.notifications import AlertCommandRunner, without_output
-from leader.alerts.problem_rules import outage_jobs
-from leader.alerts.problems import ProblemReport
-from leader.alerts.programs import missing_program_error
 from leader.alerts.records import MAX_FAILURES_PER_NODE
 from leader.base import clock
-from leader.base.event_bus import AgentEventBus
 from leader.base.fault_log import FaultLog
-from leader.base.scheduling import RedisHeartbeatSchedule, run_in_thread
-from leader.base.snapshot import ClusterStatusView, LeadershipPeriodView, StallOrClockJumpView
-from leader.claims.runs import JobKey
+from leader.base.scheduling import RedisHeartbeatSchedule, run_in_slices, run_in_thread
+from leader.base.steps import Steps
 from leader.config.model import Config
-from leader.cron_failover.readiness import NodeCronReadinessFault
 from leader.errors import Refused
-from leader.inventory.model import NodeCronSnapshot
-from leader.job_history.service import JobManagementService
-from leader.node.membership import NodeRegistry
-from leader.node.registry_entry import (
+from leader.membership.entry import (
     ALERTS,
-    CRON_FAILOVER,
-    FAILED_PREFIX,
-    INVENTORY,
-    JOB_CONTROL,
-    LINE_HISTORY,
     NOTIFICATIONS,
-    QUORUM_CHANGE,
-    SAFEGUARDS,
 )
-from leader.records.store import SharedRecordStore
+from leader.model.cluster_state import ClusterState, DeliveryFailure, ScanHistory
+from leader.model.view import ClusterView
+from leader.problems.job_problems import job_problems
+from leader.problems.model import Problem, ProblemReport
+from leader.problems.node_problems import describe_delivery_failure, update_scan_history
+from leader.problems.problem_rules import outage_jobs
+from leader.problems.programs import missing_program_error
 from leader.records.table import ReplicatedRecordTable
-
-NODE_RETURN_TIMEOUT_NS = 5 * clock.MINUTE_NS
-"""How long the alerts of a deregistered node stay open. It allows for a reboot."""
 
 
 def full_check_interval_s() -> float:
@@ -51,8 +37,15 @@ def full_check_interval_s() -> float:
     return (SETTLE_MINUTES + 1) * notification_policy.MINUTE_MS / clock.SECOND_MS
 
 
+class ScheduleCheck(Protocol):
+    """The search for missed runs. It runs here because older agents choose its node by `failed:alerts`."""
+
+    def check(self, state: ClusterState) -> Steps[None]:
+        """Record the runs that no node has called."""
+
+
 class AlertService:
-    """List the cluster's problems, record missed runs and send notifications."""
+    """List the cluster's problems and send notifications."""
 
     def __init__(  # noqa: PLR0913 - keyword arguments
         self,
@@ -61,40 +54,15 @@ class AlertService:
         *,
         tables: AlertTables,
         scan_histories: ReplicatedRecordTable[ScanHistory],
-        records: SharedRecordStore,
-        jobs: JobManagementService,
-        registry: NodeRegistry,
-        event_bus: AgentEventBus,
-        alive: Callable[[], Collection[str]],
-        view: Callable[[], ClusterStatusView],
-        inventories: Callable[[], Mapping[str, NodeCronSnapshot]],
-        cron_faults: Callable[[], Sequence[NodeCronReadinessFault]],
-        incidents: Callable[[], Sequence[StallOrClockJumpView]],
-        leaderships: Callable[[], Sequence[LeadershipPeriodView]],
-        unconfirmed_misses: Callable[[], Sequence[str]],
-        failed_features: Callable[[], Collection[str]],
-        rejection: Callable[[], str],
+        cluster: ClusterView,
+        update_removed_jobs: Callable[[ClusterState], Steps[None]],
+        schedule_check: ScheduleCheck,
     ) -> None:
-        """Set up the service.
-
-        `failed_features` returns the names of this node's supervised features that are down, and `rejection`
-        the reason why the Redis servers reject this node, if they do.
-        """
-        self._node, self._cluster = config.node.name, config.cluster
-        self._records = records
-        self._jobs = jobs
-        self._registry = registry
-        self._event_bus = event_bus
-        self._alive = alive
-        self._view = view
-        self._inventories = inventories
-        self._cron_faults = cron_faults
-        self._incidents = incidents
-        self._leaderships = leaderships
-        self._unconfirmed_misses = unconfirmed_misses
+        self._node, self._cluster_name = config.node.name, config.cluster
+        self._cluster = cluster
+        self._update_removed_jobs = update_removed_jobs
+        self._schedule_check = schedule_check
         self._started_uptime_ms = _uptime_ms()
-        self._failed_features = failed_features
-        self._rejection = rejection
         self._scan_histories = scan_histories
         self._commands = config.jobs.on_trouble
         self._program_errors = [""] * len(self._commands)
@@ -112,9 +80,13 @@ class AlertService:
         failures = self._delivery_failures()
         return describe_delivery_failure(failures[0], clock.wall_ms()) if failures else ""
 
-    def problems(self) -> ProblemReport:
-        """Return the current problems. This uses no I/O."""
-        return self._engine.report(self.state(), _uptime_ms())
+    def job_problems(self) -> Steps[list[Problem]]:
+        """Return the current problems of the jobs. This uses no I/O."""
+        return job_problems(self.state())
+
+    def problems(self, of_jobs: Sequence[Problem]) -> ProblemReport:
+        """Return the result of `job_problems` together with all other problems, which are evaluated now."""
+        return self._engine.report(self.state(), of_jobs, _uptime_ms())
 
     async def send_test(self) -> list[str]:
         """Send a test alert through each alert command; return their errors, with "" for a success.
@@ -127,7 +99,7 @@ class AlertService:
                 "the agent has no [jobs] on_trouble command: "
                 "run `leader config set jobs.on_trouble 'COMMAND'`"
             )
-        text = f"test alert from {self._node} in cluster {self._cluster}: no action is needed"
+        text = f"test alert from {self._node} in cluster {self._cluster_name}: no action is needed"
         message = AlertMessage(text, text)
         errors = await asyncio.gather(*(receiver.send(message) for receiver in self._receivers))
         for receiver, error in zip(self._receivers, errors, strict=True):
@@ -147,30 +119,21 @@ class AlertService:
                 group.create_task(self._watch_programs(heartbeats), name="alert programs")
             while True:
                 await heartbeats.sleep(interval_ns)
-                state = self.state()
-                self._update_scan_history(state)
-                # A node that is cut off, or has just started, may know only its own crontabs.
-                if state.is_synced and state.view.tolerates >= 0:
-                    self._jobs.removed_jobs.update(
-                        state.jobs.values(), state.lines, are_inventories_known=state.are_inventories_known
-                    )
-                checks = self._engine.update(state, _uptime_ms())
-                for receiver in self._receivers:
-                    self._start_delivery(group, state, receiver)
-                self._publish_failures()
-                for check in checks:
-                    await self._store_schedule_check(state, check)
+                await run_in_slices(self._check(group), owner=self)
 
-    async def _store_schedule_check(self, state: ClusterState, check: ScheduleCheck) -> None:
-        for run in check.missed:
-            key = run.job, check.election
-            with state.isolate_job(key):
-                self._record_missed(key, run.due_ms)
-            await asyncio.sleep(0)  # there may be thousands after an outage
-        if check.missed:
-            # Records are saved and sent in order, so a crash before the checkpoint only repeats the check.
-            self._jobs.history.write_due()
-        self._engine.save_checkpoint(check)
+    def _check(self, group: asyncio.TaskGroup) -> Steps[None]:
+        """Evaluate one snapshot of the cluster, start the due deliveries, and record the missed runs."""
+        state, uptime_ms = self.state(), _uptime_ms()
+        self._update_scan_history(state)
+        # This is the first use of each history. An older one could have a miss whose forecast is gone.
+        of_jobs = yield from job_problems(state)
+        yield from self._update_removed_jobs(state)
+        yield from self._engine.update(state, of_jobs, uptime_ms)
+        for receiver in self._receivers:
+            yield from self._start_delivery(group, state, receiver, outage_jobs(state, of_jobs))
+        self._publish_failures()
+        if self._engine.is_settled:
+            yield from self._schedule_check.check(state)
 
     async def _watch_programs(self, heartbeats: RedisHeartbeatSchedule) -> None:
         while True:
@@ -192,12 +155,14 @@ class AlertService:
             self._scan_histories.put(self._node, history)
 
     def _start_delivery(
-        self, group: asyncio.TaskGroup, state: ClusterState, receiver: AlertCommandRunner
-    ) -> None:
-        due = self._due[receiver.name] = self._engine.due(state, receiver.name, _uptime_ms())
-        if not receiver.is_busy and (messages := receiver.attempts.plan(due, state.now_ms)):
+        self, group: asyncio.TaskGroup, state: ClusterState, receiver: AlertCommandRunner, jobs: Sequence[str]
+    ) -> Steps[None]:
+        """Send a receiver's due notifications in the background. `jobs` is the result of `outage_jobs`."""
+        # A delivery that ends between the steps would be repeated, since its alerts may be listed as due.
+        was_busy = receiver.is_busy
+        due = self._due[receiver.name] = yield from self._engine.due(state, receiver.name, _uptime_ms())
+        if not was_busy and (messages := receiver.attempts.plan(due, state.now_ms)):
             receiver.is_busy = True
-            jobs = outage_jobs(state)
             messages = [message._replace(outage_jobs=jobs) for message in messages]
             is_first = any(self._engine.is_sender(state, entry.alert.problem) for entry in due)
             group.create_task(
@@ -212,7 +177,8 @@ class AlertService:
         for message in messages:
             error = await receiver.send(message)
             if not error:
-                self._engine.record_delivery(receiver.name, message.notifications, clock.wall_ms())
+                steps = self._engine.record_delivery(receiver.name, message.notifications, clock.wall_ms())
+                await run_in_slices(steps, owner=receiver)
                 receiver.attempts.record_success(message)
                 break
         else:
@@ -230,8 +196,9 @@ class AlertService:
                 due = self._due.get(receiver.name, ())
                 times = (waiting_since_ms(entry, receiver.name) for entry in due)
                 oldest_ms = min(times, default=None)
-                version = self._view().version
-                failures.append(DeliveryFailure(self._node, version, receiver.name, number, error, oldest_ms))
+                failures.append(
+                    DeliveryFailure(self._node, __version__, receiver.name, number, error, oldest_ms)
+                )
         if failures or self._failure_table.get(self._node):  # a healthy node needs no record
             self._failure_table.put(self._node, tuple(failures[:MAX_FAILURES_PER_NODE]))
 
@@ -240,99 +207,30 @@ class AlertService:
         failures = [failure for record in self._failure_table.values() for failure in record]
         if not failures:  # this runs for every status request
             return []
-        versions = {node: entry.version for node, (_, entry) in self._registry.nodes().items()}
-        alive = self._alive()
+        alive = self._cluster.alive()
         current = (
             failure
             for failure in failures
             if failure.node == self._node
-            or (failure.node in alive and failure.version == versions.get(failure.node))
+            or (failure.node in alive and failure.version == self._cluster.version_of(failure.node))
         )
         return sorted(current, key=lambda failure: (failure.oldest_ms is None, failure.node, failure.number))
 
-    def _record_missed(self, key: JobKey, due_ms: int) -> None:
-        self._jobs.history.record_missed(key, due_ms, self._node)
-        self._event_bus.publish(
-            "job-missed",
-            "no node called a scheduled run",
-            level=logging.WARNING,
-            job=key[0],
-            election=key[1],
-            due=clock.utc_iso(due_ms),
-        )
-
-    def _nodes_without(self, feature: str) -> set[str]:
-        return self._registry.nodes().keys() - self._nodes_with(feature) - {self._node}
-
-    def _nodes_with(self, feature: str) -> set[str]:
-        nodes = self._registry.nodes()
-        return {node for node, (_, entry) in nodes.items() if feature in entry.features}
-
     def _notifiers(self) -> set[str]:
-        others = self._nodes_with(NOTIFICATIONS) - {self._node}
+        others = self._cluster.nodes_with(NOTIFICATIONS)
         # After a failure, the other nodes have chosen another sender. This node sends only if there is none.
-        is_replaced = ALERTS in self._failed_features() and not others.isdisjoint(self._alive())
+        has_failed = self._node in self._cluster.nodes_with_failed(ALERTS)
+        is_replaced = has_failed and not others.isdisjoint(self._cluster.alive())
         return others | {self._node} if self._receivers and not is_replaced else others
 
-    def _nodes_with_failed(self, *features: str) -> set[str]:
-        """Return the live nodes on which one of these supervised features is down."""
-        nodes = {node for feature in features for node in self._nodes_with(FAILED_PREFIX + feature)}
-        nodes.discard(self._node)  # its own entry may be out of date
-        if any(feature in self._failed_features() for feature in features):
-            nodes.add(self._node)
-        return nodes.intersection(self._alive())
-
-    def _conditions(self, view: ClusterStatusView) -> dict[str, NodeConditions]:
-        rejection = self._rejection()
-        accepted_generation = None if rejection else view.generation
-        conditions = {
-            node: NodeConditions(
-                entry.rejection(accepted_generation),
-                QUORUM_CHANGE in entry.features,
-                entry.marked(FAILED_PREFIX),
-                entry.contends,
-            )
-            for node, (_, entry) in self._registry.nodes().items()
-        }
-        # This node's own entry may be out of date or missing.
-        conditions[self._node] = conditions.get(self._node, NodeConditions())._replace(
-            rejection=rejection,
-            is_changing_quorum=bool(view.changes),
-            failed_features=tuple(self._failed_features()),
-        )
-        return conditions
-
     def state(self) -> ClusterState:
-        """Return the cluster's current state as this node sees it. This uses no I/O."""
-        history, view = self._jobs.history, self._view()
-        disables = ((name.partition(":"), disable) for name, disable in history.disables.items())
-        return ClusterState(
-            view=view,
-            now_ms=clock.wall_ms(),
-            alive=self._alive(),
-            jobs=history.histories(),
-            incidents=self._incidents(),
-            leaderships=cache(self._leaderships),
-            inventories=self._inventories(),
-            recently_seen=self._registry.seen_since(clock.now_ns() - NODE_RETURN_TIMEOUT_NS),
-            disables={(job, election): disable for (job, _, election), disable in disables if disable},
-            removed_jobs=self._jobs.removed_jobs,
-            run_details=self._jobs.run_control.find_details,
-            unconfirmed_misses=self._unconfirmed_misses(),
+        """Return the cluster's current state, with that of the alerts. This uses no I/O."""
+        return replace(
+            self._cluster.state(),
             started_ms=clock.wall_ms() - (_uptime_ms() - self._started_uptime_ms),
-            cron_faults=self._cron_faults(),
-            storage_problem=self._records.problem,
-            limit_warning=self._jobs.limit_warning(),
-            outdated_nodes=self._nodes_without(JOB_CONTROL),
-            nodes_without_line_history=self._nodes_without(LINE_HISTORY),
             notifiers=self._notifiers(),
             delivery_failures=self._delivery_failures(),
-            conditions=self._conditions(view),
             scan_histories=self._scan_histories,
-            nodes_without_safeguards=self._nodes_without(SAFEGUARDS),
-            is_synced=self._records.has_synced,
-            nodes_unable_to_check=self._nodes_with_failed(ALERTS, INVENTORY),
-            is_cron_state_complete=not self._nodes_with_failed(INVENTORY, CRON_FAILOVER),
             contain_fault=self._job_faults.contain,
         )
 

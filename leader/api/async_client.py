@@ -25,8 +25,8 @@ from leader.api.run_reporting import RECONNECT_INTERVAL_NS, JobRunReportBuilder,
 from leader.api.transport import open_socket
 from leader.base.clock import SECOND_NS, now_ns
 from leader.base.snapshot import LeadershipStatus
-from leader.claims.stop_causes import StopCause
 from leader.fastpath import quote
+from leader.model.stop_causes import StopCause
 
 
 async def _send_claim(path: str, request: bytes, deadline_ns: int) -> bytes:

@@ -12,7 +12,6 @@ import time
 from leader.base import clock
 from leader.base.clock import MILLISECOND_NS, SECOND_NS, now_ns
 from leader.base.sanitize import NAME_RULE, is_valid_name
-from leader.claims.gap import MANUAL_NONCE_PREFIX, default_wait_ms, late_nonce_prefix
 from leader.errors import (
     AgentResponseLostError,
     AgentUnreachable,
@@ -29,6 +28,13 @@ from leader.fastpath import (
     parse_response,
     receive_headers,
     remaining_timeout_s,
+)
+from leader.model.gap import (
+    CLOCK_STEP_MESSAGE,
+    MANUAL_NONCE_PREFIX,
+    default_wait_ms,
+    is_large_clock_step,
+    late_nonce_prefix,
 )
 
 TYPE_CHECKING = False
@@ -178,7 +184,8 @@ class JobClaimRetryState:
         """
         self.call = call
         self._options: RequestFields = {"gap_ms": gap_ms, **options}
-        self._wait_ms = wait_ms
+        self._gap_ms, self._wait_ms = gap_ms, wait_ms
+        self._wall_offset_ms = clock.wall_offset_ms()
         max_ms = default_wait_ms(gap_ms, MAX_LEASE_MS)
         default_ms = min(DEFAULT_AGENT_WAIT_MS, max_ms)
         self._until_ns = call.called_ns + (default_ms if wait_ms is None else wait_ms) * MILLISECOND_NS
@@ -211,6 +218,11 @@ class JobClaimRetryState:
         Only an "undecided" response is retried, and only until the retry deadline.
         """
         return response["leader-claim"] != "undecided" or now_ns() >= self._until_ns
+
+    def has_clock_stepped(self) -> bool:
+        """Return whether a step of the wall clock has invalidated the time of this scheduled call."""
+        step_ms = clock.wall_offset_ms() - self._wall_offset_ms
+        return not self.call.is_manual and is_large_clock_step(step_ms, self._gap_ms)
 
     def should_give_up(self, error: AgentUnreachable) -> bool:
         """Return whether to stop retrying after a request to the agent failed with `error`.
@@ -269,7 +281,7 @@ async def claim_with_retries(attempt: JobClaimRetryState, send: "SendRequest", p
     request, and `pause` sleeps between requests.
 
     Raises:
-        LeaderError: no response arrived in time, or the request was rejected.
+        LeaderError: no response arrived in time, the request was rejected, or the clock was stepped.
     """
     while True:
         try:
@@ -282,6 +294,9 @@ async def claim_with_retries(attempt: JobClaimRetryState, send: "SendRequest", p
             if attempt.should_give_up(error):
                 raise
         await pause(RETRY_DELAY_S)
+        # The agent notices only the steps after a request has arrived, and it may still be starting.
+        if attempt.has_clock_stepped():
+            raise Undecided(CLOCK_STEP_MESSAGE)
 
 
 def is_claim_granted(response: Headers) -> bool:

@@ -1,4 +1,4 @@
-"""Requests for the status and output of jobs, and for stopping, disabling, enabling and clearing them."""
+"""Requests for the status and output of jobs, and for stopping, disabling, clearing and muting them."""
 
 import json
 from collections.abc import Mapping
@@ -16,7 +16,8 @@ from leader.base.clock import SECOND_NS, now_ns
 from leader.base.immutable import immutable
 from leader.errors import AgentUnreachable, LeaderError, Refused, UsageError
 from leader.fastpath import quote
-from leader.job_history.status import (
+from leader.model.annotations import AnnotationReport
+from leader.model.job_status import (
     CatchUpReport,
     JobOutputView,
     JobRunNotes,
@@ -26,6 +27,7 @@ from leader.job_history.status import (
     JobTrendReport,
     decode_job_document,
 )
+from leader.model.mutes import MuteChangeResult
 
 METHOD_NOT_ALLOWED = 405
 Model = TypeVar("Model")
@@ -103,6 +105,16 @@ def fetch_job_trends(client: AgentClientBase, job: str) -> tuple[JobTrend, ...]:
         return ()
 
 
+def fetch_annotations(client: AgentClientBase, job: str = "") -> AnnotationReport:
+    """Fetch the annotations of the cluster or of one job; an empty report if the agent cannot tell."""
+    try:
+        return _request(
+            client, AnnotationReport, f"/v1/annotations/{quote(job)}" if job else "/v1/annotations"
+        )
+    except (OutdatedAgentError, AgentUnreachable):
+        return AnnotationReport()
+
+
 def fetch_missed_runs(client: AgentClientBase) -> CatchUpReport:
     """Fetch the missed runs of this node's lines that may still start late.
 
@@ -132,6 +144,20 @@ def change_job(
     """
     body = {"election": election, "reason": reason, "for_ms": for_ms}
     return _request(client, JobChangeResult, f"/v1/jobs/{quote(job)}/{action}", body)
+
+
+def set_mute(client: AgentClientBase, job: str | None, for_ms: int, reason: str) -> MuteChangeResult:
+    """Mute the alerts of a job, or all alerts if `job` is None. The request may take 5 seconds.
+
+    Raises:
+        LeaderError: the change is refused, or the agent is unreachable or outdated.
+    """
+    return _request(client, MuteChangeResult, "/v1/mute", {"job": job, "for_ms": for_ms, "reason": reason})
+
+
+def end_mute(client: AgentClientBase, job: str | None) -> MuteChangeResult:
+    """End a job's mute, or all mutes if `job` is None. It can fail like `set_mute`."""
+    return _request(client, MuteChangeResult, "/v1/unmute", {"job": job})
 
 
 def _request(

@@ -25,9 +25,9 @@ from leader.api.claims import (
 from leader.api.run_reporting import JobRunLivenessConnection, JobRunReportBuilder, report_end
 from leader.api.transport import open_socket
 from leader.base.clock import SECOND_MS
-from leader.claims.gap import DEFAULT_GAP_MS, max_wait_ms
-from leader.claims.stop_causes import StopCause
 from leader.errors import LeadershipLost, Undecided, UsageError
+from leader.model.gap import DEFAULT_GAP_MS, max_wait_ms
+from leader.model.stop_causes import StopCause
 
 DEFAULT_GAP_S = DEFAULT_GAP_MS / SECOND_MS
 MAX_DURATION_S = 2**31
@@ -78,7 +78,11 @@ class JobClaimOptions:
         overlap = str(self.overlap).strip().lower()
         if overlap not in ("allow", "skip"):
             raise UsageError(f"overlap is {self.overlap!r}: use allow or skip")
-        options: RequestFields = {"overlap": overlap, "rerun_interrupted": bool(self.rerun_interrupted)}
+        options: RequestFields = {
+            "overlap": overlap,
+            "rerun_interrupted": bool(self.rerun_interrupted),
+            "no_catch_up": True,
+        }
         return JobClaimRetryState(call, options, gap_ms, wait_ms)
 
 

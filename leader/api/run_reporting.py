@@ -22,7 +22,6 @@ from leader.api.claims import (
     sleep_blocking,
 )
 from leader.base.clock import MILLISECOND_NS, SECOND_NS, now_ns
-from leader.claims.gap import MAX_OUTPUT_BYTES, STOP_EVENT
 from leader.errors import (
     AgentUnreachable,
     suppress,
@@ -30,6 +29,7 @@ from leader.errors import (
 from leader.fastpath import (
     connect,
 )
+from leader.model.gap import MAX_OUTPUT_BYTES, STOP_EVENT
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -82,6 +82,11 @@ def wall_ms() -> int:
     return wall_ns() // 1_000_000
 
 
+def wall_offset_ms() -> int:
+    """Return the wall clock minus the boot clock. It changes when the wall clock is stepped."""
+    return wall_ms() - now_ns() // MILLISECOND_NS
+
+
 def utc_iso(wall_ms: int) -> str:
     """Format Unix milliseconds as ISO 8601 in UTC: `2026-01-31T12:00:00Z`."""
     return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(min(wall_ms, MAX_WALL_MS) // 1000))

@@ -202,6 +202,23 @@ class FileLock:
         return f" (process {text.decode()})" if text.isdigit() else ""
 
 
+def read_stripped(path: Path) -> str:
+    """Return a small text file without its surrounding white space, or "" if it is unreadable."""
+    try:
+        return path.read_text(encoding="utf-8", errors="replace").strip()
+    except OSError:
+        return ""
+
+
+def file_version(path: str) -> tuple[int, ...] | None:
+    """Return a value that changes whenever the file does, or None if the file cannot be examined."""
+    try:
+        status = os.stat(path)  # noqa: PTH116 - cheaper, and called at every poll
+    except OSError:
+        return None
+    return status.st_dev, status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns
+
+
 def lock_file(path: Path) -> Path:
     """Return the path of the lock file for `path`."""
     is_directory = os.path.isdir(path)  # noqa: PTH112 - returns False if permission is denied

@@ -1,18 +1,22 @@
-"""Scheduling helpers: background threads, timeouts, heartbeats and coalesced callbacks."""
+"""Scheduling helpers: threads, sliced computations, timeouts, heartbeats and coalesced callbacks."""
 
 import asyncio
 import contextlib
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from functools import partial
 from typing import TypeVar
+from weakref import WeakValueDictionary
 
 from leader.base import clock
+from leader.base.steps import Steps, run_slice
 from leader.base.threads import start_with_signals_blocked
 
 ResultT = TypeVar("ResultT")
 _Sleeper = tuple[asyncio.Future[None], Callable[[], bool | None]]
 """The future that a task waits for, and the condition for waking it."""
+_NEXT_SLICE = object()
+_locks: WeakValueDictionary[Hashable, asyncio.Lock] = WeakValueDictionary()
 
 
 def run_in_thread(function: Callable[[], ResultT]) -> asyncio.Future[ResultT]:
@@ -21,7 +25,7 @@ def run_in_thread(function: Callable[[], ResultT]) -> asyncio.Future[ResultT]:
     future: asyncio.Future[ResultT] = loop.create_future()
 
     def complete(setter: Callable[[], None]) -> None:
-        if not loop.is_closed():
+        with contextlib.suppress(RuntimeError):  # the event loop is closed
             loop.call_soon_threadsafe(lambda: None if future.done() else setter())
 
     def run() -> None:
@@ -37,6 +41,26 @@ def run_in_thread(function: Callable[[], ResultT]) -> asyncio.Future[ResultT]:
     except OSError as error:
         future.set_exception(error)
     return future
+
+
+async def run_in_slices(steps: Steps[ResultT], owner: Hashable) -> ResultT:
+    """Run a computation, and let the event loop run between its slices. No pause follows the last one.
+
+    An iteration of the loop runs one slice, however many computations there are. Owners take turns. Each
+    owner's computations run one after another, so that their partial results cannot fill the memory.
+    """
+    with contextlib.closing(steps):
+        async with _lock_of(owner):
+            while True:
+                async with _lock_of(_NEXT_SLICE):
+                    await asyncio.sleep(0)
+                    if finished := run_slice(steps):
+                        return finished[0]
+
+
+def _lock_of(name: Hashable) -> asyncio.Lock:
+    """Return the running event loop's lock with this name. It exists for as long as a task uses it."""
+    return _locks.setdefault((asyncio.get_running_loop(), name), asyncio.Lock())
 
 
 async def wait_for_event(event: asyncio.Event, timeout_s: float | None) -> None:

@@ -14,6 +14,8 @@ NO_LEADER_YET = "nobody leads yet: "
 """Prefix of the reason while a first election is under way."""
 NO_MAJORITY_SEEN = "this node sees no majority"
 """The reason given when the leader is unknown."""
+FIRST_CHECK_PENDING = "its first health check has not finished yet"
+"""The `reason` of a node that has just started. Other nodes compare it, so it must not change."""
 REJECTED_REASON = "the Redis servers reject it"
 """Prefix of the reason of a node that may not claim. The released status has no field for that."""
 
@@ -150,14 +152,14 @@ class NodeView:
     ahead_s: int | None = None
 
 
-def describe_clock_skew(ahead_s: Mapping[str, int | None]) -> str:
+def describe_clock_skew(ahead_s: Mapping[str, int | None], tolerance_s: int = MAX_CLOCK_SKEW_S) -> str:
     """Describe the largest clock skew between nodes, or return "" if it is tolerable."""
     known = {node: seconds for node, seconds in ahead_s.items() if seconds is not None}
     if not known:
         return ""
     first, last = max(known, key=lambda node: known[node]), min(known, key=lambda node: known[node])
     skew_s = known[first] - known[last]
-    return f"the clock of {first} is {skew_s} s ahead of that of {last}" if skew_s > MAX_CLOCK_SKEW_S else ""
+    return f"the clock of {first} is {skew_s} s ahead of that of {last}" if skew_s > tolerance_s else ""
 
 
 @immutable

@@ -34,6 +34,25 @@ def require_strings(value: object) -> list[str]:
     return [require_string(item) for item in require_list(value)]
 
 
+def require_int(value: object, minimum: int = 0, maximum: int = MAX_EXACT_INTEGER) -> int:
+    """Return the value if it is an integer in the inclusive range and no boolean, or raise ValueError."""
+    if type(value) is not int or not minimum <= value <= maximum:
+        raise ValueError("invalid or out-of-range integer")
+    return value
+
+
+def require_timestamp_ms(value: object) -> int:
+    """Return the value if it is Unix milliseconds within the range of calendar dates, or raise ValueError."""
+    return require_int(value, maximum=MAX_WALL_MS)
+
+
+def clamp_int(value: object) -> int:
+    """Limit an integer to a range in which it is safe as a time, or raise TypeError."""
+    if type(value) is not int:
+        raise TypeError("not an integer")
+    return max(0, min(value, MAX_WALL_MS // 2))
+
+
 def parse_unsigned(value: str, maximum: int = MAX_EXACT_INTEGER) -> int:
     """Parse ASCII digits as an integer up to `maximum`, or raise ValueError."""
     if not (value.isascii() and value.isdecimal()) or len(value) > _MAX_DIGITS or int(value) > maximum:
@@ -56,6 +75,11 @@ def require_name(value: str) -> str:
     if not is_valid_name(value):
         raise ValueError("invalid name")
     return value
+
+
+def require_names(value: object) -> tuple[str, ...]:
+    """Return the items if the value is a list of valid names, or raise ValueError."""
+    return tuple(map(require_name, require_strings(value)))
 
 
 @lru_cache(maxsize=64)

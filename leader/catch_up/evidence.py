@@ -10,10 +10,10 @@ from dataclasses import field, replace
 from typing import NamedTuple
 
 from leader.base.immutable import immutable
-from leader.claims.gap import DEFAULT_GAP_MS
-from leader.claims.runs import JobKey
 from leader.election.rules.quorum import JointQuorum
-from leader.inventory.schedule import DAY_MS
+from leader.model.gap import DEFAULT_GAP_MS
+from leader.model.runs import JobKey
+from leader.model.schedule import DAY_MS
 
 MAX_ABSENCE_MS = 32 * DAY_MS
 """How long a candidate that has left is remembered: longer than any run may be late."""
@@ -38,6 +38,9 @@ class StartRecord:
     candidates: Mapping[Candidate, int | None] = field(default_factory=dict)
     """The time at which each was found to have left, or None."""
     clock_stepped_ms: int | None = None
+    """The node's last clock step of any size, before which a data epoch may be dated too early."""
+    large_step_ms: int | None = None
+    """Its last step after which cron may make up for runs."""
 
     def with_start(self, key: JobKey, tick_ms: int) -> "StartRecord":
         """Return the record with another start. A clock that was set back must not erase a later one."""

@@ -1,14 +1,26 @@
-"""`GET /v1/catch-up`: this node's missed runs that may still start late."""
+"""The route that lists the missed runs for the launcher."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 
-from leader.job_history.status import CatchUpReport, MissedRunStatus
-from leader.server.http import json_response
+from leader.base.steps import Steps
+from leader.model.job_status import CatchUpReport, MissedRunStatus
+from leader.server.http import (
+    HttpResponse,
+    json_response_in_steps,
+    sliced,
+)
 from leader.server.router import FeatureRoutes
 
 
-def register_catch_up_route(
-    routes: FeatureRoutes, node: str, missed_runs: Callable[[], Sequence[MissedRunStatus]]
+def register_catch_up_routes(
+    routes: FeatureRoutes,
+    node: str,
+    missed_runs: Callable[[], Steps[list[MissedRunStatus]]],
 ) -> None:
-    """Register the route."""
-    routes.get("/v1/catch-up", lambda _request: json_response(200, CatchUpReport(node, tuple(missed_runs()))))
+    """Register the route. `missed_runs` lists this node's runs."""
+
+    def report() -> Steps[HttpResponse]:
+        runs = yield from missed_runs()
+        return (yield from json_response_in_steps(CatchUpReport(node, tuple(runs))))
+
+    routes.get("/v1/catch-up", lambda request: sliced(request, report))

@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -11,21 +11,22 @@ from leader.base.capacity import MAX_LINES
 from leader.base.fault_log import FaultLog
 from leader.base.logs import log
 from leader.base.paths import CATCH_UP_SUFFIX
-from leader.base.scheduling import RedisHeartbeatSchedule
+from leader.base.scheduling import RedisHeartbeatSchedule, run_in_slices
+from leader.base.steps import Steps
 from leader.catch_up.data_epochs import read_data_epoch
 from leader.catch_up.evidence import Candidate, DataEpoch, StartReport, nodes_in_doubt
-from leader.catch_up.missed_runs import is_near_clock_change, latest_miss, line_to_start, missed_tick_ms
+from leader.catch_up.owed_line_recorder import OwedLineRecorder
+from leader.catch_up.planner import NO_MAJORITY, NOT_LEADING, JobHistories, LateRunPlanner, MissedRun
+from leader.catch_up.selection import MIN_DELAY_MS, is_near_clock_change
 from leader.catch_up.start_file import StartRecordFile
-from leader.claims.cluster_callbacks import ClusterStateCallbacks
 from leader.claims.coordinator import JobCoordinator
-from leader.claims.gap import DEFAULT_GAP_MS
-from leader.claims.runs import JobKey
 from leader.claims.tick_claim import JobClaimRequest
 from leader.config.model import Config
-from leader.inventory.model import NodeCronSnapshot
-from leader.job_history.status import MissedRunStatus
-from leader.job_history.store import JobHistoryStore
-from leader.node.membership import NodeRegistry
+from leader.election.configuration import quorum_voters
+from leader.membership.registry import NodeRegistry
+from leader.model.job_status import LateRunForecast, MissedRunStatus
+from leader.model.runs import JobKey
+from leader.model.view import ClusterView
 from leader.records.store import SharedRecordStore
 from leader.records.table import ReplicatedRecordTable
 from leader.redis_client.client import RedisServerClient
@@ -36,9 +37,8 @@ LEAVE_TIMEOUT_NS = 10 * clock.MINUTE_NS
 CHECK_TIMEOUT_NS = 30 * clock.SECOND_NS
 """How long a late call waits for an obstacle to end. It covers a restart, a scan or a round of reports."""
 SYNC_TIMEOUT_S, RETRY_DELAY_S = 2.0, 1.0
-NOT_LEADING = "this node does not lead"
-NO_MAJORITY = "no majority of the Redis servers responds"
-NOT_MISSED = "it is not the job's latest run, is not recorded as missed, or was cancelled"
+TOO_EARLY = "its scheduled call may still arrive"
+NOT_MISSED = "it is not the job's latest run, is not recorded as missed, was not owed, or was cancelled"
 
 
 class CatchUpService:
@@ -50,27 +50,34 @@ class CatchUpService:
         socket: Path,
         *,
         instances: Sequence[RedisServerClient],
+        owed_lines: OwedLineRecorder,
         starts: StartRecordFile,
         reports: ReplicatedRecordTable[StartReport],
         records: SharedRecordStore,
-        history: JobHistoryStore,
+        history: JobHistories,
         jobs: JobCoordinator,
-        cluster: ClusterStateCallbacks,
+        cluster: ClusterView,
         registry: NodeRegistry,
-        inventories: Callable[[], Mapping[str, NodeCronSnapshot]],
     ) -> None:
         self._node, self._quorum = config.node.name, config.quorum
-        self._voters = config.quorum.voters()
+        self._voters = quorum_voters(config.quorum)
         self._signal_file = Path(f"{socket}{CATCH_UP_SUFFIX}")
         self._instances = instances
+        self._owed_lines = owed_lines
         self._starts = starts
         self._reports = reports
         self._records = records
-        self._history = history
         self._jobs = jobs
         self._cluster = cluster
         self._registry = registry
-        self._inventories = inventories
+        self._planner = LateRunPlanner(
+            self._node,
+            history=history,
+            owed_lines=owed_lines,
+            cluster=cluster,
+            registry=registry,
+            doubt=lambda run: self._doubt(run, self._epochs),
+        )
         self._faults = FaultLog("job %s cannot be caught up")
         self._epochs: dict[str, DataEpoch] = {}
         self._absent_since: dict[Candidate, int] = {}
@@ -86,9 +93,16 @@ class CatchUpService:
             )
             self._update_record()
             self._epochs = await self._read_epochs()
-            self._publish_report()
-            self._signal_launcher(self.missed_runs())
+            await run_in_slices(self._publish(), owner=self)
             await self._starts.save()
+
+    def _publish(self) -> Steps[None]:
+        yield from self._publish_report()
+        # A scan hides the runs for a moment, and without the signal the launcher would skip a minute.
+        if not self._cluster.inventories()[self._node].status.is_stale:
+            runs = yield from self.missed_runs()
+            self._signal_launcher(runs)
+            yield from self._log_waiting_runs(runs)
 
     def close(self) -> None:
         """Withdraw the launcher's signal."""
@@ -99,11 +113,11 @@ class CatchUpService:
 
     def _catch_up_jobs(self) -> set[JobKey]:
         """Return the jobs that any node may catch up. This node may start them on schedule, with any line."""
-        inventories = (node.inventory for node in self._inventories().values())
+        inventories = (node.inventory for node in self._cluster.inventories().values())
         return {key for inventory in inventories if inventory for key in inventory.catch_up_jobs}
 
     def _update_record(self) -> None:
-        record, own, now_ms = self._starts.record, self._inventories()[self._node], clock.wall_ms()
+        record, own, now_ms = self._starts.record, self._cluster.inventories()[self._node], clock.wall_ms()
         keys = self._catch_up_jobs()
         # Before the first scan no job is listed, and dropping one would forget that it has not started.
         if not own.are_lines_reliable:
@@ -120,7 +134,9 @@ class CatchUpService:
         record = record.with_candidates(present, long_absent, now_ms)
         # The inventory forgets a step when the agent restarts.
         self._starts.record = replace(
-            record, clock_stepped_ms=own.status.clock_stepped_ms or record.clock_stepped_ms
+            record,
+            clock_stepped_ms=own.status.any_step_ms or record.clock_stepped_ms,
+            large_step_ms=own.status.clock_stepped_ms or record.large_step_ms,
         )
 
     def _present_candidates(self, elections: set[str]) -> set[Candidate]:
@@ -145,12 +161,15 @@ class CatchUpService:
         claiming = {key for key in keys if self._jobs.is_claiming(key)}
         return self._starts.record.report(epochs.values(), keys, claiming)
 
-    def _publish_report(self) -> None:
+    def _publish_report(self) -> Steps[None]:
         missed = []
         for key in self._starts.record.last_start_ms:
             with self._faults.contain(key[0]):
-                if latest_miss(self._history.get(key)):
+                # This node may be the only one to know that a leader lacked the line (rule R12).
+                if self._planner.is_owed_by_any_line(key):
                     missed.append(key)
+            yield
+        # An erasure since a job's step is like one just after the report: the epochs were read before both.
         if missed:
             self._reports.put(self._node, self._own_report(missed[:MAX_LINES], self._epochs))
         elif self._node in self._reports:  # a healthy node needs no record
@@ -158,53 +177,60 @@ class CatchUpService:
 
     # The missed runs.
 
-    def missed_runs(self) -> list[MissedRunStatus]:
-        """Return the missed runs of this node's lines that may still start. This uses no I/O."""
-        inventory, runs = self._inventories()[self._node].inventory, []
-        for key in sorted(inventory.catch_up_jobs if inventory else ()):
-            with self._faults.contain(key[0]):
-                if run := self._missed_run(key, self._epochs):
-                    runs.append(run)
-        return runs
+    def missed_runs(self) -> Steps[list[MissedRunStatus]]:
+        """Return the missed runs of this node's lines that may still start, in due order. It uses no I/O."""
+        statuses = []
+        for run, doubt in (
+            yield from self._planner.plan({election for _, election in self._catch_up_jobs()})
+        ):
+            obstacle = self._own_obstacle(run) or doubt or self._planner.order_obstacle(run.key)
+            statuses.append(MissedRunStatus(*run.key, run.tick_ms, run.line.file, run.line.user, obstacle))
+        return statuses
 
-    def _missed_run(self, key: JobKey, epochs: Mapping[str, DataEpoch]) -> MissedRunStatus | None:
-        nodes, now_ms = self._inventories(), clock.wall_ms()
-        own = nodes[self._node]
-        lines = own.job_lines(*key) if own.are_lines_reliable else []
-        tick_ms = missed_tick_ms(self._history.get(key), lines)
-        if tick_ms is None or self._history.cancels_late_run(key, tick_ms, DEFAULT_GAP_MS):
-            return None
-        line = line_to_start(lines, tick_ms, now_ms)
-        if line is None or not line.can_start_late:
-            return None
+    def forecast(self, key: JobKey) -> LateRunForecast | None:
+        """Return the fate of the job's missed run, or None unless it has one and a catch-up line."""
+        with self._faults.contain(key[0]):
+            return self._planner.forecast(key)
+        return None
+
+    def _own_obstacle(self, run: MissedRun) -> str:
+        if not self._cluster.leading_term(run.key[1]):
+            return NOT_LEADING
+        return TOO_EARLY if clock.wall_ms() < run.tick_ms + MIN_DELAY_MS else ""
+
+    def _doubt(self, run: MissedRun, epochs: Mapping[str, DataEpoch]) -> str:
+        """Return why a late start could be the run's second start, or an empty string."""
         steps_ms = (
-            self._starts.record.clock_stepped_ms,
-            *(node.status.clock_stepped_ms for node in nodes.values()),
+            self._starts.record.large_step_ms,
+            *(node.status.clock_stepped_ms for node in self._cluster.inventories().values()),
         )
-        if not self._cluster.leads(key[1]):
-            obstacle = NOT_LEADING
-        elif is_near_clock_change(line, steps_ms, now_ms):
-            obstacle = "a clock was changed within three hours, so cron may make up for the run itself"
-        else:
-            obstacle = self._doubt(key, tick_ms, epochs)
-        return MissedRunStatus(*key, tick_ms, line.file, line.user, obstacle)
-
-    def _doubt(self, key: JobKey, tick_ms: int, epochs: Mapping[str, DataEpoch]) -> str:
+        if is_near_clock_change(run.line, steps_ms, clock.wall_ms()):
+            return "a clock was changed within three hours, so cron may make up for the run itself"
         if not self._records.has_synced or self._voters.spare_votes(epochs) < 0:
             return NO_MAJORITY
-        reports = {**self._reports, self._node: self._own_report([key], epochs)}
-        nodes = nodes_in_doubt(key, tick_ms, self._voters, epochs, reports, self._node)
-        return (
-            f"the Redis servers have lost data, and {', '.join(nodes)} may have started it" if nodes else ""
-        )
+        reports = {**self._reports, self._node: self._own_report([run.key], epochs)}
+        nodes = nodes_in_doubt(run.key, run.tick_ms, self._voters, epochs, reports, run.node)
+        if not nodes:
+            return ""
+        absent = [node for node in nodes if node not in self._cluster.alive()]
+        remedy = f", so {', '.join(absent)} must come back first" if absent else ""
+        return f"the Redis servers have lost data, and {', '.join(nodes)} may have started it{remedy}"
 
-    def _signal_launcher(self, runs: Sequence[MissedRunStatus]) -> None:
-        """Keep the file without which the launcher exits at once, and log why a run must wait."""
-        waiting = {run for run in runs if run.obstacle not in ("", NOT_LEADING)}
+    def _log_waiting_runs(self, runs: Sequence[MissedRunStatus]) -> Steps[None]:
+        waiting = {
+            run
+            for run in runs
+            if run.obstacle
+            not in ("", NOT_LEADING, TOO_EARLY, self._planner.order_obstacle((run.job, run.election)))
+        }
         for run in waiting - self._logged:
             fields = {"job": run.job, "due": clock.utc_iso(run.tick_ms), "reason": run.obstacle}
             log.warning("a missed run cannot start late yet", extra={"fields": fields})
+            yield
         self._logged = waiting
+
+    def _signal_launcher(self, runs: Sequence[MissedRunStatus]) -> None:
+        """Keep the file without which the launcher exits at once."""
         if all(run.obstacle for run in runs):
             self.close()
             return
@@ -215,6 +241,7 @@ class CatchUpService:
 
     async def check_late_run(self, request: JobClaimRequest) -> int | str:
         """Return the term in which a late call may claim its run, or the reason why it may not."""
+        self._planner.on_late_call(request.job_key, request.tick_ms)
         deadline = clock.now_ns() + CHECK_TIMEOUT_NS
         while True:
             result = await self._check_once(request)
@@ -225,8 +252,8 @@ class CatchUpService:
 
     async def _check_once(self, request: JobClaimRequest) -> int | str:
         # The term comes first: all other leaders' starts then precede the following reads.
-        holder = self._cluster.holder(request.election)
-        if holder is None:
+        term = self._cluster.leading_term(request.election)
+        if not term:
             return NOT_LEADING
         self._records.request_sync()
         if not await self._records.wait_replicated(SYNC_TIMEOUT_S):
@@ -235,9 +262,11 @@ class CatchUpService:
         # The epochs come last, so that they reveal any loss before the runs were read.
         epochs = {server: epoch for server, epoch in (await self._read_epochs()).items() if server in replied}
         # During a scan no run is listed, which must not be mistaken for a cancelled run.
-        if not self._inventories()[self._node].are_lines_reliable:
+        if not self._cluster.inventories()[self._node].are_lines_reliable:
             return "this node's crontabs have not been scanned"
-        run = self._missed_run(request.job_key, epochs)
-        if run is None or run.tick_ms != request.tick_ms:
+        self._owed_lines.update()  # the sync may have brought lines that this node must erase
+        run = self._planner.select(request.job_key, self._cluster.inventories()[self._node])
+        if isinstance(run, str) or run.tick_ms != request.tick_ms:
             return NOT_MISSED
-        return run.obstacle or holder.term
+        # The order is not checked again: the launcher has stamped the run, so a refusal would lose it.
+        return self._own_obstacle(run) or self._doubt(run, epochs) or term

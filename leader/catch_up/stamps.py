@@ -9,6 +9,8 @@ import fcntl
 import os
 import pwd
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from leader.base import clock
@@ -17,8 +19,49 @@ from leader.cron.job_lines import cron_root
 
 ROOT_DIRECTORY = "var/lib/leader-catch-up"
 USER_DIRECTORY = ".local/state/leader-catch-up"
+STAMP_LOCK, LAUNCHER_LOCK = ".lock", ".launcher"
 DIRECTORY_MODE, FILE_MODE = 0o755, 0o600
 WITHDRAWAL_TIMEOUT_NS, POLL_INTERVAL_S = 2 * clock.SECOND_NS, 0.05
+
+
+@contextmanager
+def launcher_lock() -> Iterator[bool]:
+    """Yield whether this is the only launcher of its user that is starting runs.
+
+    Raises:
+        OSError: the lock file cannot be created.
+    """
+    lock = _open_lock_file(LAUNCHER_LOCK)
+    try:
+        yield _try_lock(lock)
+    finally:
+        os.close(lock)
+
+
+def _try_lock(descriptor: int) -> bool:
+    try:
+        # Unlike flock(2), this lock is not inherited by the child that runs a job.
+        fcntl.lockf(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except (BlockingIOError, PermissionError):
+        return False
+    return True
+
+
+def _open_lock_file(name: str) -> int:
+    directory = _directory(os.geteuid())
+    with suppress(FileExistsError):
+        directory.mkdir(DIRECTORY_MODE, parents=True)
+        directory.chmod(DIRECTORY_MODE)  # whatever the umask, users' launchers must see root's stamps
+    return os.open(directory / name, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, FILE_MODE)
+
+
+def is_stamped(job: str, election: str, tick_ms: int) -> bool:
+    """Return whether this user's or root's launcher has tried a run. It reads no other user's directory.
+
+    Raises:
+        OSError: the stamps cannot be read.
+    """
+    return any(_stamp_ms(_directory(uid) / f"{job}:{election}") >= tick_ms for uid in (0, os.geteuid()))
 
 
 def take_stamp(job: str, election: str, tick_ms: int, user: str) -> bool:
@@ -28,22 +71,20 @@ def take_stamp(job: str, election: str, tick_ms: int, user: str) -> bool:
         OSError: the stamp cannot be written.
     """
     name, directory = f"{job}:{election}", _directory(os.geteuid())
-    directory.mkdir(DIRECTORY_MODE, parents=True, exist_ok=True)
-    lock = os.open(directory / ".lock", os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, FILE_MODE)
+    lock = _open_lock_file(STAMP_LOCK)
     try:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if _stamp_ms(directory / name) >= tick_ms:
             return False
         # Root's launcher and the user's share no lock. Each writes first, so at least one sees the other.
         _write_stamp(directory / name, tick_ms)
-        if os.geteuid() == 0:
-            return not _has_lasting_stamp(user, name, tick_ms)
-        if _stamp_ms(_directory(0) / name) < tick_ms:
-            return True
-        (directory / name).unlink()  # if both have seen each other, root's launcher starts the run
-        return False
+        if os.geteuid() != 0 and _stamp_ms(_directory(0) / name) >= tick_ms:
+            (directory / name).unlink()  # if both have seen each other, root's launcher starts the run
+            return False
     finally:
         os.close(lock)
+    # The user's home directory may be on a hung file system, so no lock is held here.
+    return os.geteuid() != 0 or not _has_lasting_stamp(user, name, tick_ms)
 
 
 def _has_lasting_stamp(user: str, name: str, tick_ms: int) -> bool:

@@ -13,7 +13,7 @@ from leader.base.logs import log
 from leader.base.scheduling import run_in_thread
 from leader.catch_up.evidence import StartRecord
 from leader.catch_up.start_reports import decode_record, encode_record
-from leader.claims.runs import JobKey
+from leader.model.runs import JobKey
 
 SAVE_TIMEOUT_S = 30.0
 

@@ -3,8 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from leader.base.clock import MAX_WALL_MS
-from leader.base.validators import require_name
+from leader.base.validators import require_name, require_timestamp_ms
 from leader.catch_up.evidence import StartRecord, StartReport
 from leader.records.model import ReplicatedTableSchema
 
@@ -13,12 +12,18 @@ MAX_NODES, MAX_REPORT_CHARS = 1000, 400_000
 
 def encode_record(record: StartRecord) -> dict[str, object]:
     """Convert a node's start record to JSON values."""
-    return _encode_times(record) | {"clock_stepped_ms": record.clock_stepped_ms}
+    return _encode_times(record) | {
+        "clock_stepped_ms": record.clock_stepped_ms,
+        "large_step_ms": record.large_step_ms,
+    }
 
 
 def decode_record(document: Mapping[str, Any]) -> StartRecord:
     """Validate a start record; raise ValueError, KeyError or TypeError if it is invalid."""
-    return StartRecord(*_decode_times(document), _optional_time(document["clock_stepped_ms"]))
+    stepped_ms = _optional_time(document["clock_stepped_ms"])
+    # Version 0.3 did not save the size of a step, so it may have been large.
+    large_step_ms = _optional_time(document.get("large_step_ms", stepped_ms))
+    return StartRecord(*_decode_times(document), stepped_ms, large_step_ms)
 
 
 def _encode_report(report: StartReport) -> object:
@@ -40,7 +45,10 @@ def _decode_times(
     document: Mapping[str, Any],
 ) -> tuple[dict[tuple[str, str], int], dict[tuple[str, str], int | None]]:
     return (
-        {_names(job, election): _time(at_ms) for job, election, at_ms in document["last_starts"]},
+        {
+            _names(job, election): require_timestamp_ms(at_ms)
+            for job, election, at_ms in document["last_starts"]
+        },
         {_names(election, node): _optional_time(at_ms) for election, node, at_ms in document["candidates"]},
     )
 
@@ -49,14 +57,8 @@ def _names(first: str, second: str) -> tuple[str, str]:
     return require_name(first), require_name(second)
 
 
-def _time(value: object) -> int:
-    if type(value) is not int or not 0 <= value <= MAX_WALL_MS:
-        raise ValueError("invalid time")
-    return value
-
-
 def _optional_time(value: object) -> int | None:
-    return None if value is None else _time(value)
+    return None if value is None else require_timestamp_ms(value)
 
 
 START_REPORT_SCHEMA: ReplicatedTableSchema[StartReport] = ReplicatedTableSchema(

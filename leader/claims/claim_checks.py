@@ -8,9 +8,9 @@ from dataclasses import replace
 
 from leader.claims.history_interface import RunVetoes
 from leader.claims.run_cache import RunCache
-from leader.claims.runs import RunRecord, RunState
 from leader.claims.tick_claim import JobClaimClusterState, JobClaimDecision, ScheduledRunClaimer
 from leader.election.rules.events import Instant
+from leader.model.runs import RunRecord, RunState
 
 
 def check_claim(
@@ -55,10 +55,11 @@ def check_claim(
         # `start` is the interrupted run that this call repeats, so it must not block the call.
         if running is not None and running != start:
             # A reboot may have ended that run. Wait for it to be marked as interrupted instead of skipping.
+            run = running.to_record(request.job_key)
             is_restored = store.may_be_stale(running, now) and now < tick.deadline
-            if is_restored or tick.awaits_returned_node(running.node, context, now):
+            if is_restored or tick.awaits_returned_node(run, context, now):
                 return replace(context, holder=None)
-            tick.reject(JobClaimDecision.OVERLAPS, running.to_record(request.job_key))
+            tick.reject(JobClaimDecision.OVERLAPS, run)
     return context
 
 

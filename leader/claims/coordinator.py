@@ -13,20 +13,11 @@ from leader.base.event_bus import AgentEventBus
 from leader.base.fault_log import FaultLog
 from leader.base.scheduling import RedisHeartbeatSchedule, wait_for_event
 from leader.claims.claim_checks import check_claim
-from leader.claims.cluster_callbacks import ClusterStateCallbacks
+from leader.claims.cluster_interface import ClaimClusterView
 from leader.claims.history_interface import RunHistory, SavedStarts
 from leader.claims.run_reports import RedisJobRequestWorker
 from leader.claims.run_tracker import JobRunTracker, Unregister
-from leader.claims.runs import (
-    DISABLED,
-    SKIPPED,
-    ClaimScheduledRun,
-    JobKey,
-    JobRunsRedisRequest,
-    ReportRunOutcome,
-    RunRecord,
-    RunState,
-)
+from leader.claims.runs import ClaimScheduledRun, ClaimTableLimit, JobRunsRedisRequest, ReportRunOutcome
 from leader.claims.tick_claim import (
     JobClaimClusterState,
     JobClaimDecision,
@@ -38,6 +29,8 @@ from leader.election.rules.events import NS_PER_MS, Instant
 from leader.election.rules.quorum import JointQuorum
 from leader.election.shutdown import HandoverBlockingJobs
 from leader.errors import Refused
+from leader.model.gap import is_large_clock_step
+from leader.model.runs import DISABLED, SKIPPED, JobKey, RunRecord, RunState
 
 SKIP_STATES = {JobClaimDecision.OVERLAPS: SKIPPED, JobClaimDecision.DISABLED: DISABLED}
 
@@ -53,27 +46,32 @@ class JobCoordinator:
         voters: JointQuorum,
         lease_ms: int,
         history: RunHistory,
-        cluster: ClusterStateCallbacks,
+        cluster: ClaimClusterView,
+        table_limit: Callable[[], ClaimTableLimit],
+        saved_starts: SavedStarts,
+        hold_miss: Callable[[ReportRunOutcome], bool],
         guards: HandoverBlockingJobs,
         event_bus: AgentEventBus,
         heartbeats: RedisHeartbeatSchedule,
     ) -> None:
+        """Set up the coordinator.
+
+        `saved_starts` keeps the starts that must survive a loss of the servers' data (rule R11). `hold_miss`
+        takes over a miss until the cluster confirms it; if it returns False, the miss is recorded now.
+        """
         self.runs = JobRunTracker(
             node=node,
             workers=workers,
             voters=voters,
             history=history,
             cluster=cluster,
+            table_limit=table_limit,
             claims=self,
             event_bus=event_bus,
             heartbeats=heartbeats,
         )
         self.call_listeners: list[Callable[[JobClaimRequest], None]] = []
         """Callbacks for each call of `once` that arrives, before it is decided."""
-        self.hold_miss: Callable[[ReportRunOutcome], bool] = lambda _report: False
-        """Takes over a miss until the cluster confirms it. If it returns False, the miss is recorded now."""
-        self.saved_starts: SavedStarts | None = None
-        """The record of the starts that must survive a loss of the servers' data (rule R11)."""
         self.decision_listeners: list[Callable[[JobClaimRequest, ScheduledRunClaimer | None], None]] = []
         """Callbacks for the end of each call, with its claim, or None if it was not decided."""
         self._workers = workers
@@ -82,6 +80,8 @@ class JobCoordinator:
         self._history = history
         self._veto_faults = FaultLog("job %s is not started, because its history cannot be checked")
         self._cluster = cluster
+        self._saved_starts = saved_starts
+        self._hold_miss = hold_miss
         self._guards = guards
         self._event_bus = event_bus
         self._claims: dict[ScheduledRunClaimer, asyncio.Event] = {}
@@ -169,7 +169,8 @@ class JobCoordinator:
         return tick
 
     async def _await_decision(self, request: JobClaimRequest) -> ScheduledRunClaimer | None:
-        if self._cluster.leads(request.election) or not self._history.is_loaded:
+        wall_offset_ms = clock.wall_offset_ms()
+        if self._cluster.holder(request.election) or not self._history.is_loaded:
             # No run starts before the first sync, so even a call without a wait allows a moment for it.
             await self._history.wait_synced()
         now = clock.now_ns()
@@ -180,6 +181,11 @@ class JobCoordinator:
         try:
             while not self._is_over(tick):
                 event.clear()
+                step_ms = clock.wall_offset_ms() - wall_offset_ms
+                # A claim in flight is finished. The other nodes may already have skipped its tick.
+                if is_large_clock_step(step_ms, request.gap_ms) and not tick.is_in_flight:
+                    tick.reject(JobClaimDecision.CLOCK_STEPPED)
+                    break
                 unregister = self._advance(tick, unregister)
                 if not self._is_over(tick):
                     await wait_for_event(event, max(0.001, (tick.wake_at - clock.now_ns()) / 1e9))
@@ -192,9 +198,9 @@ class JobCoordinator:
 
     async def save_start(self, request: JobClaimRequest) -> bool:
         """Sync a start to disk if the job may be caught up; return False if that fails."""
-        if self.saved_starts is None or not self.saved_starts.requires_saving(request.job_key):
+        if not self._saved_starts.requires_saving(request.job_key):
             return True
-        return await self.saved_starts.save_start(request.job_key, request.tick_ms)
+        return await self._saved_starts.save_start(request.job_key, request.tick_ms)
 
     def _is_over(self, tick: ScheduledRunClaimer) -> bool:
         # A claim in flight is finished even at shutdown. Abandoned, it would take the tick without a run.
@@ -248,7 +254,11 @@ class JobCoordinator:
             if active_claim is not tick:
                 holder = None
         return JobClaimClusterState(
-            holder, self._cluster.responding(), self._cluster.alive(), self._cluster.recently_seen()
+            holder,
+            self._cluster.responding(),
+            self._cluster.alive(),
+            self._cluster.recently_seen(),
+            self.runs.sample_returned_nodes(),
         )
 
     async def _send(self, tick: ScheduledRunClaimer, request: PerServerRunOperation) -> None:
@@ -290,7 +300,7 @@ class JobCoordinator:
             self._record_skip(tick.request, SKIP_STATES[tick.decision])
 
     def _record_skip(self, request: JobClaimRequest, state: str) -> None:
-        if leads := self._cluster.leads(request.election):
+        if leads := self._cluster.holder(request.election) is not None:
             self._event_bus.publish(
                 "job-skipped", "a run was skipped", election=request.election, job=request.job, state=state
             )
@@ -325,7 +335,7 @@ class JobCoordinator:
         if report.run.state is RunState.MISSED and not self._history.is_loaded:
             return
         # This node knows only that it saw no start. It may be cut off, or have another crontab.
-        if not (report.run.state is RunState.MISSED and self.hold_miss(report)):
+        if not (report.run.state is RunState.MISSED and self._hold_miss(report)):
             self._history.record(report.run, report.gap_ms)
             self.runs.report(report, tick.called_at)
 

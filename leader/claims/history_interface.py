@@ -8,9 +8,9 @@ import asyncio
 from collections.abc import Collection, Iterable
 from typing import Protocol
 
-from leader.claims.runs import JobKey, RunRecord
 from leader.claims.tick_claim import JobClaimRequest
 from leader.election.rules.events import Instant
+from leader.model.runs import JobKey, RunRecord
 
 
 class RecordedRun(Protocol):
@@ -48,7 +48,7 @@ class RunVetoes(Protocol):
         """Return whether a job's run of `tick_ms` has started, or is superseded, cleared or disabled."""
 
     def late_start_of_same_tick(self, request: JobClaimRequest) -> RecordedRun | None:
-        """Return the job's last start if it was late and recent, and no other run has been due since."""
+        """Return the job's recent late start, if the call may be cron's own attempt to make up for it."""
 
     def overlapping_run(self, request: JobClaimRequest, nodes: Collection[str]) -> RecordedRun | None:
         """Return another run of the requested job that is still running on one of `nodes`, if any."""

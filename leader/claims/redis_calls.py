@@ -6,6 +6,7 @@ from pathlib import Path
 from leader.claims import wire
 from leader.claims.runs import CLAIM_TABLE_LIMIT, ClaimTableLimit, JobRunsRedisRequest, JobsLuaScriptReply
 from leader.redis_client.client import RedisServerClient
+from leader.redis_client.connection import RedisConnection
 from leader.redis_client.script import LuaScript
 
 JOBS_SCRIPT = LuaScript.from_file(Path(__file__).with_name("jobs.lua"))
@@ -33,14 +34,16 @@ async def call_jobs(
     )
 
 
-async def read_run_digests(instance: RedisServerClient, timeout_ns: int) -> dict[str, str]:
+async def read_run_digests(instance: RedisServerClient) -> dict[str, str]:
     """Return a digest of each job's stored runs, by job name.
 
     Raises:
-        RedisNoReplyError: no reply within `timeout_ns`.
+        RedisNoReplyError: no reply in time.
         RedisRefusalError: the server refused.
     """
-    keys = [instance.keyspace.jobs_key]
-    return await instance.call_script(
-        RUN_DIGESTS_SCRIPT, keys, (), wire.decode_digests, timeout_ns=timeout_ns
-    )
+
+    async def read(connection: RedisConnection) -> dict[str, str]:
+        [reply] = await RUN_DIGESTS_SCRIPT.execute(connection, [instance.keyspace.jobs_key], ())
+        return wire.decode_digests(reply)
+
+    return await instance.exchange_bulk(read)

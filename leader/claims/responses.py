@@ -3,9 +3,9 @@
 from dataclasses import replace
 
 from leader.base import clock
-from leader.claims.gap import DEFAULT_GAP_MS
-from leader.claims.runs import RunRecord, RunState
 from leader.claims.tick_claim import JobClaimRequest
+from leader.model.gap import DEFAULT_GAP_MS
+from leader.model.runs import RunRecord, RunState
 from leader.server.http import HttpResponse, error_response, json_response, sanitize_header
 
 

@@ -17,7 +17,13 @@ from leader.base.event_bus import EventListener
 from leader.base.immutable import immutable
 from leader.base.scheduling import wait_for_event
 from leader.claims.coordinator import JobCoordinator
-from leader.claims.gap import (
+from leader.claims.responses import claim_response, conflict_response, job_error_response, with_flag
+from leader.claims.tick_claim import JobClaimDecision, JobClaimRequest
+from leader.config.model import Config
+from leader.election.driver import ElectionDriver
+from leader.errors import Refused
+from leader.model.gap import (
+    CLOCK_STEP_MESSAGE,
     DEFAULT_GAP_MS,
     LATE_NONCE_PREFIX,
     MANUAL_NONCE_PREFIX,
@@ -29,13 +35,8 @@ from leader.claims.gap import (
     late_delay_ms,
     max_wait_ms,
 )
-from leader.claims.responses import claim_response, conflict_response, job_error_response, with_flag
-from leader.claims.runs import JobKey, RunRecord, RunState
-from leader.claims.stop_causes import MAX_STOP_CAUSE_CHARS
-from leader.claims.tick_claim import JobClaimDecision, JobClaimRequest
-from leader.config.model import Config
-from leader.election.driver import ElectionDriver
-from leader.errors import Refused
+from leader.model.runs import JobKey, RunRecord, RunState
+from leader.model.stop_causes import MAX_STOP_CAUSE_CHARS
 from leader.server.http import (
     HttpRequest,
     HttpResponse,
@@ -231,6 +232,7 @@ class ClaimRoutes:
             reruns_interrupted=body.flag("rerun_interrupted"),
             called_at=_called_at(body),
             by_hand=by_hand,
+            has_catch_up=not body.flag("no_catch_up"),
         )
 
     async def _await_decision(self, request: JobClaimRequest) -> HttpResponse:
@@ -249,16 +251,19 @@ class ClaimRoutes:
         if tick.decision is JobClaimDecision.UNSAVED:
             self._callbacks.stop_requests.record_unsaved_start(request.job_key, request.nonce)
             return claim_response(request, decision, error=UNSAVED_MESSAGE)
-        if tick.decision is JobClaimDecision.MISSED:
-            waited, reason = (
-                format_duration(_rounded(request.wait_ms)),
-                self._callbacks.explain_unclaimed(request.election),
-            )
-            hint = "" if request.wait_ms else "; give it time with --wait, or with a --gap of more than 15s"
-            return claim_response(
-                request, decision, error=f"no node has started this job within {waited}: {reason}{hint}"
-            )
+        if tick.decision in (JobClaimDecision.MISSED, JobClaimDecision.CLOCK_STEPPED):
+            # Programs know only the released decisions, so the error tells these two apart.
+            error = self._explain_miss(request, tick.decision)
+            return claim_response(request, JobClaimDecision.MISSED, error=error)
         return conflict_response(request, decision, tick.conflicting_run)
+
+    def _explain_miss(self, request: JobClaimRequest, decision: JobClaimDecision) -> str:
+        if decision is JobClaimDecision.CLOCK_STEPPED:
+            return CLOCK_STEP_MESSAGE
+        waited = format_duration(_rounded(request.wait_ms))
+        reason = self._callbacks.explain_unclaimed(request.election)
+        hint = "" if request.wait_ms else "; give it time with --wait, or with a --gap of more than 15s"
+        return f"no node has started this job within {waited}: {reason}{hint}"
 
     def _granted_response(self, request: JobClaimRequest, term: int) -> HttpResponse:
         cluster, node = self._config.cluster, self._config.node.name

@@ -9,18 +9,11 @@ from dataclasses import dataclass, field
 from heapq import nsmallest
 from operator import attrgetter
 
-from leader.claims.gap import DEFAULT_GAP_MS
-from leader.claims.runs import (
-    CLAIM_TABLE_LIMIT,
-    MAX_STORED_RUNS,
-    OLD_CLAIM_TABLE_LIMIT,
-    ClaimTableLimit,
-    JobKey,
-    RunRecord,
-    RunState,
-)
+from leader.claims.runs import CLAIM_TABLE_LIMIT, OLD_CLAIM_TABLE_LIMIT, ClaimTableLimit
 from leader.election.rules.events import NS_PER_MS, Instant
 from leader.election.rules.quorum import lower_median
+from leader.model.gap import DEFAULT_GAP_MS
+from leader.model.runs import MAX_STORED_RUNS, JobKey, RunRecord, RunState
 
 MAX_CACHED_RUNS = 2 * MAX_STORED_RUNS
 """The starts per job; more than one instance stores, because instances may hold different runs."""
@@ -61,9 +54,9 @@ _outcome = attrgetter("state", "node", "term", "tick_ms", "duration_ms", "code")
 class RunCache:
     """The recent runs of each job, merged from all Redis servers."""
 
-    def __init__(self) -> None:
-        self.limit: Callable[[], ClaimTableLimit] = lambda: CLAIM_TABLE_LIMIT
-        """Returns the servers' current limit on jobs."""
+    def __init__(self, limit: Callable[[], ClaimTableLimit] = lambda: CLAIM_TABLE_LIMIT) -> None:
+        """`limit` returns the servers' current limit on jobs."""
+        self._limit = limit
         self._jobs: dict[JobKey, dict[str, CachedRun]] = {}
         self._elections: dict[str, list[str]] = {}
         """The elections of each job name. A refresh looks up every name, so it must not search all jobs."""
@@ -144,7 +137,7 @@ class RunCache:
         if len(self._jobs) <= OLD_CLAIM_TABLE_LIMIT.kept_jobs:
             return  # below any limit, so the lookup can be skipped
         # A job that the servers have evicted would look lost, and be written again at every refresh.
-        excess = len(self._jobs) - self.limit().kept_jobs
+        excess = len(self._jobs) - self._limit().kept_jobs
         if excess > 0:
             for job in nsmallest(excess, self._last_call_times, key=self._last_call_times.__getitem__):
                 self._remove(job)

@@ -14,10 +14,11 @@ from typing import TypeVar
 from leader.base import clock
 from leader.claims.run_cache import RunCache
 from leader.claims.run_reports import RedisJobRequestWorker
-from leader.claims.runs import JobRunsRedisRequest, ReadRuns, RunRecord
+from leader.claims.runs import JobRunsRedisRequest, ReadRuns
 from leader.election.rules.calls import LeaseRecordVersion
 from leader.election.rules.events import Instant
 from leader.election.rules.quorum import JointQuorum
+from leader.model.runs import RunRecord
 
 INTERVAL_NS = clock.MINUTE_NS
 FETCH_TIMEOUT_S = 3.0

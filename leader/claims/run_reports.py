@@ -7,6 +7,7 @@ server to remember a run must not remember it as running.
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import zip_longest
 
 from leader.base import clock
 from leader.base.capacity import MAX_JOBS
@@ -24,10 +25,11 @@ from leader.claims.runs import (
 from leader.election.rules.events import NS_PER_MS, Instant
 from leader.election.rules.quorum import JointQuorum
 from leader.redis_client.client import RedisServerClient
+from leader.redis_client.paging import AdaptivePageSize
 from leader.redis_client.problems import RedisNoReplyError, RedisRefusalError
 
-MAX_BATCH_SIZE = 100
-"""The maximum requests per script call, which blocks the server's other clients."""
+MIN_BATCH_SIZE, MAX_BATCH_SIZE = 10, 100
+"""The requests per script call. A call blocks the server's other clients, and its reply the heartbeats."""
 
 
 @immutable
@@ -68,11 +70,11 @@ class RedisJobRequestWorker:
     async def read_digests(self) -> Mapping[str, str] | None:
         """Return a digest of each job's runs on the Redis server, by job name, or None on failure."""
         try:
-            digests, limit = await read_run_digests(self._instance, self._timeout_ns), self._limit()
+            digests, limit = await read_run_digests(self._instance), self._limit()
             # An older agent has joined and cannot read this many jobs. The next write may be hours away.
             if len(digests) > limit.max_jobs:
                 await call_jobs(self._instance, (), timeout_ns=self._timeout_ns, limit=limit)
-                digests = await read_run_digests(self._instance, self._timeout_ns)
+                digests = await read_run_digests(self._instance)
         except (RedisNoReplyError, RedisRefusalError):
             return None
         return digests
@@ -82,10 +84,18 @@ class RedisJobRequestWorker:
         while True:
             await self._wakeup.wait()
             self._wakeup.clear()
+            page = AdaptivePageSize(MIN_BATCH_SIZE, MAX_BATCH_SIZE, self._timeout_ns)
             while self._pending:
-                batch, self._pending = self._pending[:MAX_BATCH_SIZE], self._pending[MAX_BATCH_SIZE:]
+                batch, self._pending = self._pending[: page.size], self._pending[page.size :]
+                sent_at = clock.now_ns()
                 response = await self._send_batch([call for call, _ in batch])
-                for (_, future), result in zip(batch, response, strict=True):
+                elapsed_ns = clock.now_ns() - sent_at
+                if any(response) or elapsed_ns < self._timeout_ns:
+                    page.on_page(len(batch), elapsed_ns)
+                else:
+                    # The server hangs. Waiting for it once per page would let the queue grow without limit.
+                    batch, self._pending = batch + self._pending, []
+                for (_, future), result in zip_longest(batch, response):
                     if not future.done():
                         future.set_result(result)
 
@@ -122,10 +132,10 @@ class PendingJobRunReport:
 
     report: ReportRunOutcome
     since: Instant
+    queued_at: Instant
     stored_on: set[str] = field(default_factory=set)
     written: asyncio.Event = field(default_factory=asyncio.Event)
     """Set once a majority has stored this report or the one that replaced it."""
-    queued_at: Instant = field(default_factory=clock.now_ns)
 
 
 class RedisRunReportWriter:
@@ -143,7 +153,7 @@ class RedisRunReportWriter:
 
         Return an event that is set once most Redis servers have stored it. `since` is the run's start time.
         """
-        pending, nonce = PendingJobRunReport(report, since), report.run.nonce
+        pending, nonce = PendingJobRunReport(report, since, clock.now_ns()), report.run.nonce
         before = self._pending.get(nonce)
         if before is not None:
             if before.report.run.state.rank > report.run.state.rank:

@@ -10,15 +10,17 @@ from leader.base.capacity import MAX_JOBS
 from leader.base.event_bus import AgentEventBus
 from leader.base.fault_log import FaultLog
 from leader.base.scheduling import RedisHeartbeatSchedule
-from leader.claims.cluster_callbacks import ClusterStateCallbacks
-from leader.claims.gap import MANUAL_NONCE_PREFIX
+from leader.claims.cluster_interface import ClaimClusterView
 from leader.claims.history_interface import RunHistory
+from leader.claims.node_returns import NodeReturnTracker
 from leader.claims.run_cache import RunCache
 from leader.claims.run_refresh import ChangedRunFetcher, RunCacheRefreshSchedule, RunsByServer
 from leader.claims.run_reports import RedisJobRequestWorker, RedisRunReportWriter
-from leader.claims.runs import FINISHED_STATES, ReportRunOutcome, RunRecord, RunState
+from leader.claims.runs import ClaimTableLimit, ReportRunOutcome
 from leader.election.rules.events import NS_PER_MS, Instant
 from leader.election.rules.quorum import JointQuorum
+from leader.model.gap import MANUAL_NONCE_PREFIX
+from leader.model.runs import FINISHED_STATES, RunRecord, RunState
 
 RECONNECT_TIMEOUT_NS = 5_000_000_000
 """How long a run's `once` client may take to reconnect before the run counts as interrupted."""
@@ -64,12 +66,13 @@ class JobRunTracker:
         workers: Mapping[str, RedisJobRequestWorker],
         voters: JointQuorum,
         history: RunHistory,
-        cluster: ClusterStateCallbacks,
+        cluster: ClaimClusterView,
+        table_limit: Callable[[], ClaimTableLimit],
         claims: PendingJobClaims,
         event_bus: AgentEventBus,
         heartbeats: RedisHeartbeatSchedule,
     ) -> None:
-        self.cache = RunCache()
+        self.cache = RunCache(table_limit)
         self.run_listeners: list[RunListener] = []
         """Callbacks for the runs that this node reports or receives. No claim depends on them."""
         self.check_interval_ns = min(RECONNECT_TIMEOUT_NS, heartbeats.interval_ns)
@@ -86,6 +89,8 @@ class JobRunTracker:
         self._fetcher = ChangedRunFetcher(workers, self.cache, self._merge_stored_runs)
         self._local_runs: dict[str, LocalJobRun] = {}
         self._started_at = clock.now_ns()
+        # One interval each to notice the node's return, for its own check, and for its report to arrive.
+        self._returns = NodeReturnTracker(self._started_at, RECONNECT_TIMEOUT_NS + 3 * self.check_interval_ns)
 
     async def run(self) -> None:
         """Run the Redis workers, report delivery and periodic maintenance until cancelled."""
@@ -207,7 +212,13 @@ class JobRunTracker:
             self._check_runs(now)
             await self._heartbeats.poll(self.check_interval_ns, check)
 
+    def sample_returned_nodes(self) -> Mapping[str, Instant]:
+        """Return the nodes that may yet report a run as interrupted, with the last time they were absent."""
+        has_majority = self._voters.spare_votes(self._cluster.responding()) >= 0
+        return self._returns.sample(self._cluster.alive(), clock.now_ns(), has_majority=has_majority)
+
     def _check_runs(self, now: Instant) -> None:
+        self.sample_returned_nodes()
         for local in tuple(self._local_runs.values()):
             if not local.connected and now - local.disconnected_at > RECONNECT_TIMEOUT_NS:
                 del self._local_runs[local.run.nonce]

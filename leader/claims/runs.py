@@ -1,9 +1,7 @@
-"""Job runs: their stored form and the Redis operations on them.
+"""The Redis operations on job runs.
 
-The operations are implemented in `leader/claims/jobs.lua` and modelled in the simulation. An agent's
-copy of the runs is in `run_cache.py`.
-
-A job is identified by its name and its election.
+They are implemented in `leader/claims/jobs.lua` and modelled in the simulation. An agent's copy of the runs
+is in `run_cache.py`.
 """
 
 from enum import StrEnum
@@ -12,17 +10,11 @@ from leader.base.capacity import MAX_JOBS
 from leader.base.immutable import immutable
 from leader.election.rules.calls import LeaseHolder
 from leader.election.rules.events import Instant
+from leader.model.runs import (
+    RunRecord,
+)
 
-MAX_STORED_RUNS = 10
-"""How many runs of one job an instance keeps."""
-
-JobKey = tuple[str, str]
 FOREVER: Instant = 2**63
-SKIPPED, DISABLED = "skipped", "disabled"
-"""The states of calls that did not start, because the previous run was running or the job was disabled.
-
-They appear only in events and job histories, never in a `RunRecord`.
-"""
 
 
 @immutable
@@ -40,65 +32,6 @@ CLAIM_TABLE_LIMIT = ClaimTableLimit(max_jobs=MAX_JOBS + MAX_JOBS // 10, kept_job
 """An eviction decodes the whole table and blocks the server, so it makes room for many new jobs at once."""
 OLD_CLAIM_TABLE_LIMIT = ClaimTableLimit(max_jobs=500, kept_jobs=500)
 """The limit while an older agent is in the cluster."""
-
-
-class RunState(StrEnum):
-    """The state of one scheduled run of a job."""
-
-    RUNNING = "running"
-    DONE = "done"
-    FAILED = "failed"
-    """The command exited with a nonzero code."""
-    STOPPED = "stopped"
-    """The command was stopped; `stop_causes.py` lists the causes."""
-    INTERRUPTED = "interrupted"
-    """The claimant died before reporting a result; the command may not have started."""
-    TAKEN = "taken"
-    """A partly granted claim lost to another run of the same tick; this is not a failure."""
-    MISSED = "missed"
-    """The job was called, but no node claimed the tick."""
-
-    @property
-    def is_start(self) -> bool:
-        """Whether this state counts as a started run when preventing duplicates; only `MISSED` does not."""
-        return self is not RunState.MISSED
-
-    @property
-    def is_end(self) -> bool:
-        """Whether the run has ended with a known result: done, failed or stopped."""
-        return self in FINISHED_STATES
-
-    @property
-    def rank(self) -> int:
-        """The precedence of this state when two reports of the same run disagree.
-
-        From lowest to highest, the order is missed, running, interrupted, and then all other states.
-        """
-        return _RANKS.get(self, 3)
-
-
-FINISHED_STATES = (RunState.DONE, RunState.FAILED, RunState.STOPPED)
-_RANKS = {RunState.MISSED: 0, RunState.RUNNING: 1, RunState.INTERRUPTED: 2}
-
-
-@immutable
-class RunRecord:
-    """One scheduled run of a job, as stored on a Redis server.
-
-    `tick_ms` is the Unix time at which `leader once` was invoked on `node`. `age_ms` is the time since then
-    by the server's clock. `duration_ms` and the exit `code` are 0 until the run ends.
-    """
-
-    job: str
-    nonce: str
-    state: RunState
-    node: str
-    election: str
-    term: int
-    tick_ms: int
-    age_ms: int = 0
-    duration_ms: int = 0
-    code: int = 0
 
 
 @immutable

@@ -14,27 +14,26 @@ agent first saw it.
 A late call, which catches up a missed run, follows rule R11 in DESIGN.md instead.
 """
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
 from leader.base.immutable import immutable
-from leader.claims.gap import late_delay_ms
 from leader.claims.run_cache import CachedRun, RunCache
 from leader.claims.runs import (
     FOREVER,
     ClaimScheduledRun,
-    JobKey,
     ReadRuns,
     ReportRunOutcome,
     RunOperationResult,
     RunOperationVerdict,
-    RunRecord,
-    RunState,
     TickOperation,
 )
 from leader.election.rules.calls import LeaseHolder, run_id_of
 from leader.election.rules.events import NS_PER_MS, Instant
 from leader.election.rules.quorum import JointQuorum
+from leader.model.gap import late_delay_ms
+from leader.model.runs import JobKey, RunRecord, RunState
 
 ANY_TIME: Instant = -1
 """An instant before all requests."""
@@ -104,6 +103,8 @@ class JobClaimDecision(StrEnum):
     """An operator has disabled the job."""
     UNSAVED = "unsaved"
     """The claim was won, but the start could not be saved to disk, which this job requires."""
+    CLOCK_STEPPED = "clock-stepped"
+    """The wall clock was stepped during the wait, so the call's time identifies no tick."""
 
 
 @immutable
@@ -128,6 +129,8 @@ class JobClaimRequest:
     """Whether a user sees the outcome at a terminal, so an unclaimed tick needs no alert."""
     checked_term: int = 0
     """For a late call, the term in which this node has checked that no start can have been lost."""
+    has_catch_up: bool = True
+    """Whether the call has `LEADER_CATCH_UP` or `--catch-up`. An older guard does not say, so it may."""
 
     @property
     def is_late(self) -> bool:
@@ -158,13 +161,15 @@ class JobClaimClusterState:
 
     `holder` identifies this node's lease, or is None on a follower. `responsive` lists the Redis servers not
     known to be down. `alive` lists the nodes seen within one lease period. `recently_seen` also covers nodes
-    whose agent may be restarting after a crash, since their jobs may still be running.
+    whose agent may be restarting after a crash, since their jobs may still be running. `returned` has the
+    nodes that may yet report a run as interrupted, with the last time they were absent (`node_returns.py`).
     """
 
     holder: LeaseHolder | None
     responsive: frozenset[str]
     alive: frozenset[str]
     recently_seen: frozenset[str]
+    returned: Mapping[str, Instant] = field(default_factory=dict)
 
 
 class ScheduledRunClaimer:
@@ -204,10 +209,12 @@ class ScheduledRunClaimer:
         """Interrupted runs that this call may run again, by nonce."""
         self._evicted: set[str] = set()
         """Starts that an instance reported but that newer runs have evicted from the cache."""
+        self._read_starts: set[str] = set()
+        """The starts that a reply to this call has shown, by nonce."""
         self._claimed_at: dict[str, set[str]] = {}
         """By nonce, the instances that showed a run as running; reports are written everywhere."""
-        self._absent_nodes: set[str] = set()
-        """The nodes that had a running run of this job, and were gone at some time during this call."""
+        self._awaited_run: RunRecord | None = None
+        """The overlapping run for whose report this call has waited."""
 
     @property
     def wake_at(self) -> Instant:
@@ -242,6 +249,7 @@ class ScheduledRunClaimer:
                 self._evicted.add(run.nonce)
             if run.state is RunState.RUNNING:
                 self._claimed_at.setdefault(run.nonce, set()).add(instance)
+        self._read_starts.update(run.nonce for run in result.runs if run.state.is_start)
         self._tally.on_reply(instance, process, result)
         is_refused = self._holder is not None and self._tally.needs_grant(instance)
         self._due[instance] = now + (self._retry_delay_ns if is_refused else self._heartbeat_ns)
@@ -264,13 +272,16 @@ class ScheduledRunClaimer:
         self._due[instance] = max(now, self._due[instance])
 
     def on_published(self, run: RunRecord, now: Instant) -> None:
-        """Handle a job run that was announced over Pub/Sub.
+        """Handle a job run that was announced over Pub/Sub, or that any reply to this agent contained.
 
         If another process may have started the same scheduled run, schedule an immediate check in Redis.
         """
         if run.nonce == self.request.nonce:
             # This call's own claim is no conflict. An agent may have written it before a restart.
             self.term = max(self.term, run.term)
+            return
+        # Replies repeat these runs, so each would cause another read, and the call could never time out.
+        if not run.state.is_start or run.nonce in self._read_starts:
             return
         known = self._cache.find(run)
         if known is not None and self._is_same_tick(known) and self._conflicting_start() is None:
@@ -337,11 +348,12 @@ class ScheduledRunClaimer:
         # Under any other term, another leader may have started the run since the check.
         if self.request.is_late and context.holder and context.holder.term != self.request.checked_term:
             context = replace(context, holder=None)
+        # Without the lease the attempt only reads, so no claim is written beside a run that may be active.
+        if (running := self._overlapping_run(context)) and self.awaits_returned_node(running, context, now):
+            self._awaited_run, context = running, replace(context, holder=None)
         # Grants from an earlier leadership must not count: another leader may have claimed in between.
         if self.decision is None and context.holder != self._holder:
             self._restart_claim(context.holder, now)
-        running_nodes = {k.run.node for k in self._starts() if k.run.state is RunState.RUNNING}
-        self._absent_nodes |= running_nodes - context.recently_seen
         self.decision = self.decision or self._decide(context, now)
         if self.decision is not None:
             return []
@@ -355,13 +367,15 @@ class ScheduledRunClaimer:
         """Refuse to start the job for a reason that the caller found, such as the job being disabled."""
         self.decision, self.conflicting_run = decision, conflicting_run
 
-    def awaits_returned_node(self, node: str, context: JobClaimClusterState, now: Instant) -> bool:
-        """Return whether `node` returned during this call, and may yet report its run as interrupted.
-
-        Only a leader skips at the deadline. Any other call ends as missed, which the leader's skip refutes.
-        """
-        has_returned = node in self._absent_nodes & context.recently_seen
-        return has_returned and (now < self.deadline or context.holder is None)
+    def awaits_returned_node(self, run: RunRecord, context: JobClaimClusterState, now: Instant) -> bool:
+        """Return whether the node of `run` has just returned, and may yet report it as interrupted."""
+        absent_at = context.returned.get(run.node)
+        run_age_ns = (_called_ms(self.request) - _called_ms(run)) * NS_PER_MS
+        if absent_at is None or absent_at < self.called_at - run_age_ns:
+            return False
+        # At the deadline a leader skips. A follower that has waited for the node ends as missed instead,
+        # since there may be no leader. A leader's skip refutes that miss.
+        return now < self.deadline or (context.holder is None and absent_at >= self.called_at)
 
     def report(self, now: Instant) -> ReportRunOutcome | None:
         """Return the Redis operation that records why the job was not started, or None if none is needed.
@@ -424,9 +438,7 @@ class ScheduledRunClaimer:
             return None if is_pending else JobClaimDecision.YOURS
         if start is None and self.conflicting_run:
             # A skip because of a run that a reboot has ended would hide the loss of this one.
-            waits = context.holder is None and self.awaits_returned_node(
-                self.conflicting_run.node, context, now
-            )
+            waits = context.holder is None and self.awaits_returned_node(self.conflicting_run, context, now)
             if not waits:
                 return JobClaimDecision.OVERLAPS
         # The deadline never cuts off a first attempt, or a call without a wait could never start its job.
@@ -434,7 +446,18 @@ class ScheduledRunClaimer:
             return None
         # Even an unconfirmed start is enough here: reporting the tick as missed would be a false alarm.
         self.conflicting_run = start or next((k.run for k in self._starts() if self._is_same_tick(k)), None)
-        return JobClaimDecision.TAKEN if self.conflicting_run else JobClaimDecision.MISSED
+        if self.conflicting_run:
+            return JobClaimDecision.TAKEN
+        # The leader may have skipped the tick at once, because it had no doubt about the run.
+        self.conflicting_run = self._confirmed_overlap()
+        return JobClaimDecision.OVERLAPS if self.conflicting_run else JobClaimDecision.MISSED
+
+    def _confirmed_overlap(self) -> RunRecord | None:
+        """Return the awaited run if its result shows that it was still active when this call was made."""
+        known = self._cache.find(self._awaited_run) if self._awaited_run else None
+        if known is None or not known.run.state.is_end:
+            return None
+        return known.run if _called_ms(known.run) + known.run.duration_ms > _called_ms(self.request) else None
 
     def _may_be_rerun(self, start: RunRecord) -> bool:
         """Return whether the job may need to run again although another process has already started it.
@@ -501,3 +524,8 @@ class ScheduledRunClaimer:
         self._pending[instance] = operation, now
         self._due[instance] = now + self._retry_delay_ns
         return PerServerRunOperation(instance, operation)
+
+
+def _called_ms(call: JobClaimRequest | RunRecord) -> int:
+    """Return the Unix time of a call by its node's clock. A late call's `tick_ms` is the scheduled time."""
+    return call.tick_ms + late_delay_ms(call.nonce)

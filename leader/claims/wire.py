@@ -18,7 +18,6 @@ from leader.base.validators import (
 )
 from leader.claims.runs import (
     CLAIM_TABLE_LIMIT,
-    MAX_STORED_RUNS,
     ClaimScheduledRun,
     ClaimTableLimit,
     JobRunsRedisRequest,
@@ -27,11 +26,10 @@ from leader.claims.runs import (
     ReportRunOutcome,
     RunOperationResult,
     RunOperationVerdict,
-    RunRecord,
-    RunState,
 )
 from leader.election.rules.calls import RECORD_FORMAT
 from leader.election.wire import require_process_id
+from leader.model.runs import MAX_STORED_RUNS, RunRecord, RunState
 from leader.redis_client.keyspace import ClusterRedisKeyspace
 
 _MAX_EXIT_CODE = 255

@@ -65,7 +65,6 @@ def build(names: Iterable[str]) -> Any:  # noqa: ANN401 - typer's internal comma
     """Build the typer application with only the named commands."""
     app = typer.Typer(
         name="leader",
-        help="Leader election over a quorum of independent Redis servers: leader is-leader && job",
         rich_markup_mode=None,
         add_completion=False,  # typer's starts Python on each key press; ours is generated (leader/manual)
         context_settings={"help_option_names": ["-h", "--help"]},
@@ -93,4 +92,4 @@ def top_level(
         False, "--version", help="Print the version.", callback=show_version, is_eager=True
     ),
 ) -> None:
-    """Leader election over a quorum of independent Redis servers."""
+    """Run each cron job on one machine of a cluster."""

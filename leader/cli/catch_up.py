@@ -5,17 +5,26 @@ import os
 from leader.api.client import Client
 from leader.api.job_control import fetch_missed_runs
 from leader.base.clock import utc_iso
-from leader.catch_up.launcher import launch_missed_runs
+from leader.catch_up.launcher import Launcher
 from leader.cli.job_run import print_note
 from leader.errors import AgentUnreachable
 from leader.jobs.claimed_run import UNDECIDED
+from leader.model.job_status import MissedRunStatus
 
 
 def catch_up_missed_runs(agent: Client) -> int:
     """Start the missed runs that this node may start now, and return the exit code."""
     is_terminal = os.isatty(1)
+
+    def fetch_runs() -> tuple[MissedRunStatus, ...]:
+        return fetch_missed_runs(agent).missed_runs
+
+    def print_progress(message: str) -> None:
+        if is_terminal:  # cron would mail it
+            print_note(message)
+
     try:
-        runs = fetch_missed_runs(agent).missed_runs
+        runs = fetch_runs()
     except AgentUnreachable:
         if is_terminal:
             raise
@@ -28,4 +37,4 @@ def catch_up_missed_runs(agent: Client) -> int:
                 )
         if not runs:
             print_note("there is no missed run to catch up")
-    return launch_missed_runs([run for run in runs if not run.obstacle], agent.socket_path, print_note)
+    return Launcher(fetch_runs, agent.socket_path, print_note, print_progress).launch(runs)

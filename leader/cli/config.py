@@ -14,16 +14,20 @@ import typer
 from leader.api.queries import ReadOnlyAgentClient
 from leader.base.durations import format_duration
 from leader.base.paths import agent_state_directory
+from leader.base.plurals import format_count
 from leader.base.sanitize import printable
 from leader.cli.problems import send_test_alert
-from leader.config.address import hide_password
+from leader.config.address import hide_password, parse_address
 from leader.config.keys import VARIABLES
 from leader.config.load import MAX_FILE_BYTES, configuration_path, load
 from leader.config.model import Config
 from leader.config.show import example, render
 from leader.doctor import DoctorFinding
 from leader.doctor.configuration import check_health_check, check_values
+from leader.election.configuration import compatibility_key
+from leader.election.rules.reload_policy import ActiveQuorumConfig
 from leader.errors import AgentUnreachable, ConfigurationError, Refused, UsageError
+from leader.problems.configured_safeguards import check_configured_safeguards
 from leader.reconfigure.local_agent import TIMEOUT_S, fetch_running_quorum, is_agents_file
 from leader.reconfigure.setting_syntax import (
     QUORUM_OPTIONS,
@@ -35,7 +39,7 @@ from leader.reconfigure.setting_syntax import (
     refuse_cluster_wide_key,
     split_assignment,
 )
-from leader.safeguards.configuration import check_configured_safeguards
+from leader.tui.decode import read_agent
 
 config = typer.Typer(rich_markup_mode=None)
 
@@ -88,9 +92,9 @@ def group(context: typer.Context) -> None:
 def check(config: ConfigOption = None) -> None:
     """Check the configuration and warn about risky settings; exit 78 if it is invalid.
 
-    When run as root, it checks with the permissions of the service's user. If an agent runs with this file,
-    it also checks that a reload may change [quorum] in this way, and would not make a healthy node
-    unhealthy through a health check that cannot start.
+    When run as root, it checks with the permissions of the service's user. If an agent of the file's cluster
+    runs here, it also checks that a reload may change [quorum] in this way. For the agent's own file, it
+    checks that a reload would not make a healthy node unhealthy through a health check that cannot start.
     """
     with as_service_user(config):
         loaded = load(config)
@@ -250,15 +254,33 @@ def _check_against_agent(config: Config) -> None:
         running = fetch_running_quorum()
     except (AgentUnreachable, ConfigurationError):
         return
-    if not running or not is_agents_file(running, config):
+    if not running:
         return
-    _refuse_broken_health_check(config)
-    if running.configuration != config.configuration():
+    if is_agents_file(running, config):
+        _refuse_broken_health_check(config)
+    # Configuration management checks a file under a temporary name before it installs it.
+    elif not _is_same_cluster(running, config):
+        return
+    if running.configuration != compatibility_key(config):
         import asyncio  # noqa: PLC0415 - slow to import, and most reloads leave [quorum] alone
 
-        from leader.agent.reload_check import check_reload  # noqa: PLC0415 - likewise
+        from leader.node.reload_check import check_reload  # noqa: PLC0415 - likewise
 
         asyncio.run(check_reload(running, config))
+
+
+def _is_same_cluster(running: ActiveQuorumConfig, config: Config) -> bool:
+    """Return whether `config` is meant for the running agent's cluster, and not another of the same name."""
+    if running.cluster != config.cluster:
+        return False
+    if config.quorum.generation < running.configuration.generation:
+        return True  # all servers may have been replaced since
+    try:
+        servers = read_agent(ReadOnlyAgentClient(timeout=TIMEOUT_S).status()).instances
+    except (AgentUnreachable, ValueError):
+        return False
+    addresses = {parse_address(server.url).canonical for server in servers}
+    return any(server.canonical in addresses for server in config.quorum.all_instances)
 
 
 def _refuse_broken_health_check(config: Config) -> None:
@@ -288,7 +310,8 @@ def _summary(config: Config) -> str:
     quorum = config.quorum
     changes = f" ({quorum.changes})" if quorum.changes else ""
     return (
-        f"cluster {config.cluster}, node {config.node.name}, {len(quorum.instances)} instances{changes}, "
+        f"cluster {config.cluster}, node {config.node.name}, "
+        f"{format_count(len(quorum.instances), 'Redis server')}{changes}, "
         f"majority {quorum.majority}, lease {format_duration(quorum.lease_ms)}, "
         f"elections {', '.join(config.elections)}"
     )

@@ -9,13 +9,17 @@ import typer
 
 from leader.api.claims import validate_name
 from leader.api.client import Client
+from leader.api.job_control import end_mute, fetch_job_status, set_mute
 from leader.api.operations import LeadershipWaitState
 from leader.api.queries import fetch_document
 from leader.api.token import drain_exemption
 from leader.api.transport import election_path
-from leader.base.durations import MAX_PAUSE_MS, format_duration, parse_duration_ms
+from leader.base.durations import MAX_PAUSE_MS, format_duration
 from leader.base.sanitize import printable
-from leader.errors import AgentUnreachable, UsageError
+from leader.errors import AgentUnreachable, Refused, UsageError
+from leader.jobs.options import parse_duration_option
+from leader.model.inventory import CronGuardCommand
+from leader.model.mutes import MAX_MUTE_MS, describe_mutes
 
 MS_PER_SECOND = 1000
 CONTROL_TIMEOUT = "10s"
@@ -35,18 +39,6 @@ def make_client(socket: str, timeout: str) -> Client:
         UsageError: the timeout is not a duration.
     """
     return Client(socket or None, timeout=(parse_duration_option("--timeout", timeout) or 0) / MS_PER_SECOND)
-
-
-def parse_duration_option(option: str, text: str | None) -> int | None:
-    """Parse an option's duration to milliseconds; return None if the option is absent.
-
-    Raises:
-        UsageError: the value is not a duration.
-    """
-    try:
-        return None if text is None else parse_duration_ms(text)
-    except ValueError as error:
-        raise UsageError(f"{option}: {error}") from None
 
 
 def parse_for_option(text: str | None) -> int | None:
@@ -180,3 +172,75 @@ def forget(
     agent = make_client(socket, timeout)
     agent.forget(node, timeout=agent.timeout)
     print(f"{node} is forgotten")
+
+
+def mute(
+    job: str | None = typer.Argument(None, help="Only this job's alerts; by default, all.", metavar="JOB"),
+    for_: str | None = typer.Option(None, "--for", help="The mute's length, at most 7d.", metavar="D"),
+    reason: str = typer.Option("", "--reason", help="The reason, which everyone can read.", metavar="TEXT"),
+    off: bool = typer.Option(False, "--off", help="End the mute of JOB, or else all mutes."),
+    socket: SocketOption = "",
+    timeout: TimeoutOption = CONTROL_TIMEOUT,
+) -> None:
+    """Hold back the alerts of the whole cluster, or of one job, during planned work.
+
+    Jobs keep running, and `leader health` keeps reporting problems. When the mute ends, the alerts that are
+    still open are sent, and the others are counted in one line. A mute survives reboots. It needs root or the
+    group in [api] group.
+    """
+    if off and (for_ is not None or reason):
+        raise UsageError("--off ends a mute, so it takes neither --for nor --reason")
+    # An empty variable in a script must not mute the whole cluster.
+    name = None if job is None else validate_name(job, "JOB")
+    agent = make_client(socket, timeout)
+    if off:
+        _end_mute(agent, name)
+    else:
+        _start_mute(agent, name, _parse_mute_length(for_), reason)
+
+
+def _start_mute(agent: Client, job: str | None, for_ms: int, reason: str) -> None:
+    if job:
+        _require_own_alerts(agent, job)
+    result = set_mute(agent, job, for_ms, reason)
+    print(
+        describe_mutes([mute for mute in result.mutes if mute.job == (job or "")], result.now_ms), flush=True
+    )
+    if result.older_nodes:
+        _warn(f"the older version of leader on {', '.join(result.older_nodes)} ignores mutes: upgrade it")
+    if result.warning:
+        _warn(result.warning)
+
+
+def _end_mute(agent: Client, job: str | None) -> None:
+    result = end_mute(agent, job)
+    if job:
+        outcome = f"the mute of {job} has ended" if result.changed else f"{job} had no mute of its own"
+    else:
+        outcome = "all mutes have ended" if result.changed else "nothing was muted"
+    remaining = describe_mutes(result.mutes, result.now_ms)
+    print(f"{outcome}; {remaining}" if remaining else outcome, flush=True)
+    if result.warning:
+        _warn(result.warning)
+
+
+def _parse_mute_length(text: str | None) -> int:
+    for_ms = parse_duration_option("--for", text)
+    if not for_ms:
+        raise UsageError("say how long to mute, as in `leader mute --for 2h`, or end a mute with --off")
+    if for_ms > MAX_MUTE_MS:
+        raise UsageError(f"--for: {text!r} is too long: a mute lasts at most {format_duration(MAX_MUTE_MS)}")
+    return for_ms
+
+
+def _require_own_alerts(agent: Client, job: str) -> None:
+    """Refuse a name whose mute would hold back nothing. The agent suggests names for an unknown one."""
+    statuses = fetch_job_status(agent, job).jobs
+    if all({line.guard for line in status.lines} == {CronGuardCommand.IS_LEADER} for status in statuses):
+        raise Refused(
+            f"{job} is guarded by is-leader, so it has no alerts of its own: mute the whole cluster"
+        )
+
+
+def _warn(message: str) -> None:
+    print(f"leader: warning: {printable(message)}", file=sys.stderr)

@@ -5,7 +5,9 @@ from collections.abc import Sequence
 from functools import cache
 
 from leader.base.paths import CRON_ROOT_VARIABLE, NO_CRON_ROOT
-from leader.job_history.status import JobCrontabLineView, JobStatusReport
+from leader.cron.detection import detect_cron
+from leader.cron.spool_header import is_spool_file, strip_spool_header
+from leader.model.job_status import JobCrontabLineView, JobStatusReport
 
 MAX_CRONTAB_BYTES = 2 * 1024 * 1024
 
@@ -21,15 +23,18 @@ def read_commands(report: JobStatusReport) -> dict[JobCrontabLineView, str]:
 
 
 def _read_lines(path: str) -> list[str]:
-    """Return a file's lines, or an empty list if it is unreadable.
+    """Return a crontab's lines as the agent numbers them, or an empty list if it is unreadable.
 
     The file is opened in non-blocking mode, so that a named pipe cannot hang the command.
     """
     try:
         with open(path, "rb", opener=lambda name, flags: os.open(name, flags | os.O_NONBLOCK)) as file:
-            return (file.read(MAX_CRONTAB_BYTES) or b"").decode(errors="replace").split("\n")
+            content = file.read(MAX_CRONTAB_BYTES) or b""
     except (OSError, ValueError):
         return []
+    if is_spool_file(path):  # detecting the cron reads its binary, which other files do not need
+        content = strip_spool_header(path, content, detect_cron())
+    return content.decode(errors="replace").split("\n")
 
 
 def _command(line: JobCrontabLineView, lines: Sequence[str]) -> str:

@@ -17,10 +17,10 @@ import typer
 from leader.base.clock import wall_ms
 from leader.base.paths import choose_client_socket
 from leader.cli.app import build, format_usage_error
-from leader.cli.control import parse_duration_option
 from leader.cli.host_facts import listener_credentials
 from leader.config.model import Config
 from leader.cron.clock_change import skipped_minutes
+from leader.cron.daemon import CronDaemonMonitor, has_unknown_scheduler
 from leader.cron.guarded_lines import LeaderCommandArguments
 from leader.cron.host import local_host, may_claim_jobs
 from leader.cron.parser import CronHostEnvironment
@@ -28,7 +28,7 @@ from leader.cron.resolve import resolve_call
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.doctor.crontab import check_file
 from leader.errors import UsageError
-from leader.inventory.cron_daemon import CronDaemonMonitor, has_unknown_scheduler
+from leader.jobs.options import parse_duration_option
 
 SHELL_TIMEOUT_S = 5.0
 ERROR_PREFIX = re.compile(r"^.*?: (?:line )?\d+: ")

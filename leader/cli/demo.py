@@ -20,7 +20,7 @@ from leader.demo.chapters import STORY, DemoChapter
 from leader.demo.live import DemoChapterRunner, DemoEventLog, DemoResults, result_rows, run_chapter
 from leader.demo.stage import DemoCluster, elapsed_ms
 from leader.errors import UsageError
-from leader.tui.demo import render_frame, result_table
+from leader.tui.demo import GUARD_NOTE, guard_table, render_frame, result_table
 from leader.tui.formatting import cell
 from leader.tui.table import StyledText
 
@@ -39,8 +39,8 @@ SecondsOption = Annotated[
 def demo(story: StoryOption = False, seconds: SecondsOption = "0") -> None:
     """Start five Redis servers and three agents here, run jobs, and let servers and agents fail.
 
-    On a terminal it runs live until Ctrl-C; in a pipe, or with --story, it runs once in under 40 s. It exits
-    0, or 1 if a check failed.
+    It counts the runs that each guard starts, loses or repeats. On a terminal it runs live until Ctrl-C; in a
+    pipe, or with --story, it runs once in about 40 s. It exits 0, or 1 if a check failed.
     """
     as_story, duration_s = story or not sys.stdout.isatty(), parse_seconds(seconds)
     if as_story and duration_s:
@@ -114,10 +114,11 @@ def run_story() -> bool:
         sys.stdout.flush()
 
     with running_cluster(log) as cluster:
-        show(cell("Three agents, five Redis servers, a lease of 2 s; on every node, four times a second:"))
+        show(
+            cell("Three nodes, five Redis servers, a lease of 2 s. Every second, each node starts two jobs:")
+        )
+        show(cell("    job                        below SHELL=/usr/bin/leader-once"))
         show(cell("    leader is-leader && job"))
-        show(cell("and once, as cron runs the lines below SHELL=/usr/bin/leader-once:"))
-        show(cell("    cd DIR && job; another"))
         outcome = DemoResults()
         for number, chapter in enumerate(STORY, 1):
             show_title(number, chapter)
@@ -132,9 +133,11 @@ def show_title(number: int, chapter: DemoChapter) -> None:
 
 
 def show_results(cluster: DemoCluster, outcome: DemoResults) -> bool:
-    """Print the measurements and failures, and return whether all checks passed."""
-    lines = result_rows(outcome, cluster.crontab.count())
+    """Print the measurements, the runs and the failures, and return whether all checks passed."""
+    totals = cluster.crontab.totals()
+    lines = result_rows(outcome, totals)
     show(StyledText(""), result_table(lines))
+    show(StyledText(""), guard_table(totals), cell(GUARD_NOTE))
     for title, reason in outcome.failures:
         show(cell(f"failed: {title}: {reason}", "bold red"))
     return all(line.passed for line in lines)

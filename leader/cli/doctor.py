@@ -9,45 +9,49 @@ import math
 import os
 import sys
 from collections.abc import Iterable, Sequence
-from contextlib import suppress
 from dataclasses import asdict
 from typing import Annotated
 
 import typer
 
 from leader import __version__
-from leader.alerts.problems import Problem
+from leader.api.job_control import fetch_annotations
+from leader.api.queries import ReadOnlyAgentClient
 from leader.api.transport import parse_json_object, send_request
 from leader.base.clock import MILLISECOND_NS, now_ns, wall_ms
 from leader.base.paths import choose_client_socket, may_exist
+from leader.base.plurals import format_count
 from leader.cli.config import as_service_user
-from leader.cli.control import SocketOption, make_client, parse_duration_option
+from leader.cli.control import SocketOption, make_client
 from leader.cli.crontabs import check_crontabs, check_installed_crontabs
 from leader.cli.host_facts import collect_agent_facts, collect_host_facts, listener_credentials
 from leader.cli.output import show, show_json
-from leader.cli.problems import fetch_problems, fetch_safeguards
+from leader.cli.problems import fetch_safeguards
 from leader.config.keys import VARIABLES
 from leader.config.load import configuration_path, load
-from leader.config.model import Config, WatchdogMode
+from leader.config.model import Config
 from leader.config.rules import SUDO_ADVICE, describe_current_user
 from leader.cron.crontab_file import find_crontabs
 from leader.doctor import DoctorFinding, FindingSeverity, instances, needs_attention, nodes, this_node
 from leader.doctor.configuration import check_values
-from leader.doctor.inventory import check_inventories
+from leader.doctor.inventory import check_command_differences, check_inventories
 from leader.doctor.probe import WATCHED_LEASES, RedisProbeResult
 from leader.doctor.probe_factory import make_probes
 from leader.doctor.safeguards import SAFEGUARD_OFF, check_safeguards, check_without_agent
+from leader.election.configuration import compatibility_key, quorum_voters
 from leader.election.rules.calls import RawNodeRegistryEntry
-from leader.errors import AgentUnreachable, ConfigurationError, UsageError
-from leader.node.registry_entry import decode
+from leader.errors import ConfigurationError, UsageError
+from leader.jobs.options import parse_duration_option
+from leader.membership.entry import decode
+from leader.problems.configured_safeguards import check_configured_safeguards
+from leader.problems.safeguards import SafeguardState
 from leader.redis_client.error_replies import RedisProblemKind
-from leader.safeguards.configuration import check_configured_safeguards
-from leader.safeguards.model import SafeguardState
 from leader.setup.redis_server import runs_servers
 from leader.setup.services import has_systemd_units
 from leader.tui.formatting import cell
 from leader.tui.safeguards import summarize_states
 from leader.tui.table import OutputPart, StyledText
+from leader.tui.verdict import Verdict, count_problems, verdict_lines
 
 GROUPS = {
     "configuration": "Configuration",
@@ -71,18 +75,26 @@ STYLES = {FindingSeverity.CRITICAL: "red", FindingSeverity.WARNING: "yellow", Fi
 
 
 def format_report(
-    found: Sequence[DoctorFinding], checked: Iterable[str], *, is_verbose: bool = False
+    found: Sequence[DoctorFinding],
+    checked: Iterable[str],
+    verdict: Verdict | None = None,
+    *,
+    is_verbose: bool = False,
+    is_terminal: bool = False,
 ) -> list[OutputPart]:
-    """Format the findings and the list of checks for the terminal.
+    """Format the agent's verdict, if one responded, then the findings and the list of checks.
 
     Without `is_verbose`, notes are abridged and crontabs counted, so that a healthy report fits on a screen.
+    If something is wrong, a terminal gets neither of them, so that the verdict does not scroll away.
     """
     detailed = [finding for finding in found if is_verbose or finding.severity is not FindingSeverity.INFO]
-    parts: list[OutputPart] = []
+    parts: list[OutputPart] = [*verdict_lines(verdict, with_commands=True), StyledText("")] if verdict else []
     for group in (*GROUPS.values(), CRONTABS):
         members = [finding for finding in detailed if group_of(finding) == group]
         if members:
             parts += [StyledText(group, "bold"), *_format_finding(members), StyledText("")]
+    if is_terminal and not is_verbose and (needs_attention(found) or (verdict and verdict.problems)):
+        return [*parts, cell(f"{_conclude(found, verdict).text}. --verbose shows more.", "bold")]
     if len(detailed) < len(found):
         notes = (finding for finding in found if finding.severity is FindingSeverity.INFO)
         parts += [
@@ -90,7 +102,9 @@ def format_report(
             *_format_notes(notes),
             StyledText(""),
         ]
-    return [*parts, *_format_summary(found, list(checked) if is_verbose else _count_crontabs(list(checked)))]
+    checks = list(checked) if is_verbose else _count_crontabs(list(checked))
+    conclusion = _conclude(found, verdict)
+    return [*parts, cell(f"{conclusion.text}. Checked: {'; '.join(checks)}.", conclusion.style)]
 
 
 def _format_notes(notes: Iterable[DoctorFinding]) -> Iterable[OutputPart]:
@@ -124,15 +138,23 @@ def _format_finding(findings: Iterable[DoctorFinding]) -> Iterable[OutputPart]:
         yield cell(f"      do:  {finding.remedy}")
 
 
-def _format_summary(found: Sequence[DoctorFinding], checked: list[str]) -> Iterable[OutputPart]:
+def _conclude(found: Sequence[DoctorFinding], verdict: Verdict | None) -> StyledText:
+    """Return the start of the last line. It counts the problems again, as they may have scrolled away."""
     counts = [(sum(finding.severity is severity for finding in found), severity) for severity in ORDER]
-    summary = ", ".join(f"{count} {NUMBERED[severity][count > 1]}" for count, severity in counts if count)
-    wrong = any(severity is not FindingSeverity.INFO for count, severity in counts if count)
-    head = "Found: " + summary if wrong else "Nothing is wrong" + (f" ({summary})" if summary else "")
-    off = sum(finding.code == SAFEGUARD_OFF for finding in found)
-    if off and not wrong:
-        head += f", but {off} {'safeguard is' if off == 1 else 'safeguards are'} off"
-    yield cell(f"{head}. Checked: {'; '.join(checked)}.", "bold" if wrong or off else "green")
+    numbered = [f"{count} {NUMBERED[severity][count > 1]}" for count, severity in counts if count]
+    problems = verdict.problems if verdict else ()
+    summary = ", ".join(
+        [f"{count_problems(len(problems))} of the cluster", *numbered] if problems else numbered
+    )
+    details = f" ({summary})" if summary else ""
+    if problems or needs_attention(found):
+        return StyledText(f"Found: {summary}", "bold")
+    if verdict and verdict.is_pending:
+        return StyledText(f"No verdict yet{details}: run it again", "bold")
+    if off := sum(finding.code == SAFEGUARD_OFF for finding in found):
+        safeguards = "1 safeguard is" if off == 1 else f"{off} safeguards are"
+        return StyledText(f"Nothing is wrong{details}, but {safeguards} off", "bold")
+    return StyledText(f"Nothing is wrong{details}", "green")
 
 
 AsJson = Annotated[bool, typer.Option("--json", help="Print the findings as JSON.")]
@@ -163,8 +185,9 @@ def doctor(  # noqa: PLR0913, PLR0917 - one parameter for each option
 
     `--crontab` checks other crontabs instead, also on a machine without a configuration.
 
-    It changes nothing, and takes a little longer than a third of the lease. It exits 0 if nothing is wrong, 1
-    if something is, and 78 if the configuration is invalid.
+    It changes nothing, and takes a little longer than a third of the lease. It begins with the verdict of
+    `leader health`, but the exit code follows its own findings: 0 if there are at most notes, 1 otherwise,
+    and 78 if the configuration is invalid.
     """
     if more_crontabs and not crontabs:
         raise UsageError(f"{more_crontabs[0]} is not expected: put --crontab before crontab files")
@@ -173,7 +196,7 @@ def doctor(  # noqa: PLR0913, PLR0917 - one parameter for each option
     checked = [CHECKED_CRONTAB + path for path in paths]
     if crontabs and not is_node(config, socket):
         found = check_crontabs(paths, None, socket)
-        print_findings(found, checked, as_json=as_json, is_verbose=verbose)
+        print_findings(found, checked, None, as_json=as_json, is_verbose=verbose)
         raise typer.Exit(int(needs_attention(found)))
     loaded, found = check_configuration(config)
     if loaded is not None and sys.stderr.isatty():
@@ -186,12 +209,14 @@ def doctor(  # noqa: PLR0913, PLR0917 - one parameter for each option
         findings, cluster_facts = asyncio.run(check_cluster(loaded, timeout_ms))
         found += findings
         checked = [*cluster_facts, *checked]
-    found += check_local_node(loaded, socket, timeout)
+    agent = make_client(socket, timeout)
+    agent_facts, verdict = collect_agent_facts(agent)
+    found += check_local_node(loaded, agent_facts)
     found += check_published_inventories(socket, timeout_ms)
-    findings, safeguard_facts = check_cluster_safeguards(loaded, socket, timeout)
+    findings, safeguard_facts = check_cluster_safeguards(loaded, agent, verdict)
     found += findings
     checked += safeguard_facts
-    print_findings(found, checked, as_json=as_json, is_verbose=verbose)
+    print_findings(found, checked, verdict, as_json=as_json, is_verbose=verbose)
     raise typer.Exit(ConfigurationError.exit_code if loaded is None else int(needs_attention(found)))
 
 
@@ -208,13 +233,18 @@ def is_node(config: str, socket: str) -> bool:
 
 
 def print_findings(
-    found: Sequence[DoctorFinding], checked: Sequence[str], *, as_json: bool, is_verbose: bool
+    found: Sequence[DoctorFinding],
+    checked: Sequence[str],
+    verdict: Verdict | None,
+    *,
+    as_json: bool,
+    is_verbose: bool,
 ) -> None:
-    """Print the findings."""
+    """Print the findings. Their JSON has a closed format, which lacks the verdict."""
     if as_json:
         show_json({"findings": [asdict(finding) for finding in found], "checked": checked})
     else:
-        show(*format_report(found, checked, is_verbose=is_verbose))
+        show(*format_report(found, checked, verdict, is_verbose=is_verbose, is_terminal=sys.stdout.isatty()))
 
 
 def check_configuration(path: str) -> tuple[Config | None, list[DoctorFinding]]:
@@ -270,14 +300,14 @@ async def check_cluster(config: Config, timeout_ms: int) -> tuple[list[DoctorFin
     is_misspelt = bool(nodes.find_misspelt_hosts(cluster_facts))
     quorum = instances.QuorumProbeResults(
         results,
-        config.configuration(),
-        config.quorum.voters(),
+        compatibility_key(config),
+        quorum_voters(config.quorum),
         is_misspelt,
         has_redis_service=runs_servers(config) and has_systemd_units(),
     )
     others = [node for node in cluster_facts.latest() if node != config.node.name]
     checked = [
-        f"{len(results)} Redis servers ({instances.describe_latency(quorum)})",
+        f"{format_count(len(results), 'Redis server')} ({instances.describe_latency(quorum)})",
         f"other nodes: {', '.join(others) or 'none'}",
     ]
     return [*instances.check_instances(quorum, wall_ms()), *nodes.check_nodes(cluster_facts)], checked
@@ -319,31 +349,28 @@ def check_published_inventories(socket: str, timeout_ms: int) -> list[DoctorFind
         document = parse_json_object(send_request(path, "/v1/inventory", deadline_ns)[1])
     except (OSError, ValueError):
         return []
-    return check_inventories(document) if "inventories" in document else []
+    if "inventories" not in document:
+        return []
+    annotations = fetch_annotations(make_client(socket, f"{timeout_ms}ms"))
+    return [*check_inventories(document), *check_command_differences(annotations.command_differences)]
 
 
 def check_cluster_safeguards(
-    config: Config | None, socket: str, timeout: str
+    config: Config | None, agent: ReadOnlyAgentClient, verdict: Verdict | None
 ) -> tuple[list[DoctorFinding], list[str]]:
     """Return the findings about the safeguards, and a summary of those that are not off.
 
     Without the agent's report, only those that depend on this machine's configuration are checked.
     """
-    agent = make_client(socket, timeout)
     report = fetch_safeguards(agent)
     if report is None:
         return list(check_without_agent(check_configured_safeguards(config) if config else ())), []
-    problems: Sequence[Problem] = ()
-    with suppress(AgentUnreachable):  # it may have stopped since the last request
-        problems = fetch_problems(agent).problems
+    problems = verdict.problems if verdict else ()
     summary = summarize_states(report, (SafeguardState.ON, SafeguardState.UNKNOWN, SafeguardState.UNUSED))
     return list(check_safeguards(report.safeguards, problems)), [summary] if summary else []
 
 
-def check_local_node(config: Config | None, socket: str, timeout: str) -> list[DoctorFinding]:
+def check_local_node(config: Config | None, facts: this_node.AgentDiagnosticData) -> list[DoctorFinding]:
     """Check this node's agent and this machine."""
-    facts = collect_agent_facts(make_client(socket, timeout))
-    guarded = config is not None and config.watchdog.mode is not WatchdogMode.OFF
-    watchdog = config.watchdog.device if config is not None and guarded else ""
-    machine = collect_host_facts(os.fspath(facts.socket), facts.pid, watchdog)
+    machine = collect_host_facts(os.fspath(facts.socket), facts.pid, config)
     return [*this_node.check_agent(facts, __version__, config), *this_node.check_machine(machine)]

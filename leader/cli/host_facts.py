@@ -9,26 +9,28 @@ from pathlib import Path
 
 from leader.api.client import Client
 from leader.base.clock import MILLISECOND_NS, monotonic_ns, now_ns
+from leader.base.files import read_stripped
 from leader.base.paths import may_exist
-from leader.cli.status import wait_for_leaders
+from leader.cli.status import decode_response, wait_for_verdict
+from leader.config.model import Config, WatchdogMode
 from leader.doctor.this_node import AgentDiagnosticData, HostDiagnosticData
 from leader.errors import AgentUnreachable
 from leader.server.peers import read_peer_credentials
-from leader.tui.decode import read_agent, read_history
+from leader.setup.services import find_disabled_units
+from leader.tui.decode import read_history
+from leader.tui.verdict import Verdict
 
 
-def collect_agent_facts(agent: Client) -> AgentDiagnosticData:
-    """Fetch the agent's status and history, or record why that failed."""
+def collect_agent_facts(agent: Client) -> tuple[AgentDiagnosticData, Verdict | None]:
+    """Fetch the agent's verdict, status and history, or record why that failed."""
     pid, uid = listener_credentials(agent.socket_path)
     try:
-        view = wait_for_leaders(agent, read_agent(agent.status()))
-        history = read_history(agent.history())
+        verdict = wait_for_verdict(agent, wait_for_leaders=True)
+        history = decode_response(agent, agent.history(), read_history)
     except AgentUnreachable as error:
-        return AgentDiagnosticData(agent.socket_path, error=str(error), pid=pid, uid=uid)
-    except ValueError as error:
-        message = f"the agent at {agent.socket_path} is of another version ({error}): restart it"
-        return AgentDiagnosticData(agent.socket_path, error=message, pid=pid, uid=uid)
-    return AgentDiagnosticData(agent.socket_path, pid=pid, uid=uid, view=view, history=history)
+        return AgentDiagnosticData(agent.socket_path, error=str(error), pid=pid, uid=uid), None
+    facts = AgentDiagnosticData(agent.socket_path, pid=pid, uid=uid, view=verdict.view, history=history)
+    return facts, verdict
 
 
 _CLOCK_SOURCE = Path("/sys/devices/system/clocksource/clocksource0/current_clocksource")
@@ -40,14 +42,14 @@ _TIMEX_BYTES = 512
 """Larger than any `struct timex`; a zeroed buffer makes the call read-only."""
 
 
-def collect_host_facts(agent_socket: str, agent_pid: int, watchdog: str = "") -> HostDiagnosticData:
+def collect_host_facts(agent_socket: str, agent_pid: int, config: Config | None = None) -> HostDiagnosticData:
     """Collect the facts about this machine that `leader doctor` checks.
 
-    `watchdog` is the path of the watchdog device. The open file limit is read from the agent's process, or
-    from this process if no agent is running.
+    The open file limit is read from the agent's process, or from this process if no agent is running.
     """
+    watchdog = config.watchdog.device if config and config.watchdog.mode is not WatchdogMode.OFF else ""
     return HostDiagnosticData(
-        clock_source=read_system_file(_CLOCK_SOURCE) or None,
+        clock_source=read_stripped(_CLOCK_SOURCE) or None,
         synchronised=_is_synchronised(),
         slept_ms=max(0, now_ns() - monotonic_ns()) // MILLISECOND_NS,
         file_limit=_file_limit(agent_pid),
@@ -56,6 +58,7 @@ def collect_host_facts(agent_socket: str, agent_pid: int, watchdog: str = "") ->
         may_use_socket=os.access(agent_socket, os.W_OK),
         in_container="KUBERNETES_SERVICE_HOST" in os.environ or any(map(may_exist, _CONTAINER_MARKERS)),
         missing_watchdog="" if not watchdog or may_exist(watchdog) else watchdog,
+        disabled_units=find_disabled_units(config) if config else (),
     )
 
 
@@ -71,14 +74,6 @@ def listener_credentials(agent_socket: str) -> tuple[int, int]:
     return found.pid, found.uid
 
 
-def read_system_file(path: Path) -> str:
-    """Read a small system file; return an empty string if it is unreadable."""
-    try:
-        return path.read_text(encoding="utf-8", errors="replace").strip()
-    except OSError:
-        return ""
-
-
 def _is_synchronised() -> bool | None:
     try:
         state = ctypes.CDLL(None).adjtimex(ctypes.create_string_buffer(_TIMEX_BYTES))
@@ -88,5 +83,5 @@ def _is_synchronised() -> bool | None:
 
 
 def _file_limit(pid: int) -> int | None:
-    found = re.search(r"^Max open files\s+(\d+)", read_system_file(Path(f"/proc/{pid}/limits")), re.MULTILINE)
+    found = re.search(r"^Max open files\s+(\d+)", read_stripped(Path(f"/proc/{pid}/limits")), re.MULTILINE)
     return int(found[1]) if found else resource.getrlimit(resource.RLIMIT_NOFILE)[0]

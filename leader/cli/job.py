@@ -12,22 +12,16 @@ import typer
 from leader.api.client import Client
 from leader.api.job_control import JobChangeResult, change_job, fetch_job_output, fetch_job_status
 from leader.base.clock import MILLISECOND_NS, now_ns
-from leader.claims.gap import MAX_OUTPUT_BYTES
 from leader.cli.catch_up import catch_up_missed_runs
-from leader.cli.control import (
-    CONTROL_TIMEOUT,
-    SocketOption,
-    TimeoutOption,
-    make_client,
-    parse_duration_option,
-    parse_for_option,
-)
+from leader.cli.control import CONTROL_TIMEOUT, SocketOption, TimeoutOption, make_client, parse_for_option
 from leader.cli.job_run import describe_run, print_note, run_job
 from leader.cron.job_lines import job_line_text
 from leader.errors import Refused, UsageError
-from leader.inventory.model import CronGuardCommand
-from leader.job_history.status import JobStatus
 from leader.jobs.line_name import ALPHABET, HASH_LENGTH
+from leader.jobs.options import parse_duration_option
+from leader.model.gap import MAX_OUTPUT_BYTES
+from leader.model.inventory import CronGuardCommand
+from leader.model.job_status import JobStatus
 
 job = typer.Typer(rich_markup_mode=None)
 
@@ -80,7 +74,7 @@ def logs(
         print(json.dumps(asdict(output)))
         return
     if not output.is_last_failure:
-        print_note(f"a later failure left no output: see `leader jobs {name}`")
+        print_note(f"a later run failed and left no output: see `leader jobs {name}`")
     extent = f"the last {MAX_OUTPUT_BYTES // 1024} KiB of its output:" if output.truncated else "its output:"
     empty = "it printed nothing, or its command redirects the output"
     print_note(f"{describe_run(name, output.run)}; {extent if output.text else empty}")
@@ -148,7 +142,7 @@ def _wait_for_end(agent: Client, name: str, run_ids: set[str], wait_ms: int) -> 
 
 @job.command("catch-up", short_help="Start the missed runs of lines with LEADER_CATCH_UP.")
 def catch_up(socket: SocketOption = "", timeout: TimeoutOption = CONTROL_TIMEOUT) -> None:
-    """Start the missed runs of this machine's lines with LEADER_CATCH_UP, and wait for them.
+    """Start the missed runs of this machine's lines with LEADER_CATCH_UP, in due order.
 
     Cron must run this every minute on every node; the packages install that line. Root starts the lines of
     all users, and any other user their own. At a terminal, it also says why a missed run has to wait.
@@ -195,16 +189,22 @@ def enable(
     _print_result(result, f"{name} is enabled" if result.changed else f"{name} was not disabled")
 
 
-@job.command(short_help="End a job's current alert.")
+@job.command(short_help="End a job's current alert, or hide a removed job.")
 def clear(
     name: JobArgument,
     election: ElectionOption = None,
     socket: SocketOption = "",
     timeout: TimeoutOption = CONTROL_TIMEOUT,
 ) -> None:
-    """End a job's current alert. Its history stays, and its next failure raises a new alert."""
+    """End a job's current alert or warning, or hide a removed job from `leader jobs`.
+
+    Its history stays, and its next failure raises a new alert.
+    """
     result = change_job(make_client(socket, timeout), "clear", name, election)
-    _print_result(result, f"the alert for {name} is cleared" if result.changed else f"{name} has no alert")
+    if result.jobs and all(status.is_hidden for status in result.jobs):
+        _print_result(result, f"{name} is cleared, and no longer listed")
+    else:
+        _print_result(result, f"{name} is cleared" if result.changed else f"{name} has no failure to clear")
 
 
 def _print_result(result: JobChangeResult, message: str) -> None:

@@ -3,10 +3,10 @@
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 
-from leader.alerts.problems import Problem
 from leader.api.job_control import (
     OutdatedAgentError,
     UnknownJobError,
+    fetch_annotations,
     fetch_job_status,
     fetch_job_trends,
     fetch_run_notes,
@@ -20,7 +20,9 @@ from leader.cli.crontab_commands import read_commands
 from leader.cli.output import show, show_json
 from leader.cli.problems import fetch_problems
 from leader.errors import AgentUnreachable, Refused
-from leader.job_history.status import JobRunNotes, JobStatusReport, JobTrend
+from leader.model.job_status import JobRunNotes, JobStatusReport, JobTrend
+from leader.model.mutes import describe_mutes
+from leader.problems.model import Problem
 from leader.tui.decode import read_job
 from leader.tui.formatting import cell
 from leader.tui.job_list import JobStatusPresenter, report_from_views, summarize_jobs
@@ -33,10 +35,12 @@ from leader.tui.jobs import (
     job_notes,
     job_table,
     piped_job_table,
+    piped_run_table,
     run_table,
 )
 from leader.tui.status import section
 from leader.tui.table import OutputPart
+from leader.tui.verdict import MUTE_STYLE
 
 
 def show_jobs(agent: ReadOnlyAgentClient, name: str, *, as_json: bool) -> None:
@@ -53,12 +57,16 @@ def show_jobs(agent: ReadOnlyAgentClient, name: str, *, as_json: bool) -> None:
         return
     report = _fetch_report(agent, name)
     problems = fetch_problems(agent).problems
-    jobs = summarize_jobs(report, problems, fetch_scanned_leaders(agent))
+    annotations = fetch_annotations(agent, name)
+    jobs = summarize_jobs(report, problems, fetch_scanned_leaders(agent), annotations, with_hidden=bool(name))
     notes = fetch_run_notes(agent, name) if name else JobRunNotes()
     if not sys.stdout.isatty():
-        show(run_table(*jobs, notes=notes) if name else piped_job_table(jobs))
+        show(piped_run_table(jobs, notes) if name else piped_job_table(jobs))
         return
     warnings = list(cluster_warnings(report, problems))
+    mutes = [mute for mute in annotations.mutes if not name or mute.job in ("", name)]
+    if mutes:
+        warnings.append(cell(describe_mutes(mutes, annotations.now_ms), MUTE_STYLE))
     commands = read_commands(report)
     parts = (
         _details(jobs, commands, notes, fetch_job_trends(agent, name)) if name else _listing(jobs, commands)
@@ -66,23 +74,21 @@ def show_jobs(agent: ReadOnlyAgentClient, name: str, *, as_json: bool) -> None:
     show(*warnings, *([BLANK] if warnings else []), *parts)
 
 
-def job_section(
+def fetch_jobs_for_status(
     agent: ReadOnlyAgentClient, view: ClusterStatusView, problems: Sequence[Problem]
-) -> list[OutputPart]:
-    """Build the jobs section of `leader status`.
+) -> list[JobStatusPresenter]:
+    """Fetch the jobs for `leader status`, the most urgent first.
 
     If the request for the job status fails, use the runs in `view`, the cluster status fetched earlier.
     """
     leaders: Mapping[str, str] = {}
+    annotations = None
     try:
         report = _fetch_report(agent)
-        leaders = fetch_scanned_leaders(agent)
+        leaders, annotations = fetch_scanned_leaders(agent), fetch_annotations(agent)
     except AgentUnreachable:
         report = report_from_views(view.node, view.jobs, wall_ms())
-    if not report.jobs:
-        return []
-    jobs = summarize_jobs(report, problems, leaders)
-    return [BLANK, *(_listing(jobs, {}) if sys.stdout.isatty() else [piped_job_table(jobs)])]
+    return summarize_jobs(report, problems, leaders, annotations)
 
 
 def _fetch_report(agent: ReadOnlyAgentClient, name: str = "") -> JobStatusReport:

@@ -9,15 +9,15 @@ from leader.api.job_control import fetch_job_status
 from leader.base.clock import utc_iso
 from leader.base.sanitize import printable
 from leader.base.setting_commands import add_job_user_command
-from leader.claims.runs import RunState
 from leader.cron.job_lines import LocalJobCrontabLine, read_job_lines
 from leader.cron.manual_run import run_line
 from leader.errors import LeaderError, Refused, UsageError
-from leader.inventory.model import CronGuardCommand
-from leader.job_history.status import JobRunSummary, JobStatus, JobStatusReport
 from leader.jobs.claimed_run import UNDECIDED
 from leader.jobs.crontab_shell import current_user
 from leader.jobs.once import FORCE_WARNING
+from leader.model.inventory import CronGuardCommand
+from leader.model.job_status import JobRunSummary, JobStatus, JobStatusReport
+from leader.model.runs import RunState
 from leader.tui.formatting import short_duration
 
 RESULT_VERBS: dict[str, str] = {

@@ -1,20 +1,36 @@
-"""Requests for an agent's problems and safeguards, and for a test notification."""
+"""Requests for an agent's verdict, problems and safeguards, and for a test notification."""
 
 from contextlib import suppress
+from dataclasses import replace
 
-from leader.alerts.problems import ProblemKind, ProblemReport
 from leader.api.queries import ReadOnlyAgentClient, fetch_document
 from leader.api.transport import parse_json_object, send_request, unreachable_error
 from leader.base import clock
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView, StallOrClockJumpView
 from leader.errors import AgentUnreachable, Refused
-from leader.safeguards.model import Safeguard, SafeguardReport
+from leader.problems.model import ProblemKind, ProblemReport
+from leader.problems.safeguards import Safeguard, SafeguardReport
 from leader.tui.decode import read_agent, read_history, read_job
+from leader.tui.verdict import Verdict
 
 TEST_TIMEOUT_NS = 40 * clock.SECOND_NS
 """Longer than the agent's timeout for a notification command."""
 NOT_FOUND = 404
+
+
+def fetch_verdict(agent: ReadOnlyAgentClient, view: ClusterStatusView, *, refresh: bool = False) -> Verdict:
+    """Fetch the agent's verdict. `view` is the status that the caller has just fetched.
+
+    `refresh` is as for `fetch_problems`.
+    """
+    for query in ("?refresh", "") if refresh else ("",):
+        with suppress(AgentUnreachable, ValueError):
+            verdict = Verdict.from_json(fetch_document(agent, f"/v1/verdict{query}"))
+            return replace(verdict, view=replace(verdict.view, jobs=view.jobs))
+    # An older agent has no such route. It has just started if a server has neither responded nor failed.
+    is_pending = any(server.answered_ms_ago is None and not server.problem for server in view.instances)
+    return Verdict(view, fetch_problems(agent, view, refresh=refresh), is_pending)
 
 
 def fetch_problems(
@@ -29,7 +45,7 @@ def fetch_problems(
     for query in ("?refresh", "") if refresh else ("",):
         with suppress(AgentUnreachable, KeyError, TypeError):
             return ProblemReport.from_json(fetch_document(agent, f"/v1/problems{query}"))
-    from leader.alerts.problem_rules import report_from_status  # noqa: PLC0415 - slow to import
+    from leader.problems.problem_rules import report_from_status  # noqa: PLC0415 - slow to import
 
     view = view or read_agent(agent.status())
     jobs, incidents = view.jobs, tuple[StallOrClockJumpView, ...]()

@@ -175,7 +175,7 @@ def status(
     socket: SocketOption = "",
     timeout: TimeoutOption = TIMEOUT,
 ) -> None:
-    """Show the leaders, Redis servers, nodes and safeguards; for one election, show details."""
+    """Show the verdict, leaders, jobs, nodes and Redis servers; a pipe or one election gets details."""
     raise NotImplementedError
 
 
@@ -185,8 +185,8 @@ def health(election: OneOrAll = "", socket: SocketOption = "", timeout: TimeoutO
     CRITICAL: there is no leader or no majority of the Redis servers, or the leader cannot run the jobs.
     WARNING: a Redis server or cron is down; this node is paused or unhealthy; a job is failing or stuck;
     crontabs are broken, differ between nodes or can no longer be scanned; a node is rejected, has a failed
-    feature or cannot deliver alerts; a quorum change is unfinished; or the job history is nearly full or
-    cannot be saved. A missed or interrupted run, a process freeze or a clock jump also causes a WARNING for
-    one hour. Otherwise the status is OK.
+    feature or cannot deliver alerts; a quorum change is unfinished; a configuration file cannot be reloaded;
+    or the job history is nearly full or cannot be saved. A missed or interrupted run, a process freeze or a
+    clock jump also causes a WARNING for one hour. Otherwise the status is OK.
     """
     raise NotImplementedError

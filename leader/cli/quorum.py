@@ -10,8 +10,10 @@ import typer
 
 from leader.base.clock import SECOND_NS, now_ns
 from leader.base.durations import format_duration
+from leader.base.plurals import format_count
 from leader.config.load import configuration_path, load
 from leader.config.model import Config
+from leader.election.configuration import compatibility_key
 from leader.election.rules.calls import HeartbeatReply, QuorumCompatibilityKey
 from leader.errors import Refused, UsageError
 from leader.reconfigure.change import QuorumChangeExecutor
@@ -20,9 +22,11 @@ from leader.reconfigure.machine import LocalQuorumChangeHost, QuorumChangeHost, 
 from leader.reconfigure.plan import QuorumChangePlan, make_plan
 from leader.reconfigure.preflight import join_files
 from leader.reconfigure.purge import purge_server
+from leader.reconfigure.restore import restore_plan
 from leader.reconfigure.setting_host import LocalSettingHost
 from leader.reconfigure.ssh import connect, serve_requests
-from leader.redis_client.fanout import REQUEST_TIMEOUT_NS, request_all
+from leader.redis_client.client import REQUEST_TIMEOUT_NS
+from leader.redis_client.fanout import request_all
 from leader.redis_client.problems import RedisProblem
 from leader.setup.tokens import encode_token
 from leader.tui.progress import ProgressDisplay
@@ -113,7 +117,7 @@ def run_change(
     with ExitStack() as stack:
         remote = [stack.enter_context(connect(destination)) for destination in destinations]
         machines: list[QuorumChangeHost] = [LocalQuorumChangeHost(plan.old.config.source), *remote]
-        change = QuorumChangeExecutor(plan, machines, stack.enter_context(ProgressDisplay()))
+        change = QuorumChangeExecutor(restore_plan(plan), machines, stack.enter_context(ProgressDisplay()))
         if abort:
             change.abort(forget)
         else:
@@ -126,7 +130,7 @@ def show_all(config: Config) -> int:
     Return exit code 0 if the cluster is ready to move to the next version, else 1.
     """
     state = read_cluster_state(config)
-    own = config.configuration()
+    own = compatibility_key(config)
     print(f"generation {own.generation}: {config.quorum.changes or 'no change is under way'}")
     for name, outcome in state.outcomes.items():
         print(
@@ -153,7 +157,9 @@ def purge_all(config: Config, *, force: bool) -> int:
         Refused: agents were running a moment ago, and `force` is not set.
     """
     state = read_cluster_state(config)
-    running = sorted(state.recently_seen(config.configuration().watched_lease_ms) & state.generations.keys())
+    running = sorted(
+        state.recently_seen(compatibility_key(config).watched_lease_ms) & state.generations.keys()
+    )
     if running and not force:
         raise Refused(
             f"agents of cluster {config.cluster} run ({', '.join(running)}): stop them, or use --force"
@@ -162,7 +168,11 @@ def purge_all(config: Config, *, force: bool) -> int:
         request_all(config, lambda instance: purge_server(instance, config.elections, REQUEST_TIMEOUT_NS))
     )
     for name, outcome in done.items():
-        print(outcome if isinstance(outcome, RedisProblem) else f"{name}: {outcome} keys removed")
+        print(
+            outcome
+            if isinstance(outcome, RedisProblem)
+            else f"{name}: {format_count(outcome, 'key')} removed"
+        )
     return (
         1
         if any(isinstance(outcome, RedisProblem) for outcome in (*done.values(), *state.outcomes.values()))

@@ -17,14 +17,14 @@ from functools import cache
 from pathlib import Path
 
 from leader.cli.crontabs import resolve_any_call, shell_syntax_error
+from leader.cron.daemon import cron_time_zone, has_unknown_scheduler
 from leader.cron.dialects import OTHER, SYSTEMD
 from leader.cron.host import local_host, may_claim_jobs
 from leader.cron.scanner import CrontabScanner
 from leader.cron.time_zones import machine_zone
 from leader.doctor.crontab import critical_problems
-from leader.inventory.cron_daemon import cron_time_zone, has_unknown_scheduler
-from leader.inventory.model import SCAN_TIMEOUT_S, CrontabIssue, CrontabScanSettings, IncompleteScanReason
 from leader.inventory.wire import encode_inventory
+from leader.model.inventory import SCAN_TIMEOUT_S, CrontabIssue, CrontabScanSettings, IncompleteScanReason
 
 MAX_REQUEST_CHARS = 1_000_000
 MAX_MEMORY_BYTES = 512 * 2**20

@@ -12,12 +12,15 @@ from typing import Annotated
 import typer
 
 from leader.base.paths import agent_state_directory
+from leader.base.plurals import format_server_share
+from leader.base.sanitize import NAME_RULE, is_valid_name
 from leader.config.model import Config
+from leader.cron.daemon import CronDaemonMonitor, has_unknown_scheduler
+from leader.election.configuration import compatibility_key
 from leader.election.store import TermStore
 from leader.errors import ConfigurationError, Refused, UsageError
-from leader.inventory.cron_daemon import CronDaemonMonitor, has_unknown_scheduler
+from leader.problems.configured_safeguards import check_configured_safeguards
 from leader.redis_client.problems import RedisProblem
-from leader.safeguards.configuration import check_configured_safeguards
 from leader.setup import files, services
 from leader.setup.cluster import PORT, create_cluster, generate_new_secrets, load_local_config, shared_files
 from leader.setup.join import join_cluster
@@ -38,6 +41,12 @@ AddressArguments = Annotated[
     list[str] | None,
     typer.Argument(help="The machines that run a Redis server each, or URLs of servers.", metavar="ADDRESS"),
 ]
+ClusterOption = Annotated[
+    str | None,
+    typer.Option(
+        "--cluster", help=f"The new cluster's name. Default: {files.DEFAULT_CLUSTER}.", metavar="NAME"
+    ),
+]
 TokenOption = Annotated[bool, typer.Option("--token", help="Print the secret join token for other machines.")]
 JoinOption = Annotated[
     bool, typer.Option("--join", help="Join a cluster; the token is piped in or prompted for.")
@@ -54,6 +63,8 @@ RotateOption = Annotated[
 
 def setup(
     addresses: AddressArguments = None,
+    *,
+    cluster: ClusterOption = None,
     token: TokenOption = False,
     join: JoinOption = False,
     observer: ObserverOption = False,
@@ -70,6 +81,7 @@ def setup(
         raise Refused("setup writes to /etc and starts services: run it as root, as in `sudo leader setup`")
     addresses = " ".join(addresses or ()).replace(",", " ").split()
     check_usage(addresses, token=token, join=join, observer=observer, rotate=rotate)
+    check_cluster_name(cluster, addresses)
     if token:
         print(encode_token(shared_files()))
         return
@@ -78,12 +90,14 @@ def setup(
     with suppress(ConfigurationError):  # a new machine, or a missing file that the token may supply
         previous = load_local_config()
     if addresses:
-        create_cluster(addresses, read_password, has_had_leader)
+        create_cluster(addresses, cluster, read_password, has_had_leader)
     elif join:
         join_cluster(read_token(), observer=observer, rotate=rotate)
     elif rotate:
         generate_new_secrets()
     activate(previous, before, join=join, rotate=rotate)
+    if addresses:
+        print("To join from other machines: `leader setup --token` here, `leader setup --join` there.")
 
 
 def activate(previous: Config | None, before: files.SetupFiles, *, join: bool, rotate: bool) -> None:
@@ -97,7 +111,7 @@ def activate(previous: Config | None, before: files.SetupFiles, *, join: bool, r
         rotate or files.read_existing().get(files.CERTIFICATE) != before.get(files.CERTIFICATE)
     )
     if previous and join:
-        verb = "stays at" if previous.configuration() == config.configuration() else "moves to"
+        verb = "stays at" if compatibility_key(previous) == compatibility_key(config) else "moves to"
         print(
             f"This node is a member already. It {verb} generation {config.quorum.generation} "
             "and keeps its own settings."
@@ -132,6 +146,16 @@ def check_usage(addresses: list[str], *, token: bool, join: bool, observer: bool
         raise UsageError("--observer needs --join: create the cluster on a machine that runs jobs")
     if rotate and (addresses or token):
         raise UsageError("give --rotate-secrets alone on one node, then with --join on the others")
+
+
+def check_cluster_name(name: str | None, addresses: list[str]) -> None:
+    """Reject an invalid --cluster, or one that would have no effect."""
+    if name is None:
+        return
+    if not addresses:
+        raise UsageError("--cluster names a new cluster: give it with the addresses, on the first machine")
+    if not is_valid_name(name):
+        raise UsageError(f"--cluster must be {NAME_RULE}")
 
 
 def has_had_leader(config: Config) -> bool:
@@ -183,7 +207,7 @@ def report_servers(config: Config, *, has_new_secrets: bool) -> None:
     rejections = [problem for name, problem in problems.items() if name not in pending]
     if rejections and len(problems) == len(found):
         raise Refused(f"no Redis server accepts this node: {rejections[0]}")
-    print(f"{len(found) - len(problems)} of {len(found)} Redis servers answer.")
+    print(f"{format_server_share(len(found) - len(problems), len(found), 'answer')}.")
     for problem in rejections:
         print(f"One does not vote: {problem}")
     if pending:
@@ -191,7 +215,7 @@ def report_servers(config: Config, *, has_new_secrets: bool) -> None:
 
 
 def print_next_steps(config: Config) -> None:
-    """Print the remaining manual steps: firewall, other machines, crontab, alerts and cron."""
+    """Print the remaining manual steps: firewall, crontab, alerts and cron."""
     if find_local_server(config):
         print(f"All nodes must be able to reach TCP port {PORT} of this machine.")
         if firewall := next(filter(shutil.which, FIREWALLS), None):
@@ -201,7 +225,6 @@ def print_next_steps(config: Config) -> None:
             "No listed address is this machine's, so it runs no Redis server. If one is routed here anyway "
             "(NAT), run: systemctl enable --now leader-redis"
         )
-    print("To join from other machines: `leader setup --token` here, `leader setup --join` there.")
     # Observers send alerts too: one may be the only node left to report a lost majority.
     if not config.jobs.on_trouble:
         print("This node sends no alerts until you run: leader config set jobs.on_trouble 'COMMAND'")
@@ -215,5 +238,5 @@ def print_next_steps(config: Config) -> None:
     if CronDaemonMonitor().is_running() is False and not has_unknown_scheduler():
         print(
             "Warning: no cron is running, so no crontab runs here. Install cron (apt) or cronie (dnf), "
-            "and start it: systemctl enable --now cron (or crond)"
+            "and start it: systemctl enable --now cron (or crond, or cronie)"
         )

@@ -1,7 +1,8 @@
 """`leader status`, `jobs`, `history` and `health`, which parse their own arguments to avoid loading typer."""
 
+import sys
 from collections.abc import Callable, Mapping
-from dataclasses import asdict, replace
+from dataclasses import asdict
 from time import sleep
 from typing import Any, TypeVar
 
@@ -9,12 +10,14 @@ from leader.api.queries import ReadOnlyAgentClient, fetch_document
 from leader.base.clock import SECOND_MS, SECOND_NS, now_ns
 from leader.base.snapshot import ClusterStatusView, ElectionView, LeadershipHistoryView
 from leader.cli.output import show, show_json
+from leader.cli.problems import fetch_safeguards, fetch_verdict
 from leader.errors import AgentUnreachable, UnknownElection, UsageError
 from leader.jobs.options import parse_arguments
+from leader.problems.model import ProblemKind
 from leader.tui.decode import read_agent, read_history
-from leader.tui.formatting import cell
-from leader.tui.status import status_report
-from leader.tui.table import OutputPart, StyledText
+from leader.tui.health import evaluate_health
+from leader.tui.table import OutputPart
+from leader.tui.verdict import Verdict
 
 TIMEOUT = "1s"
 LONG_TIMEOUT = "5s"
@@ -67,28 +70,22 @@ def show_status(agent: ReadOnlyAgentClient, election: str, *, as_json: bool) -> 
     if as_json:
         show_json(agent.election(election) if election else agent.status())
         return
+    if not election:
+        show(*_overview(agent))
+        return
+    from leader.tui.election import election_report  # noqa: PLC0415 - not needed for the overview
+
     view = fetch_status(agent)
-    if election:
-        from leader.tui.election import election_report  # noqa: PLC0415 - not needed for the overview
-
-        show(*election_report(view, find_election(view, election), fetch_history(agent).leaderships))
-    else:
-        show(*_overview(agent, view))
+    show(*election_report(view, find_election(view, election), fetch_history(agent).leaderships))
 
 
-def _overview(agent: ReadOnlyAgentClient, view: ClusterStatusView) -> list[OutputPart]:
-    from leader.cli.job_list import job_section  # noqa: PLC0415 - would slow down health
-    from leader.cli.problems import fetch_problems, fetch_safeguards  # noqa: PLC0415 - only needed here
-    from leader.tui.safeguards import cluster_warning_lines, safeguard_lines  # noqa: PLC0415 - likewise
+def _overview(agent: ReadOnlyAgentClient) -> list[OutputPart]:
+    from leader.cli.job_list import fetch_jobs_for_status  # noqa: PLC0415 - would slow down health
+    from leader.tui.status_screen import piped_status, terminal_status  # noqa: PLC0415 - likewise
 
-    report, safeguards = fetch_problems(agent, view), fetch_safeguards(agent)
-    lines = list(cluster_warning_lines(report.problems, report.now_ms))
-    if safeguards is not None:
-        lines += safeguard_lines(safeguards)
-    elif view.untold:  # an older agent reports only this
-        lines.append(cell(view.untold, "bold yellow"))
-    section = [StyledText(""), *lines] if lines else []
-    return [*status_report(view), *section, *job_section(agent, view, report.problems)]
+    verdict = wait_for_verdict(agent)
+    jobs = fetch_jobs_for_status(agent, verdict.view, verdict.problems)
+    return (terminal_status if sys.stdout.isatty() else piped_status)(verdict, jobs, fetch_safeguards(agent))
 
 
 def show_safeguards(agent: ReadOnlyAgentClient, election: str, *, as_json: bool) -> None:
@@ -98,7 +95,7 @@ def show_safeguards(agent: ReadOnlyAgentClient, election: str, *, as_json: bool)
         UsageError: An election is named.
         AgentUnreachable: The agent does not respond, or cannot report its safeguards.
     """
-    from leader.safeguards.model import SafeguardReport  # noqa: PLC0415 - only needed here
+    from leader.problems.safeguards import SafeguardReport  # noqa: PLC0415 - only needed here
     from leader.tui.safeguards import safeguard_table  # noqa: PLC0415 - only needed here
 
     if election:
@@ -115,7 +112,7 @@ def show_history(agent: ReadOnlyAgentClient, election: str, limit: str, *, as_js
 
     `limit` is the value of `--limit`: the maximum number of entries of each kind, or "0" for all.
     """
-    from leader.cron_failover.uncertain_runs import PossiblyMissedRunsReport  # noqa: PLC0415 - only needed here
+    from leader.model.uncertain_runs import PossiblyMissedRunsReport  # noqa: PLC0415 - only needed here
     from leader.tui.history import history_report  # noqa: PLC0415 - only needed here
 
     if not limit.isdecimal():
@@ -138,15 +135,8 @@ def show_history(agent: ReadOnlyAgentClient, election: str, limit: str, *, as_js
 
 def show_health(agent: ReadOnlyAgentClient, election: str) -> int:
     """Print the health of one election, or of all, and return the exit code."""
-    from leader.cli.problems import fetch_problems  # noqa: PLC0415 - only needed here
-    from leader.tui.health import evaluate_health  # noqa: PLC0415 - only needed here
-
-    view = wait_for_leaders(agent, fetch_status(agent), election)
-    report = fetch_problems(agent, view, refresh=True).for_election(election)
-    led = {entry.election for entry in view.elections if entry.leader}  # a hand-over may have begun since
-    problems = tuple(p for p in report.problems if p.kind != "no-leader" or p.election not in led)
-    selected = replace(view, elections=select_elections(view, election))
-    severity, output = evaluate_health(selected, replace(report, problems=problems))
+    verdict = wait_for_verdict(agent, election, wait_for_leaders=True, refresh=True)
+    severity, output = evaluate_health(verdict)
     print(output)
     return severity
 
@@ -177,20 +167,41 @@ def decode_response(
         ) from None
 
 
-def wait_for_leaders(
-    agent: ReadOnlyAgentClient, view: ClusterStatusView, election: str = ""
-) -> ClusterStatusView:
-    """Poll the agent until `election` (default: every election) has a leader, and return the last status.
+def wait_for_verdict(
+    agent: ReadOnlyAgentClient, election: str = "", *, wait_for_leaders: bool = False, refresh: bool = False
+) -> Verdict:
+    """Poll the agent until it has a verdict on `election` (default: all), at most for the client's timeout.
 
-    Waiting avoids a false alert during a normal leader change. It lasts at most the client's timeout or
-    one lease duration, and ends at once if no majority of the Redis servers is available.
+    `wait_for_leaders` also waits up to one lease for missing leaders, so that a hand-over is no problem.
+    `refresh` asks the agent to reread the job runs from the Redis servers.
+
+    Raises:
+        AgentUnreachable: The agent does not respond, or its response is incompatible.
+        UnknownElection: No election has that name.
     """
-    timeout_s = min(agent.timeout, view.lease_ms / SECOND_MS) if view.tolerates >= 0 else 0
-    deadline = now_ns() + int(timeout_s * SECOND_NS)
-    while not all(entry.leader for entry in select_elections(view, election)) and now_ns() < deadline:
-        sleep(POLL_INTERVAL_S)
+    started_ns = now_ns()
+    while True:
         view = fetch_status(agent)
-    return view
+        if election:
+            find_election(view, election)
+        verdict = fetch_verdict(agent, view, refresh=refresh).for_election(election)
+        if verdict.is_pending:
+            timeout_s = agent.timeout
+        elif wait_for_leaders and _is_electing(verdict):
+            timeout_s, refresh = min(agent.timeout, view.lease_ms / SECOND_MS), False
+        else:
+            return verdict
+        if now_ns() - started_ns >= timeout_s * SECOND_NS:
+            return verdict
+        sleep(POLL_INTERVAL_S)
+
+
+def _is_electing(verdict: Verdict) -> bool:
+    """Return whether a leader is missing, although enough Redis servers respond to elect one."""
+    # With an older agent, the status and the problems are from two requests, so either may show it.
+    is_listed = any(problem.kind == ProblemKind.NO_LEADER for problem in verdict.problems)
+    view = verdict.view
+    return view.tolerates >= 0 and (is_listed or not all(entry.leader for entry in view.elections))
 
 
 def fetch_history(agent: ReadOnlyAgentClient) -> LeadershipHistoryView:
@@ -199,15 +210,6 @@ def fetch_history(agent: ReadOnlyAgentClient) -> LeadershipHistoryView:
         return read_history(agent.history())
     except (AgentUnreachable, ValueError):
         return LeadershipHistoryView((), ())
-
-
-def select_elections(view: ClusterStatusView, election: str) -> tuple[ElectionView, ...]:
-    """Return the named election, or all elections if the name is empty.
-
-    Raises:
-        UnknownElection: No election has that name.
-    """
-    return (find_election(view, election),) if election else view.elections
 
 
 def find_election(view: ClusterStatusView, election: str) -> ElectionView:

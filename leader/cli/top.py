@@ -28,7 +28,7 @@ from leader.cli.control import SocketOption, TimeoutOption, make_client
 from leader.cli.crontab_commands import read_commands
 from leader.errors import AgentUnreachable, LeaderError, UsageError
 from leader.fastpath import parse_response, quote
-from leader.job_history.status import JobStatusReport
+from leader.model.job_status import JobStatusReport
 from leader.tui.jobs import CrontabCommands
 from leader.tui.top.following import AgentOfflineError, AgentRejectedRequestError
 
@@ -105,6 +105,12 @@ class DashboardSocketClient:
             return await self._request(f"/v1/job-attempts/{quote(job)}")
         return {}
 
+    async def annotations(self, job: str = "") -> Mapping[str, Any]:
+        """Fetch the annotations of the cluster or of one job; empty if the agent cannot tell."""
+        with suppress(AgentRejectedRequestError):
+            return await self._request(f"/v1/annotations/{quote(job)}" if job else "/v1/annotations")
+        return {}
+
     async def scanned_leaders(self) -> Mapping[str, str]:
         """Fetch the leaders whose scan is complete; none if the agent is too old or its inventory is down."""
         with suppress(AgentRejectedRequestError):
@@ -112,9 +118,10 @@ class DashboardSocketClient:
         return {}
 
     async def problems(self) -> Mapping[str, Any] | None:
-        """Fetch the current problems; return None if the agent is too old or its alerts are down."""
-        with suppress(AgentRejectedRequestError):
-            return await self._request("/v1/problems")
+        """Fetch the verdict, or only the problems from an older agent; return None if it has neither."""
+        for target in ("/v1/verdict", "/v1/problems"):
+            with suppress(AgentRejectedRequestError):
+                return await self._request(target)
         return None
 
     async def safeguards(self, *, if_paused: bool = False) -> Mapping[str, Any] | None:

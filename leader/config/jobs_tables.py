@@ -16,15 +16,23 @@ def merge_jobs_tables(text: str) -> str:
 
     Text with any other TOML error is returned unchanged, so that error messages name the right line.
     """
-    tables = _TABLE_START.split(text if text.endswith("\n") else text + "\n")
-    jobs = [index for index, table in enumerate(tables) if _JOBS_HEADER.match(table)]
-    if len(jobs) <= 1 or not all(map(_is_toml, tables)):  # a header may be part of a multi-line string
+    tables, jobs = split_at_repeated_jobs_tables(text)
+    if not jobs:
         return text
     for index in jobs[1:]:
         tables[jobs[0]] += _JOBS_HEADER.sub("", tables[index], count=1)
         tables[index] = ""
     merged = "".join(tables)
     return merged if _is_toml(merged) else text
+
+
+def split_at_repeated_jobs_tables(text: str) -> tuple[list[str], list[int]]:
+    """Return the text of each table, and the indexes of the [jobs] tables if there are several."""
+    tables = _TABLE_START.split(text if text.endswith("\n") else text + "\n")
+    jobs = [index for index, table in enumerate(tables) if _JOBS_HEADER.match(table)]
+    if len(jobs) <= 1 or not all(map(_is_toml, tables)):  # a header may be part of a multi-line string
+        return tables, []
+    return tables, jobs
 
 
 def _is_toml(text: str) -> bool:

@@ -93,7 +93,7 @@ QUORUM = (
         "lease",
         LEASES,
         '"10s"',
-        "The longest time without a leader after a crash. The same on every node.",
+        "The longest time without a leader after a crash. The same on every node. leader setup writes 5s.",
         is_on=True,
         variable="LEADER_LEASE",
     ),
@@ -116,7 +116,8 @@ QUORUM = (
         "generation",
         "a whole number, 1 or more",
         "1",
-        "Raise it by one in each step of a change of the servers or the lease: see leader-quorum(1).",
+        "The version of these settings. leader-quorum(1) raises it in each step of a change of the servers "
+        "or the lease.",
         is_on=True,
     ),
 )
@@ -143,7 +144,7 @@ TLS = (
         "pinned_file",
         "an absolute path",
         "none",
-        "The certificate that all servers show, in place of ca_file. Its name and date do not matter.",
+        "The certificate that all servers present, instead of ca_file. Its name and expiry are ignored.",
         '"/etc/leader/server.pem"',
     ),
 )
@@ -164,7 +165,7 @@ ELECTION = (
         "priority",
         "a whole number from 0 to 10000",
         "100",
-        "The node with the highest one is preferred. With 0 this node never leads; it only observes.",
+        "The node with the highest priority is preferred. With 0, this node never leads the election.",
         is_on=True,
     ),
     ConfigKeyDoc(
@@ -192,8 +193,8 @@ ELECTION = (
         "on_gained",
         COMMANDS,
         "[]",
-        "Commands for /bin/sh -c, run in order once this node leads. Their environment has LEADER_EVENT, "
-        "LEADER_TERM and LEADER_REASON.",
+        "Commands for /bin/sh -c, run in order when this node becomes leader. Their environment has "
+        "LEADER_EVENT, LEADER_TERM and LEADER_REASON.",
         '["/usr/local/bin/gained"]',
     ),
     ConfigKeyDoc(
@@ -203,7 +204,7 @@ ELECTION = (
         "The same for when this node stops leading; a planned hand-over waits for them.",
         '["/usr/local/bin/lost"]',
     ),
-    ConfigKeyDoc("hook_timeout", DURATION_RANGE, '"10s"', "Each of these commands is ended after this time."),
+    ConfigKeyDoc("hook_timeout", DURATION_RANGE, '"10s"', "The timeout of each of these commands."),
 )
 
 FITNESS = (
@@ -211,12 +212,12 @@ FITNESS = (
         "command",
         "a list of arguments, without a shell",
         "[]",
-        "A command that exits 0 while this node is healthy; otherwise its last line is shown as the reason.",
+        "A command that exits 0 while this node is healthy. Otherwise its last line is shown as the reason.",
         '["/usr/local/bin/fit"]',
     ),
     ConfigKeyDoc("interval", DURATION_RANGE, '"10s"', "How often everything in this table is checked."),
     ConfigKeyDoc(
-        "timeout", DURATION_RANGE, '"5s"', "After this time the command is ended, and the check has failed."
+        "timeout", DURATION_RANGE, '"5s"', "The check fails if the command or a disk takes longer than this."
     ),
     ConfigKeyDoc(
         "rise",
@@ -280,7 +281,7 @@ WATCHDOG = (
         "device",
         "an absolute path",
         '"/dev/watchdog"',
-        "The board's own device, or the one of modprobe softdog; no other program may have it open.",
+        "A hardware watchdog, or the one from modprobe softdog. No other program may have it open.",
     ),
     ConfigKeyDoc(
         "safety_margin",
@@ -297,7 +298,7 @@ JOBS = (
         "a list of names",
         "[]",
         "Users who may run jobs under leader once, besides root, the agent's own user and the members of "
-        "[api] group. They may change nothing else.",
+        "[api] group. They can read their own jobs' output, but cannot control the agent.",
         '["www-data", "deploy"]',
     ),
     ConfigKeyDoc(
@@ -315,7 +316,7 @@ JOBS = (
         "true or false",
         "false",
         "Whether the last 8 KiB of a failed run's output are kept on the Redis servers and on every node. "
-        "Anyone who has the servers' password can read them.",
+        "Anyone who has the servers' password can read them. leader setup enables it for its own servers.",
         "true",
     ),
 )
@@ -325,15 +326,16 @@ API = (
         "listen",
         "host and port",
         "nothing is served on TCP",
-        "The address and port where load balancers and monitoring can read, by HTTP.",
+        "The address of the web page, the metrics and the read-only HTTP API. It has no authentication.",
         '"127.0.0.1:8009"',
     ),
     ConfigKeyDoc(
         "group",
         "a name",
         '"leader"',
-        "The group whose members may use leader step-down, pause, resume, forget and once, as root and the "
-        "agent's own user may.",
+        "The group whose members may control the agent, like root and the agent's own user: step down, "
+        "pause, resume, forget nodes, test and mute alerts, and run, stop, disable, enable and clear jobs. "
+        "They can also read every job's output.",
     ),
     ConfigKeyDoc(
         "socket_mode",
@@ -355,7 +357,7 @@ SECTIONS = (
     ),
     ConfigSectionDoc(
         "quorum.tls",
-        "For servers whose URL begins with rediss://. The files are read again for each new connection.",
+        "For servers whose URL begins with rediss://. New connections use changed files without a reload.",
         TLS,
     ),
     ConfigSectionDoc(
@@ -381,7 +383,7 @@ SECTIONS = (
         "A device that resets this machine if its agent hangs while it leads.",
         WATCHDOG,
     ),
-    ConfigSectionDoc("jobs", "Permissions and alerts for jobs under leader once.", JOBS),
+    ConfigSectionDoc("jobs", "Permissions and saved output of jobs, and all alerts.", JOBS),
     ConfigSectionDoc("api", "The address and permissions of this node's API.", API),
 )
 

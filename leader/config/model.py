@@ -10,8 +10,6 @@ from hashlib import sha256
 
 from leader.base.durations import format_duration
 from leader.base.immutable import immutable
-from leader.election.rules.calls import QuorumCompatibilityKey
-from leader.election.rules.quorum import JointQuorum, majority
 
 
 @immutable
@@ -92,7 +90,7 @@ class QuorumConfig:
     @property
     def majority(self) -> int:
         """The number of votes needed to lead: N // 2 + 1."""
-        return majority(len(self.instances))
+        return len(self.instances) // 2 + 1
 
     @property
     def fingerprint(self) -> str:
@@ -104,14 +102,6 @@ class QuorumConfig:
         """All Redis servers in use: the current ones, then those that a reconfiguration is removing."""
         before = self.previous.instances if self.previous else ()
         return tuple(dict.fromkeys((*self.instances, *before)))
-
-    def voters(self) -> JointQuorum:
-        """Return the Redis servers that vote in elections.
-
-        While the server list is being changed, a leader needs a majority of both the old and the new list.
-        """
-        lists = [self.instances, *([self.previous.instances] if self.previous else [])]
-        return JointQuorum(tuple(tuple(instance.name for instance in instances) for instances in lists))
 
     @property
     def held_lease_ms(self) -> int:
@@ -269,14 +259,3 @@ class Config:
     origins: Mapping[str, str] = field(default_factory=dict)
     watchdog: WatchdogConfig = field(default_factory=WatchdogConfig)
     jobs: JobsConfig = field(default_factory=JobsConfig)
-
-    def configuration(self) -> QuorumCompatibilityKey:
-        """Return the settings that all nodes of the cluster must agree on (rule R10 in DESIGN.md)."""
-        quorum, before = self.quorum, self.quorum.previous
-        return QuorumCompatibilityKey(
-            quorum.generation,
-            quorum.fingerprint,
-            quorum.lease_ms,
-            fingerprint_of(before.instances) if before else "",
-            before.lease_ms if before else 0,
-        )

@@ -7,6 +7,7 @@ value. Checks that span several keys are in the section parsers.
 import errno
 import os
 import pwd
+import re
 from collections.abc import Callable
 from typing import TypeGuard
 
@@ -66,18 +67,18 @@ def absolute_path(value: object) -> str:
     return value
 
 
-def _quotes_hint(value: object) -> str:
-    """Return a hint for the error message if a number or boolean was mistakenly written in quotes."""
-    is_quoted = isinstance(value, str) and (
-        value in ("true", "false") or value.replace(".", "", 1).isdecimal()
-    )
-    return ", without quotes" if is_quoted else ""
+def _quotes_hint(value: object, pattern: str = r"[0-9]{1,18}(\.[0-9]+)?") -> str:
+    """Return a hint if `value` is a string that would have the right type without its quotes.
+
+    `pattern` matches the values of that type, by default numbers.
+    """
+    return ", without quotes" if isinstance(value, str) and re.fullmatch(pattern, value) else ""
 
 
 def flag(value: object) -> bool:
     """Validate a boolean."""
     if not isinstance(value, bool):
-        raise ValueError(f"must be true or false{_quotes_hint(value)}")
+        raise ValueError(f"must be true or false{_quotes_hint(value, 'true|false')}")
     return value
 
 

@@ -15,6 +15,7 @@ from leader.cron.dialects import (
     LSB_DEBIAN,
     OLD_BUSYBOX,
     OTHER,
+    QUOTED_PRINTABLE,
     SYSTEMD,
     CronDialect,
     uses_lsb_names,
@@ -63,7 +64,7 @@ def _identify(root: Path, program: str) -> CronDialect | None:
             return None
         return BUSYBOX if (int(version[1]), int(version[2])) >= FIRST_WITH_SHELL else OLD_BUSYBOX
     if b"this crontab file will be ignored" in content:
-        return _debian_dialect(root)
+        return _debian_dialect(root, content)
     return _cronie_dialect(content) if b"cronie" in content else OTHER
 
 
@@ -77,8 +78,10 @@ def _cronie_dialect(binary: bytes) -> CronDialect:
     )
 
 
-def _debian_dialect(root: Path) -> CronDialect:
+def _debian_dialect(root: Path, binary: bytes) -> CronDialect:
     dialect = LSB_DEBIAN if uses_lsb_names(root / "etc/default/cron") else DEBIAN
+    if QUOTED_PRINTABLE.encode() in binary:
+        dialect = replace(dialect, mail_encoding=QUOTED_PRINTABLE)
     if _debian_revision(root) >= FIRST_WITH_EMPTY_VALUES:
         return replace(dialect, allows_empty_values=True)
     return dialect

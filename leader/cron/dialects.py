@@ -13,7 +13,8 @@ from pathlib import Path
 from leader.base.files import read_limited
 from leader.base.immutable import immutable
 
-ANY_FILE_NAME = re.compile(r".+", re.DOTALL)
+ANY_NAME, NO_NAME = re.compile(r".+", re.DOTALL), re.compile(r"(?!)")
+QUOTED_PRINTABLE = "quoted-printable"
 MAX_OPTIONS_BYTES = 100_000
 """The size limit for cron's options file."""
 LSB_OPTION = re.compile(rb"""^[ \t]*EXTRA_OPTS=(?:.*[ \t"'])?-[a-z]*l""", re.MULTILINE)
@@ -26,7 +27,7 @@ class CronDialect:
     name: str
     ignored_on_error: str = "the line"
     """The part of a crontab that is ignored after an invalid line; empty if unknown."""
-    files: re.Pattern[str] = ANY_FILE_NAME
+    files: re.Pattern[str] = ANY_NAME
     """The file names that are read in /etc/cron.d."""
     max_command_bytes: int = 0
     """In bytes; 0 if there is no practical limit."""
@@ -65,12 +66,20 @@ class CronDialect:
     """Whether fixed-time runs in the hour that summer time skips are all started after the change."""
     spool_mode: int = 0
     """The permissions that a user's crontab must have; 0 if they are not checked."""
+    spool_header_lines: int = 0
+    """The max number of comment lines that crontab(1) hides at the top of a user's crontab."""
     supports_mail_option: bool = False
     """Whether `-n` before the command means that output is mailed only after a failure."""
+    mail_encoding: str = "8bit"
+    """The transfer encoding that it applies to a job's output, unless the crontab declares one."""
     pam_services: tuple[str, ...] = ("cron", "crond")
-    """The names that this cron's file in /etc/pam.d can have."""
+    """The names that this cron's file in /etc/pam.d can have; none if it never uses PAM."""
     skips_pam_for_root: bool = False
     """Whether root's lines in system crontabs run without PAM, and so without /etc/environment."""
+    inherited_variables: re.Pattern[str] = NO_NAME
+    """The variables that jobs inherit from the daemon."""
+    requires_home: bool = False
+    """Whether a job is refused if its user cannot enter HOME."""
     checks_system_links: bool = False
     """Whether a system crontab must have one hard link, and a symbolic link to it must belong to root."""
     checks_spool_hard_links: bool = False
@@ -94,6 +103,7 @@ DEBIAN = CronDialect(
     escaped_characters="%\\",
     catches_up_summer_time=True,
     spool_mode=0o600,
+    spool_header_lines=3,
     checks_system_links=True,
     checks_spool_hard_links=True,
     follows_spool_symlinks=False,
@@ -113,12 +123,14 @@ CRONIE = CronDialect(
     supports_mail_option=True,
     pam_services=("crond", "cronie"),
     skips_pam_for_root=True,
+    inherited_variables=re.compile(r"LANG|LANGUAGE|LC_[A-Z]+|MAILFROM"),
+    requires_home=True,
     checks_spool_hard_links=True,
     catches_up_summer_time=True,
 )
 BUSYBOX = CronDialect(
     "BusyBox's crond",
-    files=re.compile(r"(?!)"),
+    files=NO_NAME,
     path="/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
     needs_final_newline=False,
     percent_ends_command=False,
@@ -126,6 +138,8 @@ BUSYBOX = CronDialect(
     supports_time_zone=False,
     wraps_ranges=True,
     starts_overlapping_runs=False,
+    pam_services=(),
+    inherited_variables=ANY_NAME,
 )
 OLD_BUSYBOX = replace(BUSYBOX, name="BusyBox's crond before 1.23", supports_shell=False)
 SYSTEMD = CronDialect("systemd-cron", ignored_on_error="", needs_final_newline=False, supports_shell=False)

@@ -7,6 +7,7 @@ and runs on both is unguarded.
 from collections.abc import Iterator, Sequence
 
 from leader.base.immutable import immutable
+from leader.base.shell_parser import CompoundShellCommand, ShellCommandList, ShellPipeline, SimpleShellCommand
 from leader.cron.guarded_lines import (
     GUARDS,
     ParsedLeaderCommand,
@@ -14,7 +15,6 @@ from leader.cron.guarded_lines import (
     program_name,
     simple_commands,
 )
-from leader.cron.shell_parser import CompoundShellCommand, ShellCommandList, ShellPipeline, SimpleShellCommand
 
 OK, FAILED = frozenset({0}), frozenset({1})
 EITHER = OK | FAILED

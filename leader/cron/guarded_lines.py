@@ -4,14 +4,13 @@ Commands after `--` or quoted after `-c` are parsed recursively.
 """
 
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from itertools import pairwise
+from itertools import dropwhile, pairwise
 
-from leader.base.durations import parse_duration_ms
 from leader.base.immutable import immutable
-from leader.cron.shell_parser import (
+from leader.base.shell_parser import (
     ShellCommandList,
     ShellPipeline,
     ShellSyntaxError,
@@ -21,12 +20,12 @@ from leader.cron.shell_parser import (
     parse,
     unquote,
 )
-from leader.jobs.options import OVERLAP, retry_delays_ms
+from leader.jobs.options import GAP, OVERLAP, retry_delays_ms
 
 COMMANDS = ("is-leader", "run", "once", "wait", "fence", "status", "health", "jobs", "history")
 OTHER_COMMANDS = (
     *("setup", "redis", "agent", "top", "step-down", "pause", "resume", "doctor"),
-    *("quorum", "forget", "config", "job", "demo", "help"),
+    *("quorum", "forget", "mute", "config", "job", "demo", "help"),
 )
 GUARDS = ("is-leader", "run", "once", "wait")
 WRAPPING_COMMANDS = ("run", "once", "fence")
@@ -69,6 +68,11 @@ class LeaderCommandArguments:
     def skips_overlapping_runs(self) -> bool:
         """Whether a valid job skips a run while its previous one is active."""
         return bool(OVERLAP.from_options(self.values))
+
+    @property
+    def gap_ms(self) -> int:
+        """The time within which calls of a valid job count as one run."""
+        return GAP.from_options(self.values)
 
     @property
     def retry_delays_ms(self) -> list[int]:
@@ -117,17 +121,6 @@ class ParsedLeaderCommand:
         if self.name == "once":
             return self.parsed.values.get("--election", "default")
         return (*self.parsed.names, "default")[0]
-
-    @property
-    def gap_ms(self) -> int:
-        """The value of `--gap`, the minimum time between two runs of the job.
-
-        It is 0 if the option is absent or is not a literal duration, as in `--gap $GAP`.
-        """
-        try:
-            return parse_duration_ms(self.parsed.values.get("--gap", ""))
-        except ValueError:
-            return 0
 
     @property
     def own_arguments(self) -> tuple[ShellToken, ...]:
@@ -235,6 +228,18 @@ def program_name(word: ShellToken) -> str:
 def command_name(command: SimpleShellCommand) -> str:
     """Return the name of a command's program; empty if it has only assignments and redirections."""
     return next((program_name(word) for word in command.words if not ASSIGNMENT.match(word.raw)), "")
+
+
+def program_words(command: SimpleShellCommand, programs: Container[str]) -> list[ShellToken]:
+    """Return a command's words from the first of `programs` that it runs, or none if it runs none of them.
+
+    The options of wrappers such as `sudo` are unknown, so any word after a wrapper may be the program.
+    """
+    words = list(dropwhile(lambda word: ASSIGNMENT.match(word.raw), command.words))
+    candidates = words if command_name(command) in WRAPPERS else words[:1]
+    return next(
+        (words[index:] for index, word in enumerate(candidates) if program_name(word) in programs), []
+    )
 
 
 def _shell_name(words: list[ShellToken]) -> str:

@@ -12,6 +12,7 @@ from functools import lru_cache
 from pathlib import Path
 
 from leader.base.paths import CRON_D, CRON_SPOOLS
+from leader.cron.daemon import CronDaemonMonitor
 from leader.cron.detection import detect_cron
 from leader.cron.late_users import last_absence_ms, loaded_by_ms
 from leader.cron.parser import CronHostEnvironment
@@ -19,7 +20,6 @@ from leader.cron.resolve import (
     resolve_call,
     resolve_line,
 )
-from leader.inventory.cron_daemon import CronDaemonMonitor
 
 MAX_CRONTAB_BYTES = 2_000_000
 """About 20,000 lines, twice the limit of Debian's cron."""
@@ -34,7 +34,7 @@ def local_host() -> CronHostEnvironment:
     sh_is_dash = Path("/bin/sh").resolve().name == "dash"
     return CronHostEnvironment(
         _has_program,
-        _is_user,
+        is_user,
         program,
         detect_cron(),
         resolve_call,
@@ -59,7 +59,7 @@ def may_claim_jobs(user: str, users: Collection[str], group: str, agent_uid: int
     Root, the agent's user (`agent_uid`), the listed `users` and members of `group` are permitted.
     The result is also True for a user who does not exist on this machine.
     """
-    if user in users or not _is_user(user):
+    if user in users or not is_user(user):
         return True
     account = pwd.getpwnam(user)
     if account.pw_uid in (0, agent_uid):
@@ -89,7 +89,8 @@ def _has_program(program: str, path: str) -> bool:
 
 
 @lru_cache
-def _is_user(name: str) -> bool:
+def is_user(name: str) -> bool:
+    """Return whether this machine has a user of that name."""
     with contextlib.suppress(KeyError, ValueError):
         return bool(pwd.getpwnam(name).pw_name)
     return False

@@ -1,24 +1,27 @@
 """Convert a parsed crontab line to inventory entries, leaving out its command."""
 
 import contextlib
+import hashlib
 import os
 from collections.abc import Iterable, Iterator
 
 from leader.base.immutable import immutable
 from leader.base.paths import choose_client_socket
 from leader.base.sanitize import is_valid_name
-from leader.claims.gap import DEFAULT_GAP_MS
 from leader.cron.dialects import HOUR, NAMED, CronDialect, shortest_period_ms
 from leader.cron.guarded_lines import ASSIGNMENT, ParsedLeaderCommand, ParsedShellLine, simple_commands
 from leader.cron.parser import ONCE_SHELL, CrontabLine, ParsedCrontab
 from leader.cron.syntax import CronEntry
 from leader.cron.time_zones import named_zone
 from leader.errors import UsageError
-from leader.inventory.model import CronGuardCommand, GuardedCrontabLine
-from leader.inventory.schedule import Schedule, TimeZone
 from leader.jobs import once
 from leader.jobs.line_name import job_name_for_line
 from leader.jobs.options import CATCH_UP, parse_arguments
+from leader.model.gap import DEFAULT_GAP_MS
+from leader.model.inventory import CronGuardCommand, GuardedCrontabLine
+from leader.model.schedule import Schedule, TimeZone
+
+AGENT_LOCATION_VARIABLES = ("LEADER_SOCKET", "LEADER_RUNTIME_DIR")
 
 
 class UnresolvableCronLineError(Exception):
@@ -56,6 +59,7 @@ def inventory_lines(
     is_delayed = cron.supports_random and entry.settings.get("RANDOM_DELAY", "0") != "0"
     is_exact = not (is_delayed or line.stray_percents or line.character_fixes)
     period_ms = shortest_period_ms(entry.schedule) or 0
+    may_claim = crontab.host.may_claim(user)
     for guard in _guards(line, user, cron):
         is_literal = is_valid_name(guard.job) and is_valid_name(guard.election)
         if (
@@ -75,10 +79,11 @@ def inventory_lines(
             user,
             crontab.name,
             entry.number,
-            may_claim=crontab.host.may_claim(user),
+            may_claim=may_claim,
             is_predictable=is_predictable,
             catch_up_ms=guard.catch_up_ms,
             can_start_late=bool(guard.catch_up_ms) and is_predictable and _has_single_guard(line),
+            command_digest=_command_digest(line, guard) if may_claim else None,
         )
         yield guard.socket, guarded
 
@@ -170,6 +175,7 @@ def _guards(line: CrontabLine, user: str, cron: CronDialect) -> Iterator[_CronLi
             election,
             socket,
             cron.supports_shell,
+            line.job.gap_ms,
             catch_up_ms=CATCH_UP.from_options(line.job.values),
         )
     elif not line.calls:
@@ -182,16 +188,32 @@ def _guards(line: CrontabLine, user: str, cron: CronDialect) -> Iterator[_CronLi
         socket = choose_client_socket(variables, call.parsed.values.get("--socket"))
         is_first = line.job is None and _is_first_command(line.script, call)
         if call.name == "once":
-            gap_ms = call.gap_ms if "--gap" in call.parsed.values else DEFAULT_GAP_MS
             job = (*call.parsed.names, "")[0]
             catch_up_ms = CATCH_UP.from_options(call.parsed.values)
             yield _CronLineGuardSettings(
-                CronGuardCommand.ONCE, job, call.election, socket, is_first, gap_ms, catch_up_ms
+                CronGuardCommand.ONCE, job, call.election, socket, is_first, call.parsed.gap_ms, catch_up_ms
             )
         elif call.name == "is-leader" and line.shell != ONCE_SHELL:
             election = (*call.parsed.names, "")[0]
             job = job_name_for_line(user, election, os.fsencode(line.script.text.text))
             yield _CronLineGuardSettings(CronGuardCommand.IS_LEADER, job, election, socket, is_first)
+
+
+def _command_digest(line: CrontabLine, guard: _CronLineGuardSettings) -> int | None:
+    """Return one byte of a digest of a named line's command and `LEADER_*` settings, or None if unnamed."""
+    # A generated name changes with the command, so the nodes' lines are then different jobs.
+    if guard.kind == CronGuardCommand.IS_LEADER or (
+        guard.kind == CronGuardCommand.LEADER_ONCE and not line.assignments.get("LEADER_JOB")
+    ):
+        return None
+    # The path of the node's own agent does not change what the line does.
+    command = line.entry.line[line.entry.start :].strip().replace(guard.socket, "")
+    settings = (
+        f"{name}={value}"
+        for name, value in sorted(line.entry.settings.items())
+        if name.startswith("LEADER_") and name not in AGENT_LOCATION_VARIABLES
+    )
+    return hashlib.sha256("\n".join((command, *settings)).encode(errors="surrogateescape")).digest()[0]
 
 
 def _has_single_guard(line: CrontabLine) -> bool:

@@ -21,15 +21,18 @@ from leader.cron.parser import CrontabLine
 from leader.cron.scanner import (
     has_valid_name,
     has_valid_permissions,
+    launcher_users,
     malformed_lines,
+    spool_directories,
     spool_owner,
     without_malformed,
 )
+from leader.cron.spool_header import strip_spool_header
 from leader.errors import Refused
-from leader.inventory.model import GuardedCrontabLine
-from leader.inventory.schedule import UTC, TimeZone
-from leader.job_history.status import JobStatus
 from leader.jobs.crontab_shell import current_user
+from leader.model.inventory import GuardedCrontabLine
+from leader.model.job_status import JobStatus
+from leader.model.schedule import UTC, TimeZone
 
 CRONTAB_COMMAND = ("/usr/bin/crontab", "-l")
 CRONTAB_TIMEOUT_S = 10
@@ -88,6 +91,17 @@ def read_guarded_lines(file: str, zone: TimeZone) -> list[LocalJobCrontabLine]:
     return found
 
 
+def has_own_launcher(user: str) -> bool:
+    """Return whether cron runs `leader job catch-up` every minute from this user's own crontab."""
+    host = local_host()
+    for file in (f"{spool}/{user}" for spool in spool_directories(host.cron)):
+        with contextlib.suppress(Refused, OSError, ValueError, RecursionError, subprocess.SubprocessError):
+            content = _read_crontab(file, host.cron)
+            if user in launcher_users(load_crontab(file, decode_crontab(content), host), content):
+                return True
+    return False
+
+
 def cron_root() -> Path:
     """Return the file system root for crontab paths: `/`, unless LEADER_CRON_ROOT overrides it."""
     root = os.environ.get("LEADER_CRON_ROOT", "")
@@ -107,7 +121,7 @@ def _read_crontab(name: str, cron: CronDialect) -> bytes:
         # Users cannot enter the spool directory, even for their own crontab.
         return subprocess.run(  # noqa: S603 - a fixed command
             CRONTAB_COMMAND,
-            env={"CRONTAB_NOHEADER": "N"},  # Debian would omit three lines, which shifts the numbers
+            env={},  # CRONTAB_NOHEADER would shift the line numbers
             stdin=subprocess.DEVNULL,
             capture_output=True,
             timeout=CRONTAB_TIMEOUT_S,
@@ -119,4 +133,4 @@ def _read_crontab(name: str, cron: CronDialect) -> bytes:
             raise ignored
         if status.st_size > MAX_CRONTAB_BYTES:
             raise Refused(f"the crontab {name} is too large: split it")
-        return file.read()
+        return strip_spool_header(name, file.read(), cron)

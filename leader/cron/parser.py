@@ -12,6 +12,7 @@ from pathlib import Path, PurePath
 
 from leader.base.immutable import immutable
 from leader.base.paths import CRON_D, SYSTEM_CRONTAB
+from leader.base.shell_parser import ShellSyntaxError, SourceMappedText, TextEdit, parse
 from leader.cron.dialects import CronDialect
 from leader.cron.guard_coverage import HARMLESS, IncompleteCrontabGuard, find_incomplete_guards
 from leader.cron.guarded_lines import (
@@ -24,7 +25,6 @@ from leader.cron.guarded_lines import (
     ParsedShellLine,
     parse_script,
 )
-from leader.cron.shell_parser import ShellSyntaxError, SourceMappedText, TextEdit, parse
 from leader.cron.syntax import (
     CronEntry,
     CrontabContents,
@@ -194,6 +194,20 @@ class CrontabLine:
         """
         jobs = [self.job] if self.job else [call.parsed for _, call in self.calls if call.name == "once"]
         return [job for job in jobs if not job.error]
+
+    @cached_property
+    def job_scripts(self) -> list[tuple[LeaderCommandArguments, ParsedShellLine]]:
+        """Each job under `leader once` or `leader-once`, with the script whose exit code is its result."""
+        if self.script is None:
+            return []
+        if self.job:
+            return [(self.job, self.script)]
+        return [
+            (call.parsed, script.nested[command_id])
+            for script in self.script.all_scripts()
+            for command_id, call in script.calls.items()
+            if call.name == "once" and command_id in script.nested
+        ]
 
     @cached_property
     def assignments(self) -> dict[str, str]:

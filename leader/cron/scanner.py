@@ -23,14 +23,15 @@ from leader.cron.host import MAX_CRONTAB_BYTES
 from leader.cron.inventory_lines import UnresolvableCronLineError, inventory_lines, refused_lines, to_schedule
 from leader.cron.links import link_problem
 from leader.cron.parser import CronHostEnvironment, ParsedCrontab
-from leader.inventory.model import (
+from leader.cron.spool_header import strip_spool_header
+from leader.model.inventory import (
     MAX_ISSUES,
     CrontabInventory,
     CrontabIssue,
     GuardedCrontabLine,
     IncompleteScanReason,
 )
-from leader.inventory.schedule import EVERY_MINUTE, TimeZone
+from leader.model.schedule import EVERY_MINUTE, TimeZone
 
 MAX_CPU_S, MAX_UNPRIVILEGED_CPU_S = 15.0, 1.0
 EXTRA_CPU_LIMITS_S = (3.0, 3.0)
@@ -93,7 +94,7 @@ class CrontabScanner:
     def _crontab_names(self) -> Iterator[str]:
         yield SYSTEM_CRONTAB
         yield from self._list(CRON_D)
-        spools = CRON_SPOOLS[:1] if self.host.cron.name == DEBIAN.name else CRON_SPOOLS
+        spools = spool_directories(self.host.cron)
         for spool in {os.path.realpath(self._path(spool)): spool for spool in spools}.values():
             yield from (name for name in self._list(spool) if self.host.is_user(spool_owner(name)))
 
@@ -145,28 +146,17 @@ class CrontabScanner:
         max_bytes = MAX_CRONTAB_BYTES if self._is_privileged(name) else MAX_UNPRIVILEGED_BYTES
         with os.fdopen(os.open(self._path(name), os.O_RDONLY | os.O_NONBLOCK), "rb") as file:
             content = file.read(max_bytes + 1) or b""
-        if len(content) > max_bytes:
+        is_too_large = len(content) > max_bytes
+        content = strip_spool_header(name, content, self.host.cron)
+        if is_too_large:
             self._add_error(IncompleteScanReason.TOO_LARGE, name, content.count(b"\n") + 1)
         elif "leader" in (text := decode_crontab(content)):
             crontab = load_crontab(name, text, self.host, self.elections, status)
             if crontab.uses_leader:
                 self._add_crontab(crontab, content, status)
-            if "catch-up" in text:
-                self._add_launchers(crontab, content, status)
-
-    def _add_launchers(self, crontab: ParsedCrontab, content: bytes, status: os.stat_result) -> None:
-        """Note the users for whom cron runs `leader job catch-up` every minute."""
-        name, cron = crontab.name, self.host.cron
-        if not (has_valid_name(name, cron) and has_valid_permissions(name, status, cron, self.root)):
-            return
-        if cron.ignored_on_error == DEBIAN.ignored_on_error and any(malformed_lines(crontab, content)):
-            return
-        for line in crontab.lines:
-            entry = line.entry
-            if line.is_launcher:
-                schedule = replace(to_schedule(entry, cron), text=EVERY_MINUTE.text)
-                if schedule == EVERY_MINUTE:
-                    self._launcher_users.add(entry.user or crontab.owner)
+            cron = self.host.cron
+            if has_valid_name(name, cron) and has_valid_permissions(name, status, cron, self.root):
+                self._launcher_users.update(launcher_users(crontab, content))
 
     def _add_crontab(self, crontab: ParsedCrontab, content: bytes, status: os.stat_result) -> None:
         lines, unresolved, of_other_agents = self._resolve(crontab)
@@ -226,6 +216,11 @@ class CrontabScanner:
         return self.root / name.lstrip("/")
 
 
+def spool_directories(cron: CronDialect) -> Sequence[str]:
+    """Return the directories in which this cron may look for users' crontabs."""
+    return CRON_SPOOLS[:1] if cron.name == DEBIAN.name else CRON_SPOOLS
+
+
 def spool_owner(name: str) -> str:
     """Return the user whose personal crontab is at the path `name`, or "" for a system crontab."""
     directory, _, user = name.rpartition("/")
@@ -249,6 +244,21 @@ def has_valid_permissions(name: str, status: os.stat_result, cron: CronDialect, 
             with contextlib.suppress(KeyError):
                 owners.add(pwd.getpwnam(user).pw_uid)
     return status.st_uid in owners and not status.st_mode & cron.forbidden_mode
+
+
+def launcher_users(crontab: ParsedCrontab, content: bytes) -> Iterator[str]:
+    """Yield the users for whom a crontab that cron loads runs `leader job catch-up` every minute."""
+    cron = crontab.host.cron
+    if "catch-up" not in crontab.text:
+        return
+    if cron.ignored_on_error == DEBIAN.ignored_on_error and any(malformed_lines(crontab, content)):
+        return
+    for line in crontab.lines:
+        if (
+            line.is_launcher
+            and replace(to_schedule(line.entry, cron), text=EVERY_MINUTE.text) == EVERY_MINUTE
+        ):
+            yield line.entry.user or crontab.owner
 
 
 def malformed_lines(crontab: ParsedCrontab, content: bytes) -> Iterator[int]:

@@ -29,6 +29,7 @@ EXPORT_LINE = re.compile(r"^[ \t]*export[ \t].*$", re.MULTILINE)
 INIT_SCRIPT_OPTIONS = "$EXTRA_OPTS $DAEMON_ARGS $CRONDARGS"
 """The variables in which those files set the daemon's options."""
 VARIABLE = re.compile(r"\$\{?(\w+)\}?")
+OCTAL = re.compile(r"[0-7]+")
 INHERIT_PATH_OPTION = re.compile(r"-[cfilnps]*P[cfilnps]*")
 """With -P, as on Ubuntu, cron sets no PATH, so that of pam_env or of its service applies."""
 SERVICE_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -70,6 +71,12 @@ def default_path(root: Path, cron: CronDialect) -> str:
     inherited = service.environment.get("PATH", SERVICE_PATH)
     # cronie copies its own PATH into each entry, where it overrides that of pam_env.
     return inherited if cron.name == CRONIE.name else pam_environment(root, cron).get("PATH", inherited)
+
+
+def service_umask(root: Path) -> int:
+    """Return the `UMask=` of cron's unit, or 0 if it has none."""
+    values = _values(_unit_text(root), "UMask")
+    return int(values[-1], 8) if values and OCTAL.fullmatch(values[-1]) else 0
 
 
 def pam_environment(root: Path, cron: CronDialect) -> dict[str, str]:

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from leader.base import clock
 from leader.cron.service import read_cron_service
-from leader.inventory.schedule import TimeZone
+from leader.model.schedule import TimeZone
 
 DAY_S = 24 * 3600
 ZONE_NAME = re.compile(r"[\w<][\w+,:<>/-]*(?:\.\d[\w+,:/-]*)*", re.ASCII)

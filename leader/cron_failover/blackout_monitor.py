@@ -1,4 +1,4 @@
-"""Delay planned hand-overs while an `is-leader` line is due. `handover.py` says when and why."""
+"""Delay planned hand-overs while an `is-leader` line is due. `model/handover.py` says when and why."""
 
 import asyncio
 from collections.abc import Callable, Collection
@@ -6,19 +6,19 @@ from collections.abc import Callable, Collection
 from leader.base import clock
 from leader.base.logs import log
 from leader.base.scheduling import RedisHeartbeatSchedule
-from leader.cron_failover.handover import (
+from leader.election.driver import ElectionDriver
+from leader.election.rules.events import NS_PER_MS, PreemptionDeferred
+from leader.model.handover import (
     AFTER_DUE_MS,
     BEFORE_DUE_MS,
+    POLL_INTERVAL_S,
     HandoverBlackoutWindow,
     due_windows,
     window_minute_ms,
 )
-from leader.election.driver import ElectionDriver
-from leader.election.rules.events import NS_PER_MS, PreemptionDeferred
-from leader.inventory.local_inventory import LocalCrontabInventory
-from leader.inventory.model import NodeCronSnapshot
+from leader.model.inventory import NodeCronSnapshot
+from leader.model.view import LocalCron
 
-POLL_INTERVAL_S = 0.05
 UPDATE_INTERVAL_NS = 5 * clock.SECOND_NS
 
 
@@ -28,7 +28,7 @@ class HandoverBlackoutMonitor:
     A blackout window is the time just before and after cron starts a job that uses `leader is-leader`.
     """
 
-    def __init__(self, driver: ElectionDriver, inventory: LocalCrontabInventory) -> None:
+    def __init__(self, driver: ElectionDriver, inventory: LocalCron) -> None:
         self._driver = driver
         self._inventory = inventory
         self._preempting = [name for name, elector in driver.electors.items() if elector.settings.preempt]

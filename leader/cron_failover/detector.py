@@ -11,14 +11,12 @@ from leader.base.capacity import MAX_JOBS
 from leader.claims.tick_claim import JobClaimRequest
 from leader.cron_failover.call_pattern import minute_of
 from leader.cron_failover.external_jobs import ExternalJob, record_caller, record_own_call
-from leader.cron_failover.readiness import CronReadiness
 from leader.cron_failover.waiting_calls import CallAnnouncement, LocalCallTracker, SharedCallRule, WaitingCall
 from leader.election.rules.events import NS_PER_MS, Instant
-from leader.inventory.model import CLOCK_CHANGE_MARGIN_MS, NodeCronSnapshot
-from leader.inventory.schedule import HOUR_MS, MINUTE_MS
+from leader.model.cron_readiness import CALL_TIMEOUT_MS, CronReadiness
+from leader.model.inventory import CLOCK_CHANGE_MARGIN_MS, NodeCronSnapshot
+from leader.model.schedule import HOUR_MS, MINUTE_MS
 
-CALL_TIMEOUT_MS = 15_000
-"""How long another node's call waits before it is evidence. By default it waits twice as long."""
 MAX_SILENCE_NS = HOUR_MS * NS_PER_MS
 """How long a missed call counts. The next job may be days away, and cron may be repaired before then."""
 RECOVERY_NS = MINUTE_MS * NS_PER_MS

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
 from leader.election.rules.events import NS_PER_MS, Instant
-from leader.inventory.schedule import DAY_MS
+from leader.model.schedule import DAY_MS
 
 MAX_EXTERNAL_JOBS, MAX_CALLERS = 200, 32
 EXPIRY_INTERVALS = 3

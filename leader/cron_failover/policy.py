@@ -15,18 +15,18 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from leader.base.immutable import immutable
-from leader.cron_failover.readiness import (
+from leader.election.rules.calls import LeaseHolder
+from leader.election.rules.elector import Elector
+from leader.election.rules.events import NS_PER_MS, CandidateNode, HandoverPolicyEvent, Instant
+from leader.election.rules.handover_policy import HandoverProposal
+from leader.election.rules.successors import PreemptionPolicy, best_candidate, is_live
+from leader.model.cron_readiness import (
     MAX_REPORTED_JOBS,
     CronHandoverBlock,
     CronHandoverBlockReason,
     CronReadiness,
     CronReadinessReport,
 )
-from leader.election.rules.calls import LeaseHolder
-from leader.election.rules.elector import Elector
-from leader.election.rules.events import NS_PER_MS, CandidateNode, HandoverPolicyEvent, Instant
-from leader.election.rules.handover_policy import HandoverProposal
-from leader.election.rules.successors import PreemptionPolicy, best_candidate, is_live
 
 GRACE_NS = 9000 * NS_PER_MS
 """Outlasts an outage of 5 s whose end is noticed up to 4 s late."""

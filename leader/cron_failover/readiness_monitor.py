@@ -8,6 +8,7 @@ import contextlib
 import logging
 import time
 from collections.abc import Callable, Iterator, Mapping
+from pathlib import Path
 
 from leader.base import clock
 from leader.base.event_bus import AgentEventBus
@@ -25,23 +26,24 @@ from leader.cron_failover.policy import (
     cron_handover_at,
     cron_report,
 )
-from leader.cron_failover.readiness import (
-    CronHandoverBlock,
-    CronReadiness,
-    NodeCronReadinessFault,
-    cron_faults,
-)
-from leader.cron_failover.state_file import CronFailoverStateFile, SavedCronFailoverState
+from leader.cron_failover.state_file import SavedCronFailoverState, open_cron_failover_file
 from leader.cron_failover.waiting_calls import CallAnnouncement
 from leader.election.driver import ElectionDriver
 from leader.election.notifications import publish_announcement
 from leader.election.rules.calls import HandoverAnnouncement
 from leader.election.rules.events import NS_PER_MS, Instant
+from leader.election.store import boot_id
 from leader.election.worker import RedisElectionWorker, responding_workers
-from leader.inventory.local_inventory import LocalCrontabInventory
-from leader.inventory.model import CLOCK_CHANGE_MARGIN_MS, NodeCronSnapshot
-from leader.node.membership import NodeRegistry
-from leader.node.registry_entry import WAITING_CALLS
+from leader.membership.entry import WAITING_CALLS
+from leader.membership.registry import NodeRegistry
+from leader.model.cron_readiness import (
+    CronHandoverBlock,
+    CronReadiness,
+    NodeCronReadinessFault,
+    cron_faults,
+)
+from leader.model.inventory import CLOCK_CHANGE_MARGIN_MS, NodeCronSnapshot
+from leader.model.view import ClusterView, LocalCron
 from leader.redis_client.problems import RedisNoReplyError, RedisRefusalError
 
 FAULT_INTERVAL_NS = 4 * clock.SECOND_NS
@@ -60,20 +62,20 @@ class CronReadinessMonitor:
         config: Config,
         *,
         driver: ElectionDriver,
-        inventory: LocalCrontabInventory,
-        inventories: Callable[[], Mapping[str, NodeCronSnapshot]],
+        inventory: LocalCron,
+        cluster: ClusterView,
         jobs: JobCoordinator,
         workers: Mapping[str, RedisElectionWorker],
         registry: NodeRegistry,
         event_bus: AgentEventBus,
         policies: Mapping[str, CronHandoverPolicy],
-        state_file: CronFailoverStateFile,
+        runtime_directory: Path,
         make_timer: Callable[[Callable[[], None]], CoalescingTimer],
     ) -> None:
         """Load the saved state into `policies`, which has the policy that each election's elector uses."""
         self._driver = driver
         self._inventory = inventory
-        self._inventories = inventories
+        self._cluster = cluster
         self._jobs = jobs
         self._registry = registry
         self._event_bus = event_bus
@@ -81,9 +83,9 @@ class CronReadinessMonitor:
         self._lease_ns = config.quorum.held_lease_ms * NS_PER_MS
         self._electors = driver.electors
         self._policies = policies
-        self._state_file = state_file
-        saved = state_file.load()
-        self._memories = {
+        self._state_file = open_cron_failover_file(runtime_directory, boot_id(), lambda: self._memories)
+        saved = self._state_file.load() or {}
+        self._memories: dict[str, SavedCronFailoverState] = {
             name: saved.get(name) or SavedCronFailoverState()
             for name, election in config.elections.items()
             if election.follow_cron and election.priority > 0
@@ -109,7 +111,7 @@ class CronReadinessMonitor:
                 await heartbeats.poll(FAULT_INTERVAL_NS, lambda: not self._check_for_fault())
         finally:
             self._timer.cancel()
-            self._state_file.save(self._memories)
+            self._state_file.flush()
 
     async def announce_calls(self) -> None:
         """Tell the other nodes about this node's calls, until cancelled."""
@@ -119,7 +121,7 @@ class CronReadinessMonitor:
         now, wall_ms, announcements = clock.now_ns(), clock.wall_ms(), []
         for election, detector in self._detectors.items():
             if detector.calls.has_unannounced_calls:
-                leader = self._inventories().get(self._leader(election, now)) or NodeCronSnapshot("")
+                leader = self._cluster.inventories().get(self._leader(election, now)) or NodeCronSnapshot("")
                 announcements.append(detector.take_announcement(leader, now, wall_ms))
             if detector.calls.has_unannounced_calls:
                 self._announcer.wake()
@@ -182,7 +184,7 @@ class CronReadinessMonitor:
         """Record another node's calls. Only registered nodes count, which bounds the memory."""
         detector, caller = (
             self._detectors.get(announcement.election),
-            self._inventories().get(announcement.node),
+            self._cluster.inventories().get(announcement.node),
         )
         if detector is None or caller is None or caller.node == self._node:
             return
@@ -212,7 +214,7 @@ class CronReadinessMonitor:
         if pending := [deadline for deadline in deadlines if deadline > now]:
             self._timer.schedule((min(pending) - now) / clock.SECOND_NS)
         self._log_changes(now)
-        self._state_file.save(self._memories)
+        self._state_file.flush()
 
     def _observe(self, election: str, now: Instant, wall_ms: int) -> CronReadinessObserved:
         detector = self._detectors[election]
@@ -221,7 +223,7 @@ class CronReadinessMonitor:
             self._inventory.current,
             now,
             wall_ms,
-            older_nodes=self._older_nodes(now),
+            older_nodes=self._older_nodes(),
             is_near_offset_change=_is_near_offset_change(wall_ms),
         )
         return CronReadinessObserved(
@@ -232,12 +234,10 @@ class CronReadinessMonitor:
             callers=detector.callers,
         )
 
-    def _older_nodes(self, now: Instant) -> Iterator[NodeCronSnapshot]:
+    def _older_nodes(self) -> Iterator[NodeCronSnapshot]:
         """Yield the live nodes whose agents do not announce their calls."""
-        inventories = self._inventories()
-        for node, (seen_at, entry) in self._registry.nodes().items():
-            if WAITING_CALLS not in entry.features and node in inventories and now - seen_at < self._lease_ns:
-                yield inventories[node]
+        older = self._cluster.nodes_without(WAITING_CALLS) & self._cluster.alive()
+        yield from (node for name, node in self._cluster.inventories().items() if name in older)
 
     def _log_changes(self, now: Instant) -> None:
         publish, logged = self._event_bus.publish, self._logged_faults

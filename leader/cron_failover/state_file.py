@@ -4,13 +4,13 @@ Its times are on the boot clock, so it is valid for one boot.
 """
 
 import json
+from collections.abc import Callable, Mapping
 from dataclasses import asdict, field
 from pathlib import Path
 from typing import Any
 
-from leader.base import files
 from leader.base.immutable import immutable
-from leader.base.logs import log
+from leader.base.state_file import StateFile
 from leader.base.validators import require_strings
 from leader.cron_failover.detector import SavedCronObservations
 from leader.cron_failover.external_jobs import ExternalJob
@@ -36,40 +36,20 @@ class SavedCronFailoverState:
 _EMPTY = SavedCronFailoverState()
 
 
-class CronFailoverStateFile:
-    """The file that keeps each election's cron failures and resulting handovers across agent restarts."""
+def open_cron_failover_file(
+    runtime: Path, boot: str, states: Callable[[], Mapping[str, SavedCronFailoverState]]
+) -> StateFile[dict[str, SavedCronFailoverState]]:
+    """Return the file that saves the result of `states`, by election. After a reboot it loads as empty."""
 
-    def __init__(self, runtime: Path, boot: str) -> None:
-        self._path = runtime / FILE_NAME
-        self._boot = boot
-        self._saved: dict[str, Any] = {}
+    def encode() -> str:
+        elections = {election: _encode(state) for election, state in states().items() if state != _EMPTY}
+        return json.dumps({"boot": boot, "elections": elections}) if elections else ""
 
-    def load(self) -> dict[str, SavedCronFailoverState]:
-        """Return the saved cron failures and resulting leadership handovers, by election.
+    def decode(saved: dict[str, Any]) -> dict[str, SavedCronFailoverState]:
+        elections = saved["elections"] if saved["boot"] == boot else {}
+        return {election: _decode(values) for election, values in elections.items()}
 
-        The result is empty if the file is missing, damaged or from before the last reboot.
-        """
-        try:
-            document = json.loads(files.read_limited(self._path, MAX_BYTES))
-            self._saved = document["elections"] if document["boot"] == self._boot else {}
-            return {election: _decode(values) for election, values in self._saved.items()}
-        except (OSError, ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError):
-            return {}
-
-    def save(self, memories: dict[str, SavedCronFailoverState]) -> None:
-        """Save each election's cron failures and resulting leadership handovers, if they have changed."""
-        elections = {election: _encode(memory) for election, memory in memories.items() if memory != _EMPTY}
-        if elections == self._saved:
-            return
-        self._saved = elections
-        try:
-            files.replace(self._path, json.dumps({"boot": self._boot, "elections": elections}), durably=False)
-        except OSError as error:
-            log.warning(
-                "%s cannot be written (%s): free up space in the runtime directory",
-                self._path,
-                error.strerror,
-            )
+    return StateFile(runtime / FILE_NAME, encode, decode, max_bytes=MAX_BYTES, durably=False)
 
 
 def _encode(state: SavedCronFailoverState) -> dict[str, Any]:

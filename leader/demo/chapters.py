@@ -10,7 +10,7 @@ from functools import partial
 from leader.base import clock
 from leader.base.clock import SECOND_MS
 from leader.base.immutable import immutable
-from leader.demo.crontab import COMPOUND_LINE, FAILING_ATTEMPTS, RETRIED_LINE
+from leader.demo.crontab import FAILING_ATTEMPTS, GUARDS, ONCE, RETRIED_LINE
 from leader.demo.stage import (
     EMPTIED,
     FINE_POLL_S,
@@ -38,7 +38,7 @@ VOTE_LIMIT_MS = 2 * LEASE_MS + 1000
 QUORUM_LOSS_LIMIT_MS = LEASE_MS
 FAULT_DURATION_MS = LEASE_MS * 11 // 10
 """Longer than a lease, so a leader that cannot renew during the fault loses its lease."""
-ORDINARY_TICKS = 8
+ORDINARY_TICKS = 3
 
 
 @immutable
@@ -63,32 +63,22 @@ def elect_first_leader(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
     cluster.start_agents()
     cluster.wait_until("a response from every agent", cluster.all_agents_respond, START_TIMEOUT_MS)
     started = clock.now_ns()
-    cluster.start_crontab()
-    cluster.log(
-        f"three agents run; servers without a record are watched for one lease, {short_duration(LEASE_MS)}"
-    )
+    cluster.log(f"three agents run; new Redis servers vote after one lease, {short_duration(LEASE_MS)}")
     leader = cluster.wait_until("a first leader", cluster.leader, FIRST_LEADER_LIMIT_MS, poll_s=FINE_POLL_S)
     took = elapsed_ms(started)
     cluster.log(f"{leader.node} leads with term {leader.term}, {format_elapsed(took)} later")
+    cluster.start_crontab()
     return [DemoMeasurement("three agents run to the first leader", took, FIRST_LEADER_LIMIT_MS)]
 
 
 def run_without_faults(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
     """Check that a healthy cluster executes each scheduled run exactly once.
 
-    Also check this for a crontab line that consists of several commands, and for one that needs retries.
+    Also check this for a job that needs retries.
     """
     leader = cluster.wait_for_leader()
     runs = check_ticks(cluster, leader, first=cluster.crontab.started, ticks=ORDINARY_TICKS)
-    cluster.log(f"{runs} ticks of `leader is-leader && job` on every node: each ran once, on {leader.node}")
-    calls = cluster.crontab.start_line(COMPOUND_LINE)
-    cluster.wait_until("a line", lambda: all(call.poll() is not None for call in calls), START_TIMEOUT_MS)
-    ran = cluster.crontab.recorded_nodes("line")
-    if len(ran) != 2 or len(set(ran)) != 1:  # noqa: PLR2004 - the line has two commands
-        raise DemoCheckError(
-            f"the parts of a line below SHELL=/usr/bin/leader-once ran on: {', '.join(ran) or 'no node'}"
-        )
-    cluster.log(f"`cd DIR && job; another` below SHELL=/usr/bin/leader-once: all of it ran once, on {ran[0]}")
+    cluster.log(f"{runs} runs were due on all three nodes: each ran once, on {leader.node}")
     show_retry(cluster)
     return []
 
@@ -117,14 +107,15 @@ def kill_leader(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
     The time limit is the lease duration plus one heartbeat interval plus one second.
     """
     leader = cluster.wait_for_leader()
+    first = cluster.crontab.started
     cluster.nodes[leader.node].kill()
     killed = clock.now_ns()
     cluster.log(f"kill -9 of the agent on {leader.node}, which leads")
     new = wait_for_successor(cluster, leader, CRASH_LIMIT_MS)
     took = elapsed_ms(killed)
-    cluster.log(f"{new.node} leads with term {new.term}, {format_elapsed(took)} later")
+    cluster.log(f"{new.node} leads {format_elapsed(took)} later, and {leader.node} is restarted")
     cluster.rejoin(leader.node, new)
-    cluster.log(f"{leader.node} is back, as a candidate")
+    log_outcomes(cluster, first)
     return [DemoMeasurement("kill -9 of the leading agent to the next leader", took, CRASH_LIMIT_MS)]
 
 
@@ -143,13 +134,9 @@ def hand_over(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
     node.terminate()
     new = wait_for_successor(cluster, leader, HAND_OVER_LIMIT_MS)
     took = elapsed_ms(signalled)
-    cluster.log(
-        f"SIGTERM to the agent on {leader.node}: {new.node} leads with term {new.term}, "
-        f"{format_elapsed(took)} later"
-    )
+    cluster.log(f"planned restart of {leader.node}: {new.node} leads {format_elapsed(took)} later")
     cluster.wait_until(f"the end of the agent on {leader.node}", node.has_exited, DETECTION_LIMIT_MS)
     cluster.rejoin(leader.node, new)
-    cluster.log(f"{leader.node} is back, as a candidate")
     return [DemoMeasurement("SIGTERM to the leading agent to the next leader", took, HAND_OVER_LIMIT_MS)]
 
 
@@ -160,7 +147,7 @@ def fail_one_server(cluster: DemoCluster, name: str, fault: str) -> Sequence[Dem
     same_leader = cluster.same_leader_check(leader)
     injected = clock.now_ns()
     cluster.inject_fault(name, fault)
-    cluster.log(f"server {name} is {fault}")
+    cluster.log(f"Redis server {name} is {fault}; the other four are a majority")
     cluster.wait_until(
         "the leader detecting the fault",
         lambda: cluster.is_fault_detected(name, leader),
@@ -184,10 +171,8 @@ def fail_one_server(cluster: DemoCluster, name: str, fault: str) -> Sequence[Dem
     took = elapsed_ms(healed)
     runs = check_ticks(cluster, leader, first, ticks=0)
     when = "after that" if fault == EMPTIED else "after it was back"
-    cluster.log(
-        f"nothing happened: {leader.node} leads with the same term, {runs} ticks ran; "
-        f"server {name} votes again, {format_elapsed(took)} {when}"
-    )
+    cluster.log(f"jobs went on: {runs} of {runs} runs started, and {leader.node} still leads")
+    cluster.log(f"server {name} votes again, {format_elapsed(took)} {when}")
     return [DemoMeasurement(f"one server {fault} to its next vote", took, VOTE_LIMIT_MS)]
 
 
@@ -207,26 +192,32 @@ def kill_majority(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
     )
     took = elapsed_ms(killed)
     first = cluster.crontab.started
-    cluster.pass_time(LEASE_MS // 2, invariant=lambda: check_no_leader(cluster))
-    ticks = range(first, cluster.crontab.finished)
-    runs = cluster.crontab.tally().count(ticks).runs
-    if runs:
-        raise DemoCheckError(f"{runs} jobs ran while nobody led")
-    cluster.log(f"{leader.node} stopped leading {format_elapsed(took)} later; {len(ticks)} ticks, no job ran")
+    cluster.wait_until(
+        "a scheduled run",
+        lambda: cluster.crontab.finished > first,
+        START_TIMEOUT_MS,
+        invariant=lambda: check_no_leader(cluster),
+    )
+    if any(row.ran_once or row.ran_twice for row in cluster.crontab.totals(first)):
+        raise DemoCheckError("a job ran while nobody led")
+    cluster.log(f"{leader.node} stopped leading {format_elapsed(took)} later, and no job starts")
     return [DemoMeasurement("majority killed to nobody leading", took, QUORUM_LOSS_LIMIT_MS)]
 
 
 def restore_majority(cluster: DemoCluster) -> Sequence[DemoMeasurement]:
     """Restart the killed Redis servers without their data, and check that a leader is elected again."""
     started = clock.now_ns()
+    # Count from the first run that has waited since the majority was lost.
+    finished = cluster.crontab.finished
+    ticks = enumerate(cluster.crontab.ticks(ONCE, range(finished)))
+    first = next((number for number, tick in ticks if tick.has_active_call and not tick.nodes), finished)
     cluster.heal()
     cluster.log("the three are back, with no data: they vote after one lease")
     leader = cluster.wait_until("a leader", cluster.leader, VOTE_LIMIT_MS, poll_s=FINE_POLL_S)
     took = elapsed_ms(started)
-    check_ticks(cluster, leader, first=cluster.crontab.started, ticks=2)
-    cluster.log(
-        f"{leader.node} leads with term {leader.term}, {format_elapsed(took)} later, and its jobs run"
-    )
+    cluster.log(f"{leader.node} leads with term {leader.term}, {format_elapsed(took)} later")
+    check_ticks(cluster, leader, first=cluster.crontab.started, ticks=1)
+    log_outcomes(cluster, first)
     return [DemoMeasurement("majority back to the next leader", took, VOTE_LIMIT_MS)]
 
 
@@ -272,8 +263,29 @@ def check_no_leader(cluster: DemoCluster) -> None:
         raise DemoCheckError(f"{leader.node} leads without a majority")
 
 
+def wait_for_runs(cluster: DemoCluster, numbers: range) -> None:
+    """Wait until each of these scheduled runs has started or is lost, under both guards."""
+
+    def are_decided() -> bool:
+        ticks = (tick for guard in GUARDS for tick in cluster.crontab.ticks(guard, numbers))
+        return all(tick.nodes or not tick.has_active_call for tick in ticks)
+
+    cluster.wait_until("the waiting runs", are_decided, START_TIMEOUT_MS)
+
+
+def log_outcomes(cluster: DemoCluster, first: int) -> None:
+    """Log how many of the scheduled runs from number `first` on each guard has started."""
+    numbers = range(first, cluster.crontab.finished)
+    wait_for_runs(cluster, numbers)
+    once, is_leader = (sum(bool(tick.nodes) for tick in cluster.crontab.ticks(g, numbers)) for g in GUARDS)
+    cluster.log(f"of {len(numbers)} runs due meanwhile, leader-once started {once} and is-leader {is_leader}")
+    if once < len(numbers):
+        cluster.log("leader-once loses a run if the old leader had begun to claim it, or if")
+        cluster.log("its wait ends first; `leader jobs` shows it as interrupted or missed")
+
+
 def check_ticks(cluster: DemoCluster, leader: ObservedLeader, first: int, ticks: int) -> int:
-    """Check that each scheduled run of the demo job executes exactly once, on `leader`.
+    """Check that each scheduled run executes exactly once under each guard, on `leader`.
 
     The check starts at run number `first` and waits until at least `ticks` runs have finished.
     Return the number of runs checked.
@@ -282,16 +294,16 @@ def check_ticks(cluster: DemoCluster, leader: ObservedLeader, first: int, ticks:
         DemoCheckError: A scheduled run did not execute exactly once, on the leader.
     """
     cluster.wait_until(
-        "ticks",
+        "the scheduled runs",
         lambda: cluster.crontab.finished >= first + ticks,
         START_TIMEOUT_MS,
         invariant=cluster.same_leader_check(leader),
     )
-    finished = range(first, cluster.crontab.finished)
-    tally = cluster.crontab.tally()  # read second, so that it covers all of those ticks
-    for tick in finished:
-        if tally.nodes(tick) != [leader.node]:
-            raise DemoCheckError(
-                f"tick {tick} ran on {', '.join(tally.nodes(tick)) or 'no node'}, not on {leader.node}"
-            )
-    return len(finished)
+    numbers = range(first, cluster.crontab.finished)
+    wait_for_runs(cluster, numbers)
+    for guard in GUARDS:
+        for tick in cluster.crontab.ticks(guard, numbers):
+            if list(tick.nodes) != [leader.node]:
+                nodes = ", ".join(tick.nodes) or "no node"
+                raise DemoCheckError(f"a job under `{guard}` ran on {nodes}, not on {leader.node}")
+    return len(numbers)

@@ -19,7 +19,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from types import FrameType
 
-from leader.base.files import check_directory_owner, open_regular_file
+from leader.base.files import check_directory_owner, open_regular_file, read_stripped
 from leader.demo.local_servers import LocalRedisServers
 from leader.errors import RedisServerUnusableError
 from leader.redis_client.executable import find_server
@@ -219,11 +219,7 @@ def _read_urls(connection: socket.socket, directory: Path) -> list[str]:
 
 
 def _startup_error(directory: Path) -> str:
-    log = directory / _LOG_NAME
-    try:
-        lines = log.read_text(errors="replace").strip().splitlines()
-    except OSError:
-        lines = []
+    lines = read_stripped(directory / _LOG_NAME).splitlines()
     return f"the --dev quorum in {directory} did not start: {lines[-1] if lines else 'its log is empty'}"
 
 

@@ -13,7 +13,7 @@ from typing import Any, Self
 
 from leader.base import clock
 from leader.demo.chapters import STORY, DemoChapter, DemoMeasurement, format_elapsed
-from leader.demo.crontab import RECENT_TICKS, DemoRunTotals
+from leader.demo.crontab import GUARDS
 from leader.demo.nodes import DemoNode
 from leader.demo.stage import (
     INSTANCES,
@@ -24,7 +24,7 @@ from leader.demo.stage import (
     DemoStoppedError,
     elapsed_ms,
 )
-from leader.tui.demo import DemoDisplayFrame, DemoNodeRow, DemoRedisServerState, DemoResultRow
+from leader.tui.demo import DemoDisplayFrame, DemoGuardRow, DemoNodeRow, DemoRedisServerState, DemoResultRow
 
 
 @dataclass(slots=True)
@@ -48,19 +48,15 @@ def run_chapter(cluster: DemoCluster, chapter: DemoChapter, outcome: DemoResults
     return True
 
 
-def result_rows(outcome: DemoResults, count: DemoRunTotals) -> list[DemoResultRow]:
-    """Build the rows of the demo's result table: measured times, failures and counts of job runs."""
+def result_rows(outcome: DemoResults, totals: Iterable[DemoGuardRow]) -> list[DemoResultRow]:
+    """Build the rows of the demo's result table: measured times, failures and repeated runs."""
     lines = [
         _slowest_row(label, measurements)
         for label, measurements in _group_by_label(outcome.measurements).items()
     ]
     lines += [DemoResultRow(title, "", "", passed=False) for title, _ in outcome.failures]
-    return [
-        *lines,
-        DemoResultRow("ticks", str(count.ticks), "", passed=True),
-        DemoResultRow("ticks run twice", str(count.duplicates), "0", passed=count.duplicates == 0),
-        DemoResultRow("ticks without a run", str(count.missed), "", passed=True),
-    ]
+    twice = sum(row.ran_twice for row in totals)
+    return [*lines, DemoResultRow("runs started twice", str(twice), "0", passed=twice == 0)]
 
 
 def _group_by_label(measurements: Iterable[DemoMeasurement]) -> dict[str, list[DemoMeasurement]]:
@@ -82,7 +78,9 @@ def _slowest_row(label: str, measurements: list[DemoMeasurement]) -> DemoResultR
     )
 
 
+HEADLINE = f"leader demo: three nodes, five Redis servers, a {LEASE_MS // 1000} s lease. Ctrl-C ends it."
 PAUSE_MS = 3000
+RECENT_TICKS = 25
 MAX_EVENTS = 20
 OPENING, CYCLE = STORY[:2], STORY[2:]
 
@@ -154,22 +152,15 @@ class DemoChapterRunner:
         """Collect the current state of the cluster for one frame of the display."""
         cluster = self._cluster
         statuses = {name: node.status() for name, node in cluster.nodes.items()}
-        finished = cluster.crontab.finished  # first, so that the tally has the runs of all these ticks
-        tally = cluster.crontab.tally()
-        count = tally.count(range(finished))
+        finished = cluster.crontab.finished
+        recent = range(max(0, finished - RECENT_TICKS), finished)
         return DemoDisplayFrame(
-            headline=_headline(statuses),
+            headline=HEADLINE,
             lease_ms=LEASE_MS,
-            nodes=[
-                _node_line(node, statuses[node.name], tally.runs_of(node.name))
-                for node in cluster.nodes.values()
-            ],
+            nodes=[_node_line(node, statuses[node.name]) for node in cluster.nodes.values()],
             instances=[_instance_line(name, cluster.states[name], statuses) for name in INSTANCES],
-            recent=[tally.nodes(tick) for tick in range(max(0, finished - RECENT_TICKS), finished)],
-            summary=(
-                f"         {count.ticks} ticks, {count.runs} runs, {count.duplicates} run twice, "
-                f"{count.missed} without a run"
-            ),
+            totals=cluster.crontab.totals(),
+            recent={guard: cluster.crontab.ticks(guard, recent) for guard in GUARDS},
             chapter=self.chapter,
             events=self._events.recent(),
         )
@@ -178,19 +169,11 @@ class DemoChapterRunner:
 StatusByNode = dict[str, dict[str, Any] | None]
 
 
-def _headline(statuses: StatusByNode) -> str:
-    servers = {
-        instance["server"] for status in statuses.values() if status for instance in status["instances"]
-    } - {""}
-    kind = f" ({', '.join(sorted(servers))})" if servers else ""
-    return f"leader demo: three agents, five servers{kind}, a lease of {LEASE_MS // 1000} s. Ctrl-C ends it."
-
-
-def _node_line(node: DemoNode, status: dict[str, Any] | None, runs: int) -> DemoNodeRow:
+def _node_line(node: DemoNode, status: dict[str, Any] | None) -> DemoNodeRow:
     if status is None:
-        return DemoNodeRow(node.name, "", 0, 0, runs)
+        return DemoNodeRow(node.name, "", 0, 0)
     election = status["elections"][0]
-    return DemoNodeRow(node.name, election["role"], election["term"], election["remaining_ms"], runs)
+    return DemoNodeRow(node.name, election["role"], election["term"], election["remaining_ms"])
 
 
 def _instance_line(name: str, state: str, statuses: StatusByNode) -> DemoRedisServerState:

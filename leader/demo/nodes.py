@@ -7,6 +7,7 @@ from pathlib import Path
 
 from leader.api.client import Client
 from leader.base.durations import format_duration
+from leader.base.files import read_stripped
 from leader.base.paths import CRON_ROOT_VARIABLE, NO_CRON_ROOT
 from leader.base.snapshot import LeadershipStatus
 from leader.errors import AgentUnreachable
@@ -106,10 +107,7 @@ class DemoNode:
 
     def last_log_line(self) -> str:
         """Return the last line of the agent's log."""
-        try:
-            lines = self._log.read_text(errors="replace").strip().splitlines()
-        except OSError:
-            lines = []
+        lines = read_stripped(self._log).splitlines()
         return lines[-1] if lines else "nothing"
 
     @property

@@ -4,18 +4,18 @@ These are not errors of the loader, so that an agent still starts with a file th
 """
 
 import os
-import pwd
 import re
 import shutil
 import stat
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from leader.alerts.programs import DEFAULT_PATH, missing_program_error
 from leader.base.setting_commands import format_list_arguments
 from leader.config.model import Config
 from leader.config.table import format_value
+from leader.cron.host import is_user
 from leader.doctor import DoctorFinding, FindingSeverity
+from leader.problems.programs import DEFAULT_PATH, missing_program_error
 
 NEVER_LEADS = "the health check always fails, so this node cannot lead"
 SEPARATOR = re.compile(r"[,;\s]+")
@@ -114,7 +114,7 @@ def _check_lists(config: Config) -> Iterator[DoctorFinding]:
         (
             "jobs.users",
             config.jobs.users,
-            [name for name in config.jobs.users if not _is_user(name)],
+            [name for name in config.jobs.users if not is_user(name)],
             "none of them may run jobs",
         ),
         (
@@ -143,14 +143,6 @@ def _check_lists(config: Config) -> Iterator[DoctorFinding]:
 
 def _set_list_command(key: str, items: Sequence[str]) -> str:
     return f"`leader config set {key} {format_list_arguments(items)}`"
-
-
-def _is_user(name: str) -> bool:
-    try:
-        pwd.getpwnam(name)
-    except KeyError:
-        return False
-    return True
 
 
 def _finding(code: str, summary: str, impact: str, remedy: str) -> DoctorFinding:

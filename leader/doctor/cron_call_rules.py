@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from difflib import get_close_matches
 
 from leader.base.setting_commands import add_job_user_command
+from leader.base.shell_parser import ShellToken, SourceMappedText, TextEdit
 from leader.cron.guard_coverage import IncompleteCrontabGuard
 from leader.cron.guarded_lines import (
     COMMANDS,
@@ -16,7 +17,6 @@ from leader.cron.guarded_lines import (
     ParsedShellLine,
 )
 from leader.cron.parser import ONCE_SHELL, CrontabLine, ParsedCrontab
-from leader.cron.shell_parser import ShellToken, SourceMappedText, TextEdit
 from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem
 
 SETTINGS_OF_COMPOUND = re.compile(

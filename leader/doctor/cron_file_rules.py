@@ -6,10 +6,11 @@ from collections.abc import Iterator
 from pathlib import PurePath
 
 from leader.base.sanitize import NAME_CHARACTERS
+from leader.base.shell_parser import TextEdit
 from leader.cron.dialects import ANACRON, FIELDS, SYSTEMD, WHITESPACE
 from leader.cron.links import link_problem
 from leader.cron.parser import PASTED_CHARACTER, PASTED_CHARACTERS, ParsedCrontab
-from leader.cron.shell_parser import TextEdit
+from leader.cron.spool_header import is_spool_file
 from leader.cron.syntax import BAD_OPTION, InvalidCrontabLine
 from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem
 
@@ -22,7 +23,7 @@ def check_daemon(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report that the cron daemon is not running although the crontab has leader-only jobs."""
     if crontab.host.is_cron_stopped and crontab.guarded and crontab.host.cron not in (ANACRON, SYSTEMD):
         summary, impact = "no cron daemon is running", "its jobs run nowhere while this node leads"
-        remedy = "install and start cron: systemctl enable --now cron (or crond)"
+        remedy = "install and start cron: systemctl enable --now cron (or crond, or cronie)"
         yield CrontabProblem(CRITICAL, "crontab-no-cron", 0, summary, impact, remedy)
 
 
@@ -61,7 +62,7 @@ def check_permissions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 def check_spool_permissions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report a user's crontab that was copied into the spool directory with the wrong mode."""
     cron = crontab.host.cron
-    if crontab.file is None or not PurePath(crontab.name).match("spool/cron/crontabs/*"):
+    if crontab.file is None or not is_spool_file(crontab.name):
         return
     mode = stat.S_IMODE(crontab.file.st_mode)
     if cron.spool_mode and mode != cron.spool_mode:

@@ -4,10 +4,17 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 
+from leader.base.shell_parser import ShellCommandList, SimpleShellCommand, TextEdit
 from leader.cron.dialects import schedules_overlap
-from leader.cron.guarded_lines import GUARDS, ParsedShellLine, command_name, program_name, simple_commands
+from leader.cron.guarded_lines import (
+    GUARDS,
+    ParsedShellLine,
+    command_name,
+    program_name,
+    program_words,
+    simple_commands,
+)
 from leader.cron.parser import ONCE_SHELL, CrontabLine, JobIndex, ParsedCrontab
-from leader.cron.shell_parser import ShellCommandList, SimpleShellCommand, TextEdit
 from leader.cron.syntax import CronEntry
 from leader.doctor.cron_problem import CRITICAL, INFO, WARNING, CrontabProblem, format_line_numbers
 
@@ -15,9 +22,18 @@ SILENT_COMMANDS = {
     *("", "set", "export", "sleep", "umask", ".", "source", "[["),
     *("true", ":", "exit", "false", "cd", "mail", "mailx", "sendmail", "logger", "systemd-cat", "test", "["),
 }
-DEFAULT_GAP_MS = 45_000
 RELEASE_PATH = re.compile(r"/(?:releases?|deploys?|deployments|revisions)/(?:v?\d[\w.-]*|[0-9a-f]{7,40}\b)")
-PER_MACHINE_PROGRAMS = {"run-parts", "anacron", "logrotate", "apt-get", "unattended-upgrade"}
+PER_MACHINE_PROGRAMS = {"anacron", "apt-get", "unattended-upgrade"}
+SYSTEM_ARGUMENTS = {
+    "run-parts": re.compile(r"/etc/(?:cron\.(?:hour|dai|week|month|year)ly|periodic/\w+)/?"),
+    "logrotate": re.compile(r"/etc/logrotate\.(?:conf|d(?:/.*)?)"),
+}
+"""Programs that applications use too, with the arguments that make them maintain the machine."""
+USUALLY_PER_MACHINE = {
+    *SYSTEM_ARGUMENTS,
+    *("reboot", "shutdown", "apt", "aptitude", "dnf", "yum", "zypper", "apk", "fstrim", "updatedb"),
+    *("certbot", "puppet", "chef-client", "ansible-pull", "salt-call", "freshclam", "ntpdate"),
+}
 TEXT_COMMANDS = {"echo", "printf", "logger", "mail", "mailx", "grep", "cd", "ssh"}
 """Programs that do not run their arguments on this machine."""
 HOSTNAME = re.compile(r"(?<![\w.-])hostname(?![\w./=-])")
@@ -30,10 +46,15 @@ def check_per_machine_jobs(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     for line in crontab.lines:
         if line.shell != ONCE_SHELL:
             continue
-        if line.entry.schedule is None or _maintains_machine(line):
+        commands = _local_commands(line)
+        programs = [word for command in commands for word in program_words(command, USUALLY_PER_MACHINE)[:1]]
+        if line.entry.schedule is None or any(map(_maintains_machine, commands)):
             severity, summary = CRITICAL, "this line is meant for every node"
         elif crontab.name == "/etc/crontab":
             severity, summary = CRITICAL, "everything in /etc/crontab is meant for every node"
+        elif programs:
+            name = program_name(programs[0])
+            severity, summary = INFO, f"this line runs {name}, so it may be meant for every node"
         elif HOSTNAME.search(line.entry.line, line.entry.start):
             severity, summary = INFO, "this line uses the host name, so it may be meant for every node"
         else:
@@ -41,13 +62,17 @@ def check_per_machine_jobs(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         yield CrontabProblem(severity, "crontab-every-node", line.entry.number, summary, impact, remedy)
 
 
-def _maintains_machine(line: CrontabLine) -> bool:
-    return line.script is not None and any(
-        PER_MACHINE_PROGRAMS.intersection(map(program_name, command.words))
-        for script in line.script.all_scripts()
-        for command, _ in simple_commands(script.tree)
-        if command_name(command) not in TEXT_COMMANDS
-    )
+def _local_commands(line: CrontabLine) -> list[SimpleShellCommand]:
+    scripts = line.script.all_scripts() if line.script else ()
+    commands = (command for script in scripts for command, _ in simple_commands(script.tree))
+    return [command for command in commands if command_name(command) not in TEXT_COMMANDS]
+
+
+def _maintains_machine(command: SimpleShellCommand) -> bool:
+    names = set(map(program_name, command.words))
+    patterns = [SYSTEM_ARGUMENTS[name] for name in names & SYSTEM_ARGUMENTS.keys()]
+    has_system_argument = any(pattern.fullmatch(word.text) for pattern in patterns for word in command.words)
+    return has_system_argument or bool(names & PER_MACHINE_PROGRAMS)
 
 
 def check_job_names(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
@@ -110,14 +135,13 @@ def _jobs(line: CrontabLine, user: str) -> Iterator[tuple[tuple[str, ...], int, 
     if line.job:
         if not line.job.error:
             key = (*line.job.names, line.job.values["--election"])
-            yield key if line.assignments.get("LEADER_JOB") else (*key, user), DEFAULT_GAP_MS, ()
+            yield key if line.assignments.get("LEADER_JOB") else (*key, user), line.job.gap_ms, ()
         return
     for script, call in line.calls:
         if call.name == "once" and call.parsed.names:
             word = next(word for word in call.own_arguments if word.text == call.parsed.names[0])
             edit = script.text.insert_after(word.end, f"-{line.entry.number}")
-            gap_ms = call.gap_ms or DEFAULT_GAP_MS
-            yield (call.parsed.names[0], call.election), gap_ms, (edit,)
+            yield (call.parsed.names[0], call.election), call.parsed.gap_ms, (edit,)
 
 
 def check_unguarded(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:

@@ -4,9 +4,9 @@ import re
 from collections.abc import Iterator
 from itertools import takewhile
 
+from leader.base.shell_parser import SimpleShellCommand
 from leader.cron.guarded_lines import WRAPPERS, ParsedShellLine, command_name, program_name, simple_commands
 from leader.cron.parser import CrontabLine, ParsedCrontab
-from leader.cron.shell_parser import SimpleShellCommand
 from leader.doctor.cron_problem import INFO, WARNING, CrontabProblem
 
 # These match flock's options, joined by spaces. Source: flock(1).

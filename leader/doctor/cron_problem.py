@@ -3,8 +3,8 @@
 from collections.abc import Iterable
 
 from leader.base.immutable import immutable
+from leader.base.shell_parser import TextEdit
 from leader.cron.parser import CrontabLine
-from leader.cron.shell_parser import TextEdit
 from leader.doctor import FindingSeverity
 
 CRITICAL, WARNING, INFO = FindingSeverity.CRITICAL, FindingSeverity.WARNING, FindingSeverity.INFO

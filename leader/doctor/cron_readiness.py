@@ -2,9 +2,9 @@
 
 from collections.abc import Iterable, Iterator
 
-from leader.cron_failover.readiness import CronReadiness, cron_faults
 from leader.doctor import DoctorFinding, FindingSeverity
-from leader.node.registry_entry import NodeRegistryEntry
+from leader.membership.entry import NodeRegistryEntry
+from leader.model.cron_readiness import CronReadiness, cron_faults
 
 REMEDIES = {
     CronReadiness.NO_LINES: "install the other nodes' crontab on {node}",

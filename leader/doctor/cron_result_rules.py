@@ -4,25 +4,26 @@ import re
 from collections.abc import Iterator
 from itertools import takewhile
 
-from leader.cron.guarded_lines import (
-    ParsedShellLine,
-    command_name,
-    simple_commands,
-)
-from leader.cron.parser import CrontabLine, ParsedCrontab
-from leader.cron.shell_parser import (
+from leader.base.shell_parser import (
     CompoundShellCommand,
     ShellCommandList,
     ShellPipeline,
     SimpleShellCommand,
     TextEdit,
 )
+from leader.cron.guarded_lines import (
+    ParsedShellLine,
+    command_name,
+    simple_commands,
+)
+from leader.cron.parser import CrontabLine, ParsedCrontab
 from leader.doctor.cron_problem import (
     INFO,
     WARNING,
     CrontabProblem,
 )
 
+HIDDEN_FAILURE = "if it fails, the run is still recorded as done, and no alert is sent"
 TEXT_SOURCES = {"", "echo", "printf", "date", "yes", "true", "hostname"}
 """Programs before a pipe whose exit code is not the job's result."""
 GREPS = {"grep", "egrep", "fgrep", "zgrep"}
@@ -43,14 +44,13 @@ def check_pipes(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         for script in _recorded_scripts(line):
             if program := next(_piped_programs(script.tree), ""):
                 summary = f"a pipe hides the exit code of {program}"
-                impact = "if it fails, the run is still recorded as done, and no alert is sent"
                 edits = _enable_pipefail(line) if script is line.script else ()
                 remedy = "" if edits else "run the pipeline with bash -o pipefail -c 'LINE'"
                 # With pipefail, a grep in the middle of the pipe would make good runs fail.
                 for inner, _, grep in _final_filters(script, script.tree, has_pipefail=True) if edits else ():
                     edits += _allow_no_match(inner, grep)
                 yield CrontabProblem(
-                    WARNING, "crontab-pipe", line.entry.number, summary, impact, remedy, edits
+                    WARNING, "crontab-pipe", line.entry.number, summary, HIDDEN_FAILURE, remedy, edits
                 )
 
 
@@ -96,7 +96,7 @@ def check_filters(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report a grep that filters a job's output, and whose exit code becomes the job's result."""
     for line in crontab.guarded:
         has_pipefail = _has_pipefail(line)
-        for root in _recorded_roots(line):
+        for _, root in line.job_scripts:
             filters = list(_final_filters(root, root.tree, has_pipefail=has_pipefail))
             if not filters:
                 continue
@@ -216,23 +216,9 @@ def _final_tests(commands: ShellCommandList) -> Iterator[ShellPipeline]:
             yield pipeline
 
 
-def _recorded_roots(line: CrontabLine) -> Iterator[ParsedShellLine]:
-    """Yield the outermost shell scripts in a crontab line that run under `leader once` or SHELL=leader-once.
-
-    Their exit codes determine whether the job is recorded as successful.
-    """
-    if line.script and line.job:
-        yield line.script
-    elif line.script:
-        for script in line.script.all_scripts():
-            for command_id, call in script.calls.items():
-                if call.name == "once" and command_id in script.nested:
-                    yield script.nested[command_id]
-
-
 def _recorded_scripts(line: CrontabLine) -> Iterator[ParsedShellLine]:
-    """Yield the scripts of `_recorded_roots`, and all scripts nested in them."""
-    for root in _recorded_roots(line):
+    """Yield the scripts of a line's jobs, and all scripts nested in them."""
+    for _, root in line.job_scripts:
         yield from root.all_scripts()
 
 

@@ -4,10 +4,10 @@ import re
 from collections.abc import Iterator
 
 from leader.base.durations import format_duration
+from leader.base.shell_parser import CompoundShellCommand, ShellCommandList, SimpleShellCommand
 from leader.cron.dialects import shortest_period_ms
 from leader.cron.guarded_lines import ParsedShellLine, command_name
 from leader.cron.parser import ParsedCrontab
-from leader.cron.shell_parser import CompoundShellCommand, ShellCommandList, SimpleShellCommand
 from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem
 
 HARMLESS_REDIRECT = re.compile(r"[\d&]*(?:>>.*|[<>]&(?:\d+|-)|[<>]\|?/dev/null)|2>.*")

@@ -5,15 +5,15 @@ from bisect import bisect
 from collections.abc import Iterator
 from itertools import pairwise
 
+from leader.base.shell_parser import (
+    TextEdit,
+)
 from leader.cron.guarded_lines import (
     ParsedShellLine,
     command_name,
     simple_commands,
 )
 from leader.cron.parser import ONCE_SHELL, CrontabLine, ParsedCrontab
-from leader.cron.shell_parser import (
-    TextEdit,
-)
 from leader.cron.syntax import CrontabVariable
 from leader.doctor.cron_problem import (
     CRITICAL,

@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterator
 
 from leader.base.durations import format_duration
+from leader.base.shell_parser import TextEdit
 from leader.cron.dialects import NAMED, shortest_period_ms
 from leader.cron.guarded_lines import (
     GUARDS,
@@ -18,7 +19,7 @@ from leader.doctor.cron_problem import (
     CrontabProblem,
     format_line_numbers,
 )
-from leader.inventory.schedule import UTC, Schedule, TimeZone
+from leader.model.schedule import UTC, Schedule, TimeZone
 
 RANDOM_SOURCE = re.compile(r"\b(?:S?RANDOM|u?random|s?rand|randint|shuf|jot)\b|\$\$")
 
@@ -146,24 +147,26 @@ def check_overlap(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def check_gap(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report jobs whose minimum time between runs (`leader once --gap`) could suppress scheduled runs.
-
-    This happens if that time is at least as long as the interval of the cron schedule.
-    """
-    for line in crontab.calling:
+    """Report jobs whose gap is at least as long as the schedule's period, and so suppresses runs."""
+    for line in crontab.guarded:
         period_ms = shortest_period_ms(line.entry.schedule)
-        for script, call in line.calls:
-            value = call.parsed.values.get("--gap", "") if call.name == "once" else ""
-            if period_ms is None or call.parsed.error or call.gap_ms < period_ms:
+        for job in line.once_jobs:
+            if period_ms is None or job.gap_ms < period_ms:
                 continue
-            words = call.option_words("--gap")
+            value, shorter = job.values["--gap"], format_duration(period_ms * 3 // 4)
+            if job is line.job:
+                setting, remedy = f"LEADER_GAP={value}", f"set LEADER_GAP={shorter} for this line"
+                edits: tuple[TextEdit, ...] = ()
+            else:
+                script, call = next((script, call) for script, call in line.calls if call.parsed is job)
+                words = call.option_words("--gap")
+                setting, remedy = f"--gap {value}", ""
+                edits = (script.text.replace_range(words[0].start, words[-1].end, f"--gap {shorter}"),)
             summary = (
-                f"--gap {value} is not less than the schedule's shortest period, {format_duration(period_ms)}"
+                f"{setting} is not less than the schedule's shortest period, {format_duration(period_ms)}"
             )
             impact = "the job cannot start again for that long, so scheduled runs are skipped"
-            shorter = f"--gap {format_duration(period_ms * 3 // 4)}"
-            edit = script.text.replace_range(words[0].start, words[-1].end, shorter)
-            yield CrontabProblem(CRITICAL, "crontab-gap", line.entry.number, summary, impact, edits=(edit,))
+            yield CrontabProblem(CRITICAL, "crontab-gap", line.entry.number, summary, impact, remedy, edits)
 
 
 RULES = (

@@ -6,6 +6,10 @@ from difflib import get_close_matches
 
 from leader.base.immutable import immutable
 from leader.base.paths import choose_client_socket
+from leader.base.shell_parser import (
+    ShellToken,
+    TextEdit,
+)
 from leader.config.keys import VARIABLES
 from leader.cron.guarded_lines import (
     ASSIGNMENT,
@@ -15,10 +19,6 @@ from leader.cron.guarded_lines import (
     simple_commands,
 )
 from leader.cron.parser import CRONTAB_VARIABLES, JOB_SETTING_OPTIONS, ONCE_SHELL, CrontabLine, ParsedCrontab
-from leader.cron.shell_parser import (
-    ShellToken,
-    TextEdit,
-)
 from leader.doctor.cron_problem import (
     CRITICAL,
     USUAL_PATH,

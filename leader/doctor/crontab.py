@@ -1,18 +1,22 @@
 """Run all crontab rules, and convert their problems to findings."""
 
 import os
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
+from dataclasses import replace
 
+from leader.base.shell_parser import TextEdit
 from leader.cron.crontab_file import STDIN, decode_crontab, is_backup, load_crontab, read_crontab
 from leader.cron.parser import CronHostEnvironment, ParsedCrontab
-from leader.cron.shell_parser import TextEdit
+from leader.cron.spool_header import strip_spool_header
 from leader.doctor import (
     DoctorFinding,
     FindingSeverity,
     cron_call_rules,
+    cron_exit_rules,
     cron_file_rules,
     cron_job_rules,
     cron_lock_rules,
+    cron_process_rules,
     cron_result_rules,
     cron_retry_rules,
     cron_shell_rules,
@@ -29,11 +33,17 @@ RULES = (
     *cron_call_rules.RULES,
     *cron_timing_rules.RULES,
     *cron_result_rules.RULES,
+    *cron_exit_rules.RULES,
+    *cron_process_rules.RULES,
     *cron_retry_rules.RULES,
     *cron_lock_rules.RULES,
     *cron_job_rules.RULES,
 )
 """In the order in which their findings are reported."""
+ADVISORY_RULES = {*cron_result_rules.RULES, *cron_exit_rules.RULES, *cron_process_rules.RULES}
+"""Rules that report nothing critical. The agent's scan skips them, because its CPU time is limited."""
+SHARED_CAUSE_CODES = {"crontab-user-refused", "crontab-election"}
+"""The problems that one change of the configuration fixes for all lines."""
 
 
 def check_file(path: str, elections: Collection[str], host: CronHostEnvironment) -> list[DoctorFinding]:
@@ -45,6 +55,7 @@ def check_file(path: str, elections: Collection[str], host: CronHostEnvironment)
         UsageError: the file is unreadable or too large.
     """
     content, status = read_crontab(path)
+    content = strip_spool_header(path, content, host.cron)
     name = "stdin" if path == STDIN else path
     crontab = load_crontab(name, decode_crontab(content), host, elections, status)
     return _to_findings(crontab, _problems(crontab, content))
@@ -71,7 +82,7 @@ def critical_problems(crontab: ParsedCrontab, content: bytes = b"") -> list[tupl
     The result contains no command text, so it is safe to share with other nodes. `content` is the raw file.
     """
     problems = (
-        _problems(crontab, content)
+        _problems(crontab, content, skipped=ADVISORY_RULES)
         if crontab.uses_leader and not is_backup(crontab.name, crontab.host.cron)
         else []
     )
@@ -80,7 +91,9 @@ def critical_problems(crontab: ParsedCrontab, content: bytes = b"") -> list[tupl
     )
 
 
-def _problems(crontab: ParsedCrontab, content: bytes = b"") -> list[CrontabProblem]:
+def _problems(
+    crontab: ParsedCrontab, content: bytes = b"", skipped: Collection[object] = ()
+) -> list[CrontabProblem]:
     """Run the lint rules on a crontab, and return each kind of problem at most once per line.
 
     Most rules skip files that do not use `leader`.
@@ -88,7 +101,8 @@ def _problems(crontab: ParsedCrontab, content: bytes = b"") -> list[CrontabProbl
     rules = RULES if crontab.uses_leader else (cron_job_rules.check_unguarded,)
     problems = list(check_encoding(content, crontab.host.cron, crontab.name))
     for rule in rules:
-        problems += rule(crontab)
+        if rule not in skipped:
+            problems += rule(crontab)
     unique: dict[tuple[str, int], CrontabProblem] = {}
     for problem in problems:
         unique.setdefault((problem.code, problem.number), problem)
@@ -102,8 +116,18 @@ def _to_findings(crontab: ParsedCrontab, problems: list[CrontabProblem]) -> list
     lines = crontab.text.split("\n")
     return [
         _to_finding(crontab.name, problem, lines[problem.number - 1], edits[problem.number])
-        for problem in problems
+        for problem in _merge_repeated(problems)
     ]
+
+
+def _merge_repeated(problems: list[CrontabProblem]) -> Iterator[CrontabProblem]:
+    """Yield the problems, with only one for all lines that have the same cause outside the line."""
+    groups: dict[tuple[str, str, int], list[CrontabProblem]] = {}
+    for problem in problems:
+        number = 0 if problem.code in SHARED_CAUSE_CODES else problem.number
+        groups.setdefault((problem.code, problem.summary, number), []).append(problem)
+    for first, *others in groups.values():
+        yield replace(first, summary=f"{first.summary} ({len(others) + 1} lines)") if others else first
 
 
 def _to_finding(name: str, problem: CrontabProblem, line: str, edits: list[TextEdit]) -> DoctorFinding:

@@ -13,15 +13,17 @@ from statistics import median
 
 from leader.base.durations import format_duration
 from leader.base.immutable import immutable
+from leader.base.plurals import format_server_share
 from leader.config.quorum import MIN_LEASE_MS
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.doctor.probe import RedisProbeResult
 from leader.election.rules.calls import QuorumCompatibilityKey
 from leader.election.rules.events import NS_PER_MS
 from leader.election.rules.quorum import JointQuorum
+from leader.election.rules.reload_policy import restore_command
+from leader.problems.safeguard_rules import MAX_SAFE_LEASE_MS
 from leader.redis_client.error_replies import RedisProblemKind
 from leader.redis_client.executable import MIN_VERSION
-from leader.safeguards.rules import MAX_SAFE_LEASE_MS
 
 MAX_SKEW_MS = 1_000
 JUMP_MS = 250
@@ -67,7 +69,7 @@ def _skewed(code: str, subject: str, ahead_ms: int, reference: str) -> DoctorFin
 
 
 TIMEOUTS_PER_LEASE = 10
-"""The request timeout is a tenth of the lease; a new connection or two heartbeats must fit into it."""
+"""The request timeout is a tenth of the lease; two heartbeats must fit into it."""
 NEAR_LIMIT_RATIO = 0.9
 DAY_MS = 24 * 60 * 60 * 1000
 CERTIFICATE_DAYS = 14
@@ -102,11 +104,11 @@ class QuorumProbeResults:
 def min_lease_ms(probe: RedisProbeResult) -> int:
     """Return the shortest lease duration that suits a Redis server's measured latency.
 
-    The request timeout is a tenth of the lease duration. It must cover the time to connect or twice the
-    slowest heartbeat, whichever is longer.
+    The request timeout is a tenth of the lease duration. It must cover twice the slowest heartbeat.
+    Connecting outlasts a request, and may take a whole lease.
     """
-    slowest_ns = max(probe.connect_ns, 2 * max(probe.heartbeats_ns, default=0))
-    return ceil(TIMEOUTS_PER_LEASE * slowest_ns / NS_PER_MS)
+    heartbeats_ns = 2 * max(probe.heartbeats_ns, default=0)
+    return ceil(max(probe.connect_ns, TIMEOUTS_PER_LEASE * heartbeats_ns) / NS_PER_MS)
 
 
 def describe_latency(quorum: QuorumProbeResults) -> str:
@@ -154,7 +156,8 @@ def _vote(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Iterator[Docto
         summary, _, remedy = probe.problem.message.partition("; ")
         if quorum.has_redis_service and probe.problem.kind is RedisProblemKind.REFUSED:
             remedy = (
-                "run on its machine: systemctl start leader-redis; if that fails: journalctl -u leader-redis"
+                "run on its machine: systemctl enable --now leader-redis; "
+                "if that fails: journalctl -u leader-redis"
             )
         yield DoctorFinding(
             severity, f"instance-{probe.problem.kind}", summary, _quorum_impact(quorum), remedy
@@ -163,7 +166,7 @@ def _vote(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Iterator[Docto
 
 def _quorum_impact(quorum: QuorumProbeResults) -> str:
     """Describe the impact of the unavailable servers on the quorum."""
-    spare, counted = quorum.spare, f"{len(quorum.votes)} of {len(quorum.probes)} Redis servers vote"
+    spare, counted = quorum.spare, format_server_share(len(quorum.votes), len(quorum.probes), "vote")
     if spare < 0:
         return f"{counted}: this node cannot lead without {-spare} more"
     return f"{counted}: " + (f"{spare} more may fail" if spare else "if one more fails, nobody can lead")
@@ -188,7 +191,8 @@ def _configuration(probe: RedisProbeResult, quorum: QuorumProbeResults) -> Itera
         f"Redis server {probe.name} stores a different configuration from this node's, "
         f"written by node {probe.configured_by}: {summary}",
         "nodes that differ in it cannot share a quorum: this node does not lead while the other is active",
-        "this node has missed a change: run `leader quorum --ssh USER@THIS-NODE` on an up-to-date node"
+        f"this node's file is outdated: run {restore_command(own, stored)} here, and update any tool "
+        "that writes the file"
         if stored.generation > own.generation
         else f"restore the [quorum] that the servers store (generation {stored.generation}, lease "
         f"{format_duration(stored.lease_ms)}) and reload; change it with `leader quorum --set` or `--lease`",

@@ -1,18 +1,19 @@
 """Rules for the cluster's inventories, as returned by `GET /v1/inventory`."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-from leader.alerts.node_problems import describe_scan_error
 from leader.base.capacity import MAX_LINES
 from leader.base.setting_commands import add_job_user_command
 from leader.doctor import DoctorFinding, FindingSeverity
-from leader.inventory.model import (
+from leader.model.inventory import (
     LOCAL_SCAN_ERRORS,
     CronGuardCommand,
     CrontabIssue,
     IncompleteScanReason,
 )
+from leader.model.job_status import CommandDifference
+from leader.problems.node_problems import describe_scan_error
 
 SCAN_REMEDIES: Mapping[str, str] = {
     IncompleteScanReason.UNREADABLE: (
@@ -46,6 +47,20 @@ def check_inventories(document: Mapping[str, Any]) -> list[DoctorFinding]:
         findings += [_incomplete(nodes, issue, uses_cron=uses_cron) for issue in issues]
         findings += _check_users(nodes, inventory)
     return [*findings, *_check_time_zones(document)]
+
+
+def check_command_differences(differences: Iterable[CommandDifference]) -> list[DoctorFinding]:
+    """Return a note for each job whose command differs between nodes."""
+    return [
+        DoctorFinding(
+            FindingSeverity.INFO,
+            "crontab-command-differs",
+            f"the command or settings of {difference.job} differ between {difference.describe()}",
+            "the job does something else after a change of leader",
+            "unless that is intended, install the same line on every node",
+        )
+        for difference in differences
+    ]
 
 
 def _incomplete(nodes: str, issue: CrontabIssue, *, uses_cron: bool) -> DoctorFinding:

@@ -8,7 +8,7 @@ from leader.base.immutable import immutable
 from leader.base.snapshot import describe_clock_skew
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.doctor.cron_readiness import check_cron_readiness
-from leader.node.registry_entry import NodeRegistryEntry
+from leader.membership.entry import NodeRegistryEntry
 
 LIVE_LEASES = 3
 """A node that registered within this many leases is live; older entries may be stale."""

@@ -20,7 +20,7 @@ from leader.base.sanitize import printable
 from leader.base.validators import require_strings
 from leader.election.heartbeat import HeartbeatSender
 from leader.election.rules.calls import QuorumCompatibilityKey, RawNodeRegistryEntry
-from leader.node.registry_reader import other_clusters, read_index, wall_ms
+from leader.membership.reader import other_clusters, read_index, wall_ms
 from leader.redis_client.client import RedisServerClient
 from leader.redis_client.connection import RedisConnection
 from leader.redis_client.endpoint import RedisCredentials, RedisEndpoint
@@ -71,8 +71,10 @@ async def find_missing_permissions(
     """
     commands: list[str] = []
     keys = channels = ""
-    for name, *command in _no_op_commands(keyspace, elections):
-        error = await _permission_error(connection, command)
+    tests = _no_op_commands(keyspace, elections)
+    replies = await connection.execute_pipeline(*(test[1:] for test in tests))
+    for (name, *_), reply in zip(tests, replies, strict=True):
+        error = _permission_error(reply)
         if _NO_COMMAND in error:
             commands.append(name)
         elif _NO_CHANNEL in error:
@@ -118,14 +120,10 @@ def _no_op_commands(keyspace: ClusterRedisKeyspace, elections: list[str]) -> lis
     ]
 
 
-async def _permission_error(connection: RedisConnection, command: list[str]) -> str:
-    """Send a command and return its permission error, or an empty string."""
-    try:
-        await connection.execute(*command)
-    except ResponseError as error:
-        text = str(error)
-        return text if "NOPERM" in text or "permission" in text else ""
-    return ""
+def _permission_error(reply: object) -> str:
+    """Return the text of a reply that is a permission error, or an empty string."""
+    text = str(reply) if isinstance(reply, ResponseError) else ""
+    return text if "NOPERM" in text or "permission" in text else ""
 
 
 NOTHING_MISSING = MissingAclPermissions()
@@ -136,7 +134,6 @@ _MAX_LINE_CHARS = 200
 _HEARTBEAT_SAMPLES = 10
 _REGISTRY_SAMPLES = 40
 """Enough to detect two agents with one name, unless they register within 1/30 of a heartbeat interval."""
-_STEP_TIMEOUT_DIVISOR = 4
 _WRITE_AFTER_TIME_SCRIPT = "redis.call('TIME') return redis.call('DEL', KEYS[1])"
 """A script that writes after TIME, as the agent's scripts do. The deleted key is unused."""
 _WRITE_ERRORS = {
@@ -229,6 +226,7 @@ class RedisProbe:
         except RedisRequestError as error:
             self._result.problem = error.problem
             if isinstance(error, RedisNoReplyError):
+                await self._instance.close()
                 return self._result
         self._result.server = self._instance.server
         await self._run_check(self._collect_info)
@@ -239,6 +237,7 @@ class RedisProbe:
 
     async def _first_heartbeat(self) -> None:
         before = clock.now_ns()
+        await self._instance.connect(self._timeout_ns)
         await self._heartbeat()
         self._result.connect_ns, self._result.heartbeats_ns = clock.now_ns() - before, ()
 
@@ -295,12 +294,11 @@ class RedisProbe:
 
         This project stores only hashes, so another program must have written such a key.
         """
-        for key in self._keyspace.all_keys(self._elections):
-            try:
-                await connection.execute("HMGET", key, "format")
-            except ResponseError as error:
-                if "WRONGTYPE" in str(error):
-                    self._record_problem(f"LEADERKEY wrongtype {key}", {RedisProblemKind.KEY})
+        keys = self._keyspace.all_keys(self._elections)
+        replies = await connection.execute_pipeline(*(("HMGET", key, "format") for key in keys))
+        for key, reply in zip(keys, replies, strict=True):
+            if isinstance(reply, ResponseError) and "WRONGTYPE" in str(reply):
+                self._record_problem(f"LEADERKEY wrongtype {key}", {RedisProblemKind.KEY})
 
     def _record_problem(self, text: str, kinds: set[RedisProblemKind]) -> None:
         """Store the Redis error reply `text` in the probe's result if its category is in `kinds`.
@@ -318,11 +316,11 @@ class RedisProbe:
 
         `extra_timeout_s` is added to the probe's usual timeout.
         """
-        connection = RedisConnection(
-            self._endpoint, self._resolver, self._timeout_ns / clock.SECOND_NS / _STEP_TIMEOUT_DIVISOR
-        )
+        connection = RedisConnection(self._endpoint, self._resolver, self._timeout_ns / clock.SECOND_NS)
+        # Opening and the check each need about as many round trips as the first heartbeat did.
+        timeout_s = (self._timeout_ns + 2 * self._result.connect_ns) / clock.SECOND_NS + extra_timeout_s
         try:
-            async with asyncio.timeout(self._timeout_ns / clock.SECOND_NS + extra_timeout_s):
+            async with asyncio.timeout(timeout_s):
                 await connection.open()
                 await check(connection)
         except (RedisError, OSError, ValueError):  # includes TimeoutError; the heartbeat reports it

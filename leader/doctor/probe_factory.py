@@ -2,6 +2,7 @@
 
 from leader.config.model import Config
 from leader.doctor.probe import RedisProbe
+from leader.election.configuration import compatibility_key
 from leader.redis_client.factory import server_credentials
 from leader.redis_client.keyspace import ClusterRedisKeyspace
 
@@ -13,7 +14,7 @@ def make_probes(config: Config) -> list[RedisProbe]:
             instance.name,
             instance.url,
             keyspace=ClusterRedisKeyspace(config.cluster, config.node.name, instance.db),
-            configuration=config.configuration(),
+            configuration=compatibility_key(config),
             credentials=server_credentials(instance, config.quorum),
             elections=tuple(config.elections),
         )

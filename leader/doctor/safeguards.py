@@ -2,9 +2,9 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from leader.alerts.problems import Problem, ProblemKind
 from leader.doctor import DoctorFinding, FindingSeverity
-from leader.safeguards.model import Safeguard, SafeguardName, SafeguardState
+from leader.problems.model import Problem, ProblemKind
+from leader.problems.safeguards import Safeguard, SafeguardName, SafeguardState
 
 SAFEGUARD_OFF = "safeguard-off"
 IMPACTS: dict[str, str] = {

@@ -205,11 +205,20 @@ class HostDiagnosticData:
     in_container: bool = False
     missing_watchdog: str = ""
     """The path of the configured watchdog device, if it does not exist."""
+    disabled_units: tuple[str, ...] = ()
+    """This node's systemd units that run now, but would not start at the next boot."""
 
 
 def check_machine(facts: HostDiagnosticData) -> list[DoctorFinding]:
     """Check this machine for conditions that affect the agent."""
-    return [*_clocks(facts), *_sleep(facts), *_socket(facts), *_files(facts), *_watchdog(facts)]
+    return [
+        *_clocks(facts),
+        *_sleep(facts),
+        *_socket(facts),
+        *_files(facts),
+        *_watchdog(facts),
+        *_units(facts),
+    ]
 
 
 def _clocks(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
@@ -276,4 +285,15 @@ def _watchdog(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
             "nothing resets this machine if it freezes as leader; where it is required, it never leads",
             "load a driver (modprobe softdog, where the board has none), "
             "or run: leader config set watchdog.mode off",
+        )
+
+
+def _units(facts: HostDiagnosticData) -> Iterator[DoctorFinding]:
+    for unit in facts.disabled_units:
+        yield DoctorFinding(
+            FindingSeverity.WARNING,
+            "host-unit-disabled",
+            f"{unit}.service runs, but is not enabled",
+            "it will not start at the next boot",
+            f"systemctl enable {unit}",
         )

@@ -7,6 +7,7 @@ Read `rules/__init__.py` first, then `rules/elector.py` and `beat.lua`. Safety r
     wire.py, heartbeat.py  the script's arguments and replies; one call of it
     worker.py              one server's request queue; worker_group.py spans all servers
     driver.py              the execution of the rules' effects, in order
+    configuration.py       the voters, and the settings that all nodes must agree on
     elector_factory.py     the electors' settings and saved state
     store.py               the term and holder files, written through slot_file.py
     leadership_status.py   the answer to `is-leader` over the socket

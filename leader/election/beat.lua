@@ -29,7 +29,6 @@
 --                    then nothing was read or written, and there are no answers
 --       process      run_id:master_replid
 --       answers      {{verdict, the FIELDS in order}, ...}, one per call, with the record after that call
---       and, only if a notice could not be published, a seventh: the error that PUBLISH gave.
 -- Errors: "LEADERKEY wrongtype|unreadable|newer <key>", before any record was written;
 --       "LEADERCOMMAND <command> <Redis' own error>", before any record was written unless it is about HSET.
 
@@ -38,8 +37,6 @@ local CONFIGURATION = {'generation', 'fingerprint', 'previous', 'lease_ms', 'nod
 local STATES = {fresh = true, held = true, released = true}
 local FORMAT, CHANNEL, NODE = ARGV[1], ARGV[2], ARGV[7]
 local FIRST_CALL, CALL_LENGTH = 10, 8
-
-local published_error = nil
 
 local function is_integer(value)
   return value and string.match(value, '^%d+$') ~= nil
@@ -158,8 +155,7 @@ end
 local function publish(key, record)
   local notice = values_of(record)
   table.insert(notice, 1, string.match(key, ':election:(.*)$'))
-  local reply = redis.pcall('PUBLISH', CHANNEL, cjson.encode(notice))
-  if type(reply) == 'table' and reply.err then published_error = reply.err end
+  redis.pcall('PUBLISH', CHANNEL, cjson.encode(notice))
 end
 
 -- If the record is missing or from another server process, data may have been lost (rule R1).
@@ -254,6 +250,4 @@ for position = FIRST_CALL, #ARGV, CALL_LENGTH do
   answers[#answers + 1] = carry_out(call_at(position), records, process, replication)
 end
 
-local reply = {FORMAT, eligible, process, text(wall_ms), configuration or {}, answers}
-if published_error then reply[7] = published_error end
-return reply
+return {FORMAT, eligible, process, text(wall_ms), configuration or {}, answers}

@@ -6,6 +6,7 @@ from random import SystemRandom
 
 from leader.base.scheduling import RedisHeartbeatSchedule
 from leader.config.model import Config
+from leader.election.configuration import compatibility_key, quorum_voters
 from leader.election.rules.calls import LeaseHolder
 from leader.election.rules.elector import Elector, ElectorSettings
 from leader.election.rules.handover_policy import HandoverPolicy
@@ -32,8 +33,8 @@ def make_electors(
                 election=name,
                 node=config.node.name,
                 incarnation=incarnation,
-                quorum=config.quorum.voters(),
-                configuration=config.configuration(),
+                quorum=quorum_voters(config.quorum),
+                configuration=compatibility_key(config),
                 priority=election.priority,
                 preempt=election.preempt,
                 preempt_delay_ms=election.preempt_delay_ms,
@@ -58,5 +59,5 @@ def resume_scope(config: Config, runtime: Path) -> LeaseResumeScope:
         directory=directory_id(runtime),
         cluster=config.cluster,
         node=config.node.name,
-        configuration=config.configuration(),
+        configuration=compatibility_key(config),
     )

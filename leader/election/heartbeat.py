@@ -5,13 +5,11 @@ from pathlib import Path
 
 from leader.election import wire
 from leader.election.rules.calls import HeartbeatReply, LeaseRequest, QuorumCompatibilityKey
-from leader.election.wire import AcceptedRedisHeartbeatReply, RefusedRedisHeartbeatReply
+from leader.election.wire import RefusedRedisHeartbeatReply
 from leader.redis_client.client import RedisServerClient
 from leader.redis_client.problems import (
-    RedisProblem,
     RedisRefusalError,
     explain_eligibility,
-    explain_error_reply,
 )
 from leader.redis_client.script import LuaScript
 
@@ -45,31 +43,25 @@ class HeartbeatSender:
         instance = self.instance
         keys, arguments = wire.encode(instance.keyspace, self._configuration, calls, registration)
 
-        def decode(reply: object) -> AcceptedRedisHeartbeatReply:
+        def decode(reply: object) -> HeartbeatReply:
             outcome = wire.decode(reply, calls)
             if isinstance(outcome, RefusedRedisHeartbeatReply):
-                # A replica, for example, has no vote (R7). Raising inside the call closes the connection,
-                # so that the next heartbeat can reach a server that has replaced this one.
+                # A replica, for example, has no vote (R7).
                 raise RedisRefusalError(explain_eligibility(instance.error_context, outcome.eligibility))
             instance.record_wall_clock(
-                outcome.reply.wall_ms, timeout_ns=timeout_ns, max_age_ms=self._configuration.lease_ms
+                outcome.wall_ms, timeout_ns=timeout_ns, max_age_ms=self._configuration.lease_ms
             )
             return outcome
 
-        accepted = await instance.call_script(
-            HEARTBEAT_SCRIPT, keys, arguments, decode, timeout_ns=timeout_ns, prefetch=prefetch
-        )
-        instance.set_problem(self._publish_problem(accepted))
-        return accepted.reply
+        try:
+            return await instance.call_script(
+                HEARTBEAT_SCRIPT, keys, arguments, decode, timeout_ns=timeout_ns, prefetch=prefetch
+            )
+        except RedisRefusalError:
+            # The next heartbeat can then reach a server that has replaced this one under the same name.
+            instance.disconnect()
+            raise
 
     async def query(self, timeout_ns: int) -> HeartbeatReply:
         """Send an empty heartbeat, which writes nothing, to read the server's identity and configuration."""
         return await self.send([], registration="", timeout_ns=timeout_ns)
-
-    def _publish_problem(self, accepted: AcceptedRedisHeartbeatReply) -> RedisProblem | None:
-        """Explain why the script could not publish its changes, if so. The server still votes."""
-        if not accepted.publish_error:
-            return None
-        error = f"LEADERCOMMAND PUBLISH {accepted.publish_error}"
-        found = explain_error_reply(self.instance.error_context, error)
-        return RedisProblem(found.kind, found.message, votes=True)

@@ -1,10 +1,20 @@
 """The answer to "does this node lead?", computed for each request (rule R6 in DESIGN.md)."""
 
+from collections.abc import Iterable
 from typing import assert_never
 
-from leader.base.snapshot import NO_MAJORITY_SEEN, LeadershipStatus
+from leader.base.snapshot import (
+    NO_MAJORITY_SEEN,
+    LeadershipStatus,
+)
+from leader.election.rules.calls import LeaseHolder
 from leader.election.rules.elector import Elector
-from leader.election.rules.events import NS_PER_MS, Instant, LeaseClaimBlockReason, LeaseClaimsBlocked
+from leader.election.rules.events import (
+    NS_PER_MS,
+    Instant,
+    LeaseClaimBlockReason,
+    LeaseClaimsBlocked,
+)
 
 
 def leadership(elector: Elector, now: Instant) -> LeadershipStatus:
@@ -34,9 +44,34 @@ def describe_conflict(barred: LeaseClaimsBlocked) -> str:
             return (
                 f"Redis server {barred.instance} has a different server list, lease or generation, "
                 "written by node "
-                f"{barred.node}: give all nodes the same [quorum]; change it with `leader quorum`"
+                f"{barred.node}: compare with `leader quorum`; `leader doctor` names the fix"
             )
         case LeaseClaimBlockReason.TWO_SERVERS:
             return f"{barred.instance} is a different Redis server on another node: check its address on both"
         case _:
             assert_never(barred.reason)
+
+
+def claim_rejection(electors: Iterable[Elector], now: Instant) -> str:
+    """Return the `LeaseClaimBlockReason` that keeps this node from claiming in any election, or ""."""
+    blocks = (elector.election_state.claim_block(now) for elector in electors)
+    return next((block.reason for block in blocks if block), "")
+
+
+def sees_majority(elector: Elector, now: Instant) -> bool:
+    """Return whether a majority of the Redis servers replied within the last half lease period.
+
+    Each server is polled three times per lease period. False does not imply that the lease has expired.
+    """
+    electorate, latest_ns = elector.election_state, elector.lease_ns // 2
+    seen = [
+        tracker.name
+        for tracker in electorate.trackers.values()
+        if tracker.replied_at is not None and now - tracker.replied_at <= latest_ns
+    ]
+    return electorate.quorum.spare_votes(seen) >= 0
+
+
+def last_renewal(elector: Elector, holder: LeaseHolder) -> Instant:
+    """Return when this lease holder was last seen renewing its lease on any Redis server."""
+    return max(w.unchanged_since for w in elector.election_state.trackers.values() if w.is_held_by(holder))

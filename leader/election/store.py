@@ -16,7 +16,7 @@ from dataclasses import replace as changed
 from pathlib import Path
 from queue import SimpleQueue
 
-from leader.base.files import check_directory_owner
+from leader.base.files import check_directory_owner, read_stripped
 from leader.base.threads import start_with_signals_blocked
 from leader.election.rules import resume
 from leader.election.rules.calls import MAX_TERM, LeaseHolder
@@ -198,25 +198,18 @@ def boot_id() -> str:
 
     Without a boot ID, a restarted agent cannot resume its leases.
     """
-    return _first_line(Path("/proc/sys/kernel/random/boot_id"))
+    return read_stripped(Path("/proc/sys/kernel/random/boot_id"))
 
 
 def machine_id() -> str:
     """Return the machine id, falling back to the host name."""
-    return _first_line(Path("/etc/machine-id")) or os.uname().nodename
+    return read_stripped(Path("/etc/machine-id")) or os.uname().nodename
 
 
 def directory_id(path: Path) -> str:
     """Return a directory's device and inode, which distinguish it from a copy."""
     status = path.stat()
     return f"{status.st_dev}:{status.st_ino}"
-
-
-def _first_line(path: Path) -> str:
-    try:
-        return path.read_text().strip()
-    except OSError:
-        return ""
 
 
 TermWrittenCallback = Callable[[str, int, TermPersistenceError | None], None]

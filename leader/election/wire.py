@@ -4,11 +4,11 @@ The top of `beat.lua` documents the layout. Replies are untrusted: a wrong shape
 so the server does not vote and its data goes no further.
 """
 
-import hashlib
 from collections.abc import Sequence
 from functools import cache, lru_cache
 from typing import assert_never
 
+from leader.base.digests import blake2b_digest
 from leader.base.immutable import immutable
 from leader.base.validators import (
     parse_timestamp_ms,
@@ -64,17 +64,6 @@ class RefusedRedisHeartbeatReply:
     eligibility: str
 
 
-@immutable
-class AcceptedRedisHeartbeatReply:
-    """A Redis server's reply to a heartbeat that it accepted and executed.
-
-    `publish_error` is set if the server could not announce the lease changes over Pub/Sub.
-    """
-
-    reply: HeartbeatReply
-    publish_error: str = ""
-
-
 def encode(
     keyspace: ClusterRedisKeyspace,
     own: QuorumCompatibilityKey,
@@ -105,7 +94,7 @@ def registration_digest(registration: str) -> str:
     """
     if registration in ("", REMOVE_REGISTRATION):
         return ""
-    return hashlib.blake2b(registration.encode(), digest_size=_DIGEST_BYTES).hexdigest()
+    return blake2b_digest(registration.encode(), _DIGEST_BYTES).hex()
 
 
 def _encode_previous(own: QuorumCompatibilityKey) -> str:
@@ -143,9 +132,7 @@ def _encode_operation(call: LeaseRequest) -> tuple[str, str, str, int, str]:
     assert_never(call.operation)
 
 
-def decode(
-    reply: object, calls: Sequence[LeaseRequest]
-) -> AcceptedRedisHeartbeatReply | RefusedRedisHeartbeatReply:
+def decode(reply: object, calls: Sequence[LeaseRequest]) -> HeartbeatReply | RefusedRedisHeartbeatReply:
     """Decode the heartbeat script's reply.
 
     Raises:
@@ -159,15 +146,12 @@ def decode(
         return RefusedRedisHeartbeatReply(eligibility)
     configuration, configured_by = _decode_configuration(tuple(require_strings(parts[4])))
     answers = _decode_answers(require_list(parts[5]), calls)
-    return AcceptedRedisHeartbeatReply(
-        HeartbeatReply(
-            process=require_process_id(require_string(parts[2])),
-            wall_ms=parse_timestamp_ms(require_string(parts[3])),
-            configuration=configuration,
-            configured_by=configured_by,
-            results=answers,
-        ),
-        require_string(parts[_REPLY_PARTS]) if len(parts) > _REPLY_PARTS else "",
+    return HeartbeatReply(
+        process=require_process_id(require_string(parts[2])),
+        wall_ms=parse_timestamp_ms(require_string(parts[3])),
+        configuration=configuration,
+        configured_by=configured_by,
+        results=answers,
     )
 
 

@@ -42,7 +42,7 @@ class NodeRegistrySource(Protocol):
     def prefetch_commands(self, instance: RedisServerClient) -> Sequence[tuple[str, ...]]:
         """Return the commands that save the next `read` a round trip if a heartbeat carries them."""
 
-    async def read(self, instance: RedisServerClient, timeout_ns: int) -> tuple[RawNodeRegistryEntry, ...]:
+    async def read(self, instance: RedisServerClient) -> tuple[RawNodeRegistryEntry, ...]:
         """Return the server's node registrations, or raise `RedisNoReplyError` or `RedisRefusalError`."""
 
 
@@ -163,6 +163,7 @@ class RedisElectionWorker:
         self._failing_since: Instant | None = None
         self._registry_error = ""
         """The error of the last registry read, or empty if it succeeded."""
+        self._registry_due = asyncio.Event()
 
     def is_responding(self, now: Instant) -> bool:
         """Return whether the server answered an election request within a lease period and has no error."""
@@ -199,7 +200,13 @@ class RedisElectionWorker:
         await self._idle.wait()
 
     async def run(self) -> None:
-        """Send queued requests until cancelled."""
+        """Send queued requests and read the registry until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            # A large registry on a slow link must not delay a renewal.
+            group.create_task(self._read_registry_when_due(), name=f"registry {self.name}")
+            await self._send_queued()
+
+    async def _send_queued(self) -> None:
         while True:
             await self._wakeup.wait()
             self._wakeup.clear()
@@ -211,7 +218,7 @@ class RedisElectionWorker:
                     deregister, self._deregistration_pending = self._deregistration_pending, False
                     await self._send_batch(calls, deregister=deregister)
                 elif not self._deregistered and self._context.rotation.take_turn(self.name):
-                    await self._read_registry()
+                    self._registry_due.set()
                 else:
                     break
             self._idle.set()
@@ -240,7 +247,13 @@ class RedisElectionWorker:
                 self._registered_at = clock.now_ns()
             self._on_reply(calls, reply)
             if reads:
-                await self._read_registry()
+                self._registry_due.set()
+
+    async def _read_registry_when_due(self) -> None:
+        while True:
+            await self._registry_due.wait()
+            self._registry_due.clear()
+            await self._read_registry()
 
     async def _read_registry(self) -> None:
         """Read the list of nodes from this Redis server.
@@ -248,7 +261,7 @@ class RedisElectionWorker:
         A failure is logged once, and the server still counts toward the election majority.
         """
         try:
-            registrations = await self._context.registry.read(self.instance, self._context.timeout_ns)
+            registrations = await self._context.registry.read(self.instance)
         except (RedisNoReplyError, RedisRefusalError) as error:
             if self.problem is None and error.problem.message != self._registry_error:
                 log.warning("the registry cannot be read: %s", error.problem.message)

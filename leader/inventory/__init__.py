@@ -1,4 +1,4 @@
-"""Inventories: each node's guarded crontab lines, and their schedules.
+"""Inventories: each node's guarded crontab lines.
 
-Read `model.py` first. `local_inventory.py` scans this node, and `cluster_inventory.py` collects the others.
+Read `model/inventory.py` first. `local_inventory.py` scans this node; `cluster_inventory.py` has the others.
 """

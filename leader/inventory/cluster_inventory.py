@@ -13,10 +13,10 @@ from leader.base import clock
 from leader.config.model import Config
 from leader.election.worker import RedisElectionWorker, responding_workers
 from leader.inventory.local_inventory import LocalCrontabInventory
-from leader.inventory.model import CrontabInventory, NodeCronSnapshot, NodeCronStatus
 from leader.inventory.store import RedisCronInventoryStore
 from leader.inventory.wire import decode_inventory
-from leader.node.membership import NodeRegistry
+from leader.membership.registry import NodeRegistry
+from leader.model.inventory import CrontabInventory, NodeCronSnapshot, NodeCronStatus
 from leader.redis_client.problems import RedisNoReplyError, RedisRefusalError
 
 SYNC_INTERVAL_LEASES = 6
@@ -90,17 +90,17 @@ class ClusterCrontabInventory:
     async def _sync(self, worker: RedisElectionWorker) -> None:
         """Exchange crontab inventories with one Redis server.
 
-        Upload this node's inventory, and download the other nodes' inventories that are not cached yet. Each
-        request is short, so that heartbeats on the same connection are not delayed.
+        Upload this node's inventory, and download the other nodes' inventories that are not cached yet.
         """
-        store, timeout_ns = self._stores[worker.name], self._lease_ns // 10
+        # An inventory is one value of up to a megabyte, so a slow link needs much longer than for a page.
+        store, timeout_ns = self._stores[worker.name], SYNC_INTERVAL_LEASES * self._lease_ns
         if own := self._local.current.status.digest:
             publish = partial(store.publish, own, self._local.text, self._digests)
-            await worker.instance.exchange(publish, timeout_ns)
+            await worker.instance.exchange_bulk(publish, timeout_ns)
         for digest in self._digests - self._cache.keys():
             if sum(size for _, size in self._cache.values()) >= MAX_CACHED_BYTES:
                 return
-            if text := await worker.instance.exchange(partial(store.fetch, digest), timeout_ns):
+            if text := await worker.instance.exchange_bulk(partial(store.fetch, digest), timeout_ns):
                 self._cache[digest] = decode_inventory(text), len(text)
                 self._rebuild()
 

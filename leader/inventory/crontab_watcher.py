@@ -4,6 +4,7 @@ import contextlib
 import os
 from pathlib import Path
 
+from leader.base.files import file_version
 from leader.base.immutable import immutable
 from leader.base.paths import CRON_D, CRON_SPOOLS, SYSTEM_CRONTAB
 
@@ -27,12 +28,12 @@ class CrontabChangeDetector:
         """Record the current `stat` data of the watched files below `root`. This may block."""
         directories = [root / name.lstrip("/") for name in (CRON_D, *CRON_SPOOLS)]
         files = [root / name.lstrip("/") for name in FILES]
-        versions = {path: _version(path) for path in map(str, (*directories, *files))}
+        versions = {path: file_version(path) for path in map(str, (*directories, *files))}
         crontabs = files[:1]
         for directory in directories:
             with contextlib.suppress(OSError):
                 crontabs += directory.iterdir()
-        versions |= {path: _version(path) for path in map(str, crontabs) if path not in versions}
+        versions |= {path: file_version(path) for path in map(str, crontabs) if path not in versions}
         has_links = any(map(os.path.islink, (*directories, *crontabs)))
         return cls(versions, may_block=has_links or len(versions) > MAX_QUICK_PATHS)
 
@@ -43,14 +44,6 @@ class CrontabChangeDetector:
         """
         for path, version in self.versions.items():
             is_still_missing = version is None and not os.access(path, os.F_OK)  # saves an exception
-            if not is_still_missing and _version(path) != version:
+            if not is_still_missing and file_version(path) != version:
                 return False
         return True
-
-
-def _version(path: str) -> tuple[int, ...] | None:
-    try:
-        status = os.stat(path)  # noqa: PTH116 - cheaper, and called at every poll
-    except OSError:
-        return None
-    return status.st_ino, status.st_ctime_ns, status.st_size

@@ -14,11 +14,14 @@ from leader.base.logs import log
 from leader.base.paths import CRON_ROOT_VARIABLE, NO_CRON_ROOT
 from leader.base.scheduling import RedisHeartbeatSchedule, run_in_thread
 from leader.config.model import Config, JobsConfig
+from leader.cron.daemon import CronDaemonMonitor
 from leader.errors import ConfigurationError
-from leader.inventory.cron_daemon import CronDaemonMonitor
-from leader.inventory.cron_interruptions import CRONTAB_POLL_MS, CronDaemonObservation
 from leader.inventory.crontab_watcher import CrontabChangeDetector
-from leader.inventory.model import (
+from leader.inventory.scan_client import CrontabScanResult, scan
+from leader.inventory.wire import digest_of, encode_inventory
+from leader.model.inventory import (
+    CRONTAB_POLL_MS,
+    CronDaemonObservation,
     CrontabInventory,
     CrontabIssue,
     CrontabScanSettings,
@@ -26,8 +29,6 @@ from leader.inventory.model import (
     NodeCronSnapshot,
     NodeCronStatus,
 )
-from leader.inventory.scan_client import CrontabScanResult, scan
-from leader.inventory.wire import digest_of, encode_inventory
 
 POLL_INTERVAL_NS = CRONTAB_POLL_MS * MILLISECOND_NS
 RESCAN_INTERVAL_NS = 60 * MINUTE_NS
@@ -75,6 +76,12 @@ class LocalCrontabInventory:
     def cron_daemon(self) -> CronDaemonObservation | None:
         """The cron daemon at the last check, or None. A new process ID means that cron restarted."""
         return self._cron.daemon
+
+    def last_scan(self) -> CrontabInventory | None:
+        """Return the result of the last scan, or None until the pending one has ended."""
+        if self._root is None:
+            return CrontabInventory()
+        return None if self.current.status.is_stale else self.current.inventory
 
     def check_cron(self) -> bool | None:
         """Check whether the cron daemon is running, update this node's status, and return the result.
@@ -141,6 +148,9 @@ class LocalCrontabInventory:
             return
         # File times date only the first scan: later, a new user or time zone can change old lines.
         changed_ms = clock.wall_ms() if self.text else min(result.changed_ms, clock.wall_ms())
+        # Only a command has changed. A recent change of the schedules would excuse a missed run.
+        if self.text and result.inventory == self.current.inventory:
+            changed_ms = status.changed_ms
         self.text = result.text
         status = replace(status, digest=digest_of(result.text), changed_ms=changed_ms)
         self._set(self.current.updated(status, result.inventory))
@@ -163,9 +173,11 @@ class LocalCrontabInventory:
         # The boot clock counts a suspend. That time has really passed, so the jump starts after it.
         from_ns, self._boot_offset_ns = boot_ns + self._boot_offset_ns, wall_ns - boot_ns
         previous_ns, self._clock_offset_ns = self._clock_offset_ns, wall_ns - before_ns
-        if abs(self._clock_offset_ns - previous_ns) >= MIN_CLOCK_STEP_NS:
-            status = self.current.status.with_clock_step(from_ns // MILLISECOND_NS, wall_ns // MILLISECOND_NS)
-            self._set_status(status)
+        jump_ns = self._clock_offset_ns - previous_ns
+        if abs(jump_ns) >= MIN_CLOCK_STEP_NS:
+            suspended_ns = max(0, jump_ns - (wall_ns - from_ns))
+            times_ms = (time_ns // MILLISECOND_NS for time_ns in (from_ns, wall_ns, suspended_ns))
+            self._set_status(self.current.status.with_clock_step(*times_ms))
 
     def _mark_stale(self) -> None:
         self._set_status(replace(self.current.status, is_stale=True))

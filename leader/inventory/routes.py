@@ -4,9 +4,15 @@ from collections.abc import Callable, Iterable, Mapping
 
 from leader.base import clock
 from leader.base.snapshot import ElectionView
-from leader.inventory.model import CrontabInventory, NodeCronSnapshot
-from leader.inventory.schedule import TimeZone
-from leader.server.http import HttpRequest, HttpResponse, json_response
+from leader.base.steps import Steps, collect
+from leader.model.inventory import CrontabInventory, GuardedCrontabLine, NodeCronSnapshot
+from leader.model.schedule import TimeZone
+from leader.server.http import (
+    HttpResponse,
+    json_response,
+    json_response_in_steps,
+    sliced,
+)
 from leader.server.router import FeatureRoutes
 
 
@@ -15,10 +21,11 @@ def register_inventory_routes(
 ) -> None:
     """Register the route. `nodes` returns each node's current cron status and inventory."""
 
-    def inventory(_request: HttpRequest) -> HttpResponse:
-        return json_response(200, inventory_document(own_node, nodes(), clock.wall_ms()))
+    def inventory() -> Steps[HttpResponse]:
+        document = yield from inventory_document(own_node, nodes(), clock.wall_ms())
+        return (yield from json_response_in_steps(document))
 
-    routes.get("/v1/inventory", inventory)
+    routes.get("/v1/inventory", lambda request: sliced(request, inventory))
 
 
 def register_scanned_leader_route(routes: FeatureRoutes, leaders: Callable[[], Mapping[str, str]]) -> None:
@@ -36,34 +43,31 @@ def scanned_leaders(
 
 def inventory_document(
     own_node: str, nodes: Mapping[str, NodeCronSnapshot], now_ms: int
-) -> dict[str, object]:
+) -> Steps[dict[str, object]]:
     """Build the JSON document that lists each node's leader-managed crontab lines (its inventory).
 
     Nodes refer to their inventories by digest, so identical ones appear only once.
     """
     inventories = {node.status.digest: node.inventory for node in nodes.values() if node.inventory}
     zones = list(dict.fromkeys(inventory.zone for inventory in inventories.values()))
-    return {
-        "node": own_node,
-        "nodes": [
-            {
-                "name": name,
-                "inventory": node.status.digest if node.inventory else None,
-                "stale": node.status.is_stale,
-                "cron_running": node.status.cron_running,
-                "settings_digest": node.status.settings_digest or None,
-            }
-            for name, node in sorted(nodes.items())
-        ],
-        "inventories": {
-            digest: _describe(inventory, zones, now_ms) for digest, inventory in inventories.items()
-        },
-    }
+    statuses = [
+        {
+            "name": name,
+            "inventory": node.status.digest if node.inventory else None,
+            "stale": node.status.is_stale,
+            "cron_running": node.status.cron_running,
+            "settings_digest": node.status.settings_digest or None,
+        }
+        for name, node in sorted(nodes.items())
+    ]
+    described = {}
+    for digest, inventory in inventories.items():
+        described[digest] = yield from _describe(inventory, zones, now_ms)
+    return {"node": own_node, "nodes": statuses, "inventories": described}
 
 
-def _describe(inventory: CrontabInventory, zones: list[TimeZone], now_ms: int) -> dict[str, object]:
-    distinct = {(line.schedule, line.zone): line for line in inventory.lines}
-    next_runs = {timing: line.next_run_ms(now_ms) for timing, line in distinct.items()}
+def _describe(inventory: CrontabInventory, zones: list[TimeZone], now_ms: int) -> Steps[dict[str, object]]:
+    lines = yield from collect(lambda line: _describe_line(line, now_ms), inventory.lines)
     return {
         "complete": inventory.is_complete,
         "time_zone": inventory.zone.name,
@@ -72,20 +76,21 @@ def _describe(inventory: CrontabInventory, zones: list[TimeZone], now_ms: int) -
         ),
         "scan_errors": inventory.scan_errors,
         "findings": inventory.findings,
-        "lines": [
-            {
-                "job": line.job,
-                "election": line.election,
-                "guard": line.guard,
-                "user": line.user,
-                "file": line.file,
-                "number": line.number,
-                "schedule": line.schedule.text,
-                "time_zone": line.zone.name,
-                "next_run_ms": next_runs[line.schedule, line.zone],
-                "may_claim": line.may_claim,
-                "predictable": line.is_predictable,
-            }
-            for line in inventory.lines
-        ],
+        "lines": lines,
+    }
+
+
+def _describe_line(line: GuardedCrontabLine, now_ms: int) -> dict[str, object]:
+    return {
+        "job": line.job,
+        "election": line.election,
+        "guard": line.guard,
+        "user": line.user,
+        "file": line.file,
+        "number": line.number,
+        "schedule": line.schedule.text,
+        "time_zone": line.zone.name,
+        "next_run_ms": line.next_run_ms(now_ms),
+        "may_claim": line.may_claim,
+        "predictable": line.is_predictable,
     }

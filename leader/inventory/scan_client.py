@@ -15,8 +15,8 @@ from pathlib import Path
 
 from leader.base.immutable import immutable
 from leader.base.logs import log
-from leader.inventory.model import SCAN_TIMEOUT_S, CrontabInventory, CrontabScanSettings
 from leader.inventory.wire import MAX_INVENTORY_BYTES, decode_inventory
+from leader.model.inventory import SCAN_TIMEOUT_S, CrontabInventory, CrontabScanSettings
 
 SCAN_SOCKET = "/run/leader-scan.sock"
 CHUNK_BYTES = 65_536

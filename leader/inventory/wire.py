@@ -6,22 +6,23 @@ unknown keys and extra items at the end of a row, so later versions can add both
 
 import hashlib
 import json
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import astuple
 from typing import Any, TypeVar
 
 from leader.base.capacity import MAX_LINES
 from leader.base.clock import MAX_WALL_MS
-from leader.base.sanitize import is_valid_name, printable
-from leader.inventory.model import (
+from leader.base.sanitize import printable
+from leader.base.validators import require_int, require_name, require_timestamp_ms
+from leader.model.inventory import (
+    MAX_COMMAND_DIGEST,
     MAX_ISSUES,
     CronGuardCommand,
     CrontabInventory,
     CrontabIssue,
     GuardedCrontabLine,
-    NodeCronStatus,
 )
-from leader.inventory.schedule import DAY_MS, Schedule, TimeZone
+from leader.model.schedule import DAY_MS, Schedule, TimeZone
 
 MAX_INVENTORY_BYTES = 1_000_000
 MAX_TEXT_CHARS = 300
@@ -62,6 +63,8 @@ def encode_inventory(inventory: CrontabInventory) -> str:
     }
     if inventory.refused_lines:  # otherwise omitted, so that older agents compute the same digest
         document["refused_lines"] = list(map(row, inventory.refused_lines))
+    if inventory.command_digests:
+        document["command_digests"] = [line.command_digest for line in inventory.lines]
     return json.dumps(document, separators=(",", ":"))
 
 
@@ -75,8 +78,12 @@ def decode_inventory(text: str) -> CrontabInventory | None:
         schedules = [_schedule(row) for row in _list(document["schedules"], MAX_LINES)]
         files = [_text(name) for name in _list(document["files"], MAX_LINES)]
         refused_rows = _list(document.get("refused_lines", []), MAX_ISSUES)
+        rows = _list(document["lines"], MAX_LINES)
+        digests = _list(document.get("command_digests", [None] * len(rows)), MAX_LINES)
         return CrontabInventory(
-            tuple(_line(row, schedules, zones, files) for row in _list(document["lines"], MAX_LINES)),
+            tuple(
+                _line(row, schedules, zones, files, digest) for row, digest in zip(rows, digests, strict=True)
+            ),
             zones[0],
             _issues(document["scan_errors"]),
             _issues(document["findings"]),
@@ -84,25 +91,6 @@ def decode_inventory(text: str) -> CrontabInventory | None:
             tuple(_line(row, schedules, zones, files) for row in refused_rows),
         )
     except (ValueError, LookupError, TypeError, RecursionError):
-        return None
-
-
-def read_cron_status(values: Mapping[str, Any] | None) -> NodeCronStatus | None:
-    """Parse the cron status in a node's registry entry, or return None if it is absent or malformed."""
-    if values is None:
-        return None
-    try:
-        running, stepped_ms = values["cron_running"], values["clock_stepped_ms"]
-        return NodeCronStatus(
-            _text(values["digest"]),
-            _integer(values["changed_ms"]),
-            bool(values["is_stale"]),
-            None if running is None else bool(running),
-            None if stepped_ms is None else _integer(stepped_ms),
-            _text(values["settings_digest"]),
-            _integer(values.get("clock_step_start_ms", 0)),
-        )
-    except (ValueError, LookupError, TypeError):
         return None
 
 
@@ -116,44 +104,50 @@ def _optional_items(line: GuardedCrontabLine) -> tuple[int, ...]:
 
 
 def _line(
-    row: Sequence[Any], schedules: Sequence[Schedule], zones: Sequence[TimeZone], files: Sequence[str]
+    row: Sequence[Any],
+    schedules: Sequence[Schedule],
+    zones: Sequence[TimeZone],
+    files: Sequence[str],
+    command_digest: object = None,
 ) -> GuardedCrontabLine:
     job, election, guard, schedule, zone, user, file, number, may_claim, is_predictable, *optional = row
     catch_up_ms, can_start_late, has_launcher, *_ = *optional, 0, False, False
     return GuardedCrontabLine(
-        _name(job),
-        _name(election),
+        require_name(job),
+        require_name(election),
         CronGuardCommand(guard),
-        schedules[_integer(schedule)],
-        zones[_integer(zone)],
+        schedules[require_int(schedule)],
+        zones[require_int(zone)],
         _text(user),
-        files[_integer(file)],
-        _integer(number),
+        files[require_int(file)],
+        require_int(number, maximum=MAX_WALL_MS),
         bool(may_claim),
         bool(is_predictable),
-        _integer(catch_up_ms),
+        require_int(catch_up_ms, maximum=MAX_WALL_MS),
         bool(can_start_late),
         bool(has_launcher),
+        None if command_digest is None else require_int(command_digest, maximum=MAX_COMMAND_DIGEST),
     )
 
 
 def _schedule(row: Sequence[Any]) -> Schedule:
     minutes, hours, days, months, weekdays = (
-        _integer(mask, high=2**bits - 1) for mask, bits in zip(row[1:6], SCHEDULE_BITS, strict=True)
+        require_int(mask, maximum=2**bits - 1) for mask, bits in zip(row[1:6], SCHEDULE_BITS, strict=True)
     )
     return Schedule(_text(row[0]), minutes, hours, days, months, weekdays, bool(row[6]), bool(row[7]))
 
 
 def _zone(row: Sequence[Any]) -> TimeZone:
     changes = [
-        (_integer(at), _integer(offset, -DAY_MS, DAY_MS)) for at, offset in _list(row[2], MAX_OFFSET_CHANGES)
+        (require_timestamp_ms(at), require_int(offset, -DAY_MS, DAY_MS))
+        for at, offset in _list(row[2], MAX_OFFSET_CHANGES)
     ]
-    return TimeZone(_text(row[0]), _integer(row[1], -DAY_MS, DAY_MS), tuple(sorted(changes)))
+    return TimeZone(_text(row[0]), require_int(row[1], -DAY_MS, DAY_MS), tuple(sorted(changes)))
 
 
 def _issues(rows: object) -> tuple[CrontabIssue, ...]:
     return tuple(
-        CrontabIssue(_name(code), _text(file), _integer(number))
+        CrontabIssue(require_name(code), _text(file), require_int(number, maximum=MAX_WALL_MS))
         for code, file, number, *_ in _list(rows, MAX_ISSUES)
     )
 
@@ -162,18 +156,6 @@ def _list(value: object, max_length: int) -> list[Any]:
     if not isinstance(value, list) or len(value) > max_length:
         raise ValueError("not a list, or too long")
     return value
-
-
-def _integer(value: object, low: int = 0, high: int = MAX_WALL_MS) -> int:
-    if not isinstance(value, int) or not low <= value <= high:
-        raise ValueError("invalid or out-of-range integer")
-    return int(value)
-
-
-def _name(value: object) -> str:
-    if not is_valid_name(value):
-        raise ValueError("invalid name")
-    return str(value)
 
 
 def _text(value: object) -> str:

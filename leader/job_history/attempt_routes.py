@@ -5,12 +5,12 @@ from functools import partial
 
 from leader.base import clock
 from leader.claims.responses import job_error_response, with_flag
-from leader.claims.runs import RunRecord, RunState
 from leader.election.driver import ElectionDriver
-from leader.job_history.history import JobHistoryEntry
 from leader.job_history.retry_rules import RetryConditions, retry_denial_reason
 from leader.job_history.run_control import MAX_ATTEMPTS, JobRunControl
 from leader.job_history.store import JobHistoryStore
+from leader.model.job_history import JobHistoryEntry
+from leader.model.runs import RunRecord, RunState
 from leader.server.http import HttpRequest, HttpResponse, json_response
 from leader.server.permissions import ApiPermissions
 from leader.server.request_body import BadRequestError, JsonRequestBody, validate_name

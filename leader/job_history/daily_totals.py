@@ -9,9 +9,9 @@ from dataclasses import field
 from typing import NamedTuple
 
 from leader.base.immutable import immutable
-from leader.claims.runs import MAX_STORED_RUNS, RunState
-from leader.job_history.history import FAILURE_STATES, JobHistory, JobHistoryEntry
-from leader.job_history.status import DAY_MS, TREND_DAYS, JobDayView
+from leader.model.job_history import FAILURE_STATES, JobHistory, JobHistoryEntry
+from leader.model.job_status import DAY_MS, TREND_DAYS, JobDayView
+from leader.model.runs import MAX_STORED_RUNS, RunState
 
 MAX_STORED_DAYS = TREND_DAYS + 5
 """The spare days take the runs that a wrong clock has dated, which would otherwise evict real days."""

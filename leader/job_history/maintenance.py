@@ -5,10 +5,10 @@ from collections.abc import Callable, Collection
 from leader.base import clock
 from leader.base.fault_log import FaultLog
 from leader.base.immutable import immutable
-from leader.claims.runs import JobKey, RunRecord, RunState
 from leader.election.rules.events import Instant
-from leader.job_history.history import JobHistoryEntry
 from leader.job_history.store import JobHistoryStore
+from leader.model.job_history import JobHistoryEntry
+from leader.model.runs import JobKey, RunRecord, RunState
 
 ABANDON_TIMEOUT_NS = 5 * clock.SECOND_NS
 """How long a run must look abandoned: clients reconnect, and nodes register again after an outage."""

@@ -3,34 +3,21 @@
 An older agent cannot read a larger table of claims, and deletes the shared records that it has no room for.
 """
 
-from collections.abc import Callable, Collection
-
 from leader.claims.runs import CLAIM_TABLE_LIMIT, OLD_CLAIM_TABLE_LIMIT, ClaimTableLimit
-from leader.node.membership import NodeRegistry
-from leader.node.registry_entry import JOB_CAPACITY, JOB_CONTROL
+from leader.membership.entry import JOB_CAPACITY, JOB_CONTROL
+from leader.model.view import ClusterView
 
 
-class OlderAgents:
-    """The live nodes whose release has the lower job limits."""
+def claim_table_limit(cluster: ClusterView) -> ClaimTableLimit:
+    """Return the limit with which every running agent can read the table of claims."""
+    return OLD_CLAIM_TABLE_LIMIT if _older_agents(cluster) else CLAIM_TABLE_LIMIT
 
-    def __init__(self, node: str, registry: NodeRegistry, alive: Callable[[], Collection[str]]) -> None:
-        self._node = node
-        self._registry = registry
-        self._alive = alive
 
-    def names(self) -> list[str]:
-        """Return the sorted names of these nodes."""
-        nodes = self._registry.nodes()
-        # This node's own entry may be from before its upgrade.
-        older = {name for name, (_, entry) in nodes.items() if JOB_CAPACITY not in entry.features}
-        older.discard(self._node)
-        return sorted(older.intersection(self._alive())) if older else []
+def older_agent_shares_records(cluster: ClusterView) -> bool:
+    """Return whether an agent with the lower limits replicates shared records. Release 0.1 has none."""
+    return bool(_older_agents(cluster) & cluster.nodes_with(JOB_CONTROL))
 
-    def claim_table_limit(self) -> ClaimTableLimit:
-        """Return the limit with which every live agent can read the table of claims."""
-        return OLD_CLAIM_TABLE_LIMIT if self.names() else CLAIM_TABLE_LIMIT
 
-    def share_records(self) -> bool:
-        """Return whether one of these nodes replicates shared records. Release 0.1 has none."""
-        nodes = self._registry.nodes()
-        return any(JOB_CONTROL in nodes[name][1].features for name in self.names())
+def _older_agents(cluster: ClusterView) -> set[str]:
+    older = cluster.nodes_without(JOB_CAPACITY)
+    return older & cluster.recently_seen() if older else older

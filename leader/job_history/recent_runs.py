@@ -1,26 +1,28 @@
 """The recent runs and their outcomes, for the status and the metrics. No claim depends on them."""
 
 from collections import Counter
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Collection, Mapping
 
 from leader.base import clock
 from leader.base.fault_log import FaultLog
 from leader.base.snapshot import JobView, RunView
-from leader.claims.runs import MAX_STORED_RUNS, RunRecord, RunState
+from leader.base.steps import Steps, collect
 from leader.election.rules.events import Instant
-from leader.job_history.history import FAILURE_STATES, JOB_EXPIRY_MS, SKIP_STATES, JobHistory
 from leader.job_history.run_counter import RunOutcomeCounter
-from leader.job_history.status import JobRunSummary
 from leader.job_history.status_builder import displayed_history, run_status
 from leader.job_history.store import JobHistoryStore
+from leader.model.job_history import FAILURE_STATES, JOB_EXPIRY_MS, SKIP_STATES, JobHistory
+from leader.model.job_status import JobRunSummary
+from leader.model.runs import MAX_STORED_RUNS, JobKey, RunRecord, RunState
+from leader.model.view import ClusterView
 
 
 class RecentRunDisplay:
-    """Count the outcomes of runs, and list recent runs. `alive` returns the names of the live nodes."""
+    """Count the outcomes of runs, and list recent runs."""
 
-    def __init__(self, history: JobHistoryStore, alive: Callable[[], frozenset[str]]) -> None:
+    def __init__(self, history: JobHistoryStore, cluster: ClusterView) -> None:
         self._history = history
-        self._alive = alive
+        self._cluster = cluster
         self._counter = RunOutcomeCounter()
         self._faults = FaultLog("the runs of job %s cannot be displayed")
 
@@ -33,19 +35,19 @@ class RecentRunDisplay:
         """The outcomes of runs since this object was created, by job name."""
         return self._counter.counts
 
-    def views(self, only: str = "", limit: int = MAX_STORED_RUNS) -> tuple[JobView, ...]:
+    def views(self, only: str = "", limit: int = MAX_STORED_RUNS) -> Steps[list[JobView]]:
         """Return all jobs, or those named `only`, sorted by name, each with up to `limit` scheduled runs."""
         now_ms = clock.wall_ms()
-        alive = self._alive() if self._history.has_majority() else None
-        views = []
-        for key in sorted(key for key in self._history.jobs() if only in ("", key[0])):
+        alive = self._cluster.alive() if self._history.has_majority() else None
+
+        def view_of(key: JobKey) -> JobView | None:
             with self._faults.contain(key[0]):
                 history = self._history.get(key)
-                if history.is_expired(now_ms) and not self._history.is_in_crontab(key):
-                    continue
-                if view := _job_view(history, alive, now_ms, limit):
-                    views.append(view)
-        return tuple(views)
+                if not history.is_expired(now_ms) or self._history.crontabs.is_in_crontab(key):
+                    return _job_view(history, alive, now_ms, limit)
+            return None
+
+        return collect(view_of, sorted(key for key in self._history.jobs() if only in ("", key[0])))
 
 
 def _job_view(history: JobHistory, alive: Collection[str] | None, now_ms: int, limit: int) -> JobView | None:

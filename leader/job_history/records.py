@@ -11,17 +11,17 @@ from leader.base import clock
 from leader.base.capacity import MAX_JOBS, MAX_LINES
 from leader.base.immutable import immutable
 from leader.base.sanitize import printable
-from leader.base.validators import require_name, require_string
-from leader.claims.gap import DEFAULT_GAP_MS, MAX_GAP_MS, MAX_OUTPUT_BYTES
-from leader.claims.runs import MAX_STORED_RUNS, JobKey, RunState
-from leader.job_history.history import (
+from leader.base.validators import require_int, require_name, require_string, require_timestamp_ms
+from leader.model.gap import DEFAULT_GAP_MS, MAX_GAP_MS, MAX_OUTPUT_BYTES
+from leader.model.job_history import (
     MAX_RUNNING_RUNS,
     SKIP_STATES,
     UNKNOWN_GAP_MS,
     JobHistory,
     JobHistoryEntry,
 )
-from leader.job_history.status import MAX_REASON_CHARS, JobDisableRecord
+from leader.model.job_status import MAX_REASON_CHARS, JobDisableRecord
+from leader.model.runs import MAX_STORED_RUNS, JobKey, RunState
 from leader.records.model import ACTIVE_PRIORITY, ReplicatedTableSchema, SharedRecord
 
 _STATES = {state: state for state in (*RunState, *SKIP_STATES)}
@@ -48,11 +48,9 @@ def record_key(key: JobKey) -> str:
     return ":".join(key)
 
 
-def decode_number(value: object, maximum: int = _MAX_NUMBER, minimum: int = 0) -> int:
-    """Validate an integer."""
-    if type(value) is not int or not minimum <= value <= maximum:
-        raise ValueError("invalid or out-of-range integer")
-    return value
+def decode_number(value: object) -> int:
+    """Validate a count, duration or term."""
+    return require_int(value, maximum=_MAX_NUMBER)
 
 
 def decode_run(values: list[Any]) -> JobHistoryEntry:
@@ -63,11 +61,11 @@ def decode_run(values: list[Any]) -> JobHistoryEntry:
         _STATES[run.state],
         require_name(run.node),
         decode_number(run.term),
-        decode_number(run.tick_ms, clock.MAX_WALL_MS),
+        require_timestamp_ms(run.tick_ms),
         decode_number(run.order_ms),
         decode_number(run.duration_ms),
-        decode_number(run.code, _MAX_EXIT_CODE),
-        decode_number(run.gap_ms, MAX_GAP_MS, UNKNOWN_GAP_MS),
+        require_int(run.code, maximum=_MAX_EXIT_CODE),
+        require_int(run.gap_ms, UNKNOWN_GAP_MS, MAX_GAP_MS),
         bool(run.in_crontab),
         decode_number(run.streak),
     )
@@ -102,8 +100,8 @@ def _decode_disable(values: list[Any] | None) -> JobDisableRecord | None:
         return None
     since_ms, until_ms, reason, user, node = values
     return JobDisableRecord(
-        decode_number(since_ms, clock.MAX_WALL_MS),
-        None if until_ms is None else decode_number(until_ms, clock.MAX_WALL_MS),
+        require_timestamp_ms(since_ms),
+        None if until_ms is None else require_timestamp_ms(until_ms),
         printable(require_string(reason), MAX_REASON_CHARS),
         printable(require_string(user)),
         require_name(node),

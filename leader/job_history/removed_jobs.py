@@ -4,12 +4,10 @@ Only complete scans of all nodes show that a job is gone. Without this memory, a
 with its last failure, whenever one node starts, rescans or has an unreadable file.
 """
 
-from collections.abc import Container, Iterable
-
 from leader.base.capacity import MAX_JOBS
-from leader.claims.runs import JobKey
-from leader.job_history.history import JobHistory
+from leader.base.steps import Steps
 from leader.job_history.records import record_key
+from leader.model.cluster_state import ClusterState
 from leader.records.model import ReplicatedTableSchema
 from leader.records.table import ReplicatedRecordTable
 
@@ -29,13 +27,18 @@ class RemovedJobs:
         """Return whether the job with this key is remembered as removed."""
         return isinstance(key, tuple) and self._table.get(record_key(key), False)
 
-    def update(
-        self, histories: Iterable[JobHistory], scheduled: Container[JobKey], *, are_inventories_known: bool
-    ) -> None:
-        """Remember the jobs that have left all crontabs, and forget those that are `scheduled` again."""
-        for history in histories:
-            if history.key in scheduled:
-                if history.key in self:
+    def update(self, state: ClusterState) -> Steps[None]:
+        """Remember the jobs that have left all crontabs, and forget those that are scheduled again."""
+        # A node that is cut off, or has just started, may know only its own crontabs.
+        if not state.is_synced or state.view.tolerates < 0:
+            return
+        own = state.inventories.get(state.view.node)
+        for history in state.jobs.values():
+            if history.key in state.lines:
+                # Another node's lines may predate the removal, which needs all crontabs to be recorded again.
+                is_own_line = own is not None and bool(own.job_lines(*history.key))
+                if history.key in self and (is_own_line or state.are_inventories_known):
                     self._table.put(record_key(history.key), value=False)
-            elif are_inventories_known and history.was_in_crontab:
+            elif state.are_inventories_known and history.was_in_crontab:
                 self._table.put(record_key(history.key), value=True)
+            yield

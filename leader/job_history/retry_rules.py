@@ -4,9 +4,9 @@ The guard adds the rules that only it can check, in `leader/jobs/retries.py`.
 """
 
 from leader.base.immutable import immutable
-from leader.claims.runs import RunState
-from leader.job_history.history import SKIP_STATES, JobHistory, JobHistoryEntry
-from leader.job_history.status import JobDisableRecord
+from leader.model.job_history import SKIP_STATES, JobHistory, JobHistoryEntry
+from leader.model.job_status import JobDisableRecord
+from leader.model.runs import RunState
 
 
 @immutable

@@ -4,25 +4,33 @@ Output is read with a POST. Browsers add an Origin header to every POST, and tho
 page can read it even through a proxy to the Unix socket.
 """
 
-import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
-from difflib import get_close_matches
+from difflib import SequenceMatcher
 from functools import partial
 
 from leader.base.durations import MAX_PAUSE_MS
 from leader.base.sanitize import MAX_NAME_LENGTH
 from leader.base.snapshot import JobView
+from leader.base.steps import Steps, collect
 from leader.errors import Refused
-from leader.job_history.service import JOBS_PER_SLICE, JobManagementService
-from leader.job_history.status import MAX_REASON_CHARS, JobStatus, JobStatusReport
-from leader.server.http import HttpRequest, HttpResponse, deferred, error_response, json_line, json_response
+from leader.job_history.service import JobManagementService
+from leader.model.job_status import MAX_REASON_CHARS, JobStatus
+from leader.server.http import (
+    HttpRequest,
+    HttpResponse,
+    deferred,
+    error_response,
+    json_response,
+    json_response_in_steps,
+    respond_in_slices,
+)
 from leader.server.peers import PeerCredentials
 from leader.server.permissions import ApiPermissions
 from leader.server.request_body import BadRequestError, JsonRequestBody
 from leader.server.router import FeatureRoutes
 
-MAX_MATCHES = 5
+MAX_MATCHES, MAX_SIMILAR_NAMES, MIN_SIMILARITY = 5, 3, 0.6
 JobAction = Callable[
     [JobManagementService, Sequence[JobStatus], JsonRequestBody, PeerCredentials], Awaitable[object]
 ]
@@ -31,16 +39,18 @@ JobAction = Callable[
 class JobListRoutes:
     """The read-only routes that list jobs. The service is looked up for each request.
 
-    `read_jobs` updates the named job's history from Redis and returns it; all jobs if the name is "".
+    `refresh_runs` updates the named job's history from Redis, and `views` returns it. "" means all jobs.
     """
 
     def __init__(
         self,
         service: Callable[[], JobManagementService],
-        read_jobs: Callable[[str], Awaitable[tuple[JobView, ...]]],
+        refresh_runs: Callable[[str], Awaitable[object]],
+        views: Callable[[str], Steps[list[JobView]]],
     ) -> None:
         self._service = service
-        self._read_jobs = read_jobs
+        self._refresh_runs = refresh_runs
+        self._views = views
 
     def register(self, routes: FeatureRoutes) -> None:
         """Register the routes."""
@@ -49,36 +59,46 @@ class JobListRoutes:
         routes.get("/v1/job-status", self._job_status)
         routes.get("/v1/job-status/{job}", self._job_status)
 
-    def _all_jobs(self, _request: HttpRequest) -> HttpResponse:
+    def _all_jobs(self, request: HttpRequest) -> HttpResponse:
         """Respond with all jobs and their recent runs, freshly read from the Redis servers."""
 
+        def compute() -> Steps[HttpResponse]:
+            return (yield from json_response_in_steps({"jobs": (yield from self._views(""))}))
+
         async def produce() -> HttpResponse:
-            return json_response(200, {"jobs": await self._read_jobs("")})
+            await self._refresh_runs("")
+            return await respond_in_slices(request, compute())
 
         # Concurrent requests share one read, so that they cannot delay lease renewals.
         return replace(deferred(produce), is_shareable=True)
 
-    def _one_job(self, _request: HttpRequest, job: str) -> HttpResponse:
+    def _one_job(self, request: HttpRequest, job: str) -> HttpResponse:
         """Respond with one job and its recent runs."""
 
-        async def produce() -> HttpResponse:
-            found = await self._read_jobs(job)
+        def compute() -> Steps[HttpResponse]:
+            found = yield from self._views(job)
             if not found:
                 return error_response(404, f"no run of job {job!r} is known: see /v1/jobs")
             return json_response(200, found[0])
 
+        async def produce() -> HttpResponse:
+            await self._refresh_runs(job)
+            return await respond_in_slices(request, compute())
+
         return deferred(produce)
 
-    def _job_status(self, _request: HttpRequest, job: str = "") -> HttpResponse:
+    def _job_status(self, request: HttpRequest, job: str = "") -> HttpResponse:
         """Respond with the status of all jobs or, if `job` is given, the status and runs of that job."""
 
-        async def produce() -> HttpResponse:
-            service = self._service()
-            await service.wait_synced()
-            report = await service.report_in_slices(job)
+        def compute() -> Steps[HttpResponse]:
+            report = yield from self._service().report(job)
             if job and not report.jobs:
-                return await _no_such_job(service, job)
-            return HttpResponse(200, await encode_in_slices(report))
+                return (yield from _no_such_job(self._service(), job))
+            return (yield from json_response_in_steps(report))
+
+        async def produce() -> HttpResponse:
+            await self._service().wait_synced()
+            return await respond_in_slices(request, compute())
 
         return deferred(produce)
 
@@ -105,7 +125,7 @@ class JobControlRoutes:
 
         async def produce() -> HttpResponse:
             try:
-                return await _execute(self._service(), ACTIONS[action], job, request.body, peer)
+                return await _execute(self._service(), ACTIONS[action], job, request, peer)
             except BadRequestError as error:
                 return error_response(400, str(error))
             except PermissionError as error:
@@ -117,18 +137,18 @@ class JobControlRoutes:
 
 
 async def _execute(
-    service: JobManagementService, action: JobAction, name: str, data: bytes, peer: PeerCredentials
+    service: JobManagementService, action: JobAction, name: str, request: HttpRequest, peer: PeerCredentials
 ) -> HttpResponse:
     """Apply an operator's action, such as disabling, to the job called `name`.
 
-    Several elections can have a job of that name. All are affected unless the request body `data` picks one.
+    Several elections can have a job of that name. All are affected unless the request body picks one.
     """
-    body = JsonRequestBody(data)
+    body = JsonRequestBody(request.body)
     election = body.name("election", "") if body.has("election") else None
     await service.wait_synced()
-    jobs = service.report(name).jobs
+    jobs = service.jobs_named(name)
     if not jobs:
-        return await _no_such_job(service, name)
+        return await respond_in_slices(request, _no_such_job(service, name))
     if selected := [job for job in jobs if election in (None, job.election)]:
         return json_response(200, await action(service, selected, body, peer))
     elections = ", ".join(job.election for job in jobs)
@@ -136,23 +156,21 @@ async def _execute(
     return json_response(404, {"error": message, "matches": []})
 
 
-async def encode_in_slices(report: JobStatusReport) -> bytes:
-    """Return `json_line(report)`, and let the event loop run meanwhile, so that renewals are not delayed."""
-    slices = []
-    for start in range(0, len(report.jobs), JOBS_PER_SLICE):
-        array = json_line(report.jobs[start : start + JOBS_PER_SLICE])
-        slices.append(array.removeprefix(b"[").removesuffix(b"]\n"))
-        await asyncio.sleep(0)
-    # Quotes inside strings are escaped, so only the field itself can match.
-    return json_line(replace(report, jobs=())).replace(b'"jobs": []', b'"jobs": [%b]' % b", ".join(slices))
-
-
-async def _no_such_job(service: JobManagementService, name: str) -> HttpResponse:
+def _no_such_job(service: JobManagementService, name: str) -> Steps[HttpResponse]:
     """Build a 404 response for an unknown job that suggests similar job names, substring matches first."""
     name = name[: MAX_NAME_LENGTH + 1]
-    names = sorted({job.job for job in (await service.report_in_slices()).jobs})
+    names = sorted({job.job for job in (yield from service.report()).jobs})
+    matcher = SequenceMatcher(b=name)
+
+    def score(other: str) -> tuple[float, str] | None:
+        matcher.set_seq1(other)
+        is_similar = matcher.quick_ratio() >= MIN_SIMILARITY and matcher.ratio() >= MIN_SIMILARITY
+        return (matcher.ratio(), other) if is_similar else None
+
+    scores = yield from collect(score, names)
+    similar = [other for _, other in sorted(scores, reverse=True)[:MAX_SIMILAR_NAMES]]
     containing = [other for other in names if name.lower() in other.lower()]
-    matches = list(dict.fromkeys(containing + get_close_matches(name, names)))[:MAX_MATCHES]
+    matches = list(dict.fromkeys(containing + similar))[:MAX_MATCHES]
     advice = f"did you mean {', '.join(matches)}?" if matches else "see leader jobs"
     return json_response(404, {"error": f"there is no job {name!r}: {advice}", "matches": matches})
 
@@ -179,8 +197,8 @@ async def _enable(
 async def _clear(
     service: JobManagementService, jobs: Sequence[JobStatus], _body: JsonRequestBody, peer: PeerCredentials
 ) -> object:
+    changed = any(map(service.is_clearable, jobs))
     warning = await service.clear(jobs, peer)
-    changed = any(job.failure or (job.running and job.skips_in_a_row) for job in jobs)
     return _change_result(service, jobs, warning, changed=changed)
 
 
@@ -201,7 +219,7 @@ def _change_result(
     service: JobManagementService, jobs: Sequence[JobStatus], warning: str, *, changed: bool
 ) -> object:
     elections = {job.election for job in jobs}
-    current = [replace(job, runs=()) for job in service.report(jobs[0].job).jobs if job.election in elections]
+    current = [replace(job, runs=()) for job in service.jobs_named(jobs[0].job) if job.election in elections]
     return {"changed": changed, "warning": warning, "jobs": current}
 
 

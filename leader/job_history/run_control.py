@@ -6,19 +6,18 @@ JSON array under the key `job:election`, and the last write wins.
 
 import asyncio
 from collections.abc import Callable, Iterable
-from dataclasses import replace
 from typing import Any
 
 from leader.base.event_bus import EventListener
-from leader.base.validators import require_name, require_strings
-from leader.claims.gap import STOP_EVENT
-from leader.claims.runs import MAX_STORED_RUNS, JobKey, RunRecord, RunState
-from leader.claims.stop_causes import MAX_STOP_CAUSE_CHARS, StopCause
-from leader.job_history.history import MAX_RUNNING_RUNS, JobHistoryEntry
+from leader.base.validators import require_int, require_name, require_names
 from leader.job_history.records import record_key
-from leader.job_history.run_details import RunDetails
-from leader.job_history.status import JobRunNotes
 from leader.job_history.store import JobHistoryStore
+from leader.model.gap import STOP_EVENT
+from leader.model.job_history import MAX_RUNNING_RUNS, JobHistoryEntry
+from leader.model.job_status import JobRunNotes
+from leader.model.run_details import RunDetails
+from leader.model.runs import MAX_STORED_RUNS, JobKey, RunRecord, RunState
+from leader.model.stop_causes import MAX_STOP_CAUSE_CHARS, StopCause
 from leader.records.model import ReplicatedTableSchema
 from leader.records.store import SharedRecordStore
 from leader.records.table import ReplicatedRecordTable
@@ -30,20 +29,14 @@ MAX_DETAILED_RUNS = 2 * MAX_STORED_RUNS
 """How many runs of one job keep their details."""
 
 
-def _decode_nonces(values: object) -> tuple[str, ...]:
-    return tuple(map(require_name, require_strings(values)))
-
-
 def _decode_details(rows: list[Any]) -> tuple[RunDetails, ...]:
     # A newer release may append fields.
     return tuple(_validate(RunDetails(*row[: len(RunDetails._fields)])) for row in rows[:MAX_DETAILED_RUNS])
 
 
 def _validate(run: RunDetails) -> RunDetails:
-    if type(run.attempts) is not int or not 1 <= run.attempts <= MAX_ATTEMPTS:
-        raise ValueError("invalid number of attempts")
-    if type(run.time_limit_ms) is not int or not 0 <= run.time_limit_ms <= MAX_DURATION_MS:
-        raise ValueError("invalid time limit")
+    require_int(run.attempts, 1, MAX_ATTEMPTS)
+    require_int(run.time_limit_ms, maximum=MAX_DURATION_MS)
     if run.stop_cause != "" and len(require_name(run.stop_cause)) > MAX_STOP_CAUSE_CHARS:
         raise ValueError("invalid stop cause")
     return run._replace(nonce=require_name(run.nonce), survived_kill=bool(run.survived_kill))
@@ -54,7 +47,7 @@ def _has_survivor(details: tuple[RunDetails, ...]) -> bool:
 
 
 STOP_REQUEST_SCHEMA: ReplicatedTableSchema[tuple[str, ...]] = ReplicatedTableSchema(
-    "stop-requests", 200, 80 * MAX_RUNNING_RUNS, list, _decode_nonces
+    "stop-requests", 200, 80 * MAX_RUNNING_RUNS, list, require_names
 )
 """The value lists the IDs of the runs that the job's latest `leader job stop` applies to."""
 RUN_DETAILS_SCHEMA: ReplicatedTableSchema[tuple[RunDetails, ...]] = ReplicatedTableSchema(
@@ -115,9 +108,8 @@ class JobRunControl:
         """
         if run.state is not RunState.STOPPED or not self.is_stop_requested(run):
             return None
-        history = self._history.get((run.job, run.election)).with_runs([JobHistoryEntry.from_record(run)])
-        if entry := history.find(run.nonce):
-            self._history.update(replace(history, cleared_ms=max(history.cleared_ms, entry.ended_ms)))
+        history = self._history.get((run.job, run.election))
+        self._history.update(history.with_requested_stop(JobHistoryEntry.from_record(run)))
         return self._history.write_now()
 
     # Details.

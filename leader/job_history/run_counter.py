@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from leader.base import clock
 from leader.base.capacity import MAX_JOBS
 from leader.claims.run_cache import MAX_CACHED_RUNS
-from leader.claims.runs import MAX_STORED_RUNS, RunRecord, RunState
 from leader.election.rules.events import NS_PER_MS, Instant
+from leader.model.runs import MAX_STORED_RUNS, RunRecord, RunState
 
 COUNTED_STATES = tuple(state for state in RunState if state not in (RunState.RUNNING, RunState.TAKEN))
 MAX_COUNTED_RUNS = MAX_JOBS * (MAX_CACHED_RUNS + MAX_STORED_RUNS)

@@ -1,25 +1,26 @@
 """Job operations for API clients: status, manual runs, stop, disable, enable, clear and output."""
 
-import asyncio
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 
 from leader.base import clock
 from leader.base.event_bus import AgentEventBus
 from leader.base.fault_log import FaultLog
 from leader.base.sanitize import printable
+from leader.base.steps import Steps, collect, run_at_once
 from leader.claims.coordinator import JobCoordinator
-from leader.claims.runs import JobKey, RunRecord
 from leader.claims.tick_claim import JobClaimRequest
 from leader.config.model import Config
 from leader.errors import Refused
-from leader.inventory.model import CronGuardCommand, NodeCronSnapshot
-from leader.job_history.history import FAILURE_STATES, JobHistoryEntry
-from leader.job_history.older_agents import OlderAgents
 from leader.job_history.records import OUTPUT_SCHEMA, FailedRunOutput, record_key
 from leader.job_history.removed_jobs import REMOVAL_SCHEMA, RemovedJobs
 from leader.job_history.run_control import JobRunControl
-from leader.job_history.status import (
+from leader.job_history.status_builder import ClusterCrontabLines, job_status, run_status
+from leader.job_history.store import JobHistoryStore
+from leader.membership.entry import JOB_CAPACITY, JOB_CONTROL, JOB_STOP
+from leader.model.inventory import CronGuardCommand
+from leader.model.job_history import FAILURE_STATES, JobHistoryEntry
+from leader.model.job_status import (
     JobCrontabLineView,
     JobDisableRecord,
     JobOutputView,
@@ -27,38 +28,30 @@ from leader.job_history.status import (
     JobStatusReport,
     escape_output,
 )
-from leader.job_history.status_builder import job_status, lines_by_job, run_status
-from leader.job_history.store import JobHistoryStore
-from leader.node.membership import NodeRegistry
-from leader.node.registry_entry import JOB_STOP
-from leader.records.store import LOADING_MESSAGE, SharedRecordStore
+from leader.model.runs import JobKey, RunRecord, RunState
+from leader.model.view import ClusterView
+from leader.problems.job_problems import recent_lost_runs
+from leader.records.store import LOADING_MESSAGE, WRITE_TIMEOUT_S, SharedRecordStore
 from leader.server.peers import PeerCredentials, control_denial_reason, user_name
 
-JOB_CONTROL_FEATURE = "job-control"
 MAX_USER_CHARS = 256
-WRITE_TIMEOUT_S = 2.0
 CLOSE_TIMEOUT_S = 0.5
-JOBS_PER_SLICE = 50
 
 
 class JobManagementService:
     """Serve API requests to list, run, stop, disable, enable and clear jobs, and to read their output."""
 
-    def __init__(  # noqa: PLR0913 - keyword arguments
+    def __init__(
         self,
         config: Config,
         *,
         jobs: JobCoordinator,
         history: JobHistoryStore,
         records: SharedRecordStore,
-        registry: NodeRegistry,
         event_bus: AgentEventBus,
-        alive: Callable[[], frozenset[str]],
-        inventories: Callable[[], Mapping[str, NodeCronSnapshot]],
+        cluster: ClusterView,
     ) -> None:
         self.history = history
-        self.history.is_in_crontab = self._is_in_crontab
-        self.history.may_be_due = self._may_be_due
         self.removed_jobs = RemovedJobs(records.table(REMOVAL_SCHEMA))
         self.run_control = JobRunControl(history, records)
         self._config = config
@@ -66,20 +59,10 @@ class JobManagementService:
         self._node = config.node.name
         self._jobs = jobs
         self._records = records
-        self._registry = registry
         self._event_bus = event_bus
-        self._alive = alive
-        self._inventories = inventories
+        self._cluster = cluster
         self._faults = FaultLog("the status of job %s cannot be displayed")
         self._outputs = records.table(OUTPUT_SCHEMA)
-        self._lines: dict[JobKey, tuple[JobCrontabLineView, ...]] = {}
-        self._crontab_jobs: frozenset[JobKey] | None = None
-        self._lines_minute: int | None = None
-        """The minute for which the next runs in `_lines` were computed; None after a crontab changed."""
-
-    def on_inventory_change(self) -> None:
-        """Invalidate the cached crontab lines."""
-        self._lines_minute = self._crontab_jobs = None
 
     async def close(self) -> None:
         """Save the latest runs before the agent exits."""
@@ -92,43 +75,38 @@ class JobManagementService:
         """Wait briefly until an agent that has just started knows the cluster's jobs."""
         await self.history.wait_synced()
 
-    def report(self, only: str = "") -> JobStatusReport:
+    def report(self, only: str = "") -> Steps[JobStatusReport]:
         """Return the status of all jobs, sorted by name, from memory.
 
         If `only` is given, return just the jobs with that name, and include their runs.
         """
         now_ms = clock.wall_ms()
-        return self._report_of(self._statuses(only, now_ms), now_ms)
+        alive = self._cluster.alive() if self.history.has_majority() else None
+        inventories = self._cluster.inventories()
+        nodes = sorted(inventories.values(), key=lambda node: (node.node != self._node, node.node))
+        lines, all_known = ClusterCrontabLines(nodes, only), all(node.is_known for node in nodes)
 
-    async def report_in_slices(self, only: str = "") -> JobStatusReport:
-        """Return `report(only)`, and let the event loop run meanwhile, so that renewals are not delayed."""
-        now_ms, jobs = clock.wall_ms(), []
-        for status in self._statuses(only, now_ms):
-            jobs.append(status)
-            if len(jobs) % JOBS_PER_SLICE == 0:
-                await asyncio.sleep(0)
-        return self._report_of(jobs, now_ms)
+        def status_of(key: JobKey) -> JobStatus | None:
+            with self._faults.contain(key[0]):
+                views = lines.views(key, now_ms)
+                return self._status(
+                    key, views, alive, now_ms, are_inventories_known=all_known, with_runs=bool(only)
+                )
+            return None
 
-    def _report_of(self, jobs: Iterable[JobStatus], now_ms: int) -> JobStatusReport:
+        keys = {key for key in self.history.jobs() if only in ("", key[0])} | lines.jobs.keys()
+        jobs = yield from collect(status_of, sorted(keys))
         problems = self._outdated_nodes(), self._records.problem, self.limit_warning()
         return JobStatusReport(self._node, now_ms, tuple(jobs), self._records.has_synced, *problems)
 
-    def _statuses(self, only: str, now_ms: int) -> Iterator[JobStatus]:
-        alive = self._alive() if self.history.has_majority() else None
-        keys = self.history.jobs() | self._current_lines().keys()
-        all_known = all(node.is_known for node in self._inventories().values())
-        for key in sorted(key for key in keys if only in ("", key[0])):
-            status = None
-            with self._faults.contain(key[0]):
-                status = self._status(
-                    key, alive, now_ms, are_inventories_known=all_known, with_runs=bool(only)
-                )
-            if status is not None:
-                yield status
+    def jobs_named(self, name: str) -> tuple[JobStatus, ...]:
+        """Return the status of the job with this name in each election. The name must not be empty."""
+        return run_at_once(self.report(name)).jobs
 
     def _status(
         self,
         key: JobKey,
+        lines: tuple[JobCrontabLineView, ...],
         alive: frozenset[str] | None,
         now_ms: int,
         *,
@@ -136,7 +114,7 @@ class JobManagementService:
         with_runs: bool,
     ) -> JobStatus | None:
         """Return a job's status, or None if the job has expired."""
-        history, lines = self.history.get(key), self._lines.get(key, ())
+        history = self.history.get(key)
         disable = self.history.disable_of(key, now_ms)
         is_absence_known = are_inventories_known or key in self.removed_jobs
         may_be_scheduled = bool(lines) or (history.was_in_crontab and not is_absence_known)
@@ -151,36 +129,12 @@ class JobManagementService:
             has_output=record_key(key) in self._outputs,
         )
 
-    def _current_lines(self) -> Mapping[JobKey, tuple[JobCrontabLineView, ...]]:
-        now_ms = clock.wall_ms()
-        if self._lines_minute != now_ms // clock.MINUTE_MS:
-            nodes = sorted(self._inventories().values(), key=lambda n: (n.node != self._node, n.node))
-            self._lines, self._lines_minute = lines_by_job(nodes, now_ms), now_ms // clock.MINUTE_MS
-        return self._lines
-
-    def _is_in_crontab(self, key: JobKey) -> bool:
-        """Return whether the job is in any node's crontab. A cache keeps this from delaying job starts."""
-        if self._crontab_jobs is None:
-            inventories = {id(node.inventory): node.inventory for node in self._inventories().values()}
-            lines = (line for inventory in inventories.values() if inventory for line in inventory.lines)
-            self._crontab_jobs = frozenset((line.job, line.election) for line in lines)
-        return key in self._crontab_jobs
-
-    def _may_be_due(self, key: JobKey, after_ms: int, until_ms: int) -> bool:
-        """Return False only if this node's lines certainly had no run due in (`after_ms`, `until_ms`]."""
-        own = self._inventories().get(self._node)
-        lines = own.job_lines(*key) if own and own.are_lines_reliable else []
-        return not lines or any(
-            not line.is_predictable or any(line.due_times(after_ms, until_ms)) for line in lines
-        )
-
-    def _outdated_nodes(self, feature: str = JOB_CONTROL_FEATURE) -> tuple[str, ...]:
-        alive, nodes = self._alive() - {self._node}, self._registry.nodes()
-        return tuple(sorted(node for node in alive if feature not in nodes[node][1].features))
+    def _outdated_nodes(self, feature: str = JOB_CONTROL) -> tuple[str, ...]:
+        return tuple(sorted(self._cluster.nodes_without(feature) & self._cluster.alive()))
 
     def limit_warning(self) -> str:
         """Return a warning if the jobs are near or past a limit, or else an empty string."""
-        older_nodes = OlderAgents(self._node, self._registry, self._alive).names()
+        older_nodes = self._outdated_nodes(JOB_CAPACITY)
         return self.history.limit_warning(older_nodes) or self._jobs.runs.connection_limit_warning()
 
     # Changes.
@@ -193,7 +147,7 @@ class JobManagementService:
         Return a warning if the change could not be stored, or else "".
         """
         _require_once(jobs, "be disabled")
-        await self._sync()
+        await self._records.sync_before_change()
         self._require_current_nodes("would still run a disabled job")
         now_ms = clock.wall_ms()
         disable = JobDisableRecord(
@@ -206,21 +160,33 @@ class JobManagementService:
 
     async def enable(self, jobs: Sequence[JobStatus], peer: PeerCredentials) -> str:
         """Let disabled jobs run on schedule again; return a warning if storing the change fails."""
-        await self._sync()
+        await self._records.sync_before_change()
         for job in jobs:
-            self._set_disable(job, None)
-            self._publish("job-enabled", "a job was enabled", job, peer)
+            # Any write of the record counts as a past disable, and would cancel the job's late run.
+            if self.history.disable_of((job.job, job.election), clock.wall_ms()):
+                self._set_disable(job, None)
+                self._publish("job-enabled", "a job was enabled", job, peer)
         return await self._commit()
+
+    def is_clearable(self, job: JobStatus) -> bool:
+        """Return whether a clear would end a problem of the job, or hide it from the job lists."""
+        history = self.history.get((job.job, job.election))
+        is_stuck = any(
+            history.skips_in_a_row or self.run_control.find_details(history.key, run.nonce).survived_kill
+            for run in history.running
+            if run.order_ms > history.cleared_ms
+        )
+        has_problem = job.failure or is_stuck or recent_lost_runs(history, clock.wall_ms())
+        return bool(has_problem) or (job.removed and not (job.is_hidden or job.disabled))
 
     async def clear(self, jobs: Sequence[JobStatus], peer: PeerCredentials) -> str:
         """Acknowledge the jobs' past failures, so that the jobs are no longer reported as failing.
 
         Return a warning if the change could not be stored, or else "".
         """
-        await self._sync()
+        await self._records.sync_before_change()
         for job in jobs:
-            history, now_ms = self.history.get((job.job, job.election)), clock.wall_ms()
-            self.history.update(replace(history, cleared_ms=history.next_order_ms(now_ms, now_ms)))
+            self.history.update(self.history.get((job.job, job.election)).with_clear(clock.wall_ms()))
             self._publish("job-cleared", "a job's alert was cleared", job, peer)
         return await self._commit()
 
@@ -233,8 +199,8 @@ class JobManagementService:
         nodes = {run.node for job in jobs for run in job.running}
         # A request for this node's own runs needs no Redis server, so it also works during an outage.
         if nodes != {self._node}:
-            await self._sync()
-        current = self.report(jobs[0].job).jobs
+            await self._records.sync_before_change()
+        current = self.jobs_named(jobs[0].job)
         running = [job for job in current if job.running and job.election in {j.election for j in jobs}]
         nodes = {run.node for job in running for run in job.running}
         if outdated := sorted(nodes.intersection(self._outdated_nodes(JOB_STOP))):
@@ -258,7 +224,7 @@ class JobManagementService:
         if force:
             return await self._start_forced_run(request)
         try:
-            await self._sync()
+            await self._records.sync_before_change()
             self._require_current_nodes("cannot see a manual run")
             run = self._jobs.start_manual_run(request)
         except Refused as error:
@@ -285,29 +251,10 @@ class JobManagementService:
         if outdated := self._outdated_nodes():
             raise Refused(f"the older version of leader on {', '.join(outdated)} {consequence}: upgrade it")
 
-    async def _sync(self) -> None:
-        """Fetch the latest job records from a majority of the Redis servers before changing them.
-
-        The change then gets a higher version than the stored records, even if the nodes' clocks differ.
-
-        Raises:
-            Refused: the records are still loading, or no majority responded in time.
-        """
-        self._records.request_sync()
-        if not await self._records.wait_replicated(WRITE_TIMEOUT_S):
-            if not self.history.is_loaded:
-                raise Refused(f"{LOADING_MESSAGE}, so nothing was done: try again")
-            raise Refused("no majority of the Redis servers responds, so nothing was done: see leader status")
-
     async def _commit(self) -> str:
         """Wait until the latest change to a job is stored; return a warning if storing it fails."""
         self.history.write_due()
-        is_replicated, _ = await asyncio.gather(
-            self._records.wait_replicated(WRITE_TIMEOUT_S), self._records.wait_saved(WRITE_TIMEOUT_S)
-        )
-        if is_replicated:
-            return self._records.problem
-        return "no majority of the Redis servers confirmed the change: other nodes get it when they respond"
+        return await self._records.commit_change()
 
     def _publish(self, event: str, message: str, job: JobStatus, peer: PeerCredentials) -> None:
         self._event_bus.publish(
@@ -325,6 +272,11 @@ class JobManagementService:
         stored = self._outputs.get(record_key(key))
         if stored is None or stored.run.ended_ms <= entry.ended_ms:
             self._outputs.put(record_key(key), FailedRunOutput(entry, _user(peer), truncated, data))
+
+    def has_output(self, key: JobKey, nonce: str) -> bool:
+        """Return whether any output of this run is stored. A line that redirects it leaves none."""
+        stored = self._outputs.get(record_key(key))
+        return stored is not None and stored.run.nonce == nonce and bool(stored.data)
 
     def output(self, jobs: Sequence[JobStatus], peer: PeerCredentials) -> JobOutputView:
         """Return the most recent output that was saved from a failed run of any of these jobs.
@@ -346,7 +298,8 @@ class JobManagementService:
         if denial and _user(peer) != output.user:
             raise PermissionError(f"{key[0]} ran as {output.user}, so {denial}")
         failures = (run for run in self.history.get(key).runs if run.state in FAILURE_STATES)
-        is_last = all(run.ended_ms <= output.run.ended_ms for run in failures)
+        # A missed run never started, so it has no output that could be lacking.
+        is_last = all(run.ended_ms <= output.run.ended_ms for run in failures if run.state != RunState.MISSED)
         return JobOutputView(
             *key, run_status(output.run), is_last, output.truncated, escape_output(output.data)
         )

@@ -2,16 +2,16 @@
 
 All displays of runs, as tables or as JSON, come from `displayed_history`, so they cannot disagree.
 
-This module is separate from `status.py`, so that commands which only display jobs start faster.
+This module is separate from `model/job_status.py`, so that commands which display jobs start faster.
 """
 
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 
-from leader.claims.runs import FINISHED_STATES, MAX_STORED_RUNS, JobKey, RunState
-from leader.inventory.model import GuardedCrontabLine, NodeCronSnapshot
-from leader.job_history.history import JobHistory, JobHistoryEntry
-from leader.job_history.status import JobCrontabLineView, JobRunSummary, JobStatus
+from leader.model.inventory import CrontabInventory, GuardedCrontabLine, NodeCronSnapshot
+from leader.model.job_history import JobHistory, JobHistoryEntry
+from leader.model.job_status import JobCrontabLineView, JobRunSummary, JobStatus
+from leader.model.runs import FINISHED_STATES, MAX_STORED_RUNS, JobKey, RunState
 
 
 def run_status(run: JobHistoryEntry) -> JobRunSummary:
@@ -56,23 +56,27 @@ def job_status(history: JobHistory, alive: Collection[str] | None, *, with_runs:
     )
 
 
-def lines_by_job(
-    nodes: Iterable[NodeCronSnapshot], now_ms: int
-) -> dict[JobKey, tuple[JobCrontabLineView, ...]]:
-    """Group the crontab lines of all nodes by job, listing a line that several nodes share only once."""
-    by_inventory: dict[object, tuple[tuple[GuardedCrontabLine, ...], list[str]]] = {}
-    for node in nodes:
-        if node.inventory is not None:
-            identity = node.status.digest or id(node.inventory)
-            lines = node.inventory.lines + node.inventory.refused_lines
-            by_inventory.setdefault(identity, (lines, []))[1].append(node.node)
-    jobs: dict[JobKey, dict[JobCrontabLineView, list[str]]] = {}
-    for lines, names in by_inventory.values():
-        for line in lines:
+class ClusterCrontabLines:
+    """The crontab lines of all nodes, or only those of the jobs named `only`, by job."""
+
+    def __init__(self, nodes: Iterable[NodeCronSnapshot], only: str = "") -> None:
+        by_inventory: dict[object, tuple[CrontabInventory, list[str]]] = {}
+        for node in nodes:
+            if node.inventory is not None:
+                identity = node.status.digest or id(node.inventory)
+                by_inventory.setdefault(identity, (node.inventory, []))[1].append(node.node)
+        self.jobs: dict[JobKey, list[tuple[GuardedCrontabLine, list[str]]]] = {}
+        """Each line, with the nodes that share its inventory."""
+        for inventory, names in by_inventory.values():
+            for line in inventory.lines + inventory.refused_lines:
+                if only in ("", line.job):
+                    self.jobs.setdefault((line.job, line.election), []).append((line, names))
+
+    def views(self, key: JobKey, now_ms: int) -> tuple[JobCrontabLineView, ...]:
+        """Return a job's lines, listing a line that several nodes share only once."""
+        nodes_by_view: dict[JobCrontabLineView, set[str]] = {}
+        for line, names in self.jobs.get(key, ()):
             source = line.file, line.number, line.user, line.guard, line.schedule.text, line.zone.name
-            status = JobCrontabLineView(*source, line.may_claim, line.next_run_ms(now_ms), ())
-            jobs.setdefault((line.job, line.election), {}).setdefault(status, []).extend(names)
-    return {
-        key: tuple(replace(line, nodes=tuple(sorted(set(names)))) for line, names in statuses.items())
-        for key, statuses in jobs.items()
-    }
+            view = JobCrontabLineView(*source, line.may_claim, line.next_run_ms(now_ms), ())
+            nodes_by_view.setdefault(view, set()).update(names)
+        return tuple(replace(view, nodes=tuple(sorted(names))) for view, names in nodes_by_view.items())

@@ -6,25 +6,26 @@ once, but write it only if it is still missing after a while: its node may be de
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Collection, Iterable, KeysView
+from collections.abc import Callable, Collection, Iterable, Iterator, KeysView, Mapping
 from dataclasses import replace
+from functools import cache
 from itertools import groupby
 
 from leader.base import clock
 from leader.base.capacity import MAX_JOBS
 from leader.base.fault_log import FaultLog
 from leader.base.scheduling import CoalescingTimer
-from leader.claims.gap import DEFAULT_GAP_MS, MANUAL_NONCE_PREFIX, MAX_CLOCK_LAG_MS
 from leader.claims.history_interface import RecordedRun
-from leader.claims.runs import JobKey, RunRecord, RunState
 from leader.claims.tick_claim import JobClaimRequest
 from leader.election.rules.events import Instant
-from leader.inventory.model import CLOCK_CHANGE_MARGIN_MS
-from leader.job_history.history import SKIP_STATES, UNCALLED_NONCE_PREFIX, JobHistory, JobHistoryEntry
+from leader.job_history.crontab_jobs import CrontabJobs
 from leader.job_history.records import DISABLE_SCHEMA, HISTORY_SCHEMA, OLD_MAX_JOB_HISTORIES, record_key
-from leader.job_history.status import JobDisableRecord
+from leader.model.gap import DEFAULT_GAP_MS, MANUAL_NONCE_PREFIX, MAX_CLOCK_LAG_MS
+from leader.model.inventory import CLOCK_CHANGE_MARGIN_MS
+from leader.model.job_history import SKIP_STATES, UNCALLED_NONCE_PREFIX, JobHistory, JobHistoryEntry
+from leader.model.job_status import JobDisableRecord
+from leader.model.runs import JobKey, RunRecord, RunState
 from leader.records.store import SharedRecordStore
-from leader.records.table import ReplicatedRecordTable
 
 OWN_WRITE_DELAY_S = 0.2
 """The delay for this node's runs. A short job's start and end then take one write."""
@@ -37,23 +38,40 @@ WARNING_PERCENT = 90
 """The share of the history that protected jobs may fill without a warning."""
 
 
+class _HistorySnapshot(Mapping[JobKey, JobHistory]):
+    """The histories of a fixed set of jobs. Each is read at its first use, and does not change afterwards."""
+
+    def __init__(self, keys: Iterable[JobKey], read: Callable[[JobKey], JobHistory]) -> None:
+        self._keys = dict.fromkeys(keys)
+        self._read = cache(read)
+
+    def __getitem__(self, key: JobKey) -> JobHistory:
+        if key not in self._keys:
+            raise KeyError(key)
+        return self._read(key)
+
+    def __iter__(self) -> Iterator[JobKey]:
+        return iter(self._keys)
+
+    def __len__(self) -> int:
+        return len(self._keys)
+
+
 class JobHistoryStore:
     """The histories and disabled states of all jobs, including changes that are not yet written.
 
     It implements `RunHistory` for the claims. A fault in one job's data affects only that job.
     """
 
-    def __init__(self, records: SharedRecordStore | None = None) -> None:
-        """Open the job history tables in the replicated store `records`, or only in memory if it is None."""
-        self.is_in_crontab: Callable[[JobKey], bool] = lambda _key: False
-        self.may_be_due: Callable[[JobKey, int, int], bool] = lambda _key, _after_ms, _until_ms: True
-        """Returns whether this node's cron may have had a run of the job due between two times."""
+    def __init__(self, records: SharedRecordStore, crontabs: CrontabJobs) -> None:
+        """Open the job history tables in the replicated store `records`."""
+        self.crontabs = crontabs
         self.listeners: list[Callable[[JobHistory], None]] = []
         """Callbacks that get each changed history. They must not raise: claims depend on the store."""
         self._faults = FaultLog("the history of job %s cannot be updated")
         schema = replace(HISTORY_SCHEMA, is_pinned=self.is_protected)
-        self.disables = records.table(DISABLE_SCHEMA) if records else ReplicatedRecordTable(DISABLE_SCHEMA)
-        self._table = records.table(schema) if records else ReplicatedRecordTable(schema)
+        self.disables = records.table(DISABLE_SCHEMA)
+        self._table = records.table(schema)
         self._table.listeners.append(self._on_record)
         self._records = records
         self._unwritten: dict[str, tuple[JobHistory, Instant]] = {}
@@ -69,8 +87,7 @@ class JobHistoryStore:
         self._loaded_at = clock.now_ns()
         self._restored_nonces: set[str] = set()
         self._timer = CoalescingTimer(self.write_due)
-        if records is not None:
-            records.load_listeners.append(self._on_loaded)
+        records.load_listeners.append(self._on_loaded)
 
     def _on_loaded(self) -> None:
         self._loaded_at = clock.now_ns()
@@ -81,31 +98,30 @@ class JobHistoryStore:
     @property
     def is_loaded(self) -> bool:
         """Whether the histories and disabled states have been loaded from the state directory."""
-        return self._records is None or self._records.loaded.is_set()
+        return self._records.loaded.is_set()
 
     @property
     def is_first_sync_over(self) -> bool:
         """Whether the first sync with Redis has succeeded or was given up. It follows the loading."""
-        return self._records is None or self._records.is_first_sync_over
+        return self._records.is_first_sync_over
 
     @property
     def has_synced(self) -> bool:
         """Whether the job histories have been read from Redis since this agent started."""
-        return self._records is None or self._records.has_synced
+        return self._records.has_synced
 
     def has_majority(self) -> bool:
         """Return whether a majority of the Redis servers responds. Only then is a silent node dead."""
-        return self._records is None or self._records.has_majority()
+        return self._records.has_majority()
 
     async def wait_synced(self) -> None:
         """Wait briefly until the job histories have been read from Redis for the first time."""
-        if self._records is not None and not self.has_synced:
+        if not self.has_synced:
             await self._records.wait_replicated(FIRST_SYNC_TIMEOUT_S)
 
     def request_sync(self) -> None:
         """Start a full sync with Redis, to fetch missed updates and restore data that a server has lost."""
-        if self._records is not None:
-            self._records.request_sync()
+        self._records.request_sync()
 
     def get(self, key: JobKey) -> JobHistory:
         """Return a job's history, which is empty if the job is unknown."""
@@ -121,12 +137,19 @@ class JobHistoryStore:
         self._merge_all_reports()
         return self._last_starts.keys()
 
-    def histories(self) -> dict[JobKey, JobHistory]:
-        """Return the histories of all jobs, or none while they are loading."""
+    def histories(self) -> Mapping[JobKey, JobHistory]:
+        """Return the histories of all jobs, or none while they are loading.
+
+        Each is read at its first use, so that it agrees with other data that the same step reads.
+        """
+
+        def read(key: JobKey) -> JobHistory:
+            with self._faults.contain(key[0]):
+                self._merge_reports(key)
+            return self._merged_history(key)
+
         # A partly loaded history could show a failure that has been cleared.
-        if not self.is_loaded:
-            return {}
-        return {key: self._merged_history(key) for key in self.jobs()}
+        return _HistorySnapshot(self.jobs() if self.is_loaded else (), read)
 
     def protected_count(self) -> int:
         """Return the number of stored histories that are marked as protected from eviction."""
@@ -183,7 +206,11 @@ class JobHistoryStore:
         has passed. Shorter intervals need no protection, because the oldest histories are evicted first.
         """
         now_ms, start = clock.wall_ms(), history.last_start
-        if history.running or self.disable_of(history.key, now_ms) or self.is_in_crontab(history.key):
+        if (
+            history.running
+            or self.disable_of(history.key, now_ms)
+            or self.crontabs.is_in_crontab(history.key)
+        ):
             return True
         # Once the servers have evicted the start too, nothing else would prevent a run within the gap.
         if start is not None and start.gap_ms > max(DEFAULT_GAP_MS, now_ms - start.tick_ms):
@@ -210,13 +237,22 @@ class JobHistoryStore:
         return bool(was_disabled) or self.get(key).cancels_late_run(tick_ms, gap_ms)
 
     def late_start_of_same_tick(self, request: JobClaimRequest) -> JobHistoryEntry | None:
-        """Return the job's last start if it was late and recent, and no other run has been due since."""
-        start = self.get(request.job_key).last_start
-        if start is None or not start.is_late:
+        """Return the job's recent late start, if the call may be cron's own attempt to make up for it."""
+        # It need not be the last start, since a script may have started the job after it.
+        runs = self.get(request.job_key).runs
+        start = next((run for run in runs if run.is_late and run.is_scheduled_start), None)
+        if start is None:
+            return None
+        # Cron's call has the settings of its line, and during a deploy that line may lack this one.
+        if not request.has_catch_up and not self.crontabs.has_line_without_catch_up(request.job_key):
             return None
         until_ms = request.tick_ms + MAX_CLOCK_LAG_MS  # the call of the next run may be slightly early
         is_recent = start.tick_ms <= request.tick_ms < start.started_ms + CLOCK_CHANGE_MARGIN_MS
-        return start if is_recent and not self.may_be_due(request.job_key, start.tick_ms, until_ms) else None
+        return (
+            start
+            if is_recent and not self.crontabs.may_be_due(request.job_key, start.tick_ms, until_ms)
+            else None
+        )
 
     def may_be_stale(self, run: RecordedRun, now: Instant) -> bool:
         """Return whether a job run's "running" state was just loaded from disk and may be out of date.
@@ -254,12 +290,15 @@ class JobHistoryStore:
         if new and len(self._unwritten) < MAX_UNWRITTEN_JOBS:
             self._stage(history.with_runs(new), OTHER_WRITE_DELAY_NS)
 
-    def record(self, run: RunRecord, gap_ms: int | None = None) -> None:
+    def record(self, run: RunRecord, gap_ms: int | None = None, *, in_crontab: bool = False) -> None:
         """Add or update a job run that this node reports, and schedule the write.
 
         Pass `gap_ms`, the minimum gap between two runs of the job, only with a run's first report.
+        `in_crontab` says that the job had a line when the run was due, even if it has none now.
         """
         entry = JobHistoryEntry.from_record(run) if gap_ms is None else self._new_run(run, gap_ms)
+        if in_crontab:
+            entry = entry._replace(in_crontab=True)
         self._unmerged.setdefault((run.job, run.election), []).append(entry)
         self._timer.schedule(OWN_WRITE_DELAY_S)
 
@@ -269,7 +308,7 @@ class JobHistoryStore:
             if self.may_have_evicted(key, due_ms):
                 return
         run = RunRecord(key[0], f"{UNCALLED_NONCE_PREFIX}{due_ms}", RunState.MISSED, node, key[1], 0, due_ms)
-        self.record(run, DEFAULT_GAP_MS)
+        self.record(run, DEFAULT_GAP_MS, in_crontab=True)
 
     def record_skip(self, request: JobClaimRequest, state: str, *, leads: bool) -> None:
         """Add a skipped run to the job's history, unless it is already there.
@@ -338,7 +377,7 @@ class JobHistoryStore:
         Return an event that is set once a majority of the Redis servers has stored them.
         """
         self.write_due()
-        return self._records.replicated() if self._records else asyncio.Event()
+        return self._records.replicated()
 
     def update_protection(self, key: JobKey) -> None:
         """Update the stored flag that protects a job's history from eviction when the store is full."""
@@ -372,7 +411,7 @@ class JobHistoryStore:
             order_ms = self.get(key).next_order_ms(entry.started_ms, max(entry.started_ms, clock.wall_ms()))
             entry = entry._replace(order_ms=order_ms)
         with self._faults.contain(run.job):
-            return entry._replace(in_crontab=self.is_in_crontab(key))
+            return entry._replace(in_crontab=self.crontabs.is_in_crontab(key))
         return entry
 
     def _stage(self, history: JobHistory, delay_ns: int) -> None:

@@ -16,9 +16,9 @@ from leader.base.capacity import MAX_JOBS
 from leader.base.files import open_regular_file, replace
 from leader.base.logs import log
 from leader.base.save_failure_log import SaveFailureLog
-from leader.claims.runs import JobKey
 from leader.job_history.daily_totals import DayTotals, JobDailyTotals
 from leader.job_history.records import decode_number, decode_run, record_key
+from leader.model.runs import JobKey
 
 MAX_FILE_LINES = 2 * MAX_JOBS
 """The history holds running jobs in addition to `MAX_JOBS`."""
@@ -57,7 +57,7 @@ class JobTrendFile:
 
     def read(self) -> dict[JobKey, str]:
         """Return the encoded totals of each job, without validating them."""
-        totals = {}
+        totals, line = {}, "\n"
         try:
             descriptor = open_regular_file(self.path, os.O_RDONLY)
             with os.fdopen(descriptor, encoding="ascii", errors="replace") as file:
@@ -70,6 +70,11 @@ class JobTrendFile:
             pass
         except OSError as error:
             log.warning("the job trends in %s cannot be read (%s) and start again", self.path, error.strerror)
+        else:
+            if not line.endswith("\n"):
+                log.warning(
+                    "the job trends in %s are truncated: those of the missing jobs start again", self.path
+                )
         return totals
 
     def write(self, totals: Mapping[JobKey, str], *, durably: bool) -> bool:

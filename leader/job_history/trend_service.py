@@ -7,13 +7,14 @@ from collections.abc import Callable
 from functools import partial
 
 from leader.base import clock
-from leader.base.scheduling import run_in_thread
+from leader.base.scheduling import run_in_slices, run_in_thread
+from leader.base.steps import collect
 from leader.base.threads import start_with_signals_blocked
-from leader.claims.runs import JobKey
-from leader.job_history.history import JobHistory
-from leader.job_history.status import JobTrend, JobTrendReport
 from leader.job_history.store import JobHistoryStore
 from leader.job_history.trend_file import JobTrendFile, decode_totals, encode_totals
+from leader.model.job_history import JobHistory
+from leader.model.job_status import JobTrend, JobTrendReport
+from leader.model.runs import JobKey
 from leader.server.http import json_response
 from leader.server.router import FeatureRoutes
 
@@ -22,7 +23,6 @@ COUNT_DELAY_S = 2.0
 SAVE_DELAY_S = 600.0
 """After a crash, the history still has the last ten minutes of a job that runs every minute."""
 CLOSE_TIMEOUT_S = 0.5
-JOBS_PER_SLICE = 10
 VERSIONS_PER_RUN = 2
 """A run changes the history when it starts and when it ends."""
 
@@ -65,10 +65,7 @@ class JobTrendService:
             await self._has_pending.wait()
             await asyncio.sleep(COUNT_DELAY_S)
             self._has_pending.clear()
-            for number, key in enumerate(tuple(self._pending), 1):
-                self._count(key)
-                if number % JOBS_PER_SLICE == 0:
-                    await asyncio.sleep(0)  # lets lease renewals run
+            await run_in_slices(collect(self._count, tuple(self._pending)), owner=self)
             # Waiting for the next save would let a stream of new job names fill the memory.
             if len(self._totals) > len(self._history.jobs()):
                 self._drop_evicted_jobs()
@@ -130,7 +127,7 @@ class JobTrendService:
         now_ms = clock.wall_ms()
         for key in self._totals.keys() & self._history.jobs():
             # After a clock step, every job looks expired, so those in a crontab are kept.
-            if not self._history.is_in_crontab(key) and self._history.get(key).is_expired(now_ms):
+            if not self._history.crontabs.is_in_crontab(key) and self._history.get(key).is_expired(now_ms):
                 del self._totals[key]
 
 

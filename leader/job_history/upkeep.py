@@ -5,10 +5,10 @@ interrupted, ends abandoned runs, writes delayed changes and protects histories 
 """
 
 from leader.base.scheduling import RedisHeartbeatSchedule
-from leader.claims.cluster_callbacks import ClusterStateCallbacks
 from leader.claims.run_tracker import JobRunTracker
 from leader.job_history.maintenance import JobHistoryMaintainer, JobRunLivenessEvidence
 from leader.job_history.store import JobHistoryStore
+from leader.model.view import ClusterView
 
 
 class JobHistoryUpkeep:
@@ -20,13 +20,13 @@ class JobHistoryUpkeep:
         node: str,
         history: JobHistoryStore,
         runs: JobRunTracker,
-        cluster: ClusterStateCallbacks,
+        cluster: ClusterView,
         heartbeats: RedisHeartbeatSchedule,
     ) -> None:
         self._runs = runs
         self._cluster = cluster
         self._heartbeats = heartbeats
-        self._maintainer = JobHistoryMaintainer(history, node, cluster.leads)
+        self._maintainer = JobHistoryMaintainer(history, node, lambda name: cluster.leading_term(name) > 0)
 
     async def run(self) -> None:
         """Clean up the histories periodically until cancelled."""

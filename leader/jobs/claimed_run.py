@@ -22,7 +22,6 @@ from leader.api.run_reporting import (
     retry_end_report,
 )
 from leader.base.clock import MILLISECOND_NS, now_ns
-from leader.claims.stop_causes import StopCause
 from leader.errors import AgentUnreachable, suppress
 from leader.jobs.processes import ignored_signals
 from leader.jobs.start import job_environment, print_error
@@ -36,6 +35,7 @@ from leader.jobs.supervisor import (
     JobExitStatus,
     SignalPipe,
 )
+from leader.model.stop_causes import StopCause
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -17,8 +17,9 @@ from leader.errors import LeaderError, Refused, UsageError, suppress
 from leader.jobs.claimed_run import UNDECIDED
 from leader.jobs.line_name import is_once_call, job_name_for_line, leading_assignments
 from leader.jobs.once import exit_code_for, once
-from leader.jobs.options import JOB_SETTINGS, ParsedArguments
+from leader.jobs.options import GAP, JOB_SETTINGS, ParsedArguments
 from leader.jobs.start import SHELL, exec_or_report, open_standard_streams, print_error, shell_argv
+from leader.model.gap import max_wait_ms
 
 PROGRAM = "leader-once"
 EXIT_USAGE = 2
@@ -27,7 +28,7 @@ USAGE = (
     "above the lines; with systemd-cron, which calls it differently, and elsewhere, guard each line with "
     "leader once JOB -c 'LINE' instead"
 )
-WAIT = "30s"
+MAX_WAIT_MS = 30_000
 """The claim timeout; independent of the lease, so that all nodes tolerate the same clock skew."""
 FROM_CRONTAB = (
     "LEADER_ELECTION",
@@ -91,15 +92,13 @@ def args_for_line(line: bytes, environ: dict[str, str], user: str = "") -> Parse
     args.positionals = [
         settings.get("LEADER_JOB") or job_name_for_line(user or current_user(), election, line)
     ]
-    args.values = {
-        "--election": election,
-        "--wait": WAIT,
-        "--socket": client_socket(environ | settings),
-    }
+    args.values = {"--election": election, "--socket": client_socket(environ | settings)}
     for setting in JOB_SETTINGS:
         if text := settings[setting.variable]:
             setting.parse(text, setting.variable)  # validate it here, so that an error names the variable
             args.values[setting.option] = text
+    # A crontab cannot set the wait, so a short gap gets the longest one that is safe.
+    args.values["--wait"] = f"{min(MAX_WAIT_MS, max_wait_ms(GAP.from_options(args.values)))}ms"
     args.command = shell_argv(os.fsdecode(line), resolve_shell(settings["LEADER_SHELL"]))
     return args
 

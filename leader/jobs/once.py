@@ -20,12 +20,12 @@ from leader.api.claims import (
 from leader.base.clock import now_ns
 from leader.base.durations import format_duration
 from leader.base.paths import client_socket
-from leader.claims.gap import DEFAULT_GAP_MS, MAX_GAP_MS, max_wait_ms
 from leader.errors import AgentUnreachable, LeaderError, Refused, Undecided, UsageError
 from leader.fastpath import NOT_LEADING, LeadershipUnknownError, request_leadership
 from leader.jobs.claimed_run import UNDECIDED, ClaimedJobRun, JobRunOptions
 from leader.jobs.options import (
     CATCH_UP,
+    GAP,
     JOB_SETTINGS,
     MAX_RUN,
     OVERLAP,
@@ -42,13 +42,14 @@ from leader.jobs.start import (
     shell_argv,
     shell_required_message,
 )
+from leader.model.gap import max_wait_ms
 
 PROGRAM = "leader once"
 REQUEST_TIMEOUT_NS = 1_000_000_000
 FORCE_WARNING = "--force does not ask the cluster, so another node may be running this job too"
 MAX_TIME_DIGITS = 15
 WITH_VALUE = (
-    *("--election", "--gap", "--wait", "--skipped-exit", "--socket", "--late", "-c"),
+    *("--election", "--wait", "--skipped-exit", "--socket", "--late", "-c"),
     *(setting.option for setting in JOB_SETTINGS),
 )
 FLAGS = ("--rerun-interrupted", "--stop-on-loss", "--manual", "--force")
@@ -84,6 +85,7 @@ class OnceCommandOptions(JobRunOptions):
         self.claim_options: RequestFields = {
             "overlap": "skip" if OVERLAP.from_options(args.values) else "allow",
             "rerun_interrupted": "--rerun-interrupted" in args.values,
+            "no_catch_up": not self.catch_up_ms,
         }
         if self.is_forced:
             self.claim_options["force"] = True
@@ -240,12 +242,7 @@ def parse_gap_and_wait(args: ParsedArguments) -> tuple[int, int | None]:
     Raises:
         UsageError: a duration is invalid, `--gap` exceeds its maximum, or `--wait` is too long for `--gap`.
     """
-    given_ms = args.milliseconds("--gap")
-    gap_ms = DEFAULT_GAP_MS if given_ms is None else given_ms
-    if gap_ms > MAX_GAP_MS:
-        raise UsageError(
-            f"--gap {args.values['--gap']} is more than {format_duration(MAX_GAP_MS)}: use a shorter one"
-        )
+    gap_ms = GAP.from_options(args.values)
     wait_ms, max_ms = args.milliseconds("--wait"), max_wait_ms(gap_ms)
     # A start blocks its tick only for the gap, so a call that waits longer could start the tick again.
     if wait_ms is not None and wait_ms > max_ms:

@@ -9,6 +9,7 @@ from _collections_abc import Callable, Mapping
 
 from leader.base.durations import format_duration, parse_duration_ms
 from leader.errors import UsageError
+from leader.model.gap import DEFAULT_GAP_MS, MAX_GAP_MS
 
 MAX_EXIT_CODE = 254
 MAX_RETRIES = 100
@@ -86,7 +87,9 @@ RETRY_DELAY = JobSetting("LEADER_RETRY_DELAY", "--retry-delay", _duration_parser
 """The delay before the first retry in milliseconds."""
 CATCH_UP = JobSetting("LEADER_CATCH_UP", "--catch-up", _duration_parser(MAX_CATCH_UP_MS))
 """How late a missed run may start, in milliseconds; 0 means never."""
-JOB_SETTINGS = (OVERLAP, MAX_RUN, RETRIES, RETRY_DELAY, CATCH_UP)
+GAP = JobSetting("LEADER_GAP", "--gap", _duration_parser(MAX_GAP_MS), DEFAULT_GAP_MS)
+"""The time in milliseconds within which calls count as one run."""
+JOB_SETTINGS = (OVERLAP, MAX_RUN, RETRIES, RETRY_DELAY, CATCH_UP, GAP)
 
 
 def retry_delays_ms(values: "Mapping[str, str]") -> list[int]:
@@ -117,13 +120,7 @@ class ParsedArguments:
         Raises:
             UsageError: the value is not a duration.
         """
-        text = self.values.get(option)
-        if text is None:
-            return None
-        try:
-            return parse_duration_ms(text)
-        except ValueError as error:
-            raise UsageError(f"{option}: {error}") from None
+        return parse_duration_option(option, self.values.get(option))
 
     def exit_code(self, option: str, default: int) -> int:
         """Return an exit code option, or `default` if it is absent.
@@ -201,3 +198,15 @@ def parse_arguments(
         else:
             args.positionals.append(argument)
     return args
+
+
+def parse_duration_option(option: str, text: str | None) -> int | None:
+    """Parse an option's duration to milliseconds; return None if the option is absent.
+
+    Raises:
+        UsageError: the value is not a duration.
+    """
+    try:
+        return None if text is None else parse_duration_ms(text)
+    except ValueError as error:
+        raise UsageError(f"{option}: {error}") from None

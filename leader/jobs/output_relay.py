@@ -15,8 +15,8 @@ import termios
 from _collections_abc import Callable
 from time import sleep
 
-from leader.claims.gap import MAX_OUTPUT_BYTES
 from leader.errors import suppress
+from leader.model.gap import MAX_OUTPUT_BYTES
 
 TAIL_BYTES = MAX_OUTPUT_BYTES + 1
 """The extra byte shows that the output was truncated."""

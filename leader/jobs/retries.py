@@ -13,8 +13,9 @@ from leader.api.claims import OK
 from leader.api.lease_policy import REASON_TIME_LIMIT
 from leader.base.clock import MILLISECOND_NS, SECOND_NS, now_ns
 from leader.base.durations import format_duration
+from leader.jobs import processes
 from leader.jobs.claimed_run import ClaimedJobRun, JobAttempt
-from leader.jobs.supervisor import FORWARDED, REASON_STOP_REQUEST, SignalPipe
+from leader.jobs.supervisor import FORWARDED, REASON_STOP_REQUEST, SIGNALLED, SignalPipe
 
 POLL_INTERVAL_NS = SECOND_NS
 """How often the agent is asked during the delay before a retry."""
@@ -24,6 +25,8 @@ INPUT_TIMEOUT_MS = 2000
 """How long cron has to write a line's `%` input and close the pipe."""
 KEYBOARD_EXIT_CODES = (130, 131)
 """The exit codes after Ctrl-C and Ctrl-\\."""
+SIGNAL_EXIT_CODES = range(SIGNALLED + 1, SIGNALLED + 65)
+"""The exit codes after Linux's 64 signals. Higher ones are ordinary, such as the 255 of ssh."""
 REASON_SIGNAL = "a signal ended the run"
 
 
@@ -33,6 +36,7 @@ class RetriedJobRun(ClaimedJobRun):
     def _run_attempts(self) -> JobAttempt | None:
         """Run attempts until one succeeds or no further one is allowed, and return the last."""
         standard_input = RepeatableInput()
+        self._inherited_children = processes.children()
         # Signals stay caught between attempts, or they would kill this process before it reports the result.
         with SignalPipe({*FORWARDED} - self._ignored_signals) as signals:
             self._environment["LEADER_ATTEMPT"] = "1"
@@ -85,7 +89,7 @@ class RetriedJobRun(ClaimedJobRun):
         due_ns, wake_ns = now_ns() + delay_ms * MILLISECOND_NS, 0
         while not signals.wait_for_termination(wake_ns):
             is_due = now_ns() >= due_ns
-            if is_due and failed.runner.has_survivors():
+            if is_due and self._may_still_be_running(failed):
                 return "a process of the previous attempt is still running"
             self._connection.maintain()
             # Read the clock first, so that a stall during the request is followed by one more request.
@@ -101,6 +105,21 @@ class RetriedJobRun(ClaimedJobRun):
             if not is_due:
                 wake_ns = min(wake_ns, due_ns)
         return REASON_SIGNAL
+
+    def _may_still_be_running(self, failed: JobAttempt) -> bool:
+        """Return whether a failed attempt has left a process that may still be doing the job's work.
+
+        After an ordinary exit, a process in another session is a helper daemon, such as gpg-agent.
+        """
+        if not failed.runner.has_survivors():
+            return False
+        # A command that was killed had no chance to wait for its workers, whatever their session.
+        if failed.was_killed or failed.exit_code in SIGNAL_EXIT_CODES:
+            return True
+        try:
+            return bool(children_in_own_session() - self._inherited_children)
+        except OSError:
+            return True  # the survivors are unknown
 
     def _agent_denial_reason(self, due_attempt: int) -> str | None:
         """Return why the agent forbids another attempt, "" if it allows one, or None if that is unknown.
@@ -127,6 +146,18 @@ def has_failed(attempt: JobAttempt) -> bool:
     if attempt.stop_reason:
         return attempt.stop_reason == REASON_TIME_LIMIT
     return attempt.exit_code != 0
+
+
+def children_in_own_session() -> set[int]:
+    """Return the pids of this process's children, except those that have detached with setsid(2).
+
+    Raises:
+        OSError: the kernel does not list children.
+    """
+    # Unlike a search of /proc, this file includes the processes that `hidepid` hides.
+    with open(f"/proc/self/task/{os.getpid()}/children", "rb") as file:  # noqa: PTH123 - see options.py
+        pids = [int(word) for word in file.read().split()]
+    return {pid for pid in pids if os.getsid(pid) == os.getsid(0)}
 
 
 class RepeatableInput:

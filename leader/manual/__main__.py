@@ -2,13 +2,10 @@
 
 import argparse
 import sys
-from contextlib import redirect_stdout
-from io import StringIO
 from pathlib import Path
 
-from leader.cli.app import run
-from leader.cli.main import COMMANDS
 from leader.manual import bash, fish, zsh
+from leader.manual.overview import render_overview
 from leader.manual.pages import render_pages
 from leader.manual.reference import reference
 from leader.manual.tree import CliCommandSpec, read_tree
@@ -17,13 +14,6 @@ from leader.manual.tree import CliCommandSpec, read_tree
 def completions(tree: CliCommandSpec) -> dict[str, str]:
     """Return the completion scripts, keyed by the file name that each shell expects."""
     return {"leader.bash": bash.script(tree), "_leader": zsh.script(tree), "leader.fish": fish.script(tree)}
-
-
-def render_overview(_tree: CliCommandSpec) -> dict[str, str]:
-    """Pre-render `leader --help`, which would otherwise have to import every command."""
-    with redirect_stdout(StringIO()) as output:
-        run(["--help"], COMMANDS)
-    return {"help.txt": output.getvalue()}
 
 
 KINDS = {"man": render_pages, "completions": completions, "reference": reference, "help": render_overview}

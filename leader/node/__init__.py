@@ -1,4 +1,4 @@
-"""One node of the cluster: membership, pause, step-down, hooks, health checks, watchdog, leadership history.
+"""One node: its registry entry, pause, step-down, hooks, health checks, watchdog and leadership history.
 
-Read `membership.py` first, then `operator_commands.py`.
+Read `own_entry.py` first, then `operator_commands.py`.
 """

@@ -13,7 +13,7 @@ from leader.base import subprocesses
 from leader.base.clock import SECOND_MS
 from leader.base.event_bus import AgentEventBus
 from leader.base.scheduling import run_in_thread
-from leader.base.snapshot import HostResourceUsage
+from leader.base.snapshot import FIRST_CHECK_PENDING, HostResourceUsage
 from leader.config.model import HealthCheckConfig
 from leader.election.eligibility import EligibilityTracker
 from leader.election.rules.events import LeadershipEndCause
@@ -26,7 +26,6 @@ from leader.node.vitals import (
 
 DISPLAY_INTERVAL_MS = 60_000
 """The minimum interval between samples if vitals are only displayed."""
-FIRST_CHECK_PENDING = "its first health check has not finished yet"
 
 
 class DebouncedHealthState:

@@ -6,16 +6,16 @@ wall clock at observation, or derived from the term if observed late. Durations 
 """
 
 import contextlib
-from collections.abc import Iterable
 from dataclasses import asdict, dataclass, fields, replace
 
 from leader.base import clock
 from leader.base.immutable import immutable
 from leader.base.snapshot import LeadershipPeriodView, StallOrClockJumpView
+from leader.base.validators import require_int, require_strings
 from leader.election.rules.calls import LeaseHolder
 from leader.election.rules.events import NS_PER_MS, Instant, LeadershipEndCause
+from leader.membership.entry import MAX_NUMBER, PublishedLeadershipEndCause, trim_ends
 from leader.node.history_file import HistoryLine, LeadershipHistoryFile
-from leader.node.registry_entry import MAX_NUMBER, PublishedLeadershipEndCause, trim_ends
 
 MAX_LEADERSHIPS = 1000
 MAX_INCIDENTS = 200
@@ -134,12 +134,15 @@ class LeadershipHistory:
         if line["line"] == "leadership":
             entry = LeadershipHistoryEntry(**values)  # type: ignore[arg-type]
             ended_ms = entry.began_ms if entry.ended_ms is None else entry.ended_ms
-            numbers = (entry.term, entry.began_ms, ended_ms, entry.lasted_ms)
-            _check((entry.election, entry.node, entry.cause, entry.reason), numbers)
+            require_strings([entry.election, entry.node, entry.cause, entry.reason])
+            for number in (entry.term, entry.began_ms, ended_ms, entry.lasted_ms):
+                require_int(number, maximum=MAX_NUMBER)
             self._entries[entry.election, entry.term] = entry
         else:
             incident = StallHistoryEntry(**values)  # type: ignore[arg-type]
-            _check((incident.kind, incident.sentence), (incident.at_ms, abs(incident.duration_ms)))
+            require_strings([incident.kind, incident.sentence])
+            require_int(incident.at_ms, maximum=MAX_NUMBER)
+            require_int(incident.duration_ms, -MAX_NUMBER, MAX_NUMBER)
             self._incidents.append(incident)
 
     def _write(self, line: HistoryLine) -> None:
@@ -361,17 +364,6 @@ def _view(entry: LeadershipHistoryEntry, next_began_ms: int | None, now: Instant
         reason=entry.reason,
         gap_ms=None if is_unseen else max(0, (next_began_ms or 0) - (entry.ended_ms or 0)),
     )
-
-
-def _check(texts: Iterable[object], numbers: Iterable[object]) -> None:
-    """Validate the fields of a line from the history file.
-
-    Raises:
-        ValueError: a text is not a string, or a number is not an integer from 0 to `MAX_NUMBER`.
-    """
-    are_texts = all(isinstance(text, str) for text in texts)
-    if not are_texts or not all(isinstance(n, int) and 0 <= n <= MAX_NUMBER for n in numbers):
-        raise ValueError("a damaged line")
 
 
 def _incident_line(incident: StallHistoryEntry) -> HistoryLine:

@@ -8,13 +8,17 @@ one log line.
 import asyncio
 import json
 import os
+import threading
+from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from pathlib import Path
 
 from leader.base.files import open_regular_file, replace
+from leader.base.logs import log
 from leader.base.save_failure_log import SaveFailureLog
 from leader.base.scheduling import run_in_thread
+from leader.base.state_file import FLUSH_TIMEOUT_S
 
 FILE = "history.jsonl"
 WRITE_DELAY_S = 0.5
@@ -37,18 +41,26 @@ class LeadershipHistoryFile:
         """If compaction is pending, returns the lines that replace the file's content."""
         self.length = 0
         """The number of lines in the file, including pending ones."""
+        self._writes: deque[Callable[[], None]] = deque()
+        self._lock = threading.Lock()
         self._wakeup = asyncio.Event()
         self._failures = SaveFailureLog(f"the history in {self._path}")
 
     def read(self) -> list[HistoryLine]:
         """Return the valid lines in order, without the oldest ones of an oversized file."""
         try:
-            texts = self._read_end().decode(errors="replace").splitlines()
+            content = self._read_end()
         except FileNotFoundError:
             return []
         except OSError as error:
             self._failures.on_failure(error)
             return []
+        if content and not content.endswith(b"\n"):
+            log.warning(
+                "the leadership history in %s is truncated, as after a crash: its last entries are lost",
+                self._path,
+            )
+        texts = content.decode(errors="replace").splitlines()
         self.length = len(texts)
         return [line for text in texts[-MAX_PARSED_LINES:] if (line := _parse_line(text)) is not None]
 
@@ -75,19 +87,29 @@ class LeadershipHistoryFile:
             await self._wakeup.wait()
             await asyncio.sleep(WRITE_DELAY_S)
             self._wakeup.clear()
+            self._writes.append(self._prepare_write())
             try:
-                await run_in_thread(self._prepare_write())
-            except OSError as error:
+                await run_in_thread(self._write)
+            except OSError as error:  # no thread could be started
                 self._failures.on_failure(error)
-            else:
-                self._failures.on_success()
 
     def close(self) -> None:
         """Write the pending lines synchronously."""
+        self._writes.append(self._prepare_write())
+        self._write()
+
+    def _write(self) -> None:
+        # Without the lock and the queue, a slow compaction could replace the lines that `close` appended.
+        if not self._lock.acquire(timeout=FLUSH_TIMEOUT_S):
+            return
         try:
-            self._prepare_write()()
+            while self._writes:
+                self._writes.popleft()()
+            self._failures.on_success()
         except OSError as error:
             self._failures.on_failure(error)
+        finally:
+            self._lock.release()
 
     def _prepare_write(self) -> Callable[[], None]:
         """Take all pending changes and return a blocking function that writes them."""

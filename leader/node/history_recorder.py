@@ -5,12 +5,13 @@ from collections.abc import Callable, Mapping
 from leader.base import clock
 from leader.base.event_bus import AgentEvent, AgentEventBus
 from leader.base.scheduling import CoalescingTimer
+from leader.election.leadership_status import last_renewal, sees_majority
 from leader.election.rules.calls import LeaseHolder, LeaseRecord, LeaseState
 from leader.election.rules.elector import Elector
 from leader.election.rules.events import Instant
+from leader.membership.entry import NodeRegistryEntry, PublishedLeadershipEndCause
+from leader.membership.registry import NodeRegistry
 from leader.node.history import LeadershipHistory, LeaseRenewalObservation
-from leader.node.membership import NodeRegistry
-from leader.node.registry_entry import NodeRegistryEntry, PublishedLeadershipEndCause
 
 UPDATE_DELAY_S = 0.05
 """The delay between a Pub/Sub notification and the history update."""
@@ -111,22 +112,3 @@ class LeadershipHistoryRecorder:
                 self._history.record_end(
                     PublishedLeadershipEndCause(election, term, cause, reason), clock.now_ns()
                 )
-
-
-def sees_majority(elector: Elector, now: Instant) -> bool:
-    """Return whether a majority of the Redis servers replied within the last half lease period.
-
-    Each server is polled three times per lease period. False does not imply that the lease has expired.
-    """
-    electorate, latest_ns = elector.election_state, elector.lease_ns // 2
-    seen = [
-        tracker.name
-        for tracker in electorate.trackers.values()
-        if tracker.replied_at is not None and now - tracker.replied_at <= latest_ns
-    ]
-    return electorate.quorum.spare_votes(seen) >= 0
-
-
-def last_renewal(elector: Elector, holder: LeaseHolder) -> Instant:
-    """Return when this lease holder was last seen renewing its lease on any Redis server."""
-    return max(w.unchanged_since for w in elector.election_state.trackers.values() if w.is_held_by(holder))

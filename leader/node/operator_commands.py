@@ -20,7 +20,6 @@ from leader.base.logs import log
 from leader.base.scheduling import run_in_thread, wait_for_event
 from leader.base.snapshot import NodePauseView
 from leader.claims.coordinator import JobCoordinator
-from leader.cron_failover.handover import HandoverBlackoutWindow
 from leader.election.driver import ElectionDriver
 from leader.election.eligibility import EligibilityTracker
 from leader.election.rules import successors
@@ -29,7 +28,8 @@ from leader.election.rules.events import Instant, LeadershipEndCause, StepDownRe
 from leader.election.rules.quorum import JointQuorum
 from leader.election.shutdown import ShutdownSignal
 from leader.errors import Refused
-from leader.node.membership import NodeRegistry
+from leader.membership.registry import NodeRegistry
+from leader.model.handover import HandoverBlackoutWindow
 from leader.node.pause import NodePause, PauseStore
 from leader.node.step_down import PendingStepDown, RunningJobsSummary, StepDownRequest, running_work
 from leader.server.peers import PeerCredentials

@@ -11,12 +11,11 @@ from leader.base.durations import format_duration
 from leader.base.immutable import immutable
 from leader.base.logs import log
 from leader.claims.coordinator import JobCoordinator
-from leader.cron_failover.blackout_monitor import POLL_INTERVAL_S
-from leader.cron_failover.handover import DrainingJobRuns
 from leader.election.driver import ElectionDriver
 from leader.election.rules.events import NS_PER_MS, Instant
 from leader.election.shutdown import ShutdownSignal, drain
 from leader.errors import Refused
+from leader.model.handover import POLL_INTERVAL_S, DrainingJobRuns
 from leader.server.peers import PeerCredentials
 
 ResultT = TypeVar("ResultT")

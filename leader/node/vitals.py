@@ -15,6 +15,7 @@ from pathlib import Path
 import psutil
 
 from leader.base.clock import MINUTE_NS, now_ns
+from leader.base.files import read_stripped
 from leader.base.immutable import immutable
 from leader.base.snapshot import HostResourceUsage
 from leader.config.model import HealthCheckConfig
@@ -41,7 +42,7 @@ def memory_percent(host_bytes: int) -> float | None:
     for limit_file, used_file, details_file, reclaimable in _MEMORY:
         limit = _read_number(limit_file)
         if limit is not None and 0 < limit < host_bytes:
-            details = dict(line.split() for line in _read(details_file).splitlines())
+            details = dict(line.split() for line in read_stripped(CGROUP / details_file).splitlines())
             used = (_read_number(used_file) or 0) - int(details.get(reclaimable, 0))
             return round(100 * max(0, used) / limit, 1)
     return None
@@ -49,9 +50,12 @@ def memory_percent(host_bytes: int) -> float | None:
 
 def cpu_quota() -> float | None:
     """Return the cgroup's CPU quota in cores, such as 0.5, or None if it has none."""
-    quota, _, period = _read("cpu.max").partition(" ")
+    quota, _, period = read_stripped(CGROUP / "cpu.max").partition(" ")
     if not quota:
-        quota, period = _read("cpu/cpu.cfs_quota_us"), _read("cpu/cpu.cfs_period_us")
+        quota, period = (
+            read_stripped(CGROUP / "cpu/cpu.cfs_quota_us"),
+            read_stripped(CGROUP / "cpu/cpu.cfs_period_us"),
+        )
     return int(quota) / int(period) if quota.isdigit() and period.isdigit() else None
 
 
@@ -82,16 +86,8 @@ def _count_runnable_threads() -> int:
 
 
 def _read_number(file: str) -> int | None:
-    text = _read(file)
+    text = read_stripped(CGROUP / file)
     return int(text) if text.isdigit() else None
-
-
-def _read(file: str) -> str:
-    """Return the content of a cgroup file, or an empty string if it cannot be read."""
-    try:
-        return (CGROUP / file).read_text().strip()
-    except OSError:
-        return ""
 
 
 ROOT = "/"
@@ -189,11 +185,16 @@ def _check_disks(min_free: Mapping[str, float], sample: ResourceUsageSample) -> 
             yield f"{free:g}% of the disk at {path} is free, less than min_free_disk {min_percent:g}%"
 
 
+def mount_points() -> set[str]:
+    """Return the paths at which something is mounted, including single files."""
+    return {partition.mountpoint for partition in psutil.disk_partitions(all=True)}
+
+
 def check_requirements(limits: HealthCheckConfig) -> list[str]:
     """Return a message for each required mount or process that is missing."""
     problems = []
     if limits.required_mounts:
-        mounted = {partition.mountpoint for partition in psutil.disk_partitions(all=True)}
+        mounted = mount_points()
         problems += [
             f"nothing is mounted at {mount}, which required_mounts names"
             for mount in limits.required_mounts

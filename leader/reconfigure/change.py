@@ -19,18 +19,19 @@ from typing import Protocol
 
 from leader.base.clock import MILLISECOND_NS, now_ns
 from leader.base.durations import format_duration
-from leader.claims.gap import DEFAULT_GAP_MS
+from leader.election.configuration import compatibility_key
 from leader.errors import LeaderError, Refused
-from leader.node.registry_client import forget_on_server
+from leader.membership.client import forget_on_server
+from leader.model.gap import DEFAULT_GAP_MS
+from leader.problems.safeguard_rules import crash_survival
 from leader.reconfigure import preflight
 from leader.reconfigure.cluster_state import STILL_RUNNING_LEASES, NodeAndRedisSnapshot, read_cluster_state
 from leader.reconfigure.job_copy import copy_jobs
 from leader.reconfigure.machine import QuorumChangeHost
 from leader.reconfigure.plan import ParsedConfigFile, QuorumChangePlan
 from leader.reconfigure.preflight import HostWithPreflightReport
-from leader.redis_client.client import RedisServerClient
-from leader.redis_client.fanout import REQUEST_TIMEOUT_NS, request_all
-from leader.safeguards.rules import crash_survival
+from leader.redis_client.client import REQUEST_TIMEOUT_NS, RedisServerClient
+from leader.redis_client.fanout import request_all
 
 POLL_INTERVAL_S = 0.5
 START_TIMEOUT_MS = 30_000
@@ -65,7 +66,7 @@ class QuorumChangeExecutor:
         self._machines = machines
         self._progress = progress
         self._held_lease_ms = plan.joint.config.quorum.held_lease_ms
-        self._watched_lease_ms = plan.joint.config.configuration().watched_lease_ms
+        self._watched_lease_ms = compatibility_key(plan.joint.config).watched_lease_ms
 
     def run(self, forget: Sequence[str]) -> None:
         """Switch all nodes to the new quorum settings.

@@ -10,16 +10,18 @@ from collections.abc import Mapping
 from leader.base.clock import MILLISECOND_NS, now_ns, wall_ms
 from leader.base.durations import format_duration
 from leader.base.immutable import immutable
-from leader.claims.gap import DEFAULT_GAP_MS
+from leader.base.plurals import format_server_share
 from leader.config.model import Config
+from leader.election.configuration import compatibility_key, quorum_voters
 from leader.election.heartbeat import HeartbeatSender
 from leader.election.rules.calls import HeartbeatReply, QuorumCompatibilityKey
 from leader.election.rules.quorum import JointQuorum
-from leader.node.membership import NodeRegistry
-from leader.node.registry_client import NodeRegistryClient
-from leader.node.registry_entry import NodeRegistryEntry
-from leader.redis_client.client import RedisServerClient
-from leader.redis_client.fanout import REQUEST_TIMEOUT_NS, request_all
+from leader.membership.client import NodeRegistryClient
+from leader.membership.entry import NodeRegistryEntry
+from leader.membership.registry import NodeRegistry
+from leader.model.gap import DEFAULT_GAP_MS
+from leader.redis_client.client import REQUEST_TIMEOUT_NS, RedisServerClient
+from leader.redis_client.fanout import request_all
 from leader.redis_client.problems import RedisProblem
 
 STILL_RUNNING_LEASES = 3
@@ -63,7 +65,7 @@ class NodeAndRedisSnapshot:
         down = [server.name for server in quorum.instances if server not in old and server.name not in stored]
         return [
             *(f"the new Redis server {name} does not answer" for name in down),
-            *change_blockers(self.config.configuration(), quorum.voters(), stored, nodes, wall_ms()),
+            *change_blockers(compatibility_key(self.config), quorum_voters(quorum), stored, nodes, wall_ms()),
         ]
 
 
@@ -73,8 +75,8 @@ def read_cluster_state(config: Config) -> NodeAndRedisSnapshot:
     registry_client = NodeRegistryClient()
 
     async def query(instance: RedisServerClient) -> HeartbeatReply:
-        reply = await HeartbeatSender(instance, config.configuration()).query(REQUEST_TIMEOUT_NS)
-        registry.update(instance.name, await registry_client.read(instance, REQUEST_TIMEOUT_NS), now_ns())
+        reply = await HeartbeatSender(instance, compatibility_key(config)).query(REQUEST_TIMEOUT_NS)
+        registry.update(instance.name, await registry_client.read(instance), now_ns())
         return reply
 
     return NodeAndRedisSnapshot(config, registry, asyncio.run(request_all(config, query)), requested_at_ns)
@@ -96,8 +98,8 @@ def change_blockers(
     ours = [name for name, theirs in stored.items() if theirs == own]
     if voters.spare_votes(ours) < 0:
         found.append(
-            f"{len(ours)} of {len(voters.instances)} servers store generation {own.generation}: a leader "
-            f"that runs it has to renew at {-voters.spare_votes(ours)} more"
+            f"{format_server_share(len(ours), len(voters.instances), 'store')} generation {own.generation}: "
+            f"a leader that runs it has to renew at {-voters.spare_votes(ours)} more"
         )
     for node, entry in sorted(nodes.items()):
         if entry.generation != own.generation:

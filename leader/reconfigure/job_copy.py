@@ -8,15 +8,15 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from leader.base.clock import MILLISECOND_NS, now_ns
-from leader.claims.gap import DEFAULT_GAP_MS
 from leader.claims.redis_calls import call_jobs, read_run_digests
 from leader.claims.run_cache import RunCache
 from leader.claims.run_refresh import JOBS_PER_REQUEST
 from leader.claims.runs import JobRunsRedisRequest, ReadRuns, ReportRunOutcome
 from leader.config.model import Config
 from leader.errors import Refused
-from leader.redis_client.client import RedisServerClient
-from leader.redis_client.fanout import REQUEST_TIMEOUT_NS, request_all
+from leader.model.gap import DEFAULT_GAP_MS
+from leader.redis_client.client import REQUEST_TIMEOUT_NS, RedisServerClient
+from leader.redis_client.fanout import request_all
 from leader.redis_client.problems import RedisProblem
 
 
@@ -33,7 +33,7 @@ def copy_jobs(old: Config, new: Config) -> None:
     cutoff = now_ns() - DEFAULT_GAP_MS * MILLISECOND_NS
 
     async def read(instance: RedisServerClient) -> None:
-        jobs = list(await read_run_digests(instance, REQUEST_TIMEOUT_NS))
+        jobs = list(await read_run_digests(instance))
         # One reply with all jobs would exceed the size limit, and would block the server.
         for first in range(0, len(jobs), JOBS_PER_REQUEST):
             calls = [JobRunsRedisRequest(job, ReadRuns()) for job in jobs[first : first + JOBS_PER_REQUEST]]

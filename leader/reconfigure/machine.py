@@ -5,26 +5,37 @@ Every operation can be repeated. Arguments and results are JSON values, so that 
 
 import asyncio
 import os
-import subprocess
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any, NotRequired, Protocol, TypedDict
 
-from leader.agent.reload_check import check_reload
 from leader.base.paths import may_exist
 from leader.config.load import load
 from leader.config.model import Config
+from leader.election.configuration import compatibility_key
 from leader.errors import Refused
+from leader.node.reload_check import check_reload
+from leader.problems.configured_safeguards import check_alert_programs
 from leader.reconfigure.local_agent import fetch_running_quorum, is_agents_file, reload_agent
+from leader.reconfigure.managed_file import find_overwrite_warnings
 from leader.reconfigure.plan import ParsedConfigFile
+from leader.reconfigure.setting_checks import check_not_mounted
 from leader.redis_client.problems import RedisProblem
-from leader.safeguards.configuration import check_alert_programs
 from leader.setup import files
 from leader.setup.cluster import CONFIG_PATH
 from leader.setup.quorum_edit import QuorumStep
 from leader.setup.redis_server import find_local_server, runs_servers
 from leader.setup.servers import query_servers
-from leader.setup.services import REDIS, has_systemd_units, is_active, start_agent, start_server, systemctl
+from leader.setup.services import (
+    REDIS,
+    has_systemd_units,
+    is_active,
+    is_enabled,
+    start_agent,
+    start_server,
+    systemctl,
+)
+from leader.setup.toml_edit import restore_line_endings
 
 
 class MachinePreflightReport(TypedDict):
@@ -79,7 +90,7 @@ def read_config_file(path: str) -> ParsedConfigFile:
 
     Raises:
         ConfigurationError: the file is invalid.
-        Refused: its directory is not writable, or an environment variable overrides its quorum settings.
+        Refused: it cannot be replaced, or an environment variable overrides its quorum settings.
     """
     for variable in ("LEADER_QUORUM", "LEADER_LEASE"):
         if os.environ.get(variable):
@@ -87,6 +98,7 @@ def read_config_file(path: str) -> ParsedConfigFile:
     config = load(path)
     if not os.access(Path(path).resolve().parent, os.W_OK):
         raise Refused(f"{path} cannot be replaced: run this as root, as in `sudo leader quorum`")
+    check_not_mounted(path)
     return ParsedConfigFile(Path(path).read_text(encoding="utf-8-sig"), config)
 
 
@@ -115,7 +127,10 @@ class LocalQuorumChangeHost:
                 return _report(config)
         current = read_config_file(self._path)
         self._expected_step = self._expected_step or current.step
-        return _report(current.with_step(step).config)
+        new = current.with_step(step)
+        report = _report(new.config)
+        report["warnings"] += find_overwrite_warnings(self._path, current.text, new.text)
+        return report
 
     def install(self, step: QuorumStep) -> None:
         """Write the quorum settings in `step` to the machine's configuration file.
@@ -136,10 +151,11 @@ class LocalQuorumChangeHost:
             # Other nodes still need its vote. "Running but disabled" marks it for `stop_retired_server`.
             systemctl(f"disable {REDIS}")
         if new.text != current.text:
-            files.replace_file(Path(self._path), new.text)
+            path = Path(self._path)
+            files.replace_file(path, restore_line_endings(path.read_bytes().decode(), new.text))
         self._expected_step = step
         is_wanted = any(listed.name == server for listed in new.config.quorum.instances)
-        if is_wanted and not (_is_enabled(REDIS) and is_active(REDIS)):
+        if is_wanted and not (is_enabled(REDIS) and is_active(REDIS)):
             start_server(new.config, server)
 
     def activate(self) -> None:
@@ -152,7 +168,7 @@ class LocalQuorumChangeHost:
             if self._path != CONFIG_PATH or not has_systemd_units():
                 raise Refused("no agent runs on this machine: start it, then run this command again")
             start_agent(reload=False)
-        elif running.configuration != load(self._path).configuration():
+        elif running.configuration != compatibility_key(load(self._path)):
             reload_agent()
 
     def stop_retired_server(self) -> bool:
@@ -160,7 +176,7 @@ class LocalQuorumChangeHost:
         config = load(self._path)
         if not (runs_servers(config) and has_systemd_units()) or find_local_server(config):
             return False
-        is_retired = is_active(REDIS) and not _is_enabled(REDIS)
+        is_retired = is_active(REDIS) and not is_enabled(REDIS)
         if is_retired:
             systemctl(f"stop {REDIS}")
         return is_retired
@@ -188,7 +204,3 @@ def _managed_server(config: Config) -> str:
     """
     server = find_local_server(config) if has_systemd_units() else None
     return server[0].name if server else ""
-
-
-def _is_enabled(unit: str) -> bool:
-    return subprocess.run(["systemctl", "is-enabled", "--quiet", unit], check=False).returncode == 0  # noqa: S603, S607

@@ -12,6 +12,7 @@ from leader.config.jobs_tables import merge_jobs_tables
 from leader.config.load import from_document
 from leader.config.model import Config, RedisServerConfig
 from leader.config.quorum import LEASE
+from leader.election.configuration import compatibility_key
 from leader.election.rules.calls import QuorumCompatibilityKey
 from leader.errors import Refused, UsageError
 from leader.setup.cluster import server_url
@@ -62,6 +63,10 @@ class QuorumChangePlan:
     old: ParsedConfigFile
     joint: ParsedConfigFile
     new: ParsedConfigFile
+    requested_lease: str | None = None
+    """The value of --lease, also if the local file has it already."""
+    is_restored: bool = False
+    """Whether `old` comes from the Redis servers, because they reject the local file."""
 
     @property
     def has_joint_step(self) -> bool:
@@ -74,7 +79,7 @@ class QuorumChangePlan:
     @property
     def configurations(self) -> tuple[QuorumCompatibilityKey, ...]:
         """The quorum configurations before, during and after the change."""
-        return tuple(file.config.configuration() for file in (self.old, self.joint, self.new))
+        return tuple(compatibility_key(file.config) for file in (self.old, self.joint, self.new))
 
     @property
     def added_servers(self) -> list[RedisServerConfig]:
@@ -106,15 +111,16 @@ def make_plan(
                 "undo it with `leader quorum --abort`"
             )
         old = current.with_step(step | previous | {"generation": generation - 1})
-        return QuorumChangePlan(old, current, current.with_step(step | {"generation": generation + 1}))
+        return QuorumChangePlan(old, current, current.with_step(step | {"generation": generation + 1}), lease)
     if not changed:
-        return QuorumChangePlan(current, current, current)
+        return QuorumChangePlan(current, current, current, lease)
     old_values = {"lease": format_duration(quorum.lease_ms)} | step
     joint = {"generation": generation + 1, "previous": {key: old_values[key] for key in changed}}
     return QuorumChangePlan(
         current,
         current.with_step(step | changed | joint),
         current.with_step(step | changed | {"generation": generation + 2}),
+        lease,
     )
 
 

@@ -3,7 +3,9 @@
 from collections.abc import Sequence
 
 from leader.base.immutable import immutable
+from leader.election.configuration import quorum_voters
 from leader.election.rules.calls import QuorumCompatibilityKey, run_id_of
+from leader.election.rules.reload_policy import restore_command
 from leader.errors import Refused
 from leader.reconfigure.cluster_state import NodeAndRedisSnapshot
 from leader.reconfigure.machine import MachinePreflightReport, QuorumChangeHost
@@ -59,7 +61,7 @@ def inspect_machine(machine: QuorumChangeHost, file: ParsedConfigFile) -> HostWi
 
 def check_majority(file: ParsedConfigFile, machines: Sequence[HostWithPreflightReport]) -> None:
     """Check that every machine can reach a majority of the Redis servers listed in `file`."""
-    voters = file.config.quorum.voters()
+    voters = quorum_voters(file.config.quorum)
     for machine in machines:
         problems = machine.report["problems"]
         if voters.spare_votes(name for name in voters.instances if name not in problems) < 0:
@@ -70,6 +72,9 @@ def check_majority(file: ParsedConfigFile, machines: Sequence[HostWithPreflightR
 def check_local_file(plan: QuorumChangePlan, local: HostWithPreflightReport) -> None:
     """Check that the local configuration file has no manual edit that the agent would refuse to load."""
     running = local.configuration
+    # A restored plan overwrites the file's settings, and the agent may run those.
+    if plan.is_restored:
+        return
     if running and running not in plan.configurations and not plan.configurations[0].follows(running):
         raise Refused(
             f"[quorum] in {plan.old.config.source} differs from the configuration that the agent runs: "
@@ -90,11 +95,14 @@ def check_no_other_change(
     added = {f"Redis server {server.name}" for server in plan.added_servers}
     for subject, found in configurations.items():
         if found and found.generation >= plan.old.generation and found not in plan.configurations:
-            remedy = (
-                "a new server must be empty"
-                if subject in added
-                else "finish that change, or undo it with `leader quorum --abort`"
-            )
+            if subject in added:
+                remedy = "a new server must be empty"
+            elif found.previous:
+                remedy = "finish that change, or undo it with `leader quorum --abort`"
+            elif subject.startswith("node ") and found.generation == plan.old.generation:
+                remedy = f"run `leader quorum --ssh USER@{subject.removeprefix('node ')}` first"
+            else:
+                remedy = f"to update this node, run {restore_command(plan.configurations[0], found)}"
             raise Refused(
                 f"{subject} has generation {found.generation} with other servers or another lease: {remedy}"
             )
@@ -113,7 +121,7 @@ def _is_repaired(
     if plan.has_joint_step or machine.generation != plan.old.generation:
         return False
     agreeing = [name for name, reply in state.replies.items() if reply.configuration in plan.configurations]
-    return plan.old.config.quorum.voters().spare_votes(agreeing) >= 0
+    return quorum_voters(plan.old.config.quorum).spare_votes(agreeing) >= 0
 
 
 def check_new_servers(

@@ -38,7 +38,7 @@ def change_setting(change: SettingChange, hosts: Sequence[SettingHost], progress
 
 
 def _check_same_cluster(reports: Sequence[SettingCheckReport]) -> None:
-    """Refuse a mistyped host. The name alone is not enough: `leader setup` gives all clusters the same."""
+    """Refuse a mistyped host. The name alone is not enough: many clusters have the default name."""
     local = reports[0]
     for report in reports[1:]:
         shares_servers = set(report["fingerprints"]) & set(local["fingerprints"])

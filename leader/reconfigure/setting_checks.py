@@ -1,16 +1,31 @@
 """Checks of a new setting against this machine, beyond those of the configuration loader."""
 
 import os
-import pwd
 import subprocess
 from collections.abc import Collection, Iterator
 
 from leader.config.model import Config, WatchdogMode
+from leader.cron.host import is_user
 from leader.doctor.configuration import check_health_check
 from leader.errors import ConfigurationError, Refused
-from leader.node.vitals import ContainerLoadAverage, check_limits, check_requirements, read_vitals
+from leader.node.vitals import (
+    ContainerLoadAverage,
+    check_limits,
+    check_requirements,
+    mount_points,
+    read_vitals,
+)
+from leader.problems.configured_safeguards import check_alert_programs
 from leader.reconfigure.setting_syntax import KeyPath
-from leader.safeguards.configuration import check_alert_programs
+
+
+def check_not_mounted(path: str) -> None:
+    """Refuse a file that is a mount point, as in a container, because it cannot be replaced atomically."""
+    if os.path.realpath(path) in mount_points():
+        raise Refused(
+            f"{path} cannot be replaced, because it is a mount point: edit the mounted file and reload the "
+            "agent, or mount its directory instead"
+        )
 
 
 def check_shell_syntax(key: str, commands: list[str]) -> None:
@@ -59,17 +74,9 @@ def find_warnings(path: KeyPath, config: Config, old_elections: Collection[str])
     if key == "jobs.on_trouble" and (delivery := check_alert_programs(config)).reasons:
         yield delivery.describe_with_remedy()
     if key == "jobs.users":
-        yield from (f"there is no user {user}" for user in config.jobs.users if not _user_exists(user))
+        yield from (f"there is no user {user}" for user in config.jobs.users if not is_user(user))
     if path[0] == "elections":
         # A misspelled name creates an election.
         yield from (
             f"this adds the election {name}" for name in config.elections if name not in old_elections
         )
-
-
-def _user_exists(name: str) -> bool:
-    try:
-        pwd.getpwnam(name)
-    except KeyError:
-        return False
-    return True

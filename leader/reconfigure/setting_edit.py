@@ -13,9 +13,7 @@ from tomlkit.exceptions import TOMLKitError
 from leader.config.jobs_tables import merge_jobs_tables
 from leader.errors import Refused
 from leader.reconfigure.setting_syntax import KeyPath, SettingChange
-from leader.setup.toml_edit import replace_key
-
-BYTE_ORDER_MARK = "\ufeff"
+from leader.setup.toml_edit import normalize, replace_key, restore_line_endings
 
 Document = dict[str, Any]
 
@@ -26,7 +24,7 @@ def parse_document(text: str) -> Document:
     Raises:
         TOMLDecodeError: it is not TOML.
     """
-    return tomllib.loads(merge_jobs_tables(_normalize(text)))
+    return tomllib.loads(merge_jobs_tables(normalize(text)))
 
 
 def resolve_value(text: str, change: SettingChange) -> object:
@@ -55,16 +53,10 @@ def edit_setting(text: str, path: KeyPath, value: object) -> str:
     # tomlkit mishandles some rare layouts, so its result is compared with a plain edit of the parsed file.
     with suppress(TOMLKitError, ValueError, TypeError, AttributeError, KeyError):
         expected = _edit_document(before, path, value)
-        edited = _edit_text(_normalize(text), path, value, expected)
+        edited = _edit_text(normalize(text), path, value, expected)
         if _without_empty_tables(parse_document(edited)) == _without_empty_tables(expected):
-            line_ending = "\r\n" if "\r\n" in text else "\n"
-            mark = BYTE_ORDER_MARK if text.startswith(BYTE_ORDER_MARK) else ""
-            return mark + edited.replace("\n", line_ending)
+            return restore_line_endings(text, edited)
     raise Refused(f"{'.'.join(path)} cannot be changed safely in a file of this layout: edit the file")
-
-
-def _normalize(text: str) -> str:
-    return re.sub(r"\r\n?", "\n", text.removeprefix(BYTE_ORDER_MARK))
 
 
 def _lookup(document: Document, path: KeyPath) -> object:

@@ -12,16 +12,24 @@ from pathlib import Path
 from time import sleep
 from typing import Protocol, TypedDict
 
-from leader.agent.reload_check import check_reload
 from leader.base.clock import MILLISECOND_NS, now_ns
 from leader.base.files import read_limited
 from leader.base.immutable import immutable
 from leader.config.load import DEFAULT_PATH, MAX_FILE_BYTES, from_document, load
 from leader.config.model import Config
+from leader.election.configuration import compatibility_key
 from leader.election.rules.reload_policy import ActiveQuorumConfig
 from leader.errors import AgentUnreachable, ConfigurationError, LeaderError, Refused
+from leader.node.reload_check import check_reload
 from leader.reconfigure.local_agent import fetch_running_quorum, is_agents_file, reload_agent, reload_and_wait
-from leader.reconfigure.setting_checks import check_health, check_shell_syntax, check_watchdog, find_warnings
+from leader.reconfigure.managed_file import find_overwrite_warnings
+from leader.reconfigure.setting_checks import (
+    check_health,
+    check_not_mounted,
+    check_shell_syntax,
+    check_watchdog,
+    find_warnings,
+)
 from leader.reconfigure.setting_edit import edit_setting, parse_document, resolve_value
 from leader.reconfigure.setting_syntax import SettingChange, holds_shell_commands
 from leader.setup.files import replace_file
@@ -75,7 +83,7 @@ class LocalSettingHost:
         edit = self._check_edit(change)
         if change.value is not None:
             self._check_value(change, edit)
-        quorum = edit.config.configuration()
+        quorum = compatibility_key(edit.config)
         old_elections = parse_document(edit.old_text).get("elections") or {"default": {}}
         return SettingCheckReport(
             cluster=edit.config.cluster,
@@ -84,7 +92,10 @@ class LocalSettingHost:
                 fingerprint for fingerprint in (quorum.fingerprint, quorum.previous) if fingerprint
             ],
             other_nodes=sorted(edit.agent.generations) if edit.agent else [],
-            warnings=list(find_warnings(change.path, edit.config, old_elections)),
+            warnings=[
+                *find_warnings(change.path, edit.config, old_elections),
+                *find_overwrite_warnings(self._file, edit.old_text, edit.new_text),
+            ],
         )
 
     def apply_setting(self, change: SettingChange) -> str:
@@ -141,6 +152,7 @@ class LocalSettingHost:
         if is_present and not (os.access(file, os.R_OK | os.W_OK) and os.access(file.parent, os.W_OK)):
             advice = "it is on a read-only file system" if os.getuid() == 0 else "run this command with sudo"
             raise Refused(f"{self._file} cannot be replaced: {advice}")
+        check_not_mounted(self._file)
         try:
             text = read_limited(file, MAX_FILE_BYTES).decode()
             parse_document(text)

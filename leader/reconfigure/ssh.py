@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import IO, Any, cast
 
+from leader.base.sanitize import printable
 from leader.errors import LeaderError, Refused, UsageError
 from leader.reconfigure.machine import MachinePreflightReport, QuorumChangeHost
 from leader.reconfigure.setting_host import SettingCheckReport, SettingHost
@@ -21,7 +22,9 @@ from leader.reconfigure.setting_syntax import SettingChange
 from leader.setup.files import SetupFiles
 from leader.setup.quorum_edit import QuorumStep
 
-SSH = ("ssh", "-T", "-o", "ConnectTimeout=10", "-o", "ServerAliveInterval=10", "--")
+SSH_OPTIONS = ("ConnectTimeout=10", "ServerAliveInterval=10", "RemoteCommand=none")
+"""ssh refuses to run a command if ssh_config has a RemoteCommand too."""
+SSH = ("ssh", "-T", *(f"-o{option}" for option in SSH_OPTIONS), "--")
 REMOTE_COMMAND = """sh -c '[ "$(id -u)" = 0 ] || set -- sudo -n; exec "$@" leader quorum --serve'"""
 RESPONSE_PREFIX = "leader-response "
 """Distinguishes responses from the output of login scripts."""
@@ -30,6 +33,7 @@ SETTING_OPERATIONS = ("check_setting", "apply_setting")
 UNKNOWN_REQUEST = "--serve takes requests from"
 """Begins the error for an unknown operation since release 0.2, and so identifies an older version."""
 SSH_FAILED = 255
+MAX_QUOTED_CHARS = 300
 
 
 def serve_requests(machine: QuorumChangeHost, settings: SettingHost) -> None:
@@ -108,30 +112,38 @@ class SshHost:
         assert self._process.stdout is not None
         with suppress(BrokenPipeError):  # ssh has ended, which is reported below
             self._process.stdin.write(f"{json.dumps([operation, *arguments])}\n".encode())
+        last_output = b""
         for line in self._process.stdout:
             if line.startswith(RESPONSE_PREFIX.encode()) and line.endswith(b"\n"):
                 response: dict[str, Any] = json.loads(line[len(RESPONSE_PREFIX) :])
                 if "error" in response:
                     raise Refused(f"{self._destination}: {response['error']}")
                 return response["result"]
-        raise Refused(self._describe_failure())
+            last_output = line.strip() or last_output
+        raise Refused(self._describe_failure(last_output))
 
-    def _describe_failure(self) -> str:
+    def _describe_failure(self, last_output: bytes) -> str:
         code = self._process.wait()
         self._errors.seek(0)
-        lines = self._errors.read().decode(errors="replace").strip().splitlines()
-        cause = lines[-1].rstrip(".") if lines else f"exit code {code}"
+        # A forced command, such as root's on a cloud image, explains itself on standard output.
+        lines = (_last_line(last_output), _last_line(self._errors.read()))
+        cause = "; ".join(filter(None, lines)) or f"exit code {code}"
         if UNKNOWN_REQUEST in cause:
             return f"{self._destination} runs an older version of leader: upgrade it, or edit its file"
         if code != SSH_FAILED:
             return (
-                f"{self._destination} cannot make the change ({cause}): it needs this version of leader, "
-                "and root or sudo without a password"
+                f"{self._destination} cannot make the change ({cause}): "
+                "log in as a user who can run leader there, as root or by sudo without a password"
             )
         advice = "check the address and the login, then run this command again"
         if "Permission denied" in cause and os.environ.get("SUDO_USER"):
             advice = "to use the keys in your ssh agent, run this with `sudo --preserve-env=SSH_AUTH_SOCK`"
         return f"ssh to {self._destination} failed ({cause}): {advice}"
+
+
+def _last_line(output: bytes) -> str:
+    lines = output.decode(errors="replace").strip().splitlines()
+    return printable(lines[-1], MAX_QUOTED_CHARS).rstrip(".") if lines else ""
 
 
 @contextmanager

@@ -53,7 +53,7 @@ class ReplicatedRecordDiskCopy:
         self._write_error = self._damage = ""
         self._loaded_at = clock.now_ns()
         self._is_loading = True
-        self._has_new_section = False
+        self._has_new_section = self._is_truncated = False
 
     @property
     def problem(self) -> str:
@@ -78,7 +78,7 @@ class ReplicatedRecordDiskCopy:
             yield None
         yield from section.values()
         self._is_loading, self._loaded_at = False, clock.now_ns()
-        if self._damage or self._has_new_section:
+        if self._damage or self._has_new_section or self._is_truncated:
             self._changed.set()
 
     def _read_chunks(self) -> Iterator[list[SharedRecord]]:
@@ -98,10 +98,17 @@ class ReplicatedRecordDiskCopy:
                     lines = chunk.decode(errors="replace").removesuffix("\n").split("\n")
                     records = _intact_records(lines)
                     has_records = has_records or bool(records)
-                    # A crash may tear the last append. That is no damage.
+                    # A crash may tear the last append. That is only logged, since the disk is not at fault.
                     is_torn = has_records and not chunk.endswith(b"\n") and not _intact_records(lines[-1:])
                     if len(records) < len(lines) - int(is_torn):
                         self._report_damage("is corrupt")
+                    elif is_torn and not self._damage:
+                        self._is_truncated = True
+                        log.warning(
+                            "the job history in %s is truncated, as after a crash: "
+                            "the other nodes' copies restore what is missing",
+                            self._path,
+                        )
                     yield records
         except FileNotFoundError:
             pass

@@ -10,10 +10,10 @@ A full table evicts unpinned records first, then those of the lowest priority, a
 order depends only on the records, so that no agent deletes a record that another one restores.
 """
 
-import hashlib
-from collections.abc import Callable
-from typing import Any, Generic, NamedTuple, TypeVar
+from collections.abc import Callable, Iterable
+from typing import Any, Generic, NamedTuple, Protocol, TypeVar
 
+from leader.base.digests import blake2b_digest
 from leader.base.immutable import immutable
 
 Value = TypeVar("Value")
@@ -68,7 +68,7 @@ class SharedRecord(NamedTuple):
     @classmethod
     def create(cls, path: str, version: int, text: str, *, pinned: bool) -> "SharedRecord":
         """Build a record and compute its checksum. A `pinned` record is evicted last when space runs out."""
-        checksum = int.from_bytes(hashlib.blake2b(f"{path} {text}".encode(), digest_size=4).digest())
+        checksum = int.from_bytes(blake2b_digest(f"{path} {text}".encode(), 4))
         version = min(version, 10**VERSION_DIGITS - 1)
         return cls(path, f"{version:0{VERSION_DIGITS}}{checksum:0{CHECKSUM_DIGITS}}{pinned:d}", text)
 
@@ -110,3 +110,16 @@ class SharedRecordRequest(NamedTuple):
 
     operation: str
     record: SharedRecord
+
+
+class ReplicatedTable(Protocol[Value]):
+    """A key-value table that is replicated to every agent and Redis server."""
+
+    def get(self, key: str, /) -> Value | None:
+        """Return the value stored under `key`, or None."""
+
+    def values(self) -> Iterable[Value]:
+        """Return all values stored in this replicated key-value table."""
+
+    def put(self, key: str, value: Value) -> None:
+        """Store `value` under `key`."""

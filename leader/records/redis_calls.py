@@ -3,47 +3,100 @@
 from collections.abc import Sequence
 from pathlib import Path
 
+from redis.exceptions import RedisError, ResponseError
+
+from leader.base import clock
+from leader.base.capacity import MAX_SHARED_RECORDS
 from leader.base.validators import require_list, require_strings
-from leader.records.model import SharedRecord, SharedRecordRequest
+from leader.records.model import MAX_KEY_CHARS, STAMP_DIGITS, SharedRecord, SharedRecordRequest
 from leader.redis_client.client import RedisServerClient
 from leader.redis_client.connection import RedisConnection
+from leader.redis_client.paging import AdaptivePageSize
 from leader.redis_client.script import LuaScript
 
 RECORDS_SCRIPT = LuaScript.from_file(Path(__file__).with_name("records.lua"))
 
+MIN_PAGE_CHARS, MAX_PAGE_CHARS = 4096, 262_144
+MAX_SCANNED_CHARS = 2 * MAX_SHARED_RECORDS * (MAX_KEY_CHARS + STAMP_DIGITS)
+"""Ends the scan of a server that sends stamps without end. HSCAN may return a stamp twice."""
+_USUAL_STAMP_CHARS = 64
+"""The size of a path with its stamp, until a page has shown it."""
+
 
 async def call_records(
-    instance: RedisServerClient, requests: Sequence[SharedRecordRequest], timeout_ns: int
+    instance: RedisServerClient, requests: Sequence[SharedRecordRequest], page_chars: int
 ) -> list[SharedRecord]:
     """Read, write or delete replicated records, such as job histories, and return them as stored.
 
+    The server executes at least the first request, and stops once their JSON has reached `page_chars`.
+
     Raises:
-        RedisNoReplyError: no reply within `timeout_ns`; the requests may have run, or may still run.
+        RedisNoReplyError: no reply in time; the requests may have run, or may still run.
         RedisRefusalError: the server refused.
     """
-    arguments = [instance.keyspace.shared_record_channel]
+    arguments = [instance.keyspace.shared_record_channel, str(page_chars)]
     for operation, record in requests:
         arguments += operation, *record
 
-    def decode(reply: object) -> list[SharedRecord]:
-        pairs = zip(requests, map(require_strings, require_list(reply)), strict=True)
+    async def call(connection: RedisConnection) -> list[SharedRecord]:
+        [reply] = await RECORDS_SCRIPT.execute(connection, instance.keyspace.shared_record_keys, arguments)
+        stored = require_list(reply)
+        pairs = zip(requests[: max(1, len(stored))], map(require_strings, stored), strict=True)
         return [SharedRecord(request.record.path, stamp, text) for request, (stamp, text) in pairs]
 
-    keys = instance.keyspace.shared_record_keys
-    return await instance.call_script(RECORDS_SCRIPT, keys, arguments, decode, timeout_ns=timeout_ns)
+    return await instance.exchange_bulk(call)
 
 
-async def read_record_stamps(instance: RedisServerClient, timeout_ns: int) -> dict[str, str]:
+async def read_record_stamps(instance: RedisServerClient) -> dict[str, str]:
     """Return the version stamp of each replicated record on this server, keyed by record path.
 
+    A record that exists throughout the call is included, with a stamp at least as new as at the start.
+
     Raises:
-        RedisNoReplyError: no reply within `timeout_ns`.
+        RedisNoReplyError: no reply in time.
         RedisRefusalError: the server refused.
     """
-    stamps_key, _values_key = instance.keyspace.shared_record_keys
+    scan = _StampScan(instance)
+    while not await instance.exchange_bulk(scan.read_page):
+        pass
+    return scan.stamps
 
-    async def read(connection: RedisConnection) -> dict[str, str]:
-        fields = require_strings(await connection.execute("HGETALL", stamps_key))
-        return dict(zip(fields[::2], fields[1::2], strict=True))
 
-    return await instance.exchange(read, timeout_ns)
+class _StampScan:
+    """One pass over the stamps of a server, in pages."""
+
+    def __init__(self, instance: RedisServerClient) -> None:
+        self.stamps: dict[str, str] = {}
+        self._key, _values_key = instance.keyspace.shared_record_keys
+        self._page = AdaptivePageSize(MIN_PAGE_CHARS, MAX_PAGE_CHARS, instance.timeout_ns)
+        self._connection: RedisConnection | None = None
+        self._cursor = "0"
+        self._stamp_chars = _USUAL_STAMP_CHARS
+        self._scanned_chars = 0
+
+    async def read_page(self, connection: RedisConnection) -> bool:
+        """Add the next page to `stamps`, and return whether it was the last."""
+        # A restarted server would misread the cursor, and skip records.
+        if self._connection not in {None, connection}:
+            raise RedisError("the connection was replaced")
+        self._connection, sent_at = connection, clock.now_ns()
+        cursor, fields = await self._request_page(connection)
+        self.stamps.update(zip(fields[::2], fields[1::2], strict=True))
+        chars = sum(map(len, fields))
+        self._page.on_page(chars, clock.now_ns() - sent_at)
+        self._stamp_chars = max(STAMP_DIGITS, 2 * chars // len(fields)) if fields else self._stamp_chars
+        self._scanned_chars += max(chars, MAX_KEY_CHARS)  # an empty page counts too
+        if self._scanned_chars > MAX_SCANNED_CHARS:
+            raise ValueError("too many shared records")
+        self._cursor = cursor
+        return cursor == "0"
+
+    async def _request_page(self, connection: RedisConnection) -> tuple[str, list[str]]:
+        count = max(1, self._page.size // self._stamp_chars)
+        try:
+            reply = await connection.execute("HSCAN", self._key, self._cursor, "COUNT", str(count))
+        except ResponseError:
+            # An ACL that was written for version 0.3 or earlier lacks HSCAN.
+            return "0", require_strings(await connection.execute("HGETALL", self._key))
+        cursor, fields = require_list(reply)
+        return str(cursor), require_strings(fields)

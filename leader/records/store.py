@@ -3,6 +3,7 @@
 A write goes to every server, which publishes it to the other agents. A sync compares a server's stamps with
 the agent's, and copies the newer records in both directions. That repairs lost messages, empty servers and
 new machines alike. The store has no timer while idle: the caller of `request_sync` decides how often to sync.
+Stamps and records move in pages that adapt to the link, on the connection for bulk data.
 
 The file is loaded in small steps on the event loop, so that a huge one delays no heartbeat. Until `loaded` is
 set, the tables are incomplete: they accept changes, but nothing may be concluded from a missing record.
@@ -22,15 +23,18 @@ from leader.base.capacity import MAX_SHARED_RECORDS
 from leader.base.logs import log
 from leader.base.scheduling import wait_for_event
 from leader.election.rules.quorum import JointQuorum
+from leader.errors import Refused
 from leader.records.file import ReplicatedRecordDiskCopy
 from leader.records.model import ReplicatedTableSchema, SharedRecord, SharedRecordRequest, Value
-from leader.records.redis_calls import call_records, read_record_stamps
+from leader.records.redis_calls import MAX_PAGE_CHARS, MIN_PAGE_CHARS, call_records, read_record_stamps
 from leader.records.table import ReplicatedRecordTable
+from leader.redis_client.backoff import Backoff
 from leader.redis_client.client import RedisServerClient
+from leader.redis_client.paging import AdaptivePageSize
 from leader.redis_client.problems import RedisNoReplyError, RedisRefusalError
 
-MAX_BATCH_SIZE, MAX_BATCH_CHARS = 50, 262_144
-"""Limits for one script call, which shares its connection with heartbeats and claims."""
+MAX_BATCH_SIZE = 50
+"""The limit for one script call, which blocks the server's other clients."""
 BATCH_PAUSE_S = 0.005
 """The pause between batches, so that a long sync leaves time for other work."""
 MAX_QUEUED_READS = MAX_SHARED_RECORDS
@@ -40,6 +44,7 @@ STARTUP_LOAD_CPU_S = 0.2
 LOAD_SLICE_NS = 2 * clock.MILLISECOND_NS
 """How long the rest of the loading may occupy the event loop at a time."""
 MAX_FIRST_SYNC_ATTEMPTS = 3
+WRITE_TIMEOUT_S = 2.0
 LOADING_MESSAGE = "the agent is still loading the job history from its state directory"
 
 
@@ -82,11 +87,16 @@ class SharedRecordStore:
         voters: JointQuorum,
         lease_ns: int,
         responding: Callable[[], Collection[str]],
+        has_older_agent: Callable[[], bool],
     ) -> None:
-        """Use the file at `path`. `responding` names the servers that currently answer heartbeats."""
+        """Use the file at `path`. `responding` names the servers that currently answer heartbeats.
+
+        `has_older_agent` says whether an agent with lower limits shares the records. It decides evictions.
+        """
         self._voters = voters
         self._timeout_ns = lease_ns // 10
         self._responding = responding
+        self._has_older_agent = has_older_agent
         self._tables: dict[str, ReplicatedRecordTable[Any]] = {}
         self._replicas = {instance.name: ServerReplicationState(instance) for instance in instances}
         self._waiters: WeakKeyDictionary[asyncio.Event, set[str]] = WeakKeyDictionary()
@@ -104,8 +114,6 @@ class SharedRecordStore:
         """Callbacks for the end of the first sync."""
         self.has_synced = False
         """Whether a majority of the servers has been read since the agent started."""
-        self.has_older_agent: Callable[[], bool] = lambda: False
-        """Returns whether an agent with lower limits shares the records. It then decides on evictions."""
 
     def table(self, schema: ReplicatedTableSchema[Value]) -> ReplicatedRecordTable[Value]:
         """Create an empty replicated table. Call this before `start_loading`."""
@@ -166,6 +174,29 @@ class SharedRecordStore:
         for replica in self._replicas.values():
             replica.needs_sync = True
             replica.wakeup.set()
+
+    async def sync_before_change(self) -> None:
+        """Fetch the latest records from a majority of the Redis servers, before an operator changes one.
+
+        The change then gets a higher version than the stored records, even if the nodes' clocks differ.
+
+        Raises:
+            Refused: the records are still loading, or no majority responded in time.
+        """
+        self.request_sync()
+        if not await self.wait_replicated(WRITE_TIMEOUT_S):
+            if not self.loaded.is_set():
+                raise Refused(f"{LOADING_MESSAGE}, so nothing was done: try again")
+            raise Refused("no majority of the Redis servers responds, so nothing was done: see leader status")
+
+    async def commit_change(self) -> str:
+        """Wait until an operator's change is stored; return a warning if storing it fails."""
+        is_replicated, _ = await asyncio.gather(
+            self.wait_replicated(WRITE_TIMEOUT_S), self.wait_saved(WRITE_TIMEOUT_S)
+        )
+        if is_replicated:
+            return self.problem
+        return "no majority of the Redis servers confirmed the change: other nodes get it when they respond"
 
     async def wait_replicated(self, timeout_s: float) -> bool:
         """Wait until a majority of the Redis servers is in sync with this store; return False on timeout."""
@@ -236,6 +267,8 @@ class SharedRecordStore:
                 replica.enqueue("write", record)
 
     async def _replicate(self, replica: ServerReplicationState) -> None:
+        timeout_s = self._timeout_ns / clock.SECOND_NS
+        backoff = Backoff(2 * timeout_s, 20 * timeout_s)
         while True:
             try:
                 await self._catch_up(replica)
@@ -244,9 +277,10 @@ class SharedRecordStore:
                 replica.queue.clear()
                 replica.failed_attempts += 1
                 self._check_first_sync()
-                await self._wait_until_responding(replica)
+                await self._wait_until_responding(replica, backoff)
                 replica.has_failed = False
                 continue
+            backoff.reset()
             replica.has_synced = True
             synced = [name for name, other in self._replicas.items() if other.has_synced]
             self.has_synced = self._voters.spare_votes(synced) >= 0
@@ -275,20 +309,22 @@ class SharedRecordStore:
         for listener in self.first_sync_listeners:
             listener()
 
-    async def _wait_until_responding(self, replica: ServerReplicationState) -> None:
-        """Sleep until a failed Redis server answers heartbeats again, sending it nothing meanwhile."""
-        while True:
+    async def _wait_until_responding(self, replica: ServerReplicationState, backoff: Backoff) -> None:
+        """Back off, and then sleep until the Redis server answers heartbeats."""
+        await asyncio.sleep(backoff.next_delay_s())
+        while replica.instance.name not in self._responding():
+            # The backoff is for a server that votes but fails the sync, not for one that was down.
+            backoff.reset()
             await asyncio.sleep(2 * self._timeout_ns / clock.SECOND_NS)
-            if replica.instance.name in self._responding():
-                return
 
     async def _catch_up(self, replica: ServerReplicationState) -> None:
+        page = AdaptivePageSize(MIN_PAGE_CHARS, MAX_PAGE_CHARS, self._timeout_ns)
         while not replica.is_current:
             if replica.queue:
-                await self._send_batch(replica)
+                await self._send_batch(replica, page)
                 continue
             replica.needs_sync, replica.is_syncing = False, True
-            stamps = await read_record_stamps(replica.instance, self._timeout_ns)
+            stamps = await read_record_stamps(replica.instance)
             replica.is_syncing = False
             # Sorting puts the few disabled jobs, which claims need, before histories and output.
             for path in sorted(self._paths_to_sync(stamps)):
@@ -298,7 +334,7 @@ class SharedRecordStore:
     def _paths_to_sync(self, stamps: dict[str, str]) -> set[str]:
         """Return the paths of the records that differ from those of a server with these stamps."""
         paths = {path for path, _ in stamps.items() ^ self._stamps().items()}
-        if self.has_older_agent():
+        if self._has_older_agent():
             # That agent would delete these records again after every sync. They stay in memory and on disk.
             for table in self._tables.values():
                 paths -= table.evicted_by_older_agents() - stamps.keys()
@@ -317,15 +353,18 @@ class SharedRecordStore:
         elif own is not None and not stamp:
             replica.enqueue("write", own)
 
-    async def _send_batch(self, replica: ServerReplicationState) -> None:
+    async def _send_batch(self, replica: ServerReplicationState, page: AdaptivePageSize) -> None:
         batch, chars = list[SharedRecordRequest](), 0
-        for path, request in replica.queue.items():
+        for request in replica.queue.values():
             batch.append(request)
-            chars += len(request.record.text) or self._tables[path.partition("/")[0]].schema.max_chars
-            if len(batch) == MAX_BATCH_SIZE or chars >= MAX_BATCH_CHARS:
+            chars += sum(map(len, request.record))
+            if len(batch) == MAX_BATCH_SIZE or chars >= page.size:
                 break
-        replies = await call_records(replica.instance, batch, self._timeout_ns)
-        for request, stored in zip(batch, replies, strict=True):
+        sent_at = clock.now_ns()
+        replies = await call_records(replica.instance, batch, page.size)
+        page.on_page(chars + sum(len(stored.text) for stored in replies), clock.now_ns() - sent_at)
+        # The requests that did not fit into the page stay queued.
+        for request, stored in zip(batch, replies, strict=False):
             if replica.queue.get(stored.path) is request:
                 del replica.queue[stored.path]
             if request.operation == "read":
@@ -345,7 +384,7 @@ class SharedRecordStore:
                 self._tables[stored.path.partition("/")[0]].receive(stored)
             own = self._find(stored.path)
             # An older agent evicts in another order. It may keep this record, and would restore it.
-            if own is None and self.has_older_agent():
+            if own is None and self._has_older_agent():
                 return
         except ValueError:
             own = None

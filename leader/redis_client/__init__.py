@@ -6,7 +6,10 @@
     keyspace.py       the names of a cluster's keys and channels
     endpoint.py       a server's address and credentials
     resolver.py       DNS lookups, isolated per server
-    connection.py     the redis-py subclasses: no retries, limited reply size
+    connector.py      connecting in the background, and replacing a dead connection; backoff.py has the delays
+    tls_contexts.py   the cached TLS context
+    paging.py         page sizes that adapt to the link
+    connection.py     the redis-py subclasses: pipelined requests, no retries, limited reply size
     pubsub.py         the reconnecting subscriber
     problems.py       messages for connection failures; error_replies.py has those for error replies
     executable.py     lookup of the server executable

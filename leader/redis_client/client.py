@@ -3,6 +3,9 @@
 It sends requests and explains failures, but does not count votes. A request without a reply raises
 `RedisNoReplyError` and never counts as refused (rule R8). A hung server delays only its own callers, and only
 until their timeout.
+
+An agent has three connections: one for heartbeats and claims, one for bulk data, and one for Pub/Sub. So a
+heartbeat never waits for a large transfer.
 """
 
 import asyncio
@@ -13,28 +16,27 @@ from redis.exceptions import RedisError, ResponseError
 
 from leader.base import clock
 from leader.base.immutable import immutable
-from leader.base.sanitize import printable
 from leader.redis_client.connection import RedisConnection
+from leader.redis_client.connector import RedisConnector
 from leader.redis_client.endpoint import RedisCredentials, RedisEndpoint
 from leader.redis_client.keyspace import ClusterRedisKeyspace
 from leader.redis_client.problems import (
     RedisErrorContext,
     RedisNoReplyError,
-    RedisProblem,
     RedisRefusalError,
+    RedisRequestError,
     explain_error_reply,
     explain_failure,
     explain_timeout,
 )
 from leader.redis_client.pubsub import MessageHandler, PubSubListener
-from leader.redis_client.resolver import CachingDnsResolver
 from leader.redis_client.script import LuaScript
 
 _Outcome = TypeVar("_Outcome")
+Exchange = Callable[[RedisConnection], Awaitable[_Outcome]]
 
-_MAX_INFO_CHARS, _MAX_VERSION_CHARS = 16_384, 40
-_STEP_TIMEOUT_DIVISOR = 4
-"""A DNS lookup with a cached result, or one of several addresses, gets the timeout divided by this."""
+REQUEST_TIMEOUT_NS = 2 * clock.SECOND_NS
+"""The request timeout of commands that run without an agent."""
 
 
 @immutable
@@ -47,10 +49,9 @@ class _ServerClockSample:
 
 
 class RedisServerClient:
-    """A client for one Redis server that sends one request at a time over one connection.
+    """A client for one Redis server. Concurrent requests do not wait for each other's replies.
 
-    `server` is the product name and version, empty until connected. `round_trip_ns` is the latency of the
-    last script call that got a reply, or None.
+    `round_trip_ns` is the latency of the last script call that got a reply, apart from bulk data, or None.
     """
 
     def __init__(
@@ -61,8 +62,12 @@ class RedisServerClient:
         cluster: str,
         node: str,
         credentials: RedisCredentials | None = None,
+        lease_ns: int = 0,
     ) -> None:
         """Create the client. It connects on the first request.
+
+        An agent passes its lease, from which the timeouts are derived. A command passes none: it has a fixed
+        timeout, and no heartbeats that need a separate connection for bulk data.
 
         Raises:
             ConfigurationError: `url` is invalid.
@@ -70,71 +75,69 @@ class RedisServerClient:
         endpoint = RedisEndpoint.from_url(url, credentials or RedisCredentials())
         self.name = name
         self.url = endpoint.url
-        self.server = ""
+        self.timeout_ns = timeout_ns = lease_ns // 10 or REQUEST_TIMEOUT_NS
         self.round_trip_ns: int | None = None
-        self._endpoint = endpoint
         self.keyspace = ClusterRedisKeyspace(cluster, node, endpoint.address.db)
         self.error_context = RedisErrorContext(
             name, endpoint.location, cluster, endpoint.credentials.username or "default", tls=endpoint.tls
         )
-        self._resolver = CachingDnsResolver(endpoint.address.host, endpoint.address.port)
-        self._lock = asyncio.Lock()
-        self._connection: RedisConnection | None = None
-        self._problem: RedisProblem | None = None
+        self._connector = RedisConnector(endpoint, f"leader-{node}", timeout_ns)
+        self._bulk_connector = self._connector.add_secondary() if lease_ns else self._connector
+        self.transfer_timeout_ns = lease_ns or timeout_ns
+        """The timeout for bulk data, and for an exchange with many round trips."""
         self._sent_at_ns = 0
-        """When the latest script call was sent, in monotonic nanoseconds."""
+        """When the script call that has just been answered was sent, in monotonic nanoseconds."""
         self._prefetched: list[Any] = []
-        """Replies to the commands that were pipelined with the last script call, if any."""
+        """Replies to the commands that were pipelined with the last heartbeat, if any."""
         self._clock: _ServerClockSample | None = None
-        self._listener = PubSubListener(endpoint, self._resolver, self.error_context)
+        self._listener = PubSubListener(self._connector)
 
     @property
-    def problem(self) -> RedisProblem | None:
-        """The error from the latest heartbeat, a later request or the Pub/Sub subscription, if any."""
-        return self._problem or self._listener.problem
+    def server(self) -> str:
+        """The server's product name and version, or an empty string until connected."""
+        return self._connector.server
 
-    @property
-    def malformed_notices(self) -> int:
-        """The number of Pub/Sub messages that could not be decoded."""
-        return self._listener.malformed
+    async def connect(self, timeout_ns: int) -> None:
+        """Connect before the first request of a command, allowing `timeout_ns` for each step.
 
-    def set_problem(self, problem: RedisProblem | None) -> None:
-        """Replace the recorded request error. Failed requests set it, and only this method clears it."""
-        self._problem = problem
+        Connecting takes several round trips, so on a slow link it would use up that request's timeout.
 
-    async def exchange(
-        self, exchange: Callable[[RedisConnection], Awaitable[_Outcome]], timeout_ns: int
-    ) -> _Outcome:
+        Raises:
+            RedisRequestError: the server does not respond, or refuses the login.
+        """
+        connector = self._connector
+        connector.connect_timeout_s = timeout_ns / clock.SECOND_NS
+        try:
+            await connector.connection()
+        except (TimeoutError, ValueError, RedisError) as error:
+            raise self._explain(error, connector.phase, timeout_ns) from error
+
+    async def exchange(self, exchange: Exchange[_Outcome], timeout_ns: int) -> _Outcome:
         """Call `exchange` with the open connection, and return its result. It is never retried.
 
-        The timeout includes waiting for earlier requests, and connecting.
+        The timeout includes waiting for the connection, but connecting continues after it.
 
         Raises:
             RedisNoReplyError: no valid reply within `timeout_ns`; the commands may have run, or still may.
             RedisRefusalError: the server refused.
         """
+        return await self._run(self._connector, exchange, timeout_ns)
+
+    async def exchange_bulk(self, exchange: Exchange[_Outcome], timeout_ns: int = 0) -> _Outcome:
+        """Like `exchange`, but on the connection for bulk data. The default timeout is one lease."""
+        connector = self._bulk_connector
+
+        async def run(connection: RedisConnection) -> _Outcome:
+            # Callers that give up and retry would otherwise queue replies faster than a slow link drains.
+            await connection.wait_for_replies()
+            return await exchange(connection)
+
         try:
-            async with asyncio.timeout(timeout_ns / clock.SECOND_NS):
-                return await self._run_locked(exchange, timeout_ns / clock.SECOND_NS / _STEP_TIMEOUT_DIVISOR)
-        except TimeoutError as error:
-            phase = self._connection.phase if self._connection else "connecting"
-            problem = explain_timeout(self.error_context, phase, timeout_ns // clock.MILLISECOND_NS)
-            raise RedisNoReplyError(self._record_problem(problem)) from error
-        except RedisRefusalError as error:
-            self._record_problem(error.problem)
+            return await self._run(connector, run, timeout_ns or self.transfer_timeout_ns)
+        except RedisNoReplyError:
+            # A slow transfer is no fault of the server. Whether it responds is decided by the heartbeats.
+            connector.disconnect()
             raise
-        except ResponseError as error:
-            raise RedisRefusalError(
-                self._record_problem(explain_error_reply(self.error_context, str(error)))
-            ) from error
-        except RedisError as error:
-            raise RedisNoReplyError(
-                self._record_problem(explain_failure(self.error_context, error))
-            ) from error
-        except ValueError as error:
-            raise RedisNoReplyError(
-                self._record_problem(explain_error_reply(self.error_context, f"unreadable: {error}"))
-            ) from error
 
     async def call_script(
         self,
@@ -155,24 +158,21 @@ class RedisServerClient:
             RedisNoReplyError: no valid reply within `timeout_ns`; the script may have run, or may still run.
             RedisRefusalError: the server refused.
         """
-        command = ("EVALSHA", script.sha, str(len(keys)), *keys, *arguments)
 
         async def run(connection: RedisConnection) -> _Outcome:
-            reply = await self._execute_timed(connection, command, *prefetch)
-            if isinstance(reply, ResponseError) and str(reply).startswith("NOSCRIPT"):
-                # After a restart or SCRIPT FLUSH. The script was not executed, so resending is safe (R8).
-                await connection.execute("SCRIPT", "LOAD", script.source)
-                reply = await self._execute_timed(connection, command, *prefetch)
-            if isinstance(reply, ResponseError):
-                raise reply
+            sent_at_ns = clock.now_ns()
+            reply, *prefetched = await script.execute(connection, keys, arguments, *prefetch)
+            self._sent_at_ns, self.round_trip_ns = sent_at_ns, clock.now_ns() - sent_at_ns
+            if prefetch:
+                self._prefetched = prefetched
             return decode(reply)
 
         return await self.exchange(run, timeout_ns)
 
     def take_prefetched(self) -> list[Any]:
-        """Return the replies to the `prefetch` commands of the latest script call, only once.
+        """Return the replies to the `prefetch` commands of the latest heartbeat, only once.
 
-        The result is empty if there were none, or if the connection has been closed since.
+        The result is empty if there were none, or if `disconnect` was called since.
         """
         prefetched, self._prefetched = self._prefetched, []
         return prefetched
@@ -208,68 +208,39 @@ class RedisServerClient:
         """Pause Pub/Sub delivery for `duration_s`, so that it does not delay urgent work."""
         self._listener.pause(duration_s)
 
-    async def close(self) -> None:
-        """Close the connection. A request in progress fails, and the next one reconnects."""
-        self._disconnect()
-
-    async def _run_locked(
-        self, exchange: Callable[[RedisConnection], Awaitable[_Outcome]], step_timeout_s: float
-    ) -> _Outcome:
-        """Call `exchange` with exclusive use of the Redis connection, connecting first if necessary.
-
-        The lock keeps one request's reply from being read as that of another.
-        """
-        async with self._lock:
-            try:
-                return await exchange(await self._ensure_connected(step_timeout_s))
-            except BaseException:
-                # After a timeout or cancellation, the next request would read this one's late reply (R8).
-                # After a refusal, the next request must resolve the host name again to find a replacement.
-                self._disconnect()
-                raise
-
-    async def _execute_timed(self, connection: RedisConnection, *commands: tuple[str, ...]) -> object:
-        self._sent_at_ns = clock.now_ns()
-        reply, *self._prefetched = await connection.execute_pipeline(*commands)
-        self.round_trip_ns = clock.now_ns() - self._sent_at_ns
-        return reply
-
-    async def _ensure_connected(self, step_timeout_s: float) -> RedisConnection:
-        connection = self._connection
-        if connection is not None and await connection.is_reusable():
-            return connection
-        self._disconnect()
-        self._connection = connection = RedisConnection(self._endpoint, self._resolver, step_timeout_s)
-        await connection.open()
-        await self._handshake(connection)
-        return connection
-
-    async def _handshake(self, connection: RedisConnection) -> None:
-        """Name a new connection with CLIENT SETNAME, and record the Redis server's version.
-
-        An error reply to CLIENT SETNAME is ignored.
-        """
-        _, info = await connection.execute_pipeline(
-            ("CLIENT", "SETNAME", f"leader-{self.keyspace.node}"), ("INFO", "server")
-        )
-        if isinstance(info, ResponseError):
-            raise info
-        self.server = _server_name(str(info))
-
-    def _disconnect(self) -> None:
+    def disconnect(self) -> None:
+        """Close the connections for requests. The next request resolves the host name and connects again."""
         self._prefetched = []
-        if self._connection is not None:
-            self._connection.abort()
+        self._connector.disconnect()
 
-    def _record_problem(self, problem: RedisProblem) -> RedisProblem:
-        self._problem = problem
-        return problem
+    async def close(self) -> None:
+        """Close the connections for requests, and stop connecting. A request in progress fails."""
+        self._prefetched = []
+        await self._bulk_connector.close()
+        await self._connector.close()
 
+    async def _run(
+        self, connector: RedisConnector, exchange: Exchange[_Outcome], timeout_ns: int
+    ) -> _Outcome:
+        """Call `exchange` with the connector's connection, and explain any failure."""
+        try:
+            async with asyncio.timeout(timeout_ns / clock.SECOND_NS):
+                return await exchange(await connector.connection())
+        except TimeoutError as error:
+            # If connecting takes longer than a request, no request would ever see why it fails.
+            raise self._explain(connector.unreported_error or error, connector.phase, timeout_ns) from error
+        except ValueError as error:
+            connector.disconnect()  # the replies may be out of step with the requests
+            raise self._explain(error, connector.phase, timeout_ns) from error
+        except RedisError as error:
+            raise self._explain(error, connector.phase, timeout_ns) from error
 
-def _server_name(info: str) -> str:
-    """Extract a name such as `Valkey 9.1.2` from INFO, ignoring Valkey's Redis compatibility version."""
-    fields = dict(line.split(":", 1) for line in info[:_MAX_INFO_CHARS].splitlines() if ":" in line)
-    name, version = "Valkey", fields.get("valkey_version")
-    if version is None:
-        name, version = "Redis", fields.get("redis_version", "")
-    return f"{name} {printable(version, _MAX_VERSION_CHARS)}".rstrip()
+    def _explain(self, error: Exception, phase: str, timeout_ns: int) -> RedisRequestError:
+        context = self.error_context
+        if isinstance(error, TimeoutError):
+            return RedisNoReplyError(explain_timeout(context, phase, timeout_ns // clock.MILLISECOND_NS))
+        if isinstance(error, ResponseError):
+            return RedisRefusalError(explain_error_reply(context, str(error)))
+        if isinstance(error, RedisError):
+            return RedisNoReplyError(explain_failure(context, error))
+        return RedisNoReplyError(explain_error_reply(context, f"unreadable: {error}"))

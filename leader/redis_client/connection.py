@@ -1,8 +1,9 @@
 """A single-use redis-py connection that never retries and limits the size of replies.
 
-Callers wrap every use in `asyncio.timeout` and call `abort` afterwards, so a late reply is never mistaken for
-the reply to another command. A command that was sent may have been executed, so it is never sent again
-(rule R8). That rules out redis-py's `Redis`, pools and `PubSub`, which reconnect on their own.
+Requests are pipelined: each is written at once, and replies are matched to them in order. A request that
+timed out keeps its place, so its late reply is discarded and the connection stays usable. A command that was
+sent may have been executed, so it is never sent again (rule R8). That rules out redis-py's `Redis`, pools and
+`PubSub`, which reconnect on their own.
 
 All subclasses of redis-py are in this module. They use these protected names, and
 tests/unit/redis_client/test_connection.py checks them: the connection's `_connect`, `_reader` and `_writer`,
@@ -14,7 +15,8 @@ import contextlib
 import os
 import re
 import socket
-from collections.abc import Sequence
+from collections import deque
+from collections.abc import Callable, Sequence
 from typing import Any, NoReturn
 
 import hiredis
@@ -24,15 +26,18 @@ from redis.asyncio.retry import Retry
 from redis.backoff import NoBackoff
 from redis.exceptions import InvalidResponse, RedisError, ResponseError
 
+from leader.base import clock
 from leader.redis_client.endpoint import RedisCredentials, RedisEndpoint
 from leader.redis_client.resolver import CachingDnsResolver
+from leader.redis_client.tls_contexts import get_tls_context
 
 MAX_REPLY_BYTES = 5_242_880
-"""Enough for the largest reply: the stamps of all shared records, with full tables and the longest names."""
+"""Enough for the largest reply: the stamps of all shared records, from a server that forbids HSCAN."""
 
 MAX_MESSAGE_BYTES = 65_536
 """Limit for one Pub/Sub message. A record or a run takes less than 1,000 bytes."""
 
+_MAX_STEP_TIMEOUT_S = 0.5
 _READ_BYTES = 262_144
 _PREFIX_BYTES = 4096
 _MAX_HEADER_BYTES = 24
@@ -58,6 +63,7 @@ class _SizeLimitedReplyStream(asyncio.StreamReader):
         self.max_bytes = max_bytes
         self.reply_bytes = 0
         self.prefix = b""
+        self.received_at = 0
         self._tail = b"\n"
 
     def feed_data(self, data: Any) -> None:  # noqa: ANN401  any bytes-like object
@@ -66,6 +72,7 @@ class _SizeLimitedReplyStream(asyncio.StreamReader):
         The copy preserves a Redis error reply if a connection reset makes the buffer unreadable.
         """
         self.prefix += data[: _PREFIX_BYTES - len(self.prefix)]
+        self.received_at = clock.now_ns()
         super().feed_data(data)
 
     async def read(self, n: int = -1) -> bytes:
@@ -147,13 +154,13 @@ class RedisConnection(Connection):
         self,
         endpoint: RedisEndpoint,
         resolver: CachingDnsResolver,
-        step_timeout_s: float,
+        request_timeout_s: float,
         max_bytes: int = MAX_REPLY_BYTES,
     ) -> None:
         """Store the connection settings without connecting.
 
-        `step_timeout_s` is the timeout for the DNS lookup, and for trying one IP address before moving on
-        to the next. `max_bytes` is the maximum size of a reply.
+        The timeouts for the DNS lookup and for each IP address are derived from `request_timeout_s`. The
+        caller limits the total time. `max_bytes` is the maximum size of a reply.
         """
         super().__init__(
             host=endpoint.address.host,
@@ -171,40 +178,97 @@ class RedisConnection(Connection):
         )
         self.phase = "connecting"
         self.transport: asyncio.Transport | None = None
+        self.loaded_scripts: set[str] = set()
+        """The digests of the scripts that were loaded through this connection."""
         self._endpoint = endpoint
         self._resolver = resolver
-        self._step_timeout_s = step_timeout_s
+        self._step_timeout_s = min(request_timeout_s / 4, _MAX_STEP_TIMEOUT_S)
+        self._tcp_timeout_s = 2 * request_timeout_s
         self._stream = _SizeLimitedReplyStream(max_bytes)
+        self._on_step: Callable[[], None] = lambda: None
         self._is_aborted = False
+        self._abort_error: Exception | None = None
+        self._pending: deque[tuple[int, asyncio.Future[list[Any]]]] = deque()
+        """The number of commands and the future of each unanswered request, oldest first."""
+        self._pending_since = 0
+        self._reading: asyncio.Task[None] | None = None
 
-    async def open(self) -> None:
-        """Connect, authenticate and select the database."""
+    async def open(self, on_step: Callable[[], None] = lambda: None) -> None:
+        """Connect, authenticate and select the database. Raise `TimeoutError` if no address responds.
+
+        `on_step` is called after the TLS handshake, and after the login.
+        """
+        self._on_step = on_step
         try:
             await self.connect()  # type: ignore[no-untyped-call]
+        except redis.TimeoutError as error:
+            raise TimeoutError from error
         except _PARSER_AND_CONNECTION_ERRORS as error:
             self._reraise(error)
         self._stream.prefix = self._stream.prefix.replace(b"+OK\r\n", b"")  # from AUTH and SELECT
+        on_step()
 
     async def is_reusable(self) -> bool:
         """Check, without waiting, that the connection is open and has no unsolicited data."""
         try:
-            return self.is_connected and not await self.can_read()
+            return self.is_connected and (bool(self._pending) or not await self.can_read())
         except redis.ConnectionError:
             return False
+
+    @property
+    def unanswered_requests(self) -> int:
+        """The number of requests without a reply, including those that have timed out."""
+        return len(self._pending)
+
+    def silence_ns(self) -> int:
+        """Return how long the server has sent nothing although a request is waiting."""
+        if not self._pending:
+            return 0
+        return clock.now_ns() - max(self._pending_since, self._stream.received_at)
 
     async def execute(self, *command: str) -> Any:  # noqa: ANN401  any Redis value
         """Send one command and return its reply. Raise `ResponseError` for an error reply."""
         return raise_on_error(await self.execute_pipeline(command))[0]
 
     async def execute_pipeline(self, *commands: tuple[str, ...]) -> list[Any]:
-        """Pipeline commands and return their replies, including error replies."""
+        """Send commands in one round trip, and return their replies, including error replies."""
+        self._raise_if_aborted()
+        assert self.transport is not None
+        # Nothing is awaited before the request is queued, so the order of the queue is that of the replies.
+        self.transport.write(b"".join(map(_encode_command, commands)))
+        replies: asyncio.Future[list[Any]] = asyncio.get_running_loop().create_future()
+        if not self._pending:
+            self._pending_since = clock.now_ns()
+            self._reading = asyncio.create_task(self._read_pending(), name="Redis replies")
+        self._pending.append((len(commands), replies))
+        return await replies
+
+    async def wait_for_replies(self) -> None:
+        """Wait until every request has its reply, including those that nobody waits for any more."""
+        if self._reading is not None and self._pending:
+            await asyncio.wait([self._reading])
+
+    def call_when_answered(self, callback: Callable[[], object]) -> None:
+        """Call `callback` once the unanswered requests have their replies, unless the connection fails."""
+        assert self._reading is not None
+        self._reading.add_done_callback(lambda _task: self._is_aborted or callback())
+
+    async def _read_pending(self) -> None:
+        """Read the replies of all unanswered requests. A failure closes the connection and fails them all."""
         try:
-            await self.send_packed_command(b"".join(map(_encode_command, commands)), check_health=False)
-        except _PARSER_AND_CONNECTION_ERRORS as error:
-            self._reraise(error)
-        replies = [await self.read_reply() for _ in commands]
-        self._stream.prefix = b""
-        return replies
+            while self._pending:
+                count, future = self._pending[0]
+                replies = [await self.read_reply() for _ in range(count)]
+                self._stream.prefix = b""
+                self._pending.popleft()
+                if not future.cancelled():
+                    future.set_result(replies)
+        except Exception as error:  # noqa: BLE001  raised in the waiting callers
+            self.abort()
+            while self._pending:
+                _, future = self._pending.popleft()
+                if not future.cancelled():
+                    future.set_exception(self._abort_error or error)
 
     def pack_command(self, *args: Any) -> list[bytes]:  # noqa: ANN401  strings, bytes and numbers
         """Encode a Redis command for sending, skipping redis-py's slow argument checks.
@@ -235,8 +299,9 @@ class RedisConnection(Connection):
         tls = self.transport.get_extra_info("ssl_object") if self.transport else None
         return str(tls.getpeercert().get("notAfter", "")) if tls else ""
 
-    def abort(self) -> None:
-        """Close the connection for good, and discard unsent data."""
+    def abort(self, error: Exception | None = None) -> None:
+        """Close the connection for good, and discard unsent data. Waiting requests fail with `error`."""
+        self._abort_error = self._abort_error or error
         if self.transport is not None:
             self.transport.abort()
         self._is_aborted = True
@@ -272,6 +337,7 @@ class RedisConnection(Connection):
         self._reader = self._stream
         self._writer = asyncio.StreamWriter(transport, transport.get_protocol(), self._stream, loop)
         self.phase = "answering"
+        self._on_step()
         self._raise_if_aborted()
 
     def _raise_if_aborted(self) -> None:
@@ -290,10 +356,20 @@ class RedisConnection(Connection):
     async def _connect_by_name(self) -> asyncio.Transport:
         self.phase = "resolving"
         *others, last = await self._resolver.resolve(self._step_timeout_s)
+        slow = []
         for address in others:
-            with contextlib.suppress(OSError):  # includes TimeoutError
+            try:
                 async with asyncio.timeout(self._step_timeout_s):
                     return await self._connect_to(address)
+            except TimeoutError:
+                slow.append(address)
+            except OSError:
+                continue
+        # On a slow link the only working address misses the short timeout, so it gets a second try.
+        *others, last = last, *slow
+        for address in others:
+            with contextlib.suppress(OSError):  # includes TimeoutError
+                return await self._connect_to(address)
         return await self._connect_to(last)
 
     async def _connect_to(self, address: str) -> asyncio.Transport:
@@ -304,12 +380,14 @@ class RedisConnection(Connection):
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             sock.setblocking(False)
             self.phase = "connecting"
-            await loop.sock_connect(sock, (address, self._endpoint.address.port))
+            # The kernel retries at growing intervals, so a new attempt notices a repaired link sooner.
+            async with asyncio.timeout(self._tcp_timeout_s):
+                await loop.sock_connect(sock, (address, self._endpoint.address.port))
             self._resolver.prefer(address)
             tls = name = None
             if self._endpoint.tls:
                 self.phase = "handshaking"
-                tls, name = self._endpoint.credentials.tls_context(), self._endpoint.address.host
+                tls, name = await get_tls_context(self._endpoint.credentials), self._endpoint.address.host
         except BaseException:
             sock.close()
             raise

@@ -1,20 +1,17 @@
 """The address of a Redis server and the credentials for it.
 
-This module reads certificate and password files but opens no connection. URLs shown to users never contain
+This module reads password files but opens no connection. URLs shown to users never contain
 a user name or password.
 """
 
 import contextlib
-import ssl
 from dataclasses import field, replace
 from pathlib import Path
 
 from leader.base.immutable import immutable
 from leader.config.address import RedisAddress, hide_password, parse_address
-from leader.config.certificates import TlsFileError, client_context
 from leader.config.secrets import read_password_file
 from leader.errors import ConfigurationError
-from leader.redis_client.problems import RedisTlsFileError
 
 
 @immutable
@@ -42,21 +39,6 @@ class RedisCredentials:
             with contextlib.suppress(OSError, UnicodeDecodeError):
                 return read_password_file(self.password_file) or self.password
         return self.password
-
-    def tls_context(self) -> ssl.SSLContext:
-        """Build a TLS context, re-reading the files so that certificates can be rotated.
-
-        Raises:
-            RedisTlsFileError: a file is unreadable or invalid.
-        """
-        files = (self.ca_file, self.cert_file, self.key_file, self.pinned_file)
-        try:
-            return client_context(*(str(file or "") for file in files))
-        except TlsFileError as error:
-            message = (
-                f"the TLS file {error.path} cannot be used (it {error.rule}); correct tls under [quorum]"
-            )
-            raise RedisTlsFileError(message) from error
 
 
 @immutable

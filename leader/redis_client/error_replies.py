@@ -2,7 +2,8 @@
 
 The first matching rule wins. Patterns match anywhere in the reply, because Redis up to 6.2 wraps script
 errors and wording varies between versions. Templates can use the server's `{name}`, `{place}` (address)
-and `{user}`, our `{cluster}`, the pattern's groups, and `{COMMAND}` in upper case.
+and `{user}`, our `{cluster}`, the pattern's groups, and `{COMMAND}` in upper case. `{at}` is " at {place}",
+unless the name already has the address.
 """
 
 from enum import StrEnum
@@ -11,7 +12,7 @@ from leader.base.immutable import immutable
 
 MINIMAL_ACL = (
     "resetkeys ~leader:{cluster}:* resetchannels &leader:{cluster}:* -@all +evalsha +script|load "
-    "+hget +hmget +hset +hdel +hgetall +hlen +hexists +del +info +time +publish +subscribe "
+    "+hget +hmget +hset +hdel +hgetall +hscan +hlen +hexists +del +info +time +publish +subscribe "
     "+ping +select +client|setname"
 )
 """The ACL SETUSER rules that one cluster's agents, `doctor` and `quorum` need."""

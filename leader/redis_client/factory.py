@@ -2,12 +2,13 @@
 
 from pathlib import Path
 
+from leader.base.clock import MILLISECOND_NS
 from leader.config.model import Config, QuorumConfig, RedisServerConfig
 from leader.redis_client.client import RedisServerClient
 from leader.redis_client.endpoint import RedisCredentials
 
 
-def make_instances(config: Config) -> list[RedisServerClient]:
+def make_instances(config: Config, *, for_agent: bool = True) -> list[RedisServerClient]:
     """Create an unconnected client for each Redis server of the quorum."""
     return [
         RedisServerClient(
@@ -16,6 +17,7 @@ def make_instances(config: Config) -> list[RedisServerClient]:
             cluster=config.cluster,
             node=config.node.name,
             credentials=server_credentials(instance, config.quorum),
+            lease_ns=config.quorum.held_lease_ms * MILLISECOND_NS if for_agent else 0,
         )
         for instance in config.quorum.all_instances
     ]

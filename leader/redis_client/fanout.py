@@ -4,13 +4,11 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
-from leader.base.clock import SECOND_NS
 from leader.config.model import Config
-from leader.redis_client.client import RedisServerClient
+from leader.redis_client.client import REQUEST_TIMEOUT_NS, RedisServerClient
 from leader.redis_client.factory import make_instances
 from leader.redis_client.problems import RedisProblem, RedisRequestError
 
-REQUEST_TIMEOUT_NS = 2 * SECOND_NS
 Result = TypeVar("Result")
 
 
@@ -21,12 +19,13 @@ async def request_all(
 
     async def answer(instance: RedisServerClient) -> Result | RedisProblem:
         try:
+            await instance.connect(REQUEST_TIMEOUT_NS)
             return await request(instance)
         except RedisRequestError as error:
             return error.problem
         finally:
             await instance.close()
 
-    instances = make_instances(config)
+    instances = make_instances(config, for_agent=False)
     results = await asyncio.gather(*map(answer, instances))
     return dict(zip((instance.name for instance in instances), results, strict=True))

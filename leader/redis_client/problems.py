@@ -22,7 +22,7 @@ _UNKNOWN_AUTHORITY = (
     "set ca_file under [quorum] tls to that authority's certificate, or pinned_file to the server's own"
 )
 _OTHER_HOST = (
-    "Redis server {name} at {place} presents a certificate that was made for another host ({detail}); "
+    "Redis server {name}{at} presents a certificate that was made for another host ({detail}); "
     "use the certificate's host name in the URL, or give that server one that has this name as "
     "its subjectAltName"
 )
@@ -63,7 +63,7 @@ _PLAINTEXT_REASONS = (
     "PACKET_LENGTH_TOO_LONG",
 )
 _NOT_TLS = (
-    "Redis server {name} at {place} does not speak TLS on that port; write redis:// instead of rediss://, "
+    "Redis server {name}{at} does not speak TLS on that port; write redis:// instead of rediss://, "
     "or its TLS port"
 )
 _CLIENT_CERT_REQUIRED = (
@@ -81,7 +81,7 @@ _CLIENT_CERT_ALERTS = (
 )
 """TLS alerts that reject a client certificate, without the TLS version prefix."""
 _HANDSHAKE_FAILED = (
-    "Redis server {name} at {place} and this node failed the TLS handshake ({detail}); compare their settings"
+    "Redis server {name}{at} and this node failed the TLS handshake ({detail}); compare their settings"
 )
 
 
@@ -105,14 +105,10 @@ MAX_ERROR_CHARS, MAX_QUOTE_CHARS = 1000, 200
 
 @immutable
 class RedisProblem:
-    """A fault of one Redis server, with a message that includes the fix.
-
-    `votes` is true if the server can still vote in elections.
-    """
+    """A fault of one Redis server, with a message that includes the fix."""
 
     kind: RedisProblemKind
     message: str
-    votes: bool = False
 
     def __str__(self) -> str:
         return self.message
@@ -204,6 +200,10 @@ def _format_message(template: str, context: RedisErrorContext, details: dict[str
     known = {
         "name": context.name,
         "place": context.location,
+        # A server's default name already has its address, without the brackets of IPv6.
+        "at": ""
+        if context.name.startswith(re.sub(r"[][]", "", context.location))
+        else f" at {context.location}",
         "cluster": context.cluster,
         "user": context.user,
         **details,
@@ -259,12 +259,11 @@ def _describe_disconnect(context: RedisErrorContext) -> tuple[RedisProblemKind, 
 _SUBCOMMANDS = {"script": "script|load", "client": "client|setname"}
 
 _NOT_REDIS = (
-    "Redis server {name} at {place} does not speak the Redis protocol; correct its URL, "
+    "Redis server {name}{at} does not speak the Redis protocol; correct its URL, "
     "or, if that is a TLS port, write rediss://"
 )
 _CLOSED = (
-    "Redis server {name} at {place} closed the connection; "
-    "see its log for why (a restart, maxclients reached); "
+    "Redis server {name}{at} closed the connection; see its log for why (a restart, maxclients reached); "
 )
 
 _UNRESOLVED = (
@@ -276,13 +275,13 @@ _UNRESOLVED = (
 )
 _UNREACHABLE = (
     RedisProblemKind.UNREACHABLE,
-    "Redis server {name} at {place} cannot be reached ({detail}); check network and firewall",
+    "Redis server {name}{at} cannot be reached ({detail}); check network and firewall",
 )
 _DISCONNECT_ERRORS = (ConnectionResetError, BrokenPipeError, ConnectionAbortedError)
 
 _REFUSED = (
     RedisProblemKind.REFUSED,
-    "Redis server {name} refuses connections at {place}; start its server, or correct the URL",
+    "Redis server {name} refuses connections{at}; start its server, or correct the URL",
 )
 _SOCKETS = {
     errno.ENOENT: (
@@ -317,15 +316,14 @@ _TIMEOUTS = {
     "connecting": (
         RedisProblemKind.TIMEOUT,
         (
-            "Redis server {name} did not let this node connect to {place} within {timeout} ms; "
-            "check that it runs, and the network and firewalls in between; if they are only slow, "
-            "raise quorum.lease (the timeout is a tenth of it; above 20s, a crash can lose runs)"
+            "Redis server {name}{at} did not let this node connect within {timeout} ms; "
+            "check that its machine runs, and the network and firewalls in between"
         ),
     ),
     "handshaking": (
         RedisProblemKind.PLAIN_PORT,
         (
-            "Redis server {name} did not answer at {place} in TLS within {timeout} ms; "
+            "Redis server {name} did not answer{at} in TLS within {timeout} ms; "
             "if that is a plain port, write redis:// instead of rediss://, else check the server's load"
         ),
     ),
@@ -333,9 +331,7 @@ _TIMEOUTS = {
         RedisProblemKind.TIMEOUT,
         (
             "Redis server {name} did not answer within {timeout} ms; "
-            "check its load with redis-cli --latency, "
-            "and the network, or raise quorum.lease (the timeout is a tenth of it; above 20s, a crash can "
-            "lose runs)"
+            "check its machine and the network; leader doctor shows whether it is only slow"
         ),
     ),
 }

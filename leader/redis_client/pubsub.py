@@ -8,14 +8,14 @@ determines the speed of a hand-over in a large cluster.
 import asyncio
 import contextlib
 from collections.abc import Callable, Mapping
+from random import SystemRandom
 
-from redis.exceptions import InvalidResponse, RedisError, ResponseError
+from redis.exceptions import InvalidResponse, RedisError
 
 from leader.base import clock
+from leader.redis_client.backoff import Backoff
 from leader.redis_client.connection import MAX_MESSAGE_BYTES, RedisConnection
-from leader.redis_client.endpoint import RedisEndpoint
-from leader.redis_client.problems import RedisErrorContext, RedisProblem, explain_error_reply
-from leader.redis_client.resolver import CachingDnsResolver
+from leader.redis_client.connector import RedisConnector
 
 MessageHandler = Callable[[str], None]
 """A callback for a message payload. It raises ValueError if it cannot decode the payload."""
@@ -33,16 +33,9 @@ agent's time, and delays other work by at most one slice.
 class PubSubDispatcher:
     """A subscribed connection that dispatches messages to one handler per channel."""
 
-    def __init__(
-        self,
-        connection: RedisConnection,
-        handlers: Mapping[str, MessageHandler],
-        on_malformed: Callable[[], None],
-    ) -> None:
-        """Wrap a subscribed connection. `on_malformed` is called for each undecodable payload."""
+    def __init__(self, connection: RedisConnection, handlers: Mapping[str, MessageHandler]) -> None:
         self._connection = connection
         self._handlers = handlers
-        self._on_malformed = on_malformed
         self._received = True
         self._resume_timer: asyncio.TimerHandle | None = None
 
@@ -80,6 +73,10 @@ class PubSubDispatcher:
             transport.pause_reading()
             self._resume_timer = asyncio.get_running_loop().call_later(duration_s, self._resume, transport)
 
+    def abort(self) -> None:
+        """Close the connection, which ends `run`."""
+        self._connection.abort()
+
     def _resume(self, transport: asyncio.Transport) -> None:
         self._resume_timer = None
         transport.resume_reading()
@@ -87,10 +84,9 @@ class PubSubDispatcher:
     def _dispatch(self, message: object) -> None:
         match message:
             case ["message", str(channel), str(payload)] if channel in self._handlers:
-                try:
+                # Anybody may publish on a channel, so a malformed payload must not end the subscription.
+                with contextlib.suppress(ValueError, RecursionError):
                     self._handlers[channel](payload)
-                except (ValueError, RecursionError):
-                    self._on_malformed()
 
     async def _keep_alive(self) -> None:
         """Ping the connection whenever it is idle, and close it if the Redis server does not reply.
@@ -107,27 +103,18 @@ class PubSubDispatcher:
         self._connection.abort()
 
 
-_CONNECT_TIMEOUT_S = 5.0
 _MIN_BACKOFF_S = 0.1
 _MAX_BACKOFF_S = 5.0
 
 
 class PubSubListener:
-    """A reconnecting subscriber for one Redis server. `malformed` counts undecodable messages."""
+    """A reconnecting subscriber for one Redis server."""
 
-    def __init__(
-        self,
-        endpoint: RedisEndpoint,
-        resolver: CachingDnsResolver,
-        context: RedisErrorContext,
-    ) -> None:
-        self.malformed = 0
-        self.problem: RedisProblem | None = None
-        self._endpoint = endpoint
-        self._resolver = resolver
-        self._error_context = context
-        self._backoff_s = _MIN_BACKOFF_S
+    def __init__(self, connector: RedisConnector) -> None:
+        self._connector = connector
+        self._backoff = Backoff(_MIN_BACKOFF_S, _MAX_BACKOFF_S, SystemRandom())
         self._subscription: PubSubDispatcher | None = None
+        connector.silence_listeners.append(self._drop_subscription)
 
     def pause(self, duration_s: float) -> None:
         """Pause message delivery for `duration_s`."""
@@ -142,12 +129,11 @@ class PubSubListener:
         while True:
             try:
                 await self._listen_once(handlers, on_subscribed)
-            except (RedisError, TimeoutError) as error:
-                self._record_refusal(error)
+            except (RedisError, TimeoutError):
+                pass  # the heartbeats report network errors, and `leader doctor` a missing permission
             finally:
                 self._subscription = None
-            await asyncio.sleep(self._backoff_s)
-            self._backoff_s = min(2 * self._backoff_s, _MAX_BACKOFF_S)
+            await asyncio.sleep(self._backoff.next_delay_s())
 
     async def _listen_once(
         self, handlers: Mapping[str, MessageHandler], on_subscribed: Callable[[], None]
@@ -155,36 +141,27 @@ class PubSubListener:
         """Subscribe, and dispatch messages until the connection ends.
 
         Raises:
-            RedisError: connecting or subscribing failed.
+            RedisError: connecting or subscribing failed, or the connection ended.
             TimeoutError: connecting or subscribing took too long.
         """
-        connection = RedisConnection(
-            self._endpoint, self._resolver, _CONNECT_TIMEOUT_S / 2, MAX_MESSAGE_BYTES
-        )
+        # The heartbeats' connection comes first, so that a restarted server is not flooded with handshakes.
+        await self._connector.wait_for_spare_capacity()
+        connection = self._connector.new_connection(MAX_MESSAGE_BYTES)
         try:
-            async with asyncio.timeout(_CONNECT_TIMEOUT_S):
+            async with asyncio.timeout(self._connector.connect_timeout_s):
                 await connection.open()
                 match await connection.execute("SUBSCRIBE", *handlers):
                     case ["subscribe", *_]:
-                        self._subscription = PubSubDispatcher(connection, handlers, self._count_malformed)
+                        self._subscription = PubSubDispatcher(connection, handlers)
                     case _:
                         raise InvalidResponse("no subscription")
-            self.problem = None
-            self._backoff_s = _MIN_BACKOFF_S
+            self._backoff.reset()
             on_subscribed()
-            with contextlib.suppress(RedisError):  # only a refusal to subscribe is reported
-                await self._subscription.run()
+            await self._subscription.run()
         finally:
             connection.abort()
 
-    def _count_malformed(self) -> None:
-        self.malformed += 1
-
-    def _record_refusal(self, error: Exception) -> None:
-        """Record the error as a problem if the Redis server refused the subscription.
-
-        Network errors are ignored here, because the heartbeat requests already report them.
-        """
-        if isinstance(error, ResponseError):
-            found = explain_error_reply(self._error_context, str(error))
-            self.problem = RedisProblem(found.kind, found.message, votes=True)
+    def _drop_subscription(self) -> None:
+        """Give up the subscription. The heartbeats notice a broken link much sooner than its keepalive."""
+        if self._subscription is not None:
+            self._subscription.abort()

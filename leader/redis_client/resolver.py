@@ -6,9 +6,8 @@ pool, where hung lookups block all others. The last successful result is cached.
 
 import asyncio
 import socket
-import threading
 
-from leader.base.threads import start_with_signals_blocked
+from leader.base.scheduling import run_in_thread
 
 IpAddress = str
 
@@ -57,42 +56,15 @@ class CachingDnsResolver:
 
     def _start_lookup(self) -> "asyncio.Future[tuple[IpAddress, ...]]":
         if self._lookup is None or self._lookup.done():
-            loop = asyncio.get_running_loop()
-            self._lookup = loop.create_future()
+            self._lookup = run_in_thread(self._look_up)
             self._lookup.add_done_callback(self._cache_result)
-            # A daemon thread, so that a hung lookup does not block exit.
-            thread = threading.Thread(
-                target=self._run_lookup, args=(loop, self._lookup), name=f"resolve {self._host}", daemon=True
-            )
-            try:
-                start_with_signals_blocked(thread)
-            except OSError as error:
-                _complete_lookup(self._lookup, error)
         return self._lookup
 
-    def _run_lookup(
-        self, loop: asyncio.AbstractEventLoop, lookup: "asyncio.Future[tuple[IpAddress, ...]]"
-    ) -> None:
-        result: tuple[IpAddress, ...] | OSError
+    def _look_up(self) -> tuple[IpAddress, ...]:
         try:
-            result = _get_addresses(self._host, self._port)
-        except (OSError, UnicodeError) as error:
-            result = error if isinstance(error, OSError) else socket.gaierror(socket.EAI_NONAME, str(error))
-        try:
-            loop.call_soon_threadsafe(_complete_lookup, lookup, result)
-        except RuntimeError:
-            return  # the event loop is closed
-
-
-def _complete_lookup(
-    lookup: "asyncio.Future[tuple[IpAddress, ...]]", result: tuple[IpAddress, ...] | OSError
-) -> None:
-    if lookup.cancelled():
-        return
-    if isinstance(result, OSError):
-        lookup.set_exception(result)
-    else:
-        lookup.set_result(result)
+            return _get_addresses(self._host, self._port)
+        except UnicodeError as error:
+            raise socket.gaierror(socket.EAI_NONAME, str(error)) from error
 
 
 def _parse_ip_literal(host: str, port: int) -> tuple[IpAddress, ...]:

@@ -6,6 +6,7 @@ few events at a time, taking turns with other clients.
 
 import asyncio
 import contextlib
+import select
 import socket
 from collections.abc import Awaitable, Callable
 from typing import Protocol
@@ -68,7 +69,8 @@ class HttpConnection(asyncio.BufferedProtocol):
         self._request: h11.Request | None = None
         self._body = b""
         self.peer: PeerCredentials | None = None
-        self._deferred: asyncio.Future[HttpResponse] | None = None
+        self._deferred: asyncio.Task[None] | None = None
+        self._outlasts_eof = self._has_eof = False
         self._discarded_bytes = 0
         self._discards = False
         self._is_paused = False
@@ -130,7 +132,12 @@ class HttpConnection(asyncio.BufferedProtocol):
 
     def eof_received(self) -> bool:
         """Let the transport close after it has sent the pending responses."""
-        return False
+        # A client such as `nc -N` shuts down its side after the request, and still expects the response.
+        if self._deferred is not None and self._outlasts_eof:
+            poll = select.poll()
+            poll.register(self._transport.get_extra_info("socket"), select.POLLHUP)
+            self._has_eof = not poll.poll(0)  # a client that has closed both sides needs no response
+        return self._has_eof
 
     def pause_writing(self) -> None:
         """Stop processing requests until the client reads its responses."""
@@ -241,11 +248,18 @@ class HttpConnection(asyncio.BufferedProtocol):
         assert self._request is not None
         method, target = self._request.method.decode("ascii"), self._request.target.decode("latin-1")
         has_origin = any(name == b"origin" for name, _ in self._request.headers)
-        response = self._owner.respond(HttpRequest(method, target, self._body, self.peer, has_origin))
+        self._start_response(
+            self._owner.respond(HttpRequest(method, target, self._body, self.peer, has_origin))
+        )
+
+    def _start_response(self, response: HttpResponse) -> None:
         if response.produce is not None or (response.subscribe is not None and not self._is_head):
             response = self._owner.admit(self, response)
         if response.produce is not None:
-            self._defer(response.produce())
+            # Until the response is sent, the socket is read only to detect that the client has disconnected.
+            self._is_paused, self._outlasts_eof = True, response.outlasts_eof
+            self._deferred = asyncio.create_task(self._send_deferred(response.produce))
+            self._deferred.add_done_callback(self._on_deferred_done)
         elif response.subscribe is not None:
             self._stream(response)
             if not self.streams:
@@ -269,29 +283,27 @@ class HttpConnection(asyncio.BufferedProtocol):
             self._request = None
             self._http.start_next_cycle()
 
-    def _defer(self, response: Awaitable[HttpResponse]) -> None:
-        """Await `response` in the background and then send it.
-
-        Until then, the socket is read only to detect that the client has disconnected.
-        """
-        self._is_paused = True
-        self._deferred = asyncio.ensure_future(response)
-        self._deferred.add_done_callback(self._send_deferred)
-
-    def _send_deferred(self, later: asyncio.Future[HttpResponse]) -> None:
+    async def _send_deferred(self, produce: Callable[[], Awaitable[HttpResponse]]) -> None:
+        """Await a response, and send it without a pause in which its leadership could end (rule R6)."""
+        response = await produce()
         self._deferred = None
         self._discarded_bytes = 0
-        if later.cancelled() or self._transport.is_closing():
+        if self._transport.is_closing():
             return
-        error = later.exception()
-        if error is not None:
-            self._send(error_response(500, "a bug in leader: see the agent's log"))
-            self.close()
-            raise error
         self._is_paused = False
-        self._send(later.result())  # pauses again if the client does not read
-        self._finish_response()
+        self._owner.mark_idle(self)  # a stream needs another kind of slot
+        self._start_response(response)  # pauses again if the client does not read
+        if self._has_eof:
+            self.close()
         self._advance()
+
+    def _on_deferred_done(self, task: asyncio.Task[None]) -> None:
+        if task.cancelled() or (error := task.exception()) is None:
+            return
+        if self._http.our_state is h11.SEND_RESPONSE and not self._transport.is_closing():
+            self._send(error_response(500, "a bug in leader: see the agent's log"))
+        self.close()
+        raise error
 
     def _stream(self, response: HttpResponse) -> None:
         self._write(start_of_stream(response))

@@ -2,7 +2,8 @@
 
 import json
 from collections.abc import Awaitable, Callable, Collection
-from dataclasses import fields
+from contextlib import closing
+from dataclasses import fields, is_dataclass
 from functools import cache
 from http import HTTPStatus
 from typing import Any
@@ -12,6 +13,8 @@ import h11
 
 from leader.base.event_bus import EventListener
 from leader.base.immutable import immutable
+from leader.base.scheduling import run_in_slices
+from leader.base.steps import Steps, collect, run_slice
 from leader.server.peers import PeerCredentials
 
 READ_METHODS = ("GET", "HEAD", "OPTIONS")
@@ -62,7 +65,9 @@ class HttpResponse:
     subscribe: Callable[[EventListener], Unsubscribe] | None = None
     """Called when the stream starts, with a callback that sends one event."""
     produce: Callable[[], Awaitable["HttpResponse"]] | None = None
-    """Produces the actual, non-streaming response; cancelled if the client disconnects."""
+    """Produces the actual response, which may be a stream; cancelled if the client disconnects."""
+    outlasts_eof: bool = False
+    """Whether `produce` continues after the client has shut down its side of the connection."""
     is_shareable: bool = False
     """Whether concurrent requests may share one result of an expensive `produce` call."""
     is_for_job: bool = False
@@ -76,6 +81,23 @@ def deferred(produce: Callable[[], Awaitable[HttpResponse]]) -> HttpResponse:
     return HttpResponse(200, produce=produce)
 
 
+def sliced(request: HttpRequest, compute: Callable[[], Steps[HttpResponse]]) -> HttpResponse:
+    """Build a response whose cost grows with the number of jobs. It is deferred unless one slice suffices.
+
+    `compute` may be called twice. It must read the leadership after its last `yield` (rule R6 in DESIGN.md).
+    """
+    with closing(compute()) as steps:
+        if finished := run_slice(steps):
+            return finished[0]
+    # A new computation starts when the client has its turn, so waiting requests hold no data.
+    return HttpResponse(200, produce=lambda: respond_in_slices(request, compute()), outlasts_eof=True)
+
+
+async def respond_in_slices(request: HttpRequest, steps: Steps[HttpResponse]) -> HttpResponse:
+    """Compute a deferred response in slices. Users take turns, and all TCP clients count as one user."""
+    return await run_in_slices(steps, owner=request.peer.uid if request.peer else None)
+
+
 def error_response(status: int, message: str, headers: tuple[tuple[str, str], ...] = ()) -> HttpResponse:
     """Build a JSON error response."""
     return json_response(status, {"error": message}, headers)
@@ -84,6 +106,11 @@ def error_response(status: int, message: str, headers: tuple[tuple[str, str], ..
 def json_response(status: int, content: object, headers: tuple[tuple[str, str], ...] = ()) -> HttpResponse:
     """Build a JSON response from a mapping or a dataclass."""
     return HttpResponse(status, json_line(content), headers)
+
+
+def json_response_in_steps(content: object) -> Steps[HttpResponse]:
+    """Build a JSON response with status 200 from a mapping or a dataclass that holds long lists."""
+    return HttpResponse(200, (yield from json_in_steps(content)) + b"\n")
 
 
 def headers_of(response: HttpResponse) -> list[tuple[str, str]]:
@@ -98,7 +125,25 @@ def headers_of(response: HttpResponse) -> list[tuple[str, str]]:
 
 def json_line(content: object) -> bytes:
     """Encode a value as one line of JSON."""
-    return json.dumps(content, default=_fields).encode() + b"\n"
+    return _encode(content) + b"\n"
+
+
+def json_in_steps(content: object) -> Steps[bytes]:
+    """Encode a value as JSON, with one step for each item of a list. Keys must be strings."""
+    if is_dataclass(content):
+        content = _fields(content)
+    if isinstance(content, dict):
+        members = []
+        for key, value in content.items():
+            members.append(b"%b: %b" % (_encode(key), (yield from json_in_steps(value))))
+        return b"{%b}" % b", ".join(members)
+    if isinstance(content, list | tuple):
+        return b"[%b]" % b", ".join((yield from collect(_encode, content)))
+    return _encode(content)
+
+
+def _encode(content: object) -> bytes:
+    return json.dumps(content, default=_fields).encode()
 
 
 def _fields(value: Any) -> dict[str, object]:  # noqa: ANN401 - dataclasses have no common type

@@ -2,7 +2,7 @@
 
 In a path pattern, `{name}` matches one path segment, and `{name+}` one that is not empty. A handler receives
 the request, and these segments as keyword arguments. It must not block: if it has to wait, it returns a
-`deferred` response.
+`deferred` response, and if its cost grows with the number of jobs, a `sliced` one.
 """
 
 from collections.abc import Callable

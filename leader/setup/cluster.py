@@ -54,9 +54,14 @@ def shared_files() -> files.SetupFiles:
 
 
 def create_cluster(
-    addresses: Sequence[str], read_password: Callable[[], str], has_had_leader: Callable[[Config], bool]
+    addresses: Sequence[str],
+    name: str | None,
+    read_password: Callable[[], str],
+    has_had_leader: Callable[[Config], bool],
 ) -> None:
     """Write the configuration and secrets for a new cluster with Redis servers at `addresses`.
+
+    Without a `name`, an existing cluster keeps its own, and a new one gets the default.
 
     If this machine is already configured with other addresses, the cluster is recreated, provided that it
     is not in use yet. `has_had_leader` helps to decide that. `read_password` is called only for externally
@@ -76,9 +81,11 @@ def create_cluster(
         local = [instance.host for instance in listed.instances if local_addresses(instance.host)]
         if len(local) > 1:
             raise UsageError(f"{local[0]} and {local[1]} are both this machine: list each machine once")
-    existing = files.read_existing()
+    existing, cluster = files.read_existing(), name or files.DEFAULT_CLUSTER
     if files.CONFIGURATION in existing:
         own = load_local_config()
+        if name and name != own.cluster:
+            raise Refused(f"this machine is a node of cluster {own.cluster}: {files.LEAVE_ADVICE}")
         if own.quorum.fingerprint == listed.fingerprint:
             return
         if are_external or not runs_servers(own):
@@ -86,9 +93,9 @@ def create_cluster(
         _check_alone(own, len(urls), had_leader=has_had_leader(own))
         _replace_servers(own, urls)
     elif are_external:
-        install_files(external_server_files(listed.instances, read_password), check_voters)
+        install_files(external_server_files(cluster, listed.instances, read_password), check_voters)
     else:
-        text = files.render_configuration(urls, USER, password=True, certificate=True)
+        text = files.render_configuration(urls, USER, password=True, certificate=True, cluster=cluster)
         install_files({**files.new_secrets(), **existing, files.CONFIGURATION: text}, check_unused)
 
 
@@ -158,7 +165,7 @@ def server_url(address: str) -> str:
 
 
 def external_server_files(
-    listed: Sequence[RedisServerConfig], read_password: Callable[[], str]
+    cluster: str, listed: Sequence[RedisServerConfig], read_password: Callable[[], str]
 ) -> files.SetupFiles:
     """Build the configuration files for externally managed Redis servers."""
     users = {instance.username for instance in listed}
@@ -166,5 +173,7 @@ def external_server_files(
         raise UsageError("write the same user into each URL, or none, and no password: setup prompts for it")
     password = read_password()
     urls = [instance.url for instance in listed]
-    text = files.render_configuration(urls, *users, password=bool(password), certificate=False)
+    text = files.render_configuration(
+        urls, *users, password=bool(password), certificate=False, cluster=cluster
+    )
     return {files.CONFIGURATION: text} | ({files.PASSWORD: password} if password else {})

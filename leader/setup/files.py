@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from leader.base.files import read_limited
+from leader.base.files import read_limited, sync_directory
 from leader.config.load import load
 from leader.config.model import Config
 from leader.errors import Refused
@@ -20,6 +20,9 @@ FOLDER = "/etc/leader"
 CONFIGURATION, PASSWORD, CERTIFICATE = "leader.toml", "password", "server.pem"
 NAMES = (PASSWORD, CERTIFICATE, CONFIGURATION)
 """In write order: the machine counts as a node once the last file exists."""
+TEMPORARY_SUFFIX = ".leader-tmp"
+"""Not ".new", which an administrator may use for a draft."""
+DEFAULT_CLUSTER = "prod"
 GROUP = "leader"
 MAX_FILE_BYTES = 100_000
 LEAVE_ADVICE = (
@@ -29,7 +32,7 @@ LEAVE_ADVICE = (
 
 CONFIG_TEMPLATE = """\
 # Written by `leader setup`. To change the servers or the lease, use `leader quorum`: do not edit them here.
-cluster = "prod"
+cluster = "{cluster}"
 
 [quorum]
 instances = {instances}
@@ -52,13 +55,15 @@ EXTENSIONS = "[req]\ndistinguished_name=who\n[who]\n[own]\nbasicConstraints=crit
 SetupFiles = Mapping[str, str]
 
 
-def render_configuration(urls: Sequence[str], username: str, *, password: bool, certificate: bool) -> str:
+def render_configuration(
+    urls: Sequence[str], username: str, *, password: bool, certificate: bool, cluster: str = DEFAULT_CLUSTER
+) -> str:
     """Return the text of a `leader` configuration file that uses the Redis servers at `urls`.
 
     `password` adds the path of the password file. `certificate` adds the path of the pinned TLS certificate
     and enables storing job output.
     """
-    text = CONFIG_TEMPLATE.format(instances=json.dumps(urls))
+    text = CONFIG_TEMPLATE.format(cluster=cluster, instances=json.dumps(urls))
     text += f"username = {json.dumps(username)}\n" if username else ""
     text += f'password_file = "{FOLDER}/{PASSWORD}"\n' if password else ""
     return text + (OWN_SERVERS_TEMPLATE if certificate else "")
@@ -135,22 +140,22 @@ def replace_file(path: Path, text: str) -> None:
 
 def _replace(path: Path, text: str) -> None:
     """Replace a file atomically, setting permissions first because an agent may read it at any time."""
-    new = path.with_suffix(".new")
-    new.unlink(missing_ok=True)
-    new.touch(0o600)
-    with suppress(FileNotFoundError):
-        os.chown(new, path.stat().st_uid, path.stat().st_gid)
-        shutil.copystat(path, new)  # also an ACL, through which the agent may read the file
-    with new.open("w", encoding="utf-8") as file:
-        file.write(text)
-        file.flush()
-        os.fsync(file)
-    new.replace(path)
-    directory = os.open(path.parent, os.O_RDONLY)
+    temporary = path.with_name(path.name + TEMPORARY_SUFFIX)
+    temporary.unlink(missing_ok=True)  # left by a killed process
+    temporary.touch(0o600, exist_ok=False)
     try:
-        os.fsync(directory)
-    finally:
-        os.close(directory)
+        with suppress(FileNotFoundError):
+            os.chown(temporary, path.stat().st_uid, path.stat().st_gid)
+            shutil.copystat(path, temporary)  # also an ACL, through which the agent may read the file
+        with temporary.open("w", encoding="utf-8") as file:
+            file.write(text)
+            file.flush()
+            os.fsync(file)
+        temporary.replace(path)
+    except BaseException:
+        temporary.unlink(missing_ok=True)
+        raise
+    sync_directory(path.parent)
 
 
 def grant_service_access() -> None:

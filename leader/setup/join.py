@@ -1,14 +1,13 @@
 """Apply a join token: on a new machine all of it, on a member only the quorum step or new secrets."""
 
-import tomlkit
-
-from leader.config.jobs_tables import merge_jobs_tables
 from leader.config.model import Config
+from leader.election.configuration import compatibility_key
 from leader.errors import Refused
 from leader.setup import files
 from leader.setup.cluster import install_files, load_local_config
 from leader.setup.quorum_edit import read_step, write_step
 from leader.setup.servers import check_cluster, check_local_server, check_step
+from leader.setup.toml_edit import replace_key
 
 
 def join_cluster(token: files.SetupFiles, *, observer: bool = False, rotate: bool = False) -> None:
@@ -32,7 +31,9 @@ def join_cluster(token: files.SetupFiles, *, observer: bool = False, rotate: boo
                 text = write_step(text, read_step(token[files.CONFIGURATION]))
         else:
             text = token[files.CONFIGURATION]
-    updated = {**token, files.CONFIGURATION: _with_observer(text) if observer else text}
+    if observer:
+        text = replace_key(text, ("node", "observer"), value=True)
+    updated = {**token, files.CONFIGURATION: text}
     if is_member:
         with files.staged_config(updated):  # the node's own settings may not suit a new lease
             files.write(updated)
@@ -41,15 +42,15 @@ def join_cluster(token: files.SetupFiles, *, observer: bool = False, rotate: boo
 
 
 def _supersedes(offered: Config, own: Config) -> bool:
-    return (
-        offered.quorum.generation >= own.quorum.generation and offered.configuration() != own.configuration()
-    )
+    return offered.quorum.generation >= own.quorum.generation and compatibility_key(
+        offered
+    ) != compatibility_key(own)
 
 
 def _check_same_cluster(own: Config, offered: Config, token: files.SetupFiles, *, rotate: bool) -> None:
     """Check that a join token belongs to this node's cluster.
 
-    A matching cluster name is not enough, because setup gives every cluster the same name. The token must
+    A matching cluster name is not enough, because many clusters have setup's default. The token must
     also share the TLS certificate or a Redis server with this node. Its secrets may differ from this node's
     only if `rotate` is true.
     """
@@ -65,9 +66,3 @@ def _check_same_cluster(own: Config, offered: Config, token: files.SetupFiles, *
             "the token's secrets differ from this node's, so one of them is outdated: if the token has the "
             "new ones, run `leader setup --join --rotate-secrets`"
         )
-
-
-def _with_observer(text: str) -> str:
-    document = tomlkit.parse(merge_jobs_tables(text))
-    document.setdefault("node", {})["observer"] = True
-    return tomlkit.dumps(document)

@@ -6,14 +6,16 @@ from collections.abc import Collection
 from contextlib import suppress
 
 from leader.config.model import Config
+from leader.election.configuration import compatibility_key
 from leader.election.heartbeat import HeartbeatSender
 from leader.election.rules.calls import HeartbeatReply, RawNodeRegistryEntry
 from leader.election.rules.reload_policy import ActiveQuorumConfig, reload_refusal
 from leader.errors import Refused
-from leader.node import registry_entry as node_entry
-from leader.node.registry_client import NodeRegistryClient
+from leader.membership import entry as node_entry
+from leader.membership.client import NodeRegistryClient
+from leader.redis_client.client import REQUEST_TIMEOUT_NS
 from leader.redis_client.error_replies import RedisProblemKind
-from leader.redis_client.fanout import REQUEST_TIMEOUT_NS, request_all
+from leader.redis_client.fanout import request_all
 from leader.redis_client.problems import RedisProblem
 from leader.setup.redis_server import ALL_INTERFACES, check_server_starts, find_local_server
 
@@ -38,7 +40,7 @@ def query_servers(config: Config) -> dict[str, HeartbeatReply | RedisProblem]:
     return asyncio.run(
         request_all(
             config,
-            lambda instance: HeartbeatSender(instance, config.configuration()).query(REQUEST_TIMEOUT_NS),
+            lambda instance: HeartbeatSender(instance, compatibility_key(config)).query(REQUEST_TIMEOUT_NS),
         )
     )
 
@@ -46,9 +48,7 @@ def query_servers(config: Config) -> dict[str, HeartbeatReply | RedisProblem]:
 def other_nodes(config: Config) -> list[RawNodeRegistryEntry]:
     """Read the other nodes' registrations from the reachable Redis servers, keeping the newest per node."""
     registry_client = NodeRegistryClient()
-    results = asyncio.run(
-        request_all(config, lambda instance: registry_client.read(instance, REQUEST_TIMEOUT_NS))
-    )
+    results = asyncio.run(request_all(config, registry_client.read))
     found = [entry for result in results.values() if not isinstance(result, RedisProblem) for entry in result]
     found.sort(key=lambda entry: entry.age_ms, reverse=True)
     return list({entry.node: entry for entry in found if entry.node != config.node.name}.values())
@@ -145,7 +145,7 @@ def check_step(own: Config, offered: Config) -> None:
             completed the previous stage.
     """
     check_cluster(offered)
-    current, new = own.configuration(), offered.configuration()
+    current, new = compatibility_key(own), compatibility_key(offered)
     if new.follows(current):
         generations = {
             node.node: entry.generation
@@ -167,7 +167,7 @@ def check_step(own: Config, offered: Config) -> None:
 
 
 def _check_stored_configuration(config: Config, reply: HeartbeatReply) -> None:
-    stored, own = reply.configuration, config.configuration()
+    stored, own = reply.configuration, compatibility_key(config)
     if stored and stored.generation > own.generation:
         raise Refused(
             f"this join token or server list is outdated: cluster {config.cluster} is at generation "

@@ -11,7 +11,7 @@ from leader.config.model import Config
 from leader.errors import Refused
 from leader.redis_client.error_replies import RedisProblemKind
 from leader.redis_client.problems import RedisProblem
-from leader.setup.redis_server import log_tail
+from leader.setup.redis_server import find_local_server, log_tail
 from leader.setup.servers import check_local_server, query_servers
 
 SYSTEMD = ("/run/systemd/system", "/usr/lib/systemd/system/leader-redis.service")
@@ -41,6 +41,21 @@ def systemctl(arguments: str) -> None:
 def is_active(unit: str) -> bool:
     """Return whether systemd runs the unit."""
     return has_systemd_units() and _run(f"systemctl is-active {unit}").returncode == 0
+
+
+def is_enabled(unit: str) -> bool:
+    """Return whether systemd starts the unit at boot."""
+    return _run(f"systemctl is-enabled {unit}").returncode == 0
+
+
+def find_disabled_units(config: Config) -> tuple[str, ...]:
+    """Return the units that this node needs and that run now, but would not start at the next boot."""
+    if not has_systemd_units():
+        return ()
+    server = find_local_server(config)
+    # A server that a quorum change is retiring is disabled on purpose.
+    units = (AGENT, REDIS) if server and server[0] in config.quorum.instances else (AGENT,)
+    return tuple(unit for unit in units if is_active(unit) and not is_enabled(unit))
 
 
 def start_agent(*, reload: bool) -> None:

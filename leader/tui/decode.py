@@ -9,7 +9,6 @@ from dataclasses import fields
 from functools import cache
 from typing import Any, TypeVar, cast
 
-from leader.alerts.problems import Problem, ProblemReport
 from leader.base.snapshot import (
     ClusterStatusView,
     ElectionRole,
@@ -25,6 +24,7 @@ from leader.base.snapshot import (
     ServerLeaseView,
     StallOrClockJumpView,
 )
+from leader.problems.model import Problem, ProblemReport
 
 Value = TypeVar("Value")
 FieldDecoder = Callable[[Any], object]

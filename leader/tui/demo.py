@@ -1,6 +1,6 @@
 """The result table and live display of `leader demo`, built from plain values without I/O."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from rich.console import Group
 from rich.table import Table as RichTable
@@ -15,7 +15,9 @@ from leader.tui.table import EMPTY_VALUE, TableColumn, TableData
 COLOURS = ("cyan", "magenta", "yellow")
 GOOD, BAD = "bold green", "bold red"
 BAR_WIDTH = 20
-MAX_SHOWN_EVENTS = 8
+MAX_SHOWN_EVENTS = 5
+COUNT_TITLES = ("DUE", "RAN ONCE", "WAITING", "LOST", "TWICE")
+GUARD_NOTE = "While no node leads, leader-once waits for a leader, and is-leader loses the run."
 
 
 @immutable
@@ -39,7 +41,31 @@ class DemoNodeRow:
     role: str
     term: int
     remaining_ms: int
-    runs: int
+
+
+@immutable
+class DemoTick:
+    """One scheduled run under one guard: the nodes that ran it, and whether a call is still active."""
+
+    nodes: Sequence[str]
+    has_active_call: bool = False
+
+
+@immutable
+class DemoGuardRow:
+    """The number of scheduled runs under one guard, in total and by outcome."""
+
+    guard: str
+    due: int
+    ran_once: int
+    waiting: int
+    lost: int
+    ran_twice: int
+
+    @property
+    def counts(self) -> list[str]:
+        """The numbers as text, in the order of `COUNT_TITLES`."""
+        return [str(n) for n in (self.due, self.ran_once, self.waiting, self.lost, self.ran_twice)]
 
 
 @immutable
@@ -55,15 +81,15 @@ class DemoRedisServerState:
 class DemoDisplayFrame:
     """The data for one frame of the demo's live display.
 
-    `recent` has one entry per recent scheduled run, listing the nodes that executed it.
+    `recent` has the latest scheduled runs of each guard.
     """
 
     headline: str
     lease_ms: int
     nodes: Sequence[DemoNodeRow]
     instances: Sequence[DemoRedisServerState]
-    recent: Sequence[Sequence[str]]
-    summary: str
+    totals: Sequence[DemoGuardRow]
+    recent: Mapping[str, Sequence[DemoTick]]
     chapter: str
     events: Sequence[str]
 
@@ -86,6 +112,14 @@ def result_table(lines: Iterable[DemoResultRow]) -> TableData:
     return table
 
 
+def guard_table(totals: Iterable[DemoGuardRow]) -> TableData:
+    """Build the final table of each guard's runs."""
+    table = TableData(*(TableColumn(title) for title in ("GUARD", *COUNT_TITLES)))
+    for row in totals:
+        table.add_row(*(formatting.cell(text) for text in (row.guard, *row.counts)))
+    return table
+
+
 def render_frame(view: DemoDisplayFrame) -> Group:
     """Render one frame of the live display."""
     return Group(
@@ -95,9 +129,9 @@ def render_frame(view: DemoDisplayFrame) -> Group:
         Text(""),
         _instance_table(view),
         Text(""),
-        Text.assemble(("TICKS    ", "bold"), "`leader is-leader && job` on every node, each 250 ms; run by:"),
-        _tick_strip(view),
-        cell(view.summary),
+        _live_guard_table(view),
+        Text("A run is due every second. 1 to 3: the node that ran it; ~ waiting; x lost", style="dim"),
+        Text(GUARD_NOTE, style="dim"),
         Text(""),
         Text.assemble(("NOW      ", "bold"), view.chapter),
         *(_event(event) for event in view.events[-MAX_SHOWN_EVENTS:]),
@@ -105,7 +139,7 @@ def render_frame(view: DemoDisplayFrame) -> Group:
 
 
 def _node_table(view: DemoDisplayFrame) -> RichTable:
-    table = borderless_table("NODE", "ROLE", "TERM", "LEASE LEFT", "", "JOBS RUN")
+    table = borderless_table("NODE", "ROLE", "TERM", "LEASE LEFT", "")
     for number, node in enumerate(view.nodes):
         leads = node.remaining_ms > 0
         table.add_row(
@@ -114,7 +148,6 @@ def _node_table(view: DemoDisplayFrame) -> RichTable:
             cell(str(node.term) if leads else ""),
             cell(short_duration(node.remaining_ms) if leads else ""),
             _bar(node.remaining_ms, view.lease_ms),
-            cell(str(node.runs)),
         )
     return table
 
@@ -136,23 +169,27 @@ def _instance_table(view: DemoDisplayFrame) -> RichTable:
     table = borderless_table("REDIS SERVER", *(instance.name for instance in view.instances))
     states = (cell(instance.state, "green" if instance.state == "up" else BAD) for instance in view.instances)
     table.add_row(cell("STATE", "bold"), *states)
-    table.add_row(cell("RECORD", "bold"), *(cell(instance.record) for instance in view.instances))
+    table.add_row(cell("VOTES FOR", "bold"), *(cell(instance.record) for instance in view.instances))
     return table
 
 
-def _tick_strip(view: DemoDisplayFrame) -> Text:
-    """Draw one character per scheduled run: the executing node's number, `.` for none, `!` for several."""
-    numbers = {node.name: number for number, node in enumerate(view.nodes)}
-    strip = Text("         ")
-    for ran_on in view.recent:
-        if not ran_on:
-            strip.append(".", style="dim")
-        elif len(ran_on) > 1:
-            strip.append("!", style=BAD)
-        else:
-            number = numbers.get(ran_on[0], 0)
-            strip.append(str(number + 1), style=COLOURS[number % len(COLOURS)])
-    return strip
+def _live_guard_table(view: DemoDisplayFrame) -> RichTable:
+    table = borderless_table("GUARD", *COUNT_TITLES, "LATEST RUNS")
+    names = [node.name for node in view.nodes]
+    for row in view.totals:
+        marks = Text.assemble(*(_tick_mark(tick, names) for tick in view.recent[row.guard]))
+        table.add_row(cell(row.guard), *map(cell, row.counts), marks)
+    return table
+
+
+def _tick_mark(tick: DemoTick, names: Sequence[str]) -> tuple[str, str]:
+    """Return the character and the style of one scheduled run."""
+    if not tick.nodes:
+        return ("~", "dim") if tick.has_active_call else ("x", "red")
+    if len(tick.nodes) > 1:
+        return "!", BAD
+    number = names.index(tick.nodes[0])
+    return str(number + 1), COLOURS[number % len(COLOURS)]
 
 
 def _event(text: str) -> Text:

@@ -10,8 +10,8 @@ from leader.base.snapshot import (
     NodeView,
     ServerLeaseView,
 )
-from leader.cron_failover.readiness import mentions_cron_fault
 from leader.election.rules.successors import rank_key
+from leader.model.cron_readiness import mentions_cron_fault
 from leader.tui.formatting import cell, format_age, short_duration
 from leader.tui.status import NodeEligibilityState, node_state, section, summary_lines
 from leader.tui.table import OutputPart, StyledText, TableColumn, TableData

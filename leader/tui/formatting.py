@@ -6,10 +6,9 @@ from leader.base.clock import SECOND_MS
 from leader.base.durations import format_duration
 from leader.base.sanitize import printable
 from leader.base.snapshot import ElectionView
+from leader.problems.model import list_names
 from leader.tui.table import EMPTY_VALUE, StyledText
 
-MAX_LISTED_NAMES = 3
-"""The maximum number of elections or jobs listed by name in one message."""
 TENTHS_BELOW_MS = 10 * SECOND_MS
 MINUTES_FROM_MS = 600 * SECOND_MS
 HOURS_FROM_MS = 48 * 3600 * SECOND_MS
@@ -42,15 +41,10 @@ def describe_leaderless(elections: Iterable[ElectionView]) -> Iterator[str]:
     """Yield one message for the elections without a leader and one for those whose leader is unknown."""
     leaderless = [election for election in elections if not election.leader]
     if vacant := [election.election for election in leaderless if not election.unknown]:
-        yield f"nobody leads {_list_names(vacant)}"
+        yield f"nobody leads {list_names(vacant)}"
     if unknown := [election.election for election in leaderless if election.unknown]:
         reason = next(election.unknown for election in leaderless if election.unknown)
-        yield f"who leads {_list_names(unknown)} is unknown: {reason}"
-
-
-def _list_names(names: list[str]) -> str:
-    rest = len(names) - MAX_LISTED_NAMES
-    return ", ".join(names[:MAX_LISTED_NAMES]) + (f" and {rest} more" if rest > 0 else "")
+        yield f"who leads {list_names(unknown)} is unknown: {reason}"
 
 
 def cell(text: str, style: str = "") -> StyledText:

@@ -7,17 +7,19 @@ Source: Monitoring Plugins Development Guidelines, "Plugin Output" and "Performa
 """
 
 from collections.abc import Iterable
+from dataclasses import replace
 
-from leader.alerts.problems import ProblemReport
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView
-from leader.tui.verdict import NagiosCheckSeverity, verdict
+from leader.tui.verdict import NagiosCheckSeverity, Verdict, verdict_sentences
 
 
-def evaluate_health(view: ClusterStatusView, report: ProblemReport) -> tuple[NagiosCheckSeverity, str]:
+def evaluate_health(verdict: Verdict) -> tuple[NagiosCheckSeverity, str]:
     """Return the overall severity and the line to print for the monitoring system."""
-    severity, sentences = verdict(view, report)
-    return severity, format_plugin_output(severity, "; ".join(sentences), _performance_data(view))
+    # A check must give a result. If it has waited in vain, it reports what the agent knows so far.
+    verdict = replace(verdict, is_pending=False)
+    summary = "; ".join(filter(None, (*verdict_sentences(verdict), verdict.mute)))
+    return verdict.severity, format_plugin_output(verdict.severity, summary, _performance_data(verdict.view))
 
 
 def format_plugin_output(severity: NagiosCheckSeverity, summary: str, performance: Iterable[str] = ()) -> str:

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Sequence
 
 from leader.base.snapshot import LeadershipHistoryView, LeadershipPeriodView, StallOrClockJumpView
-from leader.cron_failover.uncertain_runs import PossiblyMissedRunsReport
+from leader.model.uncertain_runs import PossiblyMissedRunsReport
 from leader.tui.formatting import cell, format_age, short_duration
 from leader.tui.table import EMPTY_VALUE, OutputPart, StyledText, TableColumn, TableData
 

@@ -4,10 +4,19 @@ from collections.abc import Iterable, Mapping
 from enum import IntEnum
 from typing import NamedTuple
 
-from leader.alerts.problems import FAILURE_KINDS, REFUSAL_CODES, Problem, ProblemKind
 from leader.base.clock import SECOND_MS
 from leader.base.snapshot import JobView
-from leader.job_history.status import JobRunSummary, JobStatus, JobStatusReport
+from leader.model.annotations import AnnotationReport
+from leader.model.job_status import (
+    CommandDifference,
+    JobCrontabLineView,
+    JobRunSummary,
+    JobStatus,
+    JobStatusReport,
+    LateRunForecast,
+    LateRunOutcome,
+)
+from leader.problems.model import FAILURE_KINDS, REFUSAL_CODES, Problem, ProblemKind
 from leader.tui.formatting import cell, short_duration
 from leader.tui.table import EMPTY_VALUE, StyledText
 
@@ -24,6 +33,8 @@ SKIPPED_STATES = ("skipped", "disabled")
 RUN_MARKS = {"done": "✔", "running": "▸", "missed": "○", "skipped": "·", "disabled": "·"}
 FAILURE_MARK = "✘"
 RUN_MARKS_LEGEND = "✔ done  ✘ failed  ○ missed  ▸ running  · skipped"
+DIFFERENCE_MARK = "*"
+REFUSAL_KINDS = (ProblemKind.CRONTAB, ProblemKind.USER_REFUSED)
 LONG_RUN_MS = 5 * SECOND_MS
 """A run moves its job up the list only after this long, so that short runs do not make the rows jump."""
 
@@ -50,6 +61,28 @@ class JobStatusPresenter(NamedTuple):
     now_ms: int
     scanned_leader: str = ""
     """The leader of the job's election, or "" unless all its crontab lines are known."""
+    forecast: LateRunForecast | None = None
+    """Whether the job's missed run will start late."""
+    difference: CommandDifference | None = None
+
+    @property
+    def is_refused(self) -> bool:
+        """Whether the job cannot start, because its line is invalid or its user may not run jobs."""
+        return self.problem is not None and self.problem.kind in REFUSAL_KINDS
+
+    @property
+    def is_user_refused(self) -> bool:
+        """Whether the job cannot start, because its user may not run jobs."""
+        return self.problem is not None and self.problem.kind == ProblemKind.USER_REFUSED
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether the job's latest run was missed, and may still start late."""
+        return self.forecast is not None and self.forecast.outcome != LateRunOutcome.STAYS_MISSED
+
+    def name(self) -> StyledText:
+        """Return the job's name, with a mark if its command differs between nodes."""
+        return cell(self.status.job + (f" {DIFFERENCE_MARK}" if self.difference else ""))
 
     @property
     def is_missing_on_leader(self) -> bool:
@@ -97,10 +130,10 @@ class JobStatusPresenter(NamedTuple):
             return JobGroup.RUNNING
         if self.problem:
             return JobGroup.RECOVERED
-        if job.disabled:
-            return JobGroup.DISABLED
         if job.removed:
             return JobGroup.REMOVED
+        if job.disabled:
+            return JobGroup.DISABLED
         return JobGroup.OK if job.recent else JobGroup.NO_RESULT
 
     @property
@@ -111,13 +144,11 @@ class JobStatusPresenter(NamedTuple):
 
     def result(self) -> StyledText:
         """Return the text for the job's result column, such as "exit 1", "stuck" or "never run"."""
+        if condition := self._condition():
+            return condition
         run = self.displayed_run
-        if self.problem and self.problem.kind == ProblemKind.CRONTAB:
-            return StyledText("refused", "bold red")
         if run is None:
             return StyledText("unknown" if self.is_untracked else "never run", "dim")
-        if self.problem and self.problem.kind == ProblemKind.STUCK:
-            return StyledText("stuck", "bold red")
         if not self.status.failure and self.status.cleared_ms and run.state in FAILURE_KINDS:
             return StyledText("cleared")
         # Green would suggest that the earlier failure is resolved.
@@ -125,6 +156,16 @@ class JobStatusPresenter(NamedTuple):
             return StyledText("running", "bold yellow")
         text = f"exit {run.code}" if run.state == "failed" and run.code else run.state
         return cell(text, STATE_STYLES.get(run.state, ""))
+
+    def _condition(self) -> StyledText | None:
+        """Return the state of the job itself, if that matters more than the result of its last run."""
+        if self.is_refused:
+            return StyledText("refused", "bold red")
+        if self.problem and self.problem.kind == ProblemKind.STUCK:
+            return StyledText("stuck", "bold red")
+        if self.is_waiting:
+            return StyledText("waiting", "bold yellow")
+        return StyledText("removed", "dim") if self.status.removed and not self.status.running else None
 
     def recent(self) -> StyledText:
         """Return one symbol per recent run, newest last."""
@@ -138,8 +179,10 @@ class JobStatusPresenter(NamedTuple):
             return StyledText("disabled", "bold yellow")
         if self.is_missing_on_leader:
             return StyledText("not on leader", "bold red", piped_text="not-on-leader")
-        if job.next_run_ms is None:
-            return cell("removed" if job.removed else "")
+        if job.removed:  # on a terminal, the result says so
+            return StyledText(EMPTY_VALUE, piped_text="removed")
+        if job.next_run_ms is None or self.is_user_refused:
+            return cell("")
         return StyledText(prefix + short_duration(max(SECOND_MS, job.next_run_ms - self.now_ms)))
 
     def elapsed_ms(self, run: JobRunSummary) -> int:
@@ -209,34 +252,59 @@ def summarize_jobs(
     report: JobStatusReport,
     problems: Iterable[Problem] = (),
     scanned_leaders: Mapping[str, str] | None = None,
+    annotations: AnnotationReport | None = None,
+    *,
+    with_hidden: bool = False,
 ) -> list[JobStatusPresenter]:
-    """Return a presenter for each job in `report`, with the job's current problem attached.
+    """Return a presenter for each job in `report`, with the job's current problem and annotations attached.
 
     The jobs are sorted by `JobGroup`, and keep the report's order within a group. `scanned_leaders` has
-    the leader of each election, if all its crontab lines are known.
+    the leader of each election, if all its crontab lines are known. `with_hidden` includes the removed jobs
+    that were cleared.
     """
-    by_job, refusals = {}, {}
+    by_job, invalid_lines, refused_users = {}, {}, {}
     for problem in problems:
         by_job[problem.job, problem.election] = problem
         if problem.subject.startswith(REFUSAL_CODES):
-            refusals[problem.location] = problem
+            invalid_lines[problem.location] = problem
+        elif problem.kind == ProblemKind.USER_REFUSED:  # one problem covers all such lines of a file
+            refused_users[problem.location.rpartition(":")[0]] = problem
 
     def problem_of(job: JobStatus) -> Problem | None:
-        # A refused line is never due. Another node may have a valid line at the same location.
+        # An invalid line is never due. Another node may have a valid line at the same location.
         locations = (f"{line.file}:{line.number}" for line in job.lines if line.next_run_ms is None)
-        return next(filter(None, map(refusals.get, locations)), by_job.get((job.job, job.election)))
+        problem = next(filter(None, map(invalid_lines.get, locations)), by_job.get((job.job, job.election)))
+        # While any node accepts a line, the job either runs or is reported as missed.
+        if problem or not refused_users or not all(map(has_refused_user, job.lines)):
+            return problem
+        return next(filter(None, (refused_users.get(line.file) for line in job.lines)), None)
 
-    leaders = scanned_leaders or {}
+    leaders, annotations = scanned_leaders or {}, annotations or AnnotationReport()
+    forecasts = {(each.job, each.election): each for each in annotations.forecasts}
+    differences = {(each.job, each.election): each for each in annotations.command_differences}
     jobs = [
-        JobStatusPresenter(job, problem_of(job), report.now_ms, leaders.get(job.election, ""))
+        JobStatusPresenter(
+            job,
+            problem_of(job),
+            report.now_ms,
+            leaders.get(job.election, ""),
+            forecasts.get((job.job, job.election)),
+            differences.get((job.job, job.election)),
+        )
         for job in report.jobs
+        if with_hidden or not job.is_hidden
     ]
     return sorted(jobs, key=lambda job: job.group(LONG_RUN_MS))
 
 
+def has_refused_user(line: JobCrontabLineView) -> bool:
+    """Return whether a line calls the agent as a user who may not run jobs. `is-leader` only reads a file."""
+    return not line.may_claim and line.guard != "is-leader"
+
+
 def report_from_views(node: str, views: Iterable[JobView], now_ms: int) -> JobStatusReport:
     """Build a job status report from the job list of an agent that is too old for `/v1/job-status`."""
-    from leader.alerts.cluster_state import parse_utc  # noqa: PLC0415 - slow to import
+    from leader.model.cluster_state import parse_utc  # noqa: PLC0415 - slow to import
 
     jobs = []
     for view in views:

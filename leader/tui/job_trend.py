@@ -3,8 +3,8 @@
 from collections.abc import Iterable, Sequence
 
 from leader.base.clock import utc_iso
-from leader.claims.runs import MAX_STORED_RUNS
-from leader.job_history.status import DAY_MS, JobDayView, JobTrend
+from leader.model.job_status import DAY_MS, JobDayView, JobTrend
+from leader.model.runs import MAX_STORED_RUNS
 from leader.tui.formatting import short_duration
 from leader.tui.table import StyledText
 

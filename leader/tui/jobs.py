@@ -5,13 +5,13 @@ Scripts read the piped tables by position, so new columns are only appended, and
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from leader.alerts.problems import Problem, ProblemKind, list_names
 from leader.base.clock import utc_iso
 from leader.base.setting_commands import add_job_user_command
-from leader.claims.gap import late_delay_ms
-from leader.job_history.status import JobCrontabLineView, JobRunNotes, JobRunSummary, JobStatusReport
+from leader.model.gap import late_delay_ms
+from leader.model.job_status import JobCrontabLineView, JobRunNotes, JobRunSummary, JobStatusReport
+from leader.problems.model import Problem, ProblemKind, list_names
 from leader.tui.formatting import cell, format_age, short_duration
-from leader.tui.job_list import STATE_STYLES, JobStatusPresenter
+from leader.tui.job_list import DIFFERENCE_MARK, STATE_STYLES, JobStatusPresenter, has_refused_user
 from leader.tui.table import EMPTY_VALUE, OutputPart, StyledText, TableColumn, TableData
 from leader.tui.verdict import describe_problem
 
@@ -19,6 +19,7 @@ CrontabCommands = Mapping[JobCrontabLineView, str]
 """The commands of the lines that the user may read on this machine."""
 BLANK, EMPTY = StyledText(""), StyledText(EMPTY_VALUE)
 UNTRACKED_NOTE = "the results of is-leader lines are unknown: leader-once records them"
+DIFFERENCE_NOTE = "its command differs between nodes"
 NODE_PROBLEMS = (ProblemKind.SERVER_DOWN, ProblemKind.PAUSED, ProblemKind.UNFIT, ProblemKind.INCIDENT)
 """The problems that stop no job."""
 RUN_COLUMNS = (
@@ -49,7 +50,7 @@ def job_table(jobs: Sequence[JobStatusPresenter], commands: CrontabCommands) -> 
     for job in jobs:
         status, run = job.status, job.displayed_run
         table.add_row(
-            cell(status.job),
+            job.name(),
             cell(status.election) if has_several_elections else EMPTY,
             job.recent(),
             job.result(),
@@ -69,11 +70,13 @@ def piped_job_table(jobs: Iterable[JobStatusPresenter]) -> TableData:
     titles = "MISSED", "INTERRUPTED", "PROBLEM", "NEXT", "ELECTION", "LINE", "SCHEDULE"
     table = TableData(TableColumn("JOB"), *RUN_COLUMNS, *map(TableColumn, titles))
     for job in jobs:
-        status, run = job.status, job.last_run
+        # A refused call is the job's last run, although nothing may record it.
+        status, run = job.status, None if job.is_refused and not job.status.running else job.last_run
+        state = job.result() if job.is_untracked or job.is_refused else EMPTY
         missed, interrupted = status.recent.count("missed"), status.recent.count("interrupted")
         table.add_row(
             cell(status.job),
-            *(_run_cells(job, run) if run else (job.result() if job.is_untracked else EMPTY, *[EMPTY] * 4)),
+            *(_run_cells(job, run) if run else (state, *[EMPTY] * 4)),
             StyledText(str(missed)) if missed else EMPTY,
             StyledText(str(interrupted)) if interrupted else EMPTY,
             cell(job.problem.kind) if job.problem else EMPTY,
@@ -92,6 +95,8 @@ def job_notes(jobs: Sequence[JobStatusPresenter]) -> Iterator[StyledText]:
             yield cell(message, "red")
         if job.status.disabled:
             yield cell(f"{job.status.job} is {job.describe_disable()}", "yellow")
+    if any(job.difference for job in jobs):
+        yield StyledText(f"{DIFFERENCE_MARK} {DIFFERENCE_NOTE}: see leader jobs NAME", "yellow")
     if any(job.is_untracked for job in jobs):
         yield StyledText(UNTRACKED_NOTE, "dim")
 
@@ -100,13 +105,15 @@ def unlisted_problem(job: JobStatusPresenter) -> str:
     """Return the message of the job's problem, or "" if its row or the warnings already describe it."""
     problem, run = job.problem, job.displayed_run
     # A refused line is among the warnings above the table.
-    if problem is None or problem.kind == ProblemKind.CRONTAB:
+    if problem is None or job.is_refused:
         return ""
     # The row of a stopped run lacks its cause, so that message is kept.
     is_failure = problem.kind in (ProblemKind.FAILED, ProblemKind.INTERRUPTED)
     # While a later run is active, the row shows that run instead of the failure.
     is_rerunning = run is not None and run.state == "running"
-    return "" if is_failure and not is_rerunning else problem.message
+    if is_failure and not is_rerunning:
+        return ""
+    return f"{problem.message}; {problem.forecast}" if problem.forecast else problem.message
 
 
 def cluster_warnings(report: JobStatusReport, problems: Iterable[Problem]) -> Iterator[StyledText]:
@@ -127,20 +134,35 @@ def job_details(job: JobStatusPresenter, commands: CrontabCommands) -> list[Outp
     parts: list[OutputPart] = [cell(f"job {status.job}, election {status.election}", "bold")]
     parts += job_state_lines(job)
     for line in status.lines:
-        parts += BLANK, *crontab_line_details(line, commands.get(line, ""))
+        command = commands.get(line, "")
+        parts += BLANK, *crontab_line_details(line, command)
+        if command and job.difference:
+            parts.append(StyledText("this is the command on this node", "yellow"))
     return parts
 
 
 def job_state_lines(job: JobStatusPresenter) -> list[StyledText]:
-    """Describe a job's problem, next run and last success."""
-    status, parts = job.status, []
+    """Describe a job's problem, the forecast for its missed run, its next run and its last success."""
+    parts = []
     if job.problem:
         parts.append(cell(job.problem.message, "bold red"))
+    if job.forecast:
+        due = utc_iso(job.forecast.tick_ms)
+        parts.append(cell(f"missed run of {due}: {job.forecast.describe()}", "bold yellow"))
+    if job.difference:
+        groups = job.difference.describe()
+        parts.append(cell(f"its command or settings differ between {groups}", "bold yellow"))
+    return [*parts, *_schedule_lines(job)]
+
+
+def _schedule_lines(job: JobStatusPresenter) -> list[StyledText]:
+    """Describe whether a job is scheduled, its next run and its last success."""
+    status, parts = job.status, []
     if status.disabled:
         parts.append(cell(job.describe_disable(), "bold yellow"))
     if job.is_missing_on_leader:
         parts.append(cell(f"no next run: the leader, {job.scanned_leader}, lacks this line", "bold red"))
-    elif status.next_run_ms is not None and not status.disabled:
+    elif status.next_run_ms is not None and not (status.disabled or job.is_user_refused):
         parts.append(StyledText(f"next run {job.next_run().text}, at {utc_iso(status.next_run_ms)}"))
     if (success_ms := status.last_success_ms) is not None:
         age = format_age(max(0, job.now_ms - success_ms))
@@ -149,7 +171,8 @@ def job_state_lines(job: JobStatusPresenter) -> list[StyledText]:
     elif status.recent and "done" not in status.recent:
         parts.append(StyledText("no successful run is recorded"))
     if status.removed:
-        parts.append(StyledText("its line was removed from all crontabs"))
+        advice = "" if status.is_hidden or status.disabled else "; leader job clear hides it"
+        parts.append(StyledText(f"its line was removed from all crontabs{advice}"))
     if not status.recent:
         parts.append(StyledText(UNTRACKED_NOTE if job.is_untracked else "it has never run"))
     return parts
@@ -160,7 +183,7 @@ def crontab_line_details(line: JobCrontabLineView, command: str = "") -> Iterato
     origin = f"{line.file}:{line.number} on {list_names(list(line.nodes))}"
     yield cell(f"{origin} (user {line.user}, {line.guard}, {line.time_zone})")
     yield cell(f"{line.schedule}  {command}".rstrip(), "bold")
-    if not line.may_claim and line.guard != "is-leader":
+    if has_refused_user(line):
         yield cell(f"this line cannot run: run `{add_job_user_command(line.user)}` on every node", "red")
 
 
@@ -188,6 +211,20 @@ def run_table(*jobs: JobStatusPresenter, notes: JobRunNotes | None = None) -> Ta
             started, attempts = cell(utc_iso(run.started_ms)), cell(str(notes.attempts.get(run.id, "")))
             cause = cell(notes.stop_causes.get(run.id, ""))
             table.add_row(started, *_run_cells(job, run), term, manual, election, attempts, late, cause)
+    return table
+
+
+def piped_run_table(jobs: Sequence[JobStatusPresenter], notes: JobRunNotes) -> TableData:
+    """Build the table of `leader jobs NAME` for a pipe. No text precedes it, so it also has the forecast."""
+    runs = run_table(*jobs, notes=notes)
+    forecasts = []
+    for job in jobs:
+        miss = next((run for run in job.status.runs if run.state == "missed"), None)
+        text = job.forecast.describe() if job.forecast else ""
+        forecasts += [cell(text if run is miss else "") for run in job.status.runs]
+    table = TableData(*runs.columns, TableColumn("FORECAST"))
+    for row, forecast in zip(runs.rows, forecasts, strict=True):
+        table.add_row(*row, forecast)
     return table
 
 

@@ -1,25 +1,33 @@
 """The safeguards as `leader status`, `top` and the page show them."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 
-from leader.alerts.problems import Problem, ProblemKind
-from leader.safeguards.model import SafeguardReport, SafeguardState
+from leader.problems.safeguards import SafeguardReport, SafeguardState
 from leader.tui.formatting import cell
 from leader.tui.table import StyledText, TableColumn, TableData
-from leader.tui.verdict import describe_problem
 
 STATE_STYLES: dict[str, str] = {SafeguardState.ON: "green", SafeguardState.OFF: "yellow"}
-CLUSTER_WARNING_KINDS = (ProblemKind.BARRED, ProblemKind.QUORUM_CHANGE, ProblemKind.FEATURE_DOWN)
-"""The node faults that need not switch any safeguard off, and so are shown separately."""
 
 
 def safeguard_lines(report: SafeguardReport) -> list[StyledText]:
     """Return one line that names the safeguards that are not off, and a sentence for each that is."""
-    off = report.with_state(SafeguardState.OFF)
     summary = summarize_states(report, (SafeguardState.ON, SafeguardState.UNKNOWN, SafeguardState.UNUSED))
+    return [*([cell(summary)] if summary else []), *_off_lines(report)]
+
+
+def brief_safeguard_lines(report: SafeguardReport) -> list[StyledText]:
+    """Return a line that counts the safeguards that are on, and a sentence for each that is off."""
+    count = len(report.with_state(SafeguardState.ON))
+    summary = f"{count or 'no'} {'safeguard is' if count == 1 else 'safeguards are'} on"
+    if unknown := report.with_state(SafeguardState.UNKNOWN):
+        summary += f"; unknown: {', '.join(safeguard.title for safeguard in unknown)}"
+    return [cell(summary), *_off_lines(report)]
+
+
+def _off_lines(report: SafeguardReport) -> list[StyledText]:
+    style = STATE_STYLES[SafeguardState.OFF]
     return [
-        *([cell(summary)] if summary else []),
-        *(cell(safeguard.describe_with_remedy(), STATE_STYLES[SafeguardState.OFF]) for safeguard in off),
+        cell(safeguard.describe_with_remedy(), style) for safeguard in report.with_state(SafeguardState.OFF)
     ]
 
 
@@ -43,10 +51,3 @@ def safeguard_table(report: SafeguardReport) -> TableData:
         for note in notes or [""]:
             table.add_row(name, state, cell(note))
     return table
-
-
-def cluster_warning_lines(problems: Iterable[Problem], now_ms: int) -> Iterator[StyledText]:
-    """Yield a line for each problem of `CLUSTER_WARNING_KINDS`."""
-    for problem in problems:
-        if problem.kind in CLUSTER_WARNING_KINDS:
-            yield StyledText(describe_problem(problem, now_ms), "bold yellow")

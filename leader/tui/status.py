@@ -1,4 +1,4 @@
-"""The output of `leader status`, as pure functions of the read model.
+"""The tables of `leader status` and the web page, as pure functions of the read model.
 
 They depend on neither the agent nor the terminal, so values look the same wherever they are shown.
 """
@@ -45,11 +45,17 @@ def summary_lines(view: ClusterStatusView) -> list[OutputPart]:
     A warning appears if this node is paused or fails its health check. Clock skew between nodes
     and a possibly mistyped cluster name also cause warnings.
     """
-    lines: list[OutputPart] = [verdict_line(view)]
+    lines: list[OutputPart] = [quorum_line(view)]
     if view.pause:
         lines.append(cell(describe_pause(view.node, view.pause), "bold yellow"))
     if view.unfit:
         lines.append(cell(f"this node, {view.node}, fails its health check: {view.unfit}", "bold yellow"))
+    return [*lines, *cluster_notes(view)]
+
+
+def cluster_notes(view: ClusterStatusView) -> list[StyledText]:
+    """Return the warnings about clock skew and a possibly mistyped cluster name."""
+    lines = []
     if skew := describe_clock_skew({n.name: n.ahead_s for n in view.nodes if n.seen_ms_ago < view.lease_ms}):
         lines.append(
             cell(f"{skew}: their crontabs start jobs at different times, so synchronise them", "bold yellow")
@@ -84,8 +90,8 @@ def headline(view: ClusterStatusView) -> StyledText:
     )
 
 
-def verdict_line(view: ClusterStatusView) -> StyledText:
-    """Summarize the cluster's health in one line.
+def quorum_line(view: ClusterStatusView) -> StyledText:
+    """Summarize the Redis servers and the elections in one line.
 
     It says whether a majority of the Redis servers is available, how many more may fail, and which
     elections have no leader.

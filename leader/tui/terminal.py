@@ -3,6 +3,7 @@
 All text reaches rich as `Text`, so it is never parsed as markup or emoji codes, nor highlighted.
 """
 
+import re
 from collections.abc import Collection, Iterable, Iterator
 from functools import cache
 
@@ -16,6 +17,7 @@ from rich.text import Text
 from leader.tui.table import EMPTY_VALUE, GAP, OutputPart, StyledText, TableData
 
 INDENT = "  "
+LIST_MARKER = re.compile(r"- | +(?:why: |do:  )?")
 MAX_LAYOUT_ROWS = 40
 """Longer tables bypass the layout of `rich.table`, which is too slow for hundreds of rows."""
 
@@ -143,10 +145,15 @@ def truncate(text: str, width: int) -> str:
 
 
 def _wrap(console: Console, cell: StyledText, width: int, prefix: str = "") -> Iterator[list[Segment]]:
-    """Wrap a paragraph with a hanging indent after `prefix`."""
+    """Wrap a paragraph with a hanging indent after `prefix`, or after its own indent or list marker."""
     if cell_len(cell.text) <= width - len(prefix):
         yield [Segment(prefix), Segment(cell.text, Style.parse(cell.style))]
         return
-    options = console.options.update_width(max(1, width - len(prefix)))
+    indent = " " * len(prefix)
+    if not prefix and (marker := LIST_MARKER.match(cell.text)):
+        prefix, cell = marker[0], cell._replace(text=cell.text[marker.end() :])
+        # Without a visible marker, only a deeper indent tells a continuation from the next item.
+        indent = " " * len(prefix) + (INDENT if prefix.isspace() else "")
+    options = console.options.update_width(max(1, width - len(indent)))
     for index, line in enumerate(console.render_lines(to_text(cell), options, pad=False)):
-        yield [Segment(" " * len(prefix) if index else prefix), *line]
+        yield [Segment(indent if index else prefix), *line]

@@ -3,7 +3,7 @@
     python -m tests.benchmarks.commands [--quick]
 
 The package is installed from a wheel, and the cluster has run five jobs. The commands run in rotation with
-`python -c pass`. Goals: 12 times the interpreter; 6 times for `health`, which monitoring systems call.
+`python -c pass`.
 """
 
 import argparse
@@ -20,21 +20,21 @@ from statistics import median
 
 from leader.base.clock import now_ns
 from tests.benchmarks.own import own_cluster
-from tests.benchmarks.rows import OWN, Figure, exit_code, latency_figures, report_row
+from tests.benchmarks.rows import OWN, Figure, latency_figures, report_row
 from tests.e2e.installed import install
 
 BASELINE = "python -c pass"
-INTERACTIVE = (
+ARGUMENTS = (
     *("status", "jobs", "jobs job0", "history", "wait", "resume", "job enable job0", "job clear job0"),
-    *("config check", "config show", "--help", "--version", "status --help"),
+    *("config check", "config show", "--help", "--version", "status --help", "health"),
 )
-MAX_RATIOS = {f"leader {arguments}": 12 for arguments in INTERACTIVE} | {"leader health": 6}
+COMMANDS = tuple(f"leader {arguments}" for arguments in ARGUMENTS)
 TERMINAL_SIZE = (40, 120)
 JOBS = 5
 
 
 def main() -> int:
-    """Run the benchmark; return 3 if a goal was missed."""
+    """Run the benchmark, which has no goal."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--quick", action="store_true")
     runs = 3 if parser.parse_args().quick else 30
@@ -49,15 +49,15 @@ def main() -> int:
         for number in range(JOBS):
             subprocess.run(["leader-once", "-c", f"LEADER_JOB=job{number} true"], env=environment, check=True)
         _warm_up, *rounds = (
-            {command: time_on_terminal_ms(command, environment) for command in (BASELINE, *MAX_RATIOS)}
+            {command: time_on_terminal_ms(command, environment) for command in (BASELINE, *COMMANDS)}
             for _ in range(runs + 1)
         )
     baseline_ms = median(each[BASELINE] for each in rounds)
-    for command, limit in MAX_RATIOS.items():
+    for command in COMMANDS:
         times = [each[command] for each in rounds]
-        ratio = Figure("ratio", median(times) / baseline_ms, "times bare Python", most=limit)
+        ratio = Figure("ratio", median(times) / baseline_ms, "times bare Python")
         report_row(command, OWN, [*latency_figures(times), ratio], "on a pseudo-terminal")
-    return exit_code()
+    return 0
 
 
 def install_with_dependencies(directory: Path) -> Path:

@@ -22,6 +22,7 @@ from leader.base.clock import now_ns
 from leader.base.open_file_limit import raise_limit
 from leader.config.load import from_document
 from leader.config.model import Config
+from leader.election.configuration import compatibility_key
 from leader.election.heartbeat import HeartbeatSender
 from leader.election.rules.calls import HeartbeatReply, LeaseRequest, TakeLease
 from leader.election.shutdown import ShutdownPlan
@@ -79,7 +80,7 @@ class HostedAgent:
         os.environ["LEADER_CRON_ROOT"] = "none"
         self._agent = make_agent(config, directories, directory / "s", instances)
         for worker in self._agent.workers.values():
-            worker.sender = ClaimReportingSender(worker.instance, config.configuration())
+            worker.sender = ClaimReportingSender(worker.instance, compatibility_key(config))
         self._agent.event_bus.subscribe(self._happened)
         self._task: asyncio.Task[None] | None = None
 

@@ -6,14 +6,15 @@ etcd's default settings.
 
 import re
 import shutil
+import signal
 import subprocess
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
+from contextlib import contextmanager
 from pathlib import Path
 
 from leader.base.clock import now_ns
+from tests.support.certificates import Authority
 from tests.support.ports import free_port
 
 NODES = 3
@@ -21,21 +22,80 @@ START_TIMEOUT_NS = 30_000_000_000
 ABSENT = "absent: apt install etcd-server etcd-client"
 
 
-@dataclass(frozen=True, slots=True)
 class Etcd:
-    """A running etcd cluster."""
+    """An etcd cluster. With `has_tls`, its clients connect with TLS."""
 
-    endpoints: str
-    processes: tuple[subprocess.Popen[bytes], ...]
+    def __init__(self, directory: Path, *, has_tls: bool) -> None:
+        self._directory = directory
+        self._client_options: list[str] = []
+        server_options: list[str] = []
+        if has_tls:
+            authority = Authority(directory)
+            cert, key = authority.issue("etcd")
+            server_options = [f"--cert-file={cert}", f"--key-file={key}"]
+            self._client_options = [f"--cacert={authority.ca_file}"]
+        clients = [f"{'https' if has_tls else 'http'}://127.0.0.1:{free_port()}" for _ in range(NODES)]
+        peers = [f"http://127.0.0.1:{free_port()}" for _ in range(NODES)]
+        everyone = ",".join(f"e{number}={url}" for number, url in enumerate(peers))
+        self._commands = [
+            [
+                *("etcd", "--name", f"e{number}", "--data-dir", str(directory / f"etcd{number}")),
+                *("--listen-client-urls", client, "--advertise-client-urls", client),
+                *("--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer),
+                *("--initial-cluster", everyone, "--initial-cluster-state", "new"),
+                *server_options,
+            ]
+            for number, (client, peer) in enumerate(zip(clients, peers, strict=True))
+        ]
+        self.endpoints = ",".join(clients)
+        self.processes: list[subprocess.Popen[bytes]] = []
 
     def command(self, *words: str) -> list[str]:
         """Build an `etcdctl` command line for this cluster."""
-        return ["etcdctl", f"--endpoints={self.endpoints}", *words]
+        return ["etcdctl", f"--endpoints={self.endpoints}", *self._client_options, *words]
 
     def is_healthy(self) -> bool:
         """Return whether every node is healthy."""
         done = subprocess.run(self.command("endpoint", "health"), capture_output=True, check=False)
         return done.returncode == 0
+
+    def lock_holder(self, name: str) -> bytes:
+        """Return the key that holds a lock according to the servers; empty if there is none or no reply."""
+        # Without an explicit order, etcd applies the limit before it sorts.
+        oldest = ("--sort-by=CREATE", "--order=ASCEND", "--limit=1")
+        command = self.command("get", "--prefix", f"{name}/", *oldest, "--keys-only")
+        return subprocess.run(command, capture_output=True, check=False).stdout.strip()
+
+    def start(self) -> None:
+        """Start the nodes' processes, with the data that they had."""
+        for number, command in enumerate(self._commands):
+            with (self._directory / f"etcd{number}.log").open("ab") as log:
+                self.processes.append(
+                    subprocess.Popen(command, stdout=log, stderr=log, start_new_session=True)
+                )
+
+    def kill(self) -> None:
+        """Kill all nodes."""
+        for process in self.processes:
+            process.kill()
+        while self.processes:
+            self.processes.pop().wait()
+
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        """Suspend all nodes during the block."""
+        for process in self.processes:
+            process.send_signal(signal.SIGSTOP)
+        yield
+        for process in self.processes:
+            process.send_signal(signal.SIGCONT)
+
+    @contextmanager
+    def stopped(self) -> Iterator[None]:
+        """Kill all nodes, and start them with their data after the block."""
+        self.kill()
+        yield
+        self.start()
 
 
 def is_installed() -> bool:
@@ -53,29 +113,16 @@ def version() -> str:
 
 
 @contextmanager
-def start_cluster(directory: Path) -> Iterator[Etcd]:
+def start_cluster(directory: Path, *, has_tls: bool = False) -> Iterator[Etcd]:
     """Start three nodes, wait until they are healthy, and kill them on exit."""
-    ports = [free_port() for _ in range(2 * NODES)]
-    clients = [f"http://127.0.0.1:{port}" for port in ports[:NODES]]
-    peers = [f"http://127.0.0.1:{port}" for port in ports[NODES:]]
-    everyone = ",".join(f"e{number}={url}" for number, url in enumerate(peers))
-    with ExitStack() as stack:
-        processes = []
-        for number, (client, peer) in enumerate(zip(clients, peers, strict=True)):
-            log = stack.enter_context((directory / f"etcd{number}.log").open("wb"))
-            command = [
-                *("etcd", "--name", f"e{number}", "--data-dir", str(directory / f"etcd{number}")),
-                *("--listen-client-urls", client, "--advertise-client-urls", client),
-                *("--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer),
-                *("--initial-cluster", everyone, "--initial-cluster-state", "new"),
-            ]
-            process = subprocess.Popen(command, stdout=log, stderr=log, start_new_session=True)
-            processes.append(stack.enter_context(process))
-            stack.callback(process.kill)
-        cluster = Etcd(",".join(clients), tuple(processes))
+    cluster = Etcd(directory, has_tls=has_tls)
+    try:
+        cluster.start()
         deadline = now_ns() + START_TIMEOUT_NS
         while not cluster.is_healthy():
             if now_ns() > deadline:
                 raise TimeoutError(f"etcd does not become healthy; see {directory}/etcd0.log")
             time.sleep(0.1)
         yield cluster
+    finally:
+        cluster.kill()

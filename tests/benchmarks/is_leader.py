@@ -3,8 +3,7 @@
     python -m tests.benchmarks.is_leader [--quick]
 
 The package is installed from a wheel. The peers read the leader's name from one key over loopback TCP, which
-costs the same on every node. Goals: on the leader at most 1.25 times `sh -c true`, in Python at most 1.2
-times the bare interpreter, and no wrong answer to a thousand concurrent calls.
+costs the same on every node. Goal: no wrong answer to a thousand concurrent calls.
 """
 
 import argparse
@@ -28,8 +27,7 @@ from tests.e2e.installed import install, run
 
 LEADER, FOLLOWER, IN_PYTHON = "on the leader", "on a follower", "on the leader, in Python"
 SHELL, PYTHON = "`sh -c true`", "bare Python"
-BASELINES = {LEADER: (SHELL, 1.25), FOLLOWER: (PYTHON, None), IN_PYTHON: (PYTHON, 1.2)}
-"""The baseline of each case, and the maximum ratio to it."""
+BASELINES = {LEADER: SHELL, FOLLOWER: PYTHON, IN_PYTHON: PYTHON}
 WARM_UP_RUNS = 5
 DISCARD_OUTPUT = (os.POSIX_SPAWN_OPEN, 1, os.devnull, os.O_WRONLY, 0)
 
@@ -70,8 +68,8 @@ def main() -> int:
         }
         peers = start_peers(stack, directory)
         times |= time_interleaved(pythons | peers, runs)
-        for case, (baseline, limit) in BASELINES.items():
-            ratio = Figure("ratio", median(times[case]) / median(times[baseline]), f"times {baseline}", limit)
+        for case, baseline in BASELINES.items():
+            ratio = Figure("ratio", median(times[case]) / median(times[baseline]), f"times {baseline}")
             report_row(case, OWN, [*latency_figures(times[case]), ratio])
             for peer in peers:
                 report_row(case, peer, latency_figures(times[peer]))

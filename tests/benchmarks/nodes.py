@@ -21,6 +21,7 @@ from leader.errors import AgentUnreachable
 
 TIMEOUT_NS = 60_000_000_000
 POLL_S = 0.002
+THIS_CHECKOUT = (sys.executable, "-m", "leader")
 MEMORY = Path("/dev/shm")  # noqa: S108  only the parent of a new directory
 """An in-memory file system, like `/run`, which normally holds an agent's runtime directory."""
 
@@ -66,6 +67,9 @@ class Cluster:
     directory: Path
     urls: list[str]
     lease: str
+    quorum_settings: str = ""
+    """More lines for the `[quorum]` section."""
+    program: tuple[str, ...] = THIS_CHECKOUT
     nodes: dict[str, Node] = field(default_factory=dict)
     selector: selectors.BaseSelector = field(default_factory=selectors.DefaultSelector)
     _runtime: "tempfile.TemporaryDirectory[str]" = field(default_factory=in_memory)
@@ -74,7 +78,8 @@ class Cluster:
         """Start `count` agents and subscribe to their events."""
         config = self.directory / "leader.toml"
         instances = json.dumps(self.urls)
-        config.write_text(f'cluster = "bench"\n[quorum]\ninstances = {instances}\nlease = "{self.lease}"\n')
+        quorum = f'instances = {instances}\nlease = "{self.lease}"\n{self.quorum_settings}'
+        config.write_text(f'cluster = "bench"\n[quorum]\n{quorum}')
         for number in range(count):
             name = f"n{number}"
             self.nodes[name] = Node(name, Path(self._runtime.name) / name, self.directory / name, config)
@@ -95,7 +100,7 @@ class Cluster:
         }
         with node.state.with_suffix(".log").open("ab") as log:
             node.process = subprocess.Popen(
-                [sys.executable, "-m", "leader", "agent", "--config", str(node.config), "--node", name],
+                [*self.program, "agent", "--config", str(node.config), "--node", name],
                 env=environment,
                 stderr=log,
                 stdout=log,

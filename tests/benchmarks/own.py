@@ -25,14 +25,20 @@ def own_cluster(lease_s: float, candidates: int, instances: int) -> Iterator[Clu
     with (
         tempfile.TemporaryDirectory(prefix="lb-") as directory,
         LocalRedisServers(Path(directory) / "q", instances, "tcp") as quorum,
+        started(Cluster(Path(directory), quorum.urls, f"{lease_s:g}s"), candidates) as cluster,
     ):
-        cluster = Cluster(Path(directory), quorum.urls, f"{lease_s:g}s")
-        try:
-            cluster.start(candidates)
-            cluster.wait_for_leader()
-            yield cluster
-        finally:
-            cluster.stop()
+        yield cluster
+
+
+@contextmanager
+def started(cluster: Cluster, candidates: int) -> Iterator[Cluster]:
+    """Start a cluster's agents, wait for a leader, and stop them on exit."""
+    try:
+        cluster.start(candidates)
+        cluster.wait_for_leader()
+        yield cluster
+    finally:
+        cluster.stop()
 
 
 def measure_failover_ms(cluster: Cluster, number: signal.Signals, settling_s: float) -> float:

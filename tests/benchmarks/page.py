@@ -9,8 +9,8 @@ from tests.benchmarks.runs import Run
 TEMPLATE = """\
 # Benchmarks
 
-`make bench` takes about 80 minutes and writes this page. All figures are in `data/`, and the guide has
-[other measurements](../../leader/manual/guide/measurements.md). Unless a row says otherwise, times are
+`make bench` takes about 90 minutes and writes this page. All figures are in `data/`. The guide counts
+[missed and repeated runs](../../leader/manual/guide/measurements.md). Unless a row says otherwise, times are
 medians, memory is resident size, and CPU is a share of one core at a 10 s lease.
 
 ![Bar charts of the main comparisons](results.svg)
@@ -23,6 +23,9 @@ medians, memory is resident size, and CPU is a share of one core at a 10 s lease
   writes to disk; the Redis servers do not. `SET NX PX` is redis-py's lock on one server, polled every 100 ms.
 - Failover and hand-over are timed from the signal to the leader's process until another node reports that it
   leads: an agent on its event stream, `etcdctl lock` and `elect` on their output.
+- The time to a leader is measured with TLS and a 2 s lease. It runs from the end of the outage until a client
+  reports a leadership that lasts, and is 0 if the earlier leader never gave up. In a restart, the servers are
+  down for 3 s; Redis returns empty, etcd with its data. An `etcdctl lock` that exits is restarted at once.
 - `is-leader` is a shell script that reads local files on the leader, and starts Python on a follower. The
   other commands query a server.
 - An agent is compared with `etcdctl lock`, and a Redis server with an etcd server. Each figure is the
@@ -36,6 +39,7 @@ medians, memory is resident size, and CPU is a share of one core at a 10 s lease
 {others}
 
 - The four kinds of stress run at the same time for 15 minutes, at leases of 1, 2, 5 and 10 s.
+- A restarted server has returned when it holds the leader's lease again. It was down for up to one 2 s lease.
 - Most commands load typer. Its version 0.29, which pip installs, starts more slowly than 0.28,
   which the packages contain. The guards load neither.
 {notes}
@@ -47,7 +51,7 @@ def page(runs: Sequence[Run], rows: Sequence[Row]) -> str:
     return TEMPLATE.format(
         comparisons="\n".join(_table(COMPARISONS, runs, rows, with_peers=True)),
         others="\n".join(_table(OTHERS, runs, rows, with_peers=False)),
-        notes="\n".join(_notes(runs, rows)),
+        notes="\n".join(_notes(runs)),
     )
 
 
@@ -89,7 +93,7 @@ def _goal(figure: Figure) -> str:
 
 
 def _prefix(figure: Figure) -> str:
-    return "p99 " if figure.name == "p99" else ""
+    return f"{figure.name} " if figure.name in ("p99", "worst") else ""
 
 
 def _environments(runs: Sequence[Run]) -> dict[str, list[str]]:
@@ -104,15 +108,8 @@ def _environments(runs: Sequence[Run]) -> dict[str, list[str]]:
     }
 
 
-def _notes(runs: Sequence[Run], rows: Sequence[Row]) -> Iterator[str]:
-    published = {(entry.case, name) for entry in (*COMPARISONS, *OTHERS) for name in entry.figures}
+def _notes(runs: Sequence[Run]) -> Iterator[str]:
     notes = {
-        "Other missed goals": [
-            f"{row.part}, {row.case}: {_value(figure)} (goal {figure.bound})"
-            for row in rows
-            for figure in row.figures
-            if figure.reached is False and (row.case, figure.name) not in published
-        ],
         **_environments(runs),
         "Measured with few repetitions (`QUICK=1`)": [run.step for run in runs if run.quick],
         "Failed, so figures are missing": [run.step for run in runs if not run.is_complete],

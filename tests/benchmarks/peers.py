@@ -10,13 +10,20 @@ import signal
 import subprocess
 from collections.abc import Sequence
 from types import TracebackType
-from typing import Self
+from typing import NamedTuple, Self
 
 from leader.base.clock import now_ns
 from tests.benchmarks.precedence import realtime_priority
 
 TIMEOUT_S = 60.0
 NS_PER_MS = 1_000_000
+
+
+class Report(NamedTuple):
+    """The time and text of a process's report that it leads."""
+
+    at_ns: int
+    text: bytes
 
 
 class Peers:
@@ -27,7 +34,7 @@ class Peers:
         self._selector = selectors.DefaultSelector()
         self._count = count
         self._processes: set[subprocess.Popen[bytes]] = set()
-        self._said: dict[subprocess.Popen[bytes], None] = {}
+        self._said: dict[subprocess.Popen[bytes], Report] = {}
         """Live processes that have reported leadership; their reports may be read out of order."""
 
     def __enter__(self) -> Self:
@@ -50,12 +57,17 @@ class Peers:
         leader = self._leader()
         return [leader.pid, *(each.pid for each in self._processes if each is not leader)]
 
+    @property
+    def reports(self) -> list[Report]:
+        """Return the leadership reports of the processes that are still running."""
+        return list(self._said.values())
+
     def replaced(self, number: signal.Signals, settling_s: float) -> float:
         """Signal the leader, and return the milliseconds until another process reports leadership.
 
         Wait for `settling_s` first, and start a replacement process afterwards.
         """
-        self._let_pass(settling_s)
+        self.let_pass(settling_s)
         leader = self._leader()
         with realtime_priority():
             began = now_ns()
@@ -86,7 +98,7 @@ class Peers:
             self._hear(TIMEOUT_S)
         return next(reversed(self._said))
 
-    def _let_pass(self, seconds: float) -> None:
+    def let_pass(self, seconds: float) -> None:
         """Keep reading output for `seconds`."""
         until = now_ns() + int(seconds * 1e9)
         while (left := (until - now_ns()) / 1e9) > 0:
@@ -95,8 +107,8 @@ class Peers:
     def _hear(self, within_s: float) -> None:
         """Read leadership reports, and replace any process that has exited after losing its lease."""
         for key, _ in self._selector.select(within_s):
-            if os.read(key.fd, 65_536):
-                self._said[key.data] = None
+            if text := os.read(key.fd, 65_536):
+                self._said.setdefault(key.data, Report(now_ns(), text))
             else:
                 self._forget(key.data)
                 key.data.communicate(timeout=TIMEOUT_S)

@@ -91,6 +91,8 @@ PLAN: tuple[Group, ...] = (
         stress_step("lost packets", "loss"),
     ),
     (Step("faults", "", (), (), 1.5, 1.5),),
+    (Step("recovery", "", (), ("--times", "1"), 5.5, 1.8),),
+    (Step("previous_failover", "", (), ("--quick",), 6.3, 1.0),),
     (Step("once", "", (), ("--starts", "10", "--leaves", "5", "--jobs", "30"), 2.0, 0.5),),
     (Step("previous_release", "", (), ("--quick",), 0.9, 0.5),),
     (Step("job_cost", "", (), ("--quick",), 0.8, 0.4),),
@@ -101,6 +103,7 @@ PLAN: tuple[Group, ...] = (
     (Step("probes", "", (), ("--requests", "3000"), 1.0, 0.3),),
     (Step("deadline", "", (), ("--times", "5"), 2.5, 0.4),),
     (Step("ticks", "", (), ("--ticks", "12"), 6.6, 1.3),),
+    (Step("ticks", "server down", ("--ticks", "60", "--server-down"), None, 3.4),),
     (Step("ticks", "cron", ("--cron", "15"), None, 11.0),),
 )
 

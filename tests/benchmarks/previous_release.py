@@ -16,11 +16,12 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from functools import partial
+from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
 from leader.base.clock import SECOND_NS, now_ns
-from leader.claims.runs import MAX_STORED_RUNS
+from leader.model.runs import MAX_STORED_RUNS
 from tests.benchmarks.meter import cpu_ns
 from tests.benchmarks.rows import OWN, Figure, exit_code, report_row
 from tests.e2e.installed import PROJECT, install
@@ -50,10 +51,8 @@ def main() -> int:
     parser.add_argument("--quick", action="store_true")
     rounds = 15 if parser.parse_args().quick else 30
     with ExitStack() as stack:
-        directory = stack.enter_context(short_directory())
-        old, new = install_release(directory, RELEASES[-1]), Release(PROJECT, install(directory / "new"))
-        shutil.copy(old.library / "dependencies.pth", new.library)
-        clusters = [create_cluster(stack, release) for release in (new, old)]
+        versions = install_versions(stack.enter_context(short_directory()))
+        clusters = [create_cluster(stack, release) for release in versions]
         leaders = [cluster.settle() for cluster in clusters]
         followers = [cluster.others(node)[0] for cluster, node in zip(clusters, leaders, strict=True)]
         compare("`is-leader` on the leader", partial(measure_is_leader, 0), leaders, 3 * rounds)
@@ -64,6 +63,13 @@ def main() -> int:
         compare("`leader once`, job with a full history", measure_repeated_run, leaders, rounds)
         compare("reload", measure_reload, followers, rounds // 3, max_ratio=None)
     return exit_code()
+
+
+def install_versions(directory: Path) -> tuple[Release, Release]:
+    """Install this checkout and the latest release, and return them in that order."""
+    old, new = install_release(directory, RELEASES[-1]), Release(PROJECT, install(directory / "new"))
+    shutil.copy(old.library / "dependencies.pth", new.library)
+    return new, old
 
 
 def create_cluster(stack: ExitStack, release: Release) -> Cluster:

@@ -18,12 +18,28 @@ class PublishedRow:
 LATENCY, MEDIAN, RESOURCES = ("p50", "p99", "ratio"), ("p50", "ratio"), ("RSS", "CPU")
 JOB_COST = ("CPU", "PSS", "ratio")
 CRASH, HAND_OVER = "crash of the leader, lease {} s, 3 candidates", "planned hand-over, {} candidates"
+RECOVERY, RESTART, PAUSE = (
+    "a leader after {}, {} clients",
+    "a restart of all servers",
+    "a 2 s pause of all servers",
+)
+AGAINST_RELEASE = "{}, against the release"
 
 COMPARISONS = (
     PublishedRow("Failover after a crash, 2 s lease", "failover-lease-2-s", CRASH.format(2), LATENCY),
     PublishedRow("Failover after a crash, 10 s lease", "failover-lease-10-s", CRASH.format(10), LATENCY),
     PublishedRow("Planned hand-over, 3 nodes", "failover-among-3", HAND_OVER.format(3), LATENCY),
     PublishedRow("Planned hand-over, 20 nodes", "failover-among-20", HAND_OVER.format(20), LATENCY),
+    *(
+        PublishedRow(
+            f"Time to a leader after {outage}, {clients} nodes",
+            "recovery",
+            RECOVERY.format(outage, clients),
+            ("p50", "worst", "ratio"),
+        )
+        for outage in (RESTART, PAUSE)
+        for clients in (3, 30)
+    ),
     PublishedRow("`leader is-leader` on the leader", "is-leader", "on the leader", MEDIAN),
     PublishedRow("`leader is-leader` on a follower", "is-leader", "on a follower", MEDIAN),
     PublishedRow(
@@ -43,14 +59,25 @@ COMPARISONS = (
     PublishedRow("The same with `keep_output`", "job-cost", "one running job, `keep_output`", JOB_COST),
 )
 OTHERS = (
-    PublishedRow("Scheduled runs missed, of 120, most during a fault", "ticks", "`once`, missed of 120"),
-    PublishedRow("Scheduled runs started twice, of the same 120", "ticks", "`once`, run twice of 120"),
     PublishedRow("Delay that `leader once` adds to a job", "once", "a job starts later than alone (median)"),
     PublishedRow(
-        "Time of `leader-once`, against version 0.2.0",
+        "Time of `leader-once`, against version 0.3.0",
         "previous-release",
         "`leader-once`, first run of a job, against the release",
         ("time ratio",),
+    ),
+    *(
+        PublishedRow(
+            f"Time of a {label}, against version 0.3.0",
+            "previous-failover",
+            AGAINST_RELEASE.format(case),
+            ("time", "time ratio"),
+        )
+        for label, case in (
+            ("failover", "failover"),
+            ("hand-over", "hand-over"),
+            ("restarted server's return", "return of a server"),
+        )
     ),
     PublishedRow(
         "Jobs missed or repeated, of 200 due in one second", "once", "of 200 jobs, not started once"
@@ -93,15 +120,25 @@ OTHERS = (
         "1,000 nodes, as one server has them",
         ("CPU of it",),
     ),
-    PublishedRow(
-        "200 MB of text with `keep_output`, against the plain shell",
-        "output",
-        "200 MB of text, relative to the shell",
+    *(
+        PublishedRow(
+            f"200 MB of {content} with `keep_output`, against the plain shell",
+            "output",
+            f"200 MB of {content}, relative to the shell",
+        )
+        for content in ("text", "zeros")
     ),
     PublishedRow("`leader jobs` with 500 jobs, against 50", "jobs", "500 jobs against 50, on a terminal"),
     PublishedRow("`leader status` on a terminal", "commands", "leader status", MEDIAN),
     PublishedRow(
         "The same with generated data for 50 elections and 200 nodes", "status", "50 x 200 on a terminal"
     ),
+    PublishedRow(
+        "Time for which the web page blocks the agent at that size",
+        "status",
+        "50 x 200: nodes and the page on the agent's loop",
+    ),
+    PublishedRow("`leader config check`", "commands", "leader config check", MEDIAN),
+    PublishedRow("`leader job enable`, the slowest command", "commands", "leader job enable job0", MEDIAN),
     PublishedRow("Load balancer probes (`GET /leader`) on a follower", "probes", "standby GET"),
 )

@@ -29,7 +29,7 @@ from leader.base import clock
 from leader.demo.local_servers import LocalRedisServers
 from leader.election.heartbeat import HeartbeatSender
 from leader.election.rules.calls import LeaseRequest, ObserveLease, QuorumCompatibilityKey
-from leader.node.registry_client import NodeRegistryClient
+from leader.membership.client import NodeRegistryClient
 from leader.redis_client.client import RedisServerClient
 from tests.benchmarks.meter import cpu_ns, measure_traffic, measure_usage
 from tests.benchmarks.nodes import Cluster
@@ -147,7 +147,7 @@ async def send_heartbeat(sender: HeartbeatSender, registration: str, number: int
     ask = LeaseRequest("default", f"played-{number}", 0, ObserveLease())
     prefetch = REGISTRY_CLIENT.prefetch_commands(sender.instance) if reads else ()
     await sender.send([ask], registration=registration, timeout_ns=TIMEOUT_NS, prefetch=prefetch)
-    return len(await REGISTRY_CLIENT.read(sender.instance, TIMEOUT_NS)) if reads else 0
+    return len(await REGISTRY_CLIENT.read(sender.instance)) if reads else 0
 
 
 def measure(nodes: int, seconds: float, quorum: LocalRedisServers, crowd: FollowerStats) -> None:

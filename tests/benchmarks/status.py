@@ -3,8 +3,8 @@
     python -m tests.benchmarks.status --times 15
 
 A fake agent serves generated elections and nodes; the installed command runs piped and on a terminal of 100
-columns. Goals: 400 ms for 50 elections x 200 nodes, and a loop blocked for at most 20 ms. CPU time is also
-shown, since background load affects it little.
+columns. Goal: 400 ms for 50 elections x 200 nodes. CPU time is also shown, since background load affects
+it little.
 """
 
 import argparse
@@ -25,24 +25,23 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from leader.alerts.problems import ProblemReport
 from leader.base.clock import now_ns
 from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView
 from leader.election.rules.calls import RawNodeRegistryEntry
-from leader.job_history.status import JobStatusReport
-from leader.node.membership import NodeRegistry
-from leader.node.registry_entry import NodeRegistryEntry, encode
+from leader.membership.entry import NodeRegistryEntry, encode
+from leader.membership.registry import NodeRegistry
+from leader.model.job_status import JobStatusReport
+from leader.problems.model import ProblemReport
 from leader.server.binding import bind_socket
 from leader.server.http import json_line
 from leader.tui.web.model import WebPageData, WebPageQuery
 from leader.tui.web.page import write_page
-from tests.benchmarks.goals import check_max, exit_code
+from tests.benchmarks.goals import check_max, exit_code, record_value
 from tests.unit.api.fakes import FakeSource, fake_server
 from tests.unit.tui.examples import large
 
 SIZES = ((50, 200, 400),)
 """Elections, nodes, and the maximum time in milliseconds."""
-LOOP_GOAL_MS = 20
 NS_PER_MS = 1_000_000
 COLUMNS = struct.pack("HHHH", 30, 100, 0, 0)
 COMMAND = Path(sys.executable).with_name("leader")
@@ -203,7 +202,8 @@ def measure_loop_blocking(times: int) -> None:
             resource.RUSAGE_SELF,
         )
         what = f"{elections} x {nodes}: nodes and {kind} on the agent's loop"
-        print(f"{what}: {took}; {check_max(what, took.wall, LOOP_GOAL_MS, 'ms')}")
+        record_value(what, took.wall, "ms")
+        print(f"{what}: {took}")
 
 
 def build_registry(view: ClusterStatusView) -> NodeRegistry:

@@ -1,11 +1,13 @@
 """Missed and repeated ticks under three ways of guarding a crontab line.
 
     python -m tests.benchmarks.ticks --ticks 120
+    python -m tests.benchmarks.ticks --ticks 60 --server-down
     python -m tests.benchmarks.ticks --cron 15
 
 Three nodes, whose clocks are up to 3 s apart, start the same lines at the same ticks, while a fault hits
 the leader's agent or one or two instances within a second of one of four ticks. Goals: `leader once` misses
-no tick, and starts none twice.
+no tick, and starts none twice. With `--server-down`, the only fault is that one instance is down all the
+time: the one that the single lock uses.
 
 Those lines are in no crontab, so a stopping agent cannot wait for them. `--cron` (as root) measures planned
 hand-overs and faults of cron itself with real crontabs. There, `is-leader &&` must survive the planned ones.
@@ -18,19 +20,21 @@ import sys
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from random import Random
 
 from tests.benchmarks import ticks_cron
-from tests.benchmarks.goals import check_max, exit_code
+from tests.benchmarks.goals import check_max, exit_code, record_value
 from tests.e2e.installed import install
 from tests.support.agents import Cluster, Settings, quorum_of, short_directory
-from tests.support.rounds import Plan, Rounds, make_ticker
+from tests.support.rounds import LEAD_IN_S, Plan, Rounds, make_ticker
 from tests.support.ticker import Tick, Ticker
 
 LEASE = "2s"
 INSTANCES = 3
 GAP, WAIT = "18s", "4s"
+SERVER_DOWN = "one server is down all the time"
 COLUMNS = {"once": "`once`", "is-leader": "`is-leader &&`", "set-nx": "`SET NX PX`"}
 
 
@@ -46,8 +50,10 @@ def lines(job: Path, url: str) -> dict[str, str]:
 
 
 @contextmanager
-def run_rounds(plan: Plan, misfortunes: int, seed: int) -> Iterator[tuple[Rounds, Ticker, dict[str, str]]]:
-    """Run one round per fault, and yield the rounds, the ticker and the crontab lines."""
+def run_rounds(
+    plan: Plan, count: int, seed: int, *, server_down: bool
+) -> Iterator[tuple[Rounds, Ticker, dict[str, str]]]:
+    """Run `count` rounds with one fault each, and yield the rounds, the ticker and the crontab lines."""
     with (
         short_directory() as directory,
         quorum_of(INSTANCES, transport="tcp", save=True) as quorum,
@@ -58,7 +64,14 @@ def run_rounds(plan: Plan, misfortunes: int, seed: int) -> Iterator[tuple[Rounds
         rounds = Rounds(cluster, quorum, ticker, plan, Random(seed))
         cluster.settle()
         names = list(rounds.misfortunes.all)
-        rounds.play(started, [names[number % len(names)] for number in range(misfortunes)])
+        if server_down:
+            quorum.kill(0)
+            # It returns after the last round, because `play` ends by waiting for a complete cluster.
+            restart = partial(quorum.restart, 0, keep_data=False)
+            rounds.agenda.after(LEAD_IN_S + count * plan.round_s, restart)
+            rounds.misfortunes.all[SERVER_DOWN] = lambda: None
+            names = [SERVER_DOWN]
+        rounds.play(started, [names[number % len(names)] for number in range(count)])
         yield rounds, ticker, started
 
 
@@ -71,15 +84,20 @@ def with_redis_cli(programs: Path) -> Path:
     return programs
 
 
+def format_losses(starts: Sequence[int]) -> str:
+    """Format one guard's missed and repeated ticks as in the guide, given each tick's number of starts."""
+    counts = {"missed": starts.count(0), "twice": sum(count > 1 for count in starts)}
+    return ", ".join(f"{count} {outcome}" for outcome, count in counts.items() if count) or "none"
+
+
 def table(outcomes: Sequence[tuple[str, Mapping[str, int]]]) -> str:
     """Tabulate missed and repeated ticks, given each tick's fault and its number of starts by guard."""
-    head = ["at the tick", "ticks", *(f"{name}: missed, twice" for name in COLUMNS.values())]
-    rows = [head, ["---", *["---:"] * (len(head) - 1)]]
+    head = ["fault", "runs", *COLUMNS.values()]
+    rows = [head, ["---", "---:", *["---"] * len(COLUMNS)]]
     for name in [*dict(outcomes), "all"]:
         ticks = [starts for fault, starts in outcomes if name in (fault, "all")]
         columns = ([starts[guard] for starts in ticks] for guard in COLUMNS)
-        cells = (f"{column.count(0)}, {sum(starts > 1 for starts in column)}" for column in columns)
-        rows.append([name, str(len(ticks)), *cells])
+        rows.append([name, str(len(ticks)), *map(format_losses, columns)])
     return "\n".join(f"| {' | '.join(row)} |" for row in rows)
 
 
@@ -103,6 +121,7 @@ def main() -> int:
     parser.add_argument("--ticks", type=int, default=120)
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--skew", type=float, default=1.5, help="how many seconds two clocks are off")
+    parser.add_argument("--server-down", action="store_true", help="keep the lock's server down instead")
     parser.add_argument("--cron", type=int, metavar="CLUSTERS", help="use real cron in so many clusters")
     parser.add_argument("--kinds", type=int, default=len(ticks_cron.FAULTS), help="limit the rows of --cron")
     options = parser.parse_args()
@@ -111,12 +130,12 @@ def main() -> int:
         return exit_code()
     plan = Plan(skews={"a": 0.0, "b": -options.skew, "c": options.skew})
     count = -(-options.ticks // plan.jobs_per_round)
-    with run_rounds(plan, count, options.seed) as (rounds, ticker, started):
-        report_results(rounds, ticker, started)
+    with run_rounds(plan, count, options.seed, server_down=options.server_down) as (rounds, ticker, started):
+        report_results(rounds, ticker, started, " with a server down" if options.server_down else "")
     return exit_code()
 
 
-def report_results(rounds: Rounds, ticker: Ticker, started: dict[str, str]) -> None:
+def report_results(rounds: Rounds, ticker: Ticker, started: dict[str, str], condition: str) -> None:
     """Print the table, the lines, and details of each `once` tick with a wrong start count or history."""
     starts, ticks = ticker.starts(), rounds.ticks("once")
     faults = [rounds.rounds[tick.number].misfortune for tick in ticks]
@@ -132,8 +151,11 @@ def report_results(rounds: Rounds, ticker: Ticker, started: dict[str, str]) -> N
     print(f"once: the ledger says {dict(states)}; the exit codes were {dict(codes)}")
     for tick in dict.fromkeys([*wrong, *odd]):
         print(rounds.report(tick))
+    for guard in ("is-leader", "set-nx"):
+        case = f"{COLUMNS[guard]}, missed of {len(ticks)}{condition}"
+        record_value(case, sum(count[guard] == 0 for count in counts), "ticks")
     doubled = sum(starts[tick] > 1 for tick in ticks)
-    missed, of = len(wrong) - doubled, len(ticks)
+    missed, of = len(wrong) - doubled, f"{len(ticks)}{condition}"
     print(f"once: missed {missed}, {check_max(f'`once`, missed of {of}', missed, 0, 'ticks')}")
     print(f"once: twice {doubled}, {check_max(f'`once`, run twice of {of}', doubled, 0, 'ticks')}")
 

@@ -33,6 +33,12 @@ A dead connection is detected and replaced within a heartbeat and two timeouts (
 watched for a lease, a claim may fail once and back off (1/4 + 1/2), and all nodes learn of the leader a
 heartbeat and a timeout later (1/3 + 1/10): 2.7 leases.
 """
+RESTORE_WITHIN_LEASES = 3.0
+"""Max time from the agreement on a leader until the shared records are back on the servers."""
+SILENT_LOSSES = frozenset({"server evicting", "server followed a lagging replica"})
+"""Faults after which a server lacks records, though it has kept its connections and a lease record."""
+SYNC_INTERVAL_NS = 60 * NS_PER_S
+"""The interval of the agents' periodic sync, which repairs such a loss."""
 MAX_RESIDENT_GROWTH_BYTES = 5 * 1024 * 1024
 MAX_REMAINING_FRACTION = 0.9
 """Max fraction of a lease that a node may report as remaining."""
@@ -214,8 +220,8 @@ def successful_runs_are_not_alerted(history: History) -> Iterator[Violation]:
             yield Violation(alert.at, "false alert", f"all runs of {job} had succeeded: {alert.text}")
 
 
-def a_leader_is_found(history: History) -> Iterator[Violation]:
-    """Check that all agents respond and then agree on a leader soon after the faults end."""
+def the_cluster_recovers(history: History) -> Iterator[Violation]:
+    """Check that soon after the faults end, all agents respond, agree on a leader and restore the records."""
     for period in history.recoveries:
         silent_ns = quiet_ns(history, period.begin, period.answered or period.end)
         if silent_ns > ANSWER_WITHIN_S * NS_PER_S:
@@ -227,6 +233,11 @@ def a_leader_is_found(history: History) -> Iterator[Violation]:
             yield Violation(period.begin, "recovery", what)
         elif period.agreed is None:
             what = "the nodes did not agree on a leader at all, on a machine that is overloaded"
+            yield Violation(period.begin, "recovery", what)
+        elif period.restored is None:
+            yield Violation(period.begin, "recovery", "the job histories did not return to the servers")
+        elif (missing_ns := restore_ns(history, period)) > max_restore_ns(history, period):
+            what = f"the servers lacked job histories for {missing_ns / NS_PER_S:.1f} s under a leader"
             yield Violation(period.begin, "recovery", what)
 
 
@@ -251,6 +262,19 @@ def all_nodes_are_probed(history: History) -> Iterator[Violation]:
 def recovery_ns(history: History, period: RecoveryPeriod) -> int:
     """Return the longest time without overload in which all agents responded but did not agree."""
     return 0 if period.answered is None else quiet_ns(history, period.answered, period.agreed or period.end)
+
+
+def restore_ns(history: History, period: RecoveryPeriod) -> int:
+    """Return the longest time without overload in which there was a leader, but records were missing."""
+    return 0 if period.agreed is None else quiet_ns(history, period.agreed, period.restored or period.end)
+
+
+def max_restore_ns(history: History, period: RecoveryPeriod) -> float:
+    """Return the time allowed for the records, which is longer if the agents could not notice their loss."""
+    previous_end = max((other.end for other in history.recoveries if other.end <= period.begin), default=0)
+    kinds = {fault.kind for fault in history.faults if previous_end <= fault.begin <= period.begin}
+    sync_ns = SYNC_INTERVAL_NS if kinds & SILENT_LOSSES else 0
+    return RESTORE_WITHIN_LEASES * history.lease_ms * NS_PER_MS + sync_ns
 
 
 def quiet_ns(history: History, begin: int, end: int) -> int:
@@ -293,7 +317,7 @@ RULES: tuple[Callable[[History], Iterator[Violation]], ...] = (
     ticks_start_where_promised,
     unsuccessful_runs_are_alerted,
     successful_runs_are_not_alerted,
-    a_leader_is_found,
+    the_cluster_recovers,
     all_nodes_are_probed,
     nothing_leaks,
     nothing_crashes,

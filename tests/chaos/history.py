@@ -98,7 +98,7 @@ class FaultInterval:
 
 @dataclass(frozen=True, slots=True)
 class RecoveryPeriod:
-    """A fault-free period in which the lab waited for all nodes to agree on a leader."""
+    """A fault-free period in which the lab waited for all nodes to agree on a leader, and for the records."""
 
     begin: int
     answered: int | None
@@ -106,6 +106,8 @@ class RecoveryPeriod:
     agreed: int | None
     """Time at which all nodes named the same leader; None if they never did."""
     end: int
+    restored: int | None
+    """Time by which a majority of the servers had all job histories again; None if they never did."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,6 +6,7 @@ shared configuration requires. Faults are defined elsewhere.
 """
 
 import threading
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
@@ -16,6 +17,7 @@ from typing import Self
 
 from leader.base.clock import now_ns
 from leader.base.process_group import KillOnExitProcessGroup
+from tests.chaos.checker import SYNC_INTERVAL_NS
 from tests.chaos.clocks import compiled_shim
 from tests.chaos.history import NS_PER_MS, NS_PER_S, RecoveryPeriod
 from tests.chaos.load import OverloadMonitor
@@ -35,6 +37,7 @@ UsageByNode = dict[str, tuple[int, int, int]]
 """Process ID, file descriptor count and resident bytes, by node."""
 RECOVERY_TIMEOUT_NS = 20 * NS_PER_S
 """Longer than the checker allows, so that a slow recovery is still measured."""
+RESTORE_TIMEOUT_NS = RECOVERY_TIMEOUT_NS + SYNC_INTERVAL_NS
 MAX_RECOVERY_S = 600.0
 
 
@@ -93,6 +96,8 @@ class Lab:
         self.crashes: list[str] = []
         self.load = OverloadMonitor(self._pids, shape.lease_ms)
         self.shim = compiled_shim(directory)
+        self._histories: set[str] = set()
+        """The job histories that a majority of the servers has had, and so must have after every fault."""
         self._stack = ExitStack()
 
     def __enter__(self) -> Self:
@@ -149,7 +154,10 @@ class Lab:
         return named.pop() if alike and is_led else None
 
     def wait_for_recovery(self) -> bool:
-        """Wait until all agents run and agree on a leader for a lease; return False on timeout."""
+        """Wait until all agents run and agree on a leader for a lease, and the records are back.
+
+        Return False if there is no leader in time.
+        """
         self.look_for_crashes()
         begin, answered = now_ns(), None
         agreement = LeaderAgreementTracker(self.agreed, self.shape.lease_ms * NS_PER_MS)
@@ -158,13 +166,31 @@ class Lab:
             answered = now_ns()
             self._wait_for(agreement.lasts, "all nodes agree on a leader")
         except AssertionError:
-            self.timeline.recoveries.append(RecoveryPeriod(begin, answered, None, now_ns()))
+            self.timeline.recoveries.append(RecoveryPeriod(begin, answered, None, now_ns(), None))
             self.timeline.log("no faults, but the nodes do not agree on a leader")
             return False
-        self.timeline.recoveries.append(RecoveryPeriod(begin, answered, agreement.since, now_ns()))
         took_s = (agreement.since - begin) / NS_PER_S
         self.timeline.log(f"recovered; {agreement.on} leads, {took_s:.2f} s after the last fault")
+        restored = self._wait_for_histories()
+        self.timeline.recoveries.append(RecoveryPeriod(begin, answered, agreement.since, now_ns(), restored))
         return True
+
+    def _wait_for_histories(self) -> int | None:
+        """Wait until no job history is missing, and return the time; None on timeout."""
+        try:
+            self._wait_for(lambda: not self._missing_histories(), "the records return", RESTORE_TIMEOUT_NS)
+        except AssertionError:
+            self.timeline.log(f"most servers lack {', '.join(sorted(self._missing_histories()))}")
+            return None
+        self.timeline.log(f"most servers have all {len(self._histories)} job histories")
+        return now_ns()
+
+    def _missing_histories(self) -> set[str]:
+        """Return the job histories that a majority of the servers has had, and now lacks."""
+        copies = Counter(key for server in self.servers for key in server.job_histories())
+        stored = {key for key, count in copies.items() if count > self.shape.servers // 2}
+        self._histories |= stored
+        return self._histories - stored
 
     def flush_and_recover(self) -> bool:
         """Flush the servers, as an operator without a leader would; return whether the nodes recover."""
@@ -173,7 +199,9 @@ class Lab:
             server.ask("FLUSHALL")
         return self.wait_for_recovery()
 
-    def _wait_for(self, condition: Callable[[], bool], what: str) -> None:
+    def _wait_for(
+        self, condition: Callable[[], bool], what: str, timeout_ns: int = RECOVERY_TIMEOUT_NS
+    ) -> None:
         """Wait for `condition`, restarting the timeout after each overload.
 
         Raises:
@@ -184,7 +212,7 @@ class Lab:
         def outcome() -> str:
             if condition():
                 return "it holds"
-            is_hopeless = now_ns() - self.load.quiet_since(begin) > RECOVERY_TIMEOUT_NS
+            is_hopeless = now_ns() - self.load.quiet_since(begin) > timeout_ns
             return "hopeless" if is_hopeless else ""
 
         assert until(outcome, what, MAX_RECOVERY_S) == "it holds", what

@@ -27,8 +27,8 @@ from tests.support.polling import until
 
 DISK_MEGABYTES = 2
 SAMPLES = 20
-CONNECTIONS_PER_SERVER = 2
-"""One for requests and one for Pub/Sub."""
+CONNECTIONS_PER_SERVER = 3
+"""One for heartbeats and claims, one for bulk data and one for Pub/Sub."""
 
 
 class LabNode(Node):

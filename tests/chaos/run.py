@@ -23,6 +23,7 @@ from tests.chaos.checker import (
     is_alerted,
     promised,
     recovery_ns,
+    restore_ns,
     unalerted,
     unsuccessful,
 )
@@ -220,6 +221,7 @@ def report(outcome: RunResult) -> str:
         (period.agreed - period.begin) / NS_PER_S for period in history.recoveries if period.agreed
     ) or [0.0]
     longest_s = max((recovery_ns(history, period) for period in history.recoveries), default=0) / NS_PER_S
+    restore_s = max((restore_ns(history, period) for period in history.recoveries), default=0) / NS_PER_S
     overloaded_s = sum(overload.end - overload.begin for overload in history.overloads) / NS_PER_S
     unsuccessful_ticks = unsuccessful(history)
     alerted = sum(is_alerted(history, tick) for tick in unsuccessful_ticks)
@@ -230,6 +232,7 @@ def report(outcome: RunResult) -> str:
         f"{len(unsuccessful_ticks)} runs lost or failed, {alerted} alerted, {len(history.alerts)} messages",
         f"{len(took)} recoveries, leader after {took[len(took) // 2]:.2f} s (median), {took[-1]:.2f} s (max)",
         f"at most {longest_s:.2f} s of that while all answer, on a machine that is not overloaded",
+        f"the job histories were seen on the servers at most {restore_s:.2f} s later",
         f"(overloaded for {overloaded_s:.1f} s in all)",
         *map(format_usage, history.sizes),
         *(f"{count:6} {kind}" for kind, count in sorted(counts(history).items())),

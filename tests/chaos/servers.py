@@ -11,11 +11,13 @@ from leader.demo.local_servers import LocalRedisServers
 from tests.chaos.clocks import WallClock
 from tests.chaos.disk import fill, mount, unmount
 from tests.chaos.redis import Connection
+from tests.support.node import CLUSTER
 from tests.support.polling import until
 from tests.support.ports import free_port
 
 DISK_MEGABYTES = 48
 SYNC_TIMEOUT_S = 10.0
+JOINED_HASH_KEYS = "return table.concat(redis.call('HKEYS', KEYS[1]), ' ')"
 WRAPPER = """#!/bin/sh
 exec env {environment} {program} "$@"
 """
@@ -92,6 +94,12 @@ class Server:
     def ask(self, *words: str) -> bytes:
         """Send one command on a new connection and return the raw reply."""
         return self._process.execute(0, *words)
+
+    def job_histories(self) -> set[str]:
+        """Return the keys of the job histories that the server stores."""
+        with self.connect() as connection:
+            keys = connection.ask("EVAL", JOINED_HASH_KEYS, "1", f"leader:{CLUSTER}:records").split()
+        return {key for key in keys if key.startswith("history/")}
 
     def fill_disk(self) -> None:
         """Fill the server's disk."""

@@ -7,7 +7,7 @@ from pathlib import Path
 from leader.alerts.messages import AlertMessage
 from leader.alerts.notification_policy import Alert, Notification
 from leader.alerts.notifications import AlertCommandRunner
-from leader.alerts.problems import Problem, ProblemKind
+from leader.problems.model import Problem, ProblemKind
 from tests.chaos.alerts import FILE, AlertReader, jobs_section
 from tests.chaos.history import Tick
 from tests.chaos.ticks import JOBS, next_tick

@@ -3,6 +3,7 @@
 from itertools import islice, pairwise
 
 from leader.config.load import load
+from leader.election.configuration import compatibility_key
 from tests.chaos.changes import steps
 from tests.support.agents import Settings, short_directory
 
@@ -18,7 +19,7 @@ def test_each_quorum_change_step_is_adjacent_to_previous_one() -> None:
         configurations = []
         for step in (FIRST, *islice(steps(FIRST, SPARE, "1200ms"), ONE_ROUND)):
             file.write_text(step.text("a"))
-            configurations.append(load(str(file)).configuration())
+            configurations.append(compatibility_key(load(str(file))))
     assert all(after.is_adjacent_to(before) for before, after in pairwise(configurations))
     assert [configuration.generation for configuration in configurations] == list(range(1, ONE_ROUND + 2))
 

@@ -36,7 +36,6 @@ def run_chaos(*options: str, keeps_in: str = "/tmp") -> "subprocess.CompletedPro
 @pytest.mark.xdist_group("chaos")
 @pytest.mark.needs("root", "unshare", "nsenter", "gcc")
 @pytest.mark.timeout(TIMEOUT_S)
-@pytest.mark.extended
 def test_chaos_run_violates_no_guarantee(figures: Callable[[str], None]) -> None:
     """Half a minute of faults on five agents and real servers causes no second leader, crash or leak."""
     done = run_chaos("--minutes", "0.5", "--seed", "587", "--no-alert-wait")
@@ -49,7 +48,6 @@ def test_chaos_run_violates_no_guarantee(figures: Callable[[str], None]) -> None
 @pytest.mark.xdist_group("chaos")
 @pytest.mark.needs("root", "unshare", "nsenter", "gcc")
 @pytest.mark.timeout(TIMEOUT_S)
-@pytest.mark.extended
 def test_chaos_run_detects_mutated_protocol() -> None:
     """The mutant keeps leading while only one server renews its lease, and so overlaps the next leader."""
     with short_directory() as directory:

@@ -60,9 +60,30 @@ def fault_interval(
 
 
 def recovery(begin_ms: int, answered_ms: int | None, agreed_ms: int | None) -> RecoveryPeriod:
-    """Build a fault-free period in which the lab waited up to a minute for a leader."""
+    """Build a fault-free period in which the lab waited up to a minute for a leader. No record was lost."""
     answered, agreed = (None if ms is None else ms * NS_PER_MS for ms in (answered_ms, agreed_ms))
-    return RecoveryPeriod(begin_ms * NS_PER_MS, answered, agreed, begin_ms * NS_PER_MS + 60 * NS_PER_S)
+    return RecoveryPeriod(
+        begin_ms * NS_PER_MS, answered, agreed, begin_ms * NS_PER_MS + 60 * NS_PER_S, agreed
+    )
+
+
+def with_records_back(after_ms: int | None, kind: str = "server flushed") -> Callable[[History], None]:
+    """Return a change in which the records return this long after the leader, following such a fault."""
+
+    def change(history: History) -> None:
+        (period,) = history.recoveries
+        restored = None if after_ms is None else period.agreed + after_ms * NS_PER_MS
+        history.recoveries = [replace(period, restored=restored)]
+        history.faults.append(fault_interval(kind, 100, 200, "server:0"))
+
+    return change
+
+
+def with_late_records_after_an_earlier_eviction(history: History) -> None:
+    """Delay the records, with a recovery period between the eviction and the last fault."""
+    with_records_back(3001, "server evicting")(history)
+    history.answers += [no("b", 300), no("c", 300), yes("a", 1, 300)]
+    history.recoveries.insert(0, replace(recovery(200, 200, 200), end=400 * NS_PER_MS))
 
 
 def with_recovery(one: RecoveryPeriod, overload: Overload) -> Callable[[History], None]:
@@ -228,6 +249,10 @@ VIOLATIONS: dict[str, tuple[str, Callable[[History], None]]] = {
         "recovery",
         with_recovery(recovery(0, 100, None), Overload(0, 59 * NS_PER_S)),
     ),
+    "records that never return": ("recovery", with_records_back(None)),
+    "records too late": ("recovery", with_records_back(3001)),
+    "evicted records too late": ("recovery", with_records_back(63_001, "server evicting")),
+    "records too late after an earlier eviction": ("recovery", with_late_records_after_an_earlier_eviction),
     "no answer": ("recovery", lambda history: history.recoveries.append(recovery(0, None, None))),
     "an answer too late": (
         "recovery",
@@ -289,6 +314,8 @@ ALLOWED: dict[str, Callable[[History], None]] = {
     "a leader late by an overload": with_recovery(
         recovery(0, 100, 4000), Overload(1 * NS_PER_S, 2 * NS_PER_S)
     ),
+    "records as late as may be": with_records_back(3000),
+    "evicted records that wait for the periodic sync": with_records_back(63_000, "server evicting"),
     "an agent that starts slowly": with_recovery(recovery(0, 14_000, 14_100), Overload(0, 0)),
     "a leader whose clock was set before": with_clock_set(fault_interval(SET_CLOCK, 4050, 4090, "agent:c")),
     "a yes while the clock is set": with_clock_set(fault_interval(SET_CLOCK, 4200, 5200, "agent:c")),

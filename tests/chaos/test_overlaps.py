@@ -95,7 +95,6 @@ def test_every_fault_kind_belongs_to_a_group() -> None:
 @pytest.mark.xdist_group("chaos")
 @pytest.mark.needs("root", "unshare", "nsenter")
 @pytest.mark.timeout(TIMEOUT_S)
-@pytest.mark.extended
 def test_leader_and_redlock_both_elect_a_leader_without_faults() -> None:
     """Each has five nodes, behind the same proxies and with the same probes."""
     done = subprocess.run(

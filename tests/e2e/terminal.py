@@ -90,6 +90,6 @@ def on_terminal(command: Sequence[str], environment: Mapping[str, str]) -> Itera
 TAKE_TERMINAL = """
 import fcntl, os, sys, termios
 fcntl.ioctl(0, termios.TIOCSCTTY, 0)
-os.execv(sys.argv[1], sys.argv[1:])
+os.execvp(sys.argv[1], sys.argv[1:])
 """
 """Makes the terminal the controlling one, so that Ctrl-C reaches the program as a signal."""

@@ -1,39 +1,30 @@
 """A daily job under real cron on three nodes starts late exactly once, whatever made it miss its run."""
 
-import json
 import os
-import sys
-import time
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 
 import psutil
 import pytest
 
-from leader.alerts.notifications import NOTIFICATION_TIMEOUT_S
-from leader.base.clock import utc_iso
+from tests.e2e.daily_jobs import (
+    AGENT,
+    LAUNCH,
+    DailyJobs,
+    daily_cluster,
+    obstacles,
+    saved,
+    stamp_of,
+    wait_until_startable,
+)
 from tests.e2e.released import install_release
-from tests.support.cron_cluster import MINUTE_S, CronCluster, CronNode, cron_cluster, needs_cron_cluster
-from tests.support.job_api import operate, request, status_of
-from tests.support.node import CLUSTER, PROJECT
+from tests.support.cron_cluster import CronCluster, CronNode, needs_cron_cluster
+from tests.support.job_api import operate, status_of
 from tests.support.polling import always, until
-from tests.support.receivers import SHORT_DELAYS_SCRIPT
 
 pytestmark = [needs_cron_cluster, pytest.mark.slow, pytest.mark.timeout(420)]
-LAUNCHER = (PROJECT / "packaging/cron/leader-catch-up").read_text()
-SHORT_UPDATE_INTERVAL = """
-from leader import __version__
-if not __version__.startswith("0.2."):
-    from leader.catch_up import service
-    service.UPDATE_INTERVAL_NS //= 5
-"""
-AGENT = SHORT_UPDATE_INTERVAL + SHORT_DELAYS_SCRIPT.format(
-    minute_ms=2000, boot_minutes=10**12, timeout_s=NOTIFICATION_TIMEOUT_S, waits_for_signal=False
-)
-"""The agent with alert minutes and catch-up updates of two seconds. Cron's minutes are real."""
 STEPS = "stamped", "claimed", "saved", "running"
 PAUSES = """
 import asyncio, pathlib
@@ -62,126 +53,13 @@ async def save_between_pauses(self, request):
 CatchUpService.check_late_run, JobCoordinator.save_start = check_after_pause, save_between_pauses
 """
 """Makes the agent hold a late start at the step in the job's name, while that job has a pause file."""
-LAUNCH = "job", "catch-up", "--timeout=20s"
-"""With an option, the command does not wait for the agent's signal."""
-LATE_START_TIMEOUT_S = 150
-LATE_MESSAGE = "backup missed its scheduled run, and started"
-
-
-class DailyJobs:
-    """A cluster whose jobs are all due once, at `minute`."""
-
-    def __init__(self, cluster: CronCluster) -> None:
-        self.cluster = cluster
-        self.minute = cluster.next_minute() + 10
-        self.tick_ms = self.minute * MINUTE_S * 1000
-        self.agent = AGENT
-        self.crontab = "SHELL=/usr/bin/leader-once\n"
-        self.add_line("backup", command=f"echo $LEADER_TICK > {cluster.directory}/tick; record backup")
-
-    def add_line(self, job: str, setting: str = "6h", *, command: str = "", minutes_before: int = 0) -> None:
-        """Add a daily line to the crontab that `prepare` installs."""
-        due = time.localtime((self.minute - minutes_before) * MINUTE_S)
-        settings = f"LEADER_JOB={job}" + (f" LEADER_CATCH_UP={setting}" if setting else "")
-        self.crontab += f"{due.tm_min} {due.tm_hour} * * * root {settings}; {command or f'record {job}'}\n"
-
-    def prepare(self, node: CronNode, *, has_launcher: bool = True) -> None:
-        """Install the crontabs and an alert command."""
-        command = f'echo "$LEADER_TEXT" >> {self.cluster.directory}/messages'
-        node.configure(replace(self.cluster.settings, more=f"[jobs]\non_trouble = {json.dumps([command])}"))
-        node.program = sys.executable, "-c", self.agent
-        node.write_crontab(self.crontab)
-        if has_launcher:
-            node.write_crontab(LAUNCHER, "leader-catch-up")
-
-    def start(self, *, has_launchers: bool = True, older: str = "") -> CronNode:
-        """Start all nodes, wait until each has saved what an outage needs, and return the leader."""
-        for node in self.cluster.nodes.values():
-            self.prepare(node, has_launcher=has_launchers and node.name != older)
-        leader = self.cluster.start()
-        for node in self.cluster.nodes.values():
-            until(partial(has_saved_evidence, node, older), f"{node} has saved its evidence", 90)
-        epoch_key = f"leader:{CLUSTER}:data-epoch"
-        for index in range(3):
-            until(partial(self.cluster.quorum.execute, index, "HGET", epoch_key, "id"), "a data epoch begins")
-        return leader
-
-    def skip_the_run(self) -> None:
-        """Move the clocks to some minutes after the run was due. The next launchers run in 20 s."""
-        self.cluster.skip_to_minute(20, at_least=self.minute + 4)
-
-    def stop_crons(self) -> None:
-        """Stop cron on every node."""
-        for node in self.cluster.nodes.values():
-            node.stop_cron()
-
-    def start_crons(self) -> None:
-        """Start cron on every node whose agent runs."""
-        for node in self.cluster.nodes.values():
-            if node.runs:
-                node.start_cron()
-
-    def skip_to_the_launchers(self) -> None:
-        """Wait until every node has the miss, and then shorten the wait for cron's next minute."""
-        # Moving the clocks kills the agents, which must not lose a miss that they are still recording.
-        for node in self.cluster.nodes.values():
-            until(lambda node=node: status_of(node, "backup").get("recent") == ["missed"], "the miss", 90)
-        self.skip_the_run()
-
-    def messages(self) -> list[str]:
-        """Return the notified lines about the job backup."""
-        file = self.cluster.directory / "messages"
-        return [line for line in file.read_text().splitlines() if "backup" in line] if file.exists() else []
-
-    def assert_one_late_start(self) -> None:
-        """Wait for the late start, and check its time, its history, its message and that it stays alone."""
-        cluster = self.cluster
-        until(lambda: cluster.runs("backup"), "the late start", LATE_START_TIMEOUT_S)
-        leader = cluster.nodes[cluster.runs("backup")[0].node]
-        until(lambda: status_of(leader, "backup")["recent"] == ["done"], "the run replaces the miss")
-        assert (cluster.directory / "tick").read_text().strip() == utc_iso(self.tick_ms)
-        header, row = leader.run("jobs", "backup").output.splitlines()[-2:]
-        assert dict(zip(header.split(), row.split(), strict=True))["LATE"] != "-"
-        until(lambda: any(LATE_MESSAGE in line for line in self.messages()), "the message", 60)
-        for node in cluster.nodes.values():
-            if node.runs and "PYTHONPATH" not in node.environment:
-                assert node.run(*LAUNCH).code == 0
-        assert len(cluster.runs("backup")) == 1
-        assert [line for line in self.messages() if "was missed" not in line] == self.messages()[-1:]
-
-
-def saved(node: CronNode, pattern: str) -> str:
-    """Return the text of the matching files in the node's state directory."""
-    return "".join(file.read_text() for file in node.state.glob(pattern))
-
-
-def has_saved_evidence(node: CronNode, older: str) -> bool:
-    """Return whether the node has saved the checked time, the age of the lines, and the three candidates."""
-    records = saved(node, "records-*.log")
-    # While an older agent runs, no line history is kept.
-    has_history = bool(older) or "line-history/" in records
-    has_candidates = node.name == older or saved(node, "starts-*.json").count('["default",') == 3
-    return "schedule-checks/" in records and has_history and has_candidates
-
-
-def obstacles(node: CronNode) -> dict[str, str]:
-    """Return the reason why each missed run waits, by job."""
-    return {run["job"]: run["obstacle"] for run in request(node, "/v1/catch-up")[1].get("missed_runs", ())}
-
-
-def stamp_of(node: CronNode, job: str) -> Path:
-    """Return the path of the stamp of the node's launcher."""
-    return node.machine.directory / f"lib/leader-catch-up/{job}:default"
 
 
 @pytest.fixture
 def jobs() -> Iterator[DailyJobs]:
     """Provide three nodes that are not started yet."""
-    with cron_cluster(lease="10s") as cluster:
+    with daily_cluster() as cluster:
         yield DailyJobs(cluster)
-        # Pytest shows this only after a failure.
-        for node in cluster.nodes.values():
-            print(node.log(), node.run("jobs").output, obstacles(node) if node.runs else "")  # noqa: T201
 
 
 def test_run_starts_late_after_the_majority_was_down(jobs: DailyJobs) -> None:
@@ -302,7 +180,7 @@ def test_forced_run_without_a_majority_cancels_the_late_start(jobs: DailyJobs) -
 
 @pytest.mark.needs("git")
 def test_released_agent_keeps_the_history_and_sends_no_false_alert(jobs: DailyJobs, tmp_path: Path) -> None:
-    """It follows during the late start, and then leads and sends the alerts."""
+    """It observes the late start, and then leads and sends the alerts."""
     cluster, release = jobs.cluster, install_release(tmp_path, "f38bcfb")
     old = cluster.nodes["c"]
     old.environment |= {"PYTHONPATH": str(release.library), "PYTHONSAFEPATH": "1"}
@@ -311,10 +189,12 @@ def test_released_agent_keeps_the_history_and_sends_no_false_alert(jobs: DailyJo
     jobs.stop_crons()
     jobs.skip_the_run()
     jobs.start_crons()
-    if cluster.wait_for_leader() is old:
-        assert old.run("step-down", "--force").code == 0
     jobs.assert_one_late_start()
     messages = jobs.messages()
+    old.configure(replace(old.settings, elections=cluster.settings.elections))
+    old.kill()
+    old.start()
+    cluster.settle()
     assert cluster.wait_for_leader().run("step-down", "--force", "--to", "c").code == 0
     until(old.leads, "the released agent leads")
     always(lambda: jobs.messages() == messages, "there is no further message", 10)
@@ -387,16 +267,6 @@ def assert_started_once_or_reported(cluster: CronCluster, names: list[str]) -> N
             assert not job.endswith(("stamped", "running")), job
             node = cluster.nodes["a"]
             until(lambda: status_of(node, job)["failure"], f"{job} is reported", 60)  # noqa: B023 - called at once
-
-
-def wait_until_startable(cluster: CronCluster, names: list[str]) -> CronNode:
-    """Return the node that may start all these jobs late."""
-
-    def find() -> CronNode | None:
-        expected = dict.fromkeys(names, "").items()
-        return next((node for node in cluster.nodes.values() if expected <= obstacles(node).items()), None)
-
-    return until(find, f"{names} may start late", 90)
 
 
 def allow_only(cluster: CronCluster, names: list[str], all_jobs: list[str]) -> None:

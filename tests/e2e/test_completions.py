@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from leader.claims.gap import DEFAULT_GAP_MS
 from leader.manual.__main__ import main
+from leader.model.gap import DEFAULT_GAP_MS
 from tests.e2e.terminal import on_terminal
 from tests.e2e.timeouts import STABLE_LEASE
 from tests.support.agents import PROJECT, Cluster, Node, Settings, quorum_of, short_directory

@@ -13,6 +13,7 @@ import psutil
 import pytest
 
 from leader.demo.chapters import ORDINARY_TICKS
+from leader.demo.crontab import GUARDS, ONCE
 from tests.e2e.terminal import INTERRUPT, on_terminal
 from tests.support.agents import PROJECT, short_directory
 from tests.support.polling import until
@@ -83,22 +84,32 @@ def read_until(process: "subprocess.Popen[str]", text: str) -> None:
     raise AssertionError(f"the demo ended without printing {text!r}")
 
 
+def table_rows(output: str, title: str) -> dict[str, list[str]]:
+    """Return the cells of the table whose first column has this title, by the first cell of each row."""
+    lines = output.partition(f"\n{title} ")[2].partition("\n\n")[0].splitlines()[1:]
+    return {row[0]: row[1:] for row in (re.split(r"  +", line) for line in lines)}
+
+
 @pytest.mark.timeout(180)
 def test_piped_demo_completes_all_chapters_and_cleans_up(place: Path) -> None:
-    """It measures each recovery time and counts the ticks."""
+    """It measures each recovery time and counts the runs."""
     with demo(place) as process:
         told, _ = process.communicate(timeout=160)
     assert process.returncode == 0, told
     assert re.findall(r"^(\d)\. ", told, re.MULTILINE) == [str(n) for n in range(1, CHAPTERS + 1)]
-    table = told.partition("MEASURED")[2].splitlines()[1:]
-    rows = {row[0]: row[1:] for row in (re.split(r"  +", line) for line in table)}
+    rows, guards = table_rows(told, "MEASURED"), table_rows(told, "GUARD")
     assert rows.keys() >= TIMES
     assert all(row[-1] == "ok" for row in rows.values()), told
     assert all(re.fullmatch(r"\d+ ms|\d+\.\d\d s", rows[what][0]) for what in TIMES)
-    assert rows["ticks run twice"][0] == "0"
+    assert rows["runs started twice"][0] == "0"
     assert "attempt 3 succeeded" in told
     # A slow tick delays the next one, so only the ticks that the chapters wait for are certain.
-    assert int(rows["ticks"][0]) > ORDINARY_TICKS
+    for guard in GUARDS:
+        due, ran_once, waiting, lost, twice = map(int, guards[guard])
+        assert (due, twice) == (ran_once + waiting + lost, 0), told
+        assert ran_once > ORDINARY_TICKS
+        # The loss of the majority spans at least one tick, which `is-leader` cannot wait out.
+        assert lost > 0 or guard == ONCE, told
     assert "\x1b" not in told
     wait_until_all_are_gone(place)
     assert list(place.iterdir()) == []
@@ -107,12 +118,13 @@ def test_piped_demo_completes_all_chapters_and_cleans_up(place: Path) -> None:
 def test_live_demo_exits_0_on_ctrl_c_and_cleans_up(place: Path) -> None:
     """Ctrl-C is the normal way to end it, so it prints the closing table."""
     with on_terminal(DEMO, environment(place)) as terminal:
+        give_service_priority(terminal.process.pid)  # a check that fails under load would make it exit 1
         terminal.shows("node-1")
         terminal.shows("leads with term")
         terminal.shows("kill -9 of the agent")
         terminal.press(INTERRUPT)
         assert terminal.ends() == 0
-    assert "ticks run twice" in terminal.output
+    assert "runs started twice" in terminal.output
     assert "Traceback" not in terminal.output
     wait_until_all_are_gone(place)
     assert list(place.iterdir()) == []
@@ -122,7 +134,7 @@ def test_live_demo_exits_after_given_seconds(place: Path) -> None:
     """The option is meant for recordings."""
     with on_terminal([*DEMO, "--seconds", "1"], environment(place)) as terminal:
         assert terminal.ends() == 0
-    assert "ticks run twice" in terminal.output
+    assert "runs started twice" in terminal.output
 
 
 def test_story_exits_130_on_ctrl_c_and_cleans_up(place: Path) -> None:

@@ -278,7 +278,7 @@ def test_cron_failover_works_to_and_from_a_released_agent(commit: str, tmp_path:
 
 @pytest.mark.parametrize("commit", RELEASES_WITH_RECORDS)
 def test_hung_cron_hands_over_to_a_released_agent(commit: str, tmp_path: Path) -> None:
-    """That agent announces no calls, so its crontab is the evidence."""
+    """An agent of version 0.2 announces no calls, so its crontab is the evidence."""
     release = install_release(tmp_path, commit)
     with ranked_cluster() as cluster:
         cluster.nodes["b"].program = release.command

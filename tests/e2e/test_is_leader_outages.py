@@ -13,6 +13,7 @@ from tests.support.polling import until
 pytestmark = [needs_cron_cluster, pytest.mark.slow, pytest.mark.timeout(180)]
 CRONTAB = "* * * * * root leader is-leader && record job\n"
 EVENT = "scheduled jobs may not have run"
+SCANNED = "crontabs scanned"
 
 
 @pytest.fixture
@@ -43,7 +44,8 @@ def start(cluster: CronCluster, minute_in_s: int = 22, min_lead_s: int = 3) -> t
     """
     leader = cluster.start(minute_in_s)
     (follower,) = cluster.others(leader)
-    until(lambda: all(has_saved(node, "is-leader-checks/") for node in (leader, follower)), "a checkpoint")
+    for table in ("is-leader-checks/", "is-leader-lines/"):
+        until(lambda table=table: has_saved(leader, table) and has_saved(follower, table), "a checkpoint")
     return leader, follower, int((cluster.time() + min_lead_s) // MINUTE_S) + 1
 
 
@@ -82,6 +84,26 @@ def test_run_lost_to_unpublished_cron_failure_is_reported(cluster: CronCluster) 
     cluster.sleep_until(minute, 4)
     assert leader.stop() == 0
     follower.start()
+    assert_loss_is_reported(cluster, follower, minute)
+
+
+def test_line_added_during_outage_hides_no_run_of_another_line(cluster: CronCluster) -> None:
+    """The next leader gets the edited crontab after the lost run, so all its lines look new."""
+    leader, follower, minute = start(cluster, minute_in_s=50, min_lead_s=10)
+    assert cluster.quorum is not None
+    for node in (follower, leader):
+        node.kill()
+    cluster.skip_to_minute(50, at_least=minute + 1)
+    for index in (1, 2):
+        cluster.quorum.kill(index)
+    # File times are not on the cluster's shifted clock, so the agent must see the crontab appear.
+    follower.remove_crontab()
+    scans = follower.log().count(SCANNED)
+    follower.start()
+    until(lambda: follower.log().count(SCANNED) > scans, "the agent finds no crontab")
+    follower.write_crontab(f"{CRONTAB}0 3 29 2 * root leader is-leader && record added\n")
+    until(lambda: follower.log().count(SCANNED) > scans + 1, "the agent finds the edited crontab")
+    cluster.quorum.start()
     assert_loss_is_reported(cluster, follower, minute)
 
 

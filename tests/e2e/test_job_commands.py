@@ -14,12 +14,12 @@ from pathlib import Path
 import pytest
 
 from leader.cron.dialects import DEBIAN
+from leader.cron.job_context import cron_environment
 from leader.cron.job_lines import read_job_lines
-from leader.cron.manual_run import cron_environment
 from leader.errors import Refused
-from leader.job_history.status import JobStatus
 from leader.jobs.crontab_shell import current_user
 from leader.jobs.line_name import job_name_for_line
+from leader.model.job_status import JobStatus
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.inventories import CrontabTree, inventory_of
 from tests.support.job_api import operate, run_job, status_of

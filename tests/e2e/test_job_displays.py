@@ -18,7 +18,6 @@ from tests.support.job_api import request, run_job, status_of
 from tests.support.polling import until
 
 pytestmark = [
-    pytest.mark.extended,
     pytest.mark.needs("root"),  # cron only loads system crontabs that root owns
     pytest.mark.timeout(180),
 ]

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.claims.runs import RunState
+from leader.model.runs import RunState
 from tests.e2e.installed import run
 from tests.support.agents import short_directory
 from tests.support.pages import blocks

@@ -483,32 +483,11 @@ def test_ordinary_user_may_claim_only_as_group_member(cluster: Cluster, job: str
         assert complaint.rstrip().endswith("put it in the group games: adduser nobody games")
 
 
-@pytest.mark.parametrize(
-    ("words", "told"),
-    [
-        (["--", "true"], "name the job"),
-        (["a", "b", "--", "true"], "one job at a time"),
-        (["a"], "no command is given"),
-        (["a", "--wait", "40s", "--", "true"], "a late node could run the job twice"),
-        (
-            ["a", "--gap", "1m", "--wait", "51s", "--", "true"],
-            "is more than --gap minus 10s, 50s: a late node",
-        ),
-        (["a", "--gap", "soon", "--", "true"], "--gap"),
-        (["a", "--overlap", "maybe", "--", "true"], "use allow or skip"),
-        (["a", "--skipped-exit", "255", "--", "true"], "from 0 to 254"),
-        (["a/b", "--", "true"], "cannot be a name"),
-        (["a", "-c", " "], "the line is empty"),
-        (["a", "-c", "cd", "/srv"], "put the whole line after -c in quotes"),
-        (["a", "-c", "true", "--", "true"], "there are two commands"),
-        (["a", "--election", "nope", "--", "true"], "there is no election 'nope'; there is: default"),
-    ],
-)
-def test_once_usage_error_exits_2_with_one_line(cluster: Cluster, words: list[str], told: str) -> None:
+def test_once_exits_2_for_an_unknown_election(cluster: Cluster) -> None:
     """Nothing is started."""
-    ended = cluster.wait_for_leader().run("once", *words)
+    ended = cluster.wait_for_leader().run("once", "a", "--election", "nope", "--", "true")
     assert (ended.code, ended.output, len(ended.stderr.splitlines())) == (2, "", 1)
-    assert told in ended.stderr
+    assert "there is no election 'nope'; there is: default" in ended.stderr
 
 
 def test_once_without_agent_exits_75_after_wait(cluster: Cluster, job: str) -> None:

@@ -15,7 +15,7 @@ from tests.support.node import PROJECT
 from tests.support.pages import all_pages_text, blocks
 
 MANUAL = all_pages_text()
-LAUNCHER_LINE = "* * * * *  root  leader job catch-up\n"
+LAUNCHER_LINES = "* * * * *  root  leader job catch-up\n", "* * * * *  leader job catch-up\n"
 """The only documented crontab line that must run on every node, and so has no guard."""
 QUORUM = (
     '[quorum]\ninstances = ["redis://10.0.0.11:6379", "redis://10.0.1.11:6379", "redis://10.0.2.11:6379"]\n'
@@ -84,7 +84,7 @@ def test_readme_starts_with_both_crontab_guards() -> None:
     assert shell.startswith("SHELL=/usr/bin/leader-once\n")
 
 
-@pytest.mark.parametrize("block", [block for block in blocks("crontab") if block != LAUNCHER_LINE])
+@pytest.mark.parametrize("block", [block for block in blocks("crontab") if block not in LAUNCHER_LINES])
 def test_every_crontab_line_has_five_fields_and_a_guard(block: str) -> None:
     """A line copied into a crontab is one that cron takes; the shell guards all lines below it."""
     guard = r"leader (?:is-leader && \S|once \S.* (?:--|-c) \S)"

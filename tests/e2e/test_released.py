@@ -25,7 +25,6 @@ from tests.support.polling import WAIT_TIMEOUT_S, until
 from tests.support.watch import LeaderMonitor
 
 pytestmark = [
-    pytest.mark.extended,
     pytest.mark.xdist_group("released"),
     pytest.mark.needs("git"),
     pytest.mark.timeout(180),

@@ -8,9 +8,9 @@ import pytest
 
 from leader import __version__
 from leader.api.run_reporting import JobRunLivenessConnection
-from tests.e2e.released import RELEASES_WITH_RECORDS, Release, install_release
+from tests.e2e.released import RELEASES_WITH_CATCH_UP, RELEASES_WITH_RECORDS, Release, install_release
 from tests.integration.long_leases import seed_released_lease
-from tests.support.agents import Cluster, Node, ProcessResult, Settings, quorum_of, short_directory
+from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.example_jobs import install_crontab
 from tests.support.inventories import inventory_of
 from tests.support.job_api import claim, request, run_job, status_of
@@ -20,17 +20,28 @@ from tests.support.receivers import Receiver, receiver, start_with_short_minutes
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.needs("git", "root", "curl"),
-    pytest.mark.xdist_group("released-records"),
     pytest.mark.timeout(240),
 ]
 RETRY_OPTIONS = "--retries", "1", "--retry-delay", "0"
 both_directions = pytest.mark.parametrize("names", [("old", "new"), ("new", "old")], ids="-to-".join)
 
 
-@pytest.fixture(scope="module", params=RELEASES_WITH_RECORDS)
-def release(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Release:
-    """Install each release that has shared records."""
-    return install_release(tmp_path_factory.mktemp("released"), request.param)
+@pytest.fixture(
+    scope="module",
+    params=[
+        pytest.param(commit, marks=pytest.mark.xdist_group(f"released-records-{commit}"))
+        for commit in RELEASES_WITH_RECORDS
+    ],
+)
+def commit(request: pytest.FixtureRequest) -> str:
+    """Each release that has shared records. Their tests run side by side."""
+    return request.param
+
+
+@pytest.fixture(scope="module")
+def release(commit: str, tmp_path_factory: pytest.TempPathFactory) -> Release:
+    """Install the release."""
+    return install_release(tmp_path_factory.mktemp("released"), commit)
 
 
 @pytest.fixture
@@ -143,7 +154,7 @@ def wait_for_history(node: Node, job: str, *states: str) -> None:
 
 @pytest.mark.parametrize("cluster", ["20s"], indirect=True)
 def test_released_agent_keeps_retried_stopped_and_forced_runs_without_alert(
-    cluster: Cluster, pager: Receiver
+    cluster: Cluster, pager: Receiver, commit: str
 ) -> None:
     """It leads during the forced runs, so it would send any alert. A new term would end the retries."""
     new, old = cluster.nodes["new"], cluster.nodes["old"]
@@ -174,6 +185,12 @@ def test_released_agent_keeps_retried_stopped_and_forced_runs_without_alert(
         run_job(old, job)
         wait_for_history(new, job, "done", state)
     assert list(request(new, "/v1/job-attempts/retried")[1]["attempts"].values()) == [2]
+    if commit in RELEASES_WITH_CATCH_UP:
+        guard = old.begin("once", "older", "--", "sleep", "600")
+        wait_for_history(new, "older", "running")
+        output_of(new, "job", "stop", "older", "--timeout=30s")
+        assert guard.wait(WAIT_TIMEOUT_S) == 75
+        return
     _, run = claim(old, "older")
     with closing(JobRunLivenessConnection(run)) as connection:
         connection.maintain()
@@ -184,21 +201,26 @@ def test_released_agent_keeps_retried_stopped_and_forced_runs_without_alert(
 
 @pytest.mark.parametrize("cluster", ["20s"], indirect=True)
 @both_directions
-def test_failed_job_runs_once_if_guard_or_agent_is_released(cluster: Cluster, names: tuple[str, str]) -> None:
-    """Retries and the exit code of a repeated call need both to be current."""
+def test_failed_job_is_retried_only_if_guard_and_agent_support_it(
+    cluster: Cluster, names: tuple[str, str], commit: str
+) -> None:
+    """Retries and the exit code of a repeated call need version 0.3 on both sides."""
     node, other = (cluster.nodes[name] for name in names)
     node.start()
     until(node.leads, f"{node} leads")
     node.environment = other.environment
-    options = RETRY_OPTIONS if other.name == "new" else ()
+    has_retries = commit in RELEASES_WITH_CATCH_UP
+    options = RETRY_OPTIONS if has_retries or other.name == "new" else ()
     result = node.run("once", "upload", *options, "-c", "echo ran; exit 3")
-    assert (result.code, result.output) == (3, "ran\n")
-    assert ("too old for retries" in result.stderr) == bool(options)
-    assert node.run("once", "upload", "--", "echo", "ran") == ProcessResult(0, "", "")
+    assert (result.code, result.output) == (3, "ran\n" * (2 if has_retries else 1))
+    assert ("too old for retries" in result.stderr) == (bool(options) and not has_retries)
+    repeated = node.run("once", "upload", "--", "echo", "ran")
+    assert (repeated.code, repeated.output) == (3 if has_retries else 0, "")
+    assert has_retries or repeated.stderr == ""
     wait_for_history(node, "upload", "failed")
 
 
-def test_job_documents_match_the_released_schemas(cluster: Cluster, release: Release) -> None:
+def test_job_documents_match_the_released_schemas(cluster: Cluster, release: Release, commit: str) -> None:
     """These documents are newer than the ones that test_released.py checks."""
     node = cluster.nodes["new"]
     install_crontab(node, "0 3 29 2 * root leader once backup -- true\n")
@@ -207,7 +229,8 @@ def test_job_documents_match_the_released_schemas(cluster: Cluster, release: Rel
     inventory_of(node)
     create_records(node)
     run_job(node, "pay", 3)
-    for name in ("job-status", "inventory", "problems", "uncertain-runs"):
+    later = ("features", "safeguards") if commit in RELEASES_WITH_CATCH_UP else ()
+    for name in ("job-status", "inventory", "problems", "uncertain-runs", *later):
         release.check_schema(request(node, f"/v1/{name}")[1], name)
     release.check_schema(request(node, "/v1/job-status/backup")[1], "job-status")
 

@@ -229,6 +229,22 @@ def test_background_process_of_failed_attempt_prevents_retry(leader: Node, tmp_p
     assert "a process of the previous attempt is still running" in result.stderr
 
 
+@pytest.mark.parametrize(("ending", "attempts"), [("exit 3", 3), ("exit 255", 3), ("kill -KILL $$", 1)])
+def test_detached_daemon_prevents_retry_only_after_a_kill(
+    leader: Node, tmp_path: Path, ending: str, attempts: int
+) -> None:
+    """Programs such as gpg and ssh leave a helper in a session of its own."""
+    pid_file, job = tmp_path / "pids", f"helper-{os.urandom(4).hex()}"
+    # The substitution ends only when the daemon has detached and closed its output.
+    daemon = "setsid -f sh -c 'echo $$; exec sleep 600 >/dev/null' 2>/dev/null"
+    line = f"echo $({daemon}) >> {pid_file}; {ending}"
+    leader.run("once", job, "--retries", "2", "--retry-delay", "0", "-c", line)
+    pids = pid_file.read_text().split()
+    for pid in pids:
+        os.kill(int(pid), signal.SIGKILL)
+    assert len(pids) == attempts
+
+
 def test_child_inherited_from_calling_shell_does_not_prevent_retry(leader: Node) -> None:
     """A shell that executes the guard leaves it its background processes."""
     options = "--retries", "1", "--retry-delay", "0"
@@ -254,6 +270,12 @@ def test_input_from_open_pipe_is_passed_on_but_prevents_retry(leader: Node) -> N
         guard.stdin.flush()
         assert (guard.wait(WAIT_TIMEOUT_S), guard.stdout.read()) == (3, "first\n")
         assert "its input cannot be read again" in guard.stderr.read()
+
+
+def test_short_gap_variable_makes_next_call_a_new_run(leader: Node) -> None:
+    """A scheduler with seconds calls `leader-once` more often than the default gap allows."""
+    lines = [f"LEADER_JOB=frequent LEADER_GAP={gap} echo ran" for gap in ("1h", "1h", "1ms")]
+    assert [run_line(leader, line, b"").stdout for line in lines] == ["ran\n", "", "ran\n"]
 
 
 def test_outside_retry_gets_exit_code_of_failed_run_only_on_its_node(leader: Node, follower: Node) -> None:

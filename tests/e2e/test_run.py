@@ -108,19 +108,11 @@ def test_script_without_shebang_is_run_by_shell(leader: Node, tmp_path: Path) ->
 @pytest.mark.parametrize(
     ("words", "told"),
     [
-        ([], "no command is given: put it after --"),
-        (["true"], "no command is given: put it after --"),
-        (["--bogus", "--", "true"], "there is no option '--bogus'"),
-        (["--grace", "soon", "--", "true"], "--grace: "),
-        (["--grace"], "--grace needs a value"),
-        (["--grace", "--", "true"], "--grace needs a value"),
         (["--grace", "6s", "--", "true"], "--grace 6s is more than half of the lease, 10s"),
-        (["--forever=1", "--", "true"], "--forever takes no value"),
-        (["a", "b", "--", "true"], "one election at a time: leave out 'b'"),
         (["nope", "--", "true"], "there is no election 'nope' here; there is: default, o"),
     ],
 )
-def test_run_usage_error_exits_2_with_one_line(leader: Node, words: list[str], told: str) -> None:
+def test_run_exits_2_if_its_options_do_not_fit_the_agent(leader: Node, words: list[str], told: str) -> None:
     """Nothing is started."""
     ended = leader.run("run", *words)
     assert (ended.code, ended.output) == (2, "")

@@ -11,8 +11,6 @@ from tests.support.agents import Node, ProcessResult, Settings, quorum_of
 from tests.support.lone import standalone_node
 from tests.support.polling import WAIT_TIMEOUT_S, until
 
-pytestmark = pytest.mark.extended
-
 UNKNOWN, TRY_LATER = 3, 75
 COMMANDS = {
     "is-leader": (["is-leader"], UNKNOWN),

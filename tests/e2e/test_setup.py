@@ -60,11 +60,13 @@ def test_first_setup_rejects_invalid_input_and_missing_prerequisites(nodes: list
         f"leader setup --join {ADDRESS}": "paste the token at its prompt or pipe it in",
         f"leader setup {ADDRESS}:7380": f"leave out the port and write {ADDRESS}:",
         f"leader setup {ADDRESS},{UNUSED_ADDRESS}": "list 1, 3 or 5; with two machines",
+        f"leader setup --cluster 'a b' {ADDRESS}": "--cluster must be 1 to 64 letters",
+        "leader setup --join --cluster staging": "--cluster names a new cluster",
         "leader setup 10.0.0.256": "must have an IPv4 address of four numbers",
         "leader setup 127.0.0.1": "other machines cannot reach an address such as",
         "leader setup nobody.invalid": "nobody.invalid",
         f"leader setup redis://:sesame@{ADDRESS}": "write the same user into each URL, or none",
-        f"leader setup redis://{ADDRESS} < /dev/null": "refuses connections at",
+        f"leader setup redis://{ADDRESS} < /dev/null": "refuses connections",
         "echo sesame | leader setup --join": "the join token is invalid",
         "leader setup --join < /dev/zero": "the join token is invalid",
         f"mv /usr/bin/openssl /run; leader setup {ADDRESS}": "openssl is not installed",
@@ -103,6 +105,20 @@ def test_configured_node_rejects_other_cluster_and_unusable_tokens(nodes: list[S
     assert_refused(second, "leader setup --token", "a join token cannot include /run/server.pem")
     second.run(f"grep -v -e tls -e user -e password /run/leader.toml > {CONFIG_FILE}")
     assert_refused(second, "leader redis", "lists externally managed servers")
+
+
+def test_cluster_name_reaches_the_server_and_the_joining_node(nodes: list[Shell]) -> None:
+    """Only the first machine is told how others join. A repeated setup keeps the name."""
+    first, second = nodes
+    assert "To join from other machines" in first.run(f"leader setup --cluster staging {ADDRESS}").said
+    token = first.run("leader setup --token").said.strip()
+    first.run("leader redis > /run/redis.log 2>&1 &\nleader agent > /run/agent.log 2>&1 &")
+    assert first.run("leader wait --any --timeout 30s").code == 0
+    said, code = second.run(f"echo {token} | leader setup --join")
+    assert ("To join" in said, code) == (False, 0), said
+    assert first.run(f"leader setup {ADDRESS}").code == 0
+    assert all("cluster staging," in node.run("leader config check").said for node in nodes)
+    assert_refused(first, f"leader setup --cluster prod {ADDRESS}", "is a node of cluster staging")
 
 
 def test_setup_fails_if_redis_server_cannot_start(nodes: list[Shell]) -> None:

@@ -167,14 +167,6 @@ def test_election_status_ranks_both_nodes(leader: Node, candidate: Node) -> None
     assert [line[1] for line in ranked if "leads" in line] == [leader.name]
 
 
-def test_status_usage_error_exits_2_with_one_line(leader: Node) -> None:
-    """This covers an unknown option, a missing value and a second election."""
-    for options in (["--nope"], ["--timeout"], ["default", "reports"]):
-        said = leader.run("status", *options)
-        assert said.code == 2
-        assert is_one_line_error(said)
-
-
 def test_unknown_election_exits_2_and_lists_elections(leader: Node) -> None:
     """With and without --json."""
     for options in (["status", "nope"], ["status", "nope", "--json"]):
@@ -199,13 +191,6 @@ def test_status_with_hung_agent_exits_3_after_timeout(candidate: Node) -> None:
         said = candidate.run("status", "--timeout", "200ms")
     assert said.code == 3
     assert "--timeout" in said.stderr
-
-
-def test_invalid_timeout_exits_2(leader: Node) -> None:
-    """The error is one line."""
-    said = leader.run("status", "--timeout", "soon")
-    assert said.code == 2
-    assert is_one_line_error(said)
 
 
 def test_status_exits_1_silently_when_stdout_is_closed(leader: Node) -> None:
@@ -262,8 +247,8 @@ def test_status_on_terminal_is_coloured_and_fits_width(leader: Node) -> None:
     for environment, colour in ((coloured, True), ({**coloured, "NO_COLOR": "1"}, False)):
         with on_terminal(leader.command("status", *LONG_TIMEOUT), environment) as terminal:
             assert terminal.ends() == 0
-        assert ("\x1b[32m" in terminal.output) is colour
+        assert bool(re.match(r"\x1b\[1;3[1-3]m(OK|WARNING|CRITICAL): cluster ", terminal.output)) is colour
         assert ("\x1b" in terminal.output) is colour
         lines = re.sub(r"\x1b\[[0-9;]*m", "", terminal.output).splitlines()
         assert max(map(len, lines)) <= COLUMNS
-        assert re.search(rf"default\S* +\S*{leader.name}\b", terminal.output)
+        assert re.search(rf"{leader.name} \(this node\) leads default\b", terminal.output)

@@ -11,7 +11,7 @@ from tests.support.agents import Cluster, Settings, quorum_of, short_directory
 from tests.support.rounds import Plan, Rounds, make_ticker
 from tests.support.ticker import Tick
 
-pytestmark = [pytest.mark.extended, pytest.mark.xdist_group("ticks"), pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.xdist_group("ticks"), pytest.mark.timeout(240)]
 PLAN = Plan(round_s=9.5, jobs_per_round=2, skews={"a": 0.0, "b": -0.4, "c": 0.4})
 HALVES, FAULT_COUNT = 2, 9
 LINE = "leader once {{job}} --gap 16s --wait 6s -- {job} once {{job}}"

@@ -21,7 +21,6 @@ from tests.support.unix import UnixConnection
 from tests.unit.api.fakes import thread
 from tests.unit.api.lease_clock import long_lease_source
 
-pytestmark = pytest.mark.extended
 CONFIGURATION = example("gunicorn/gunicorn.conf.py")
 WORKERS = 3
 OBSERVATION_S = 0.5

@@ -26,7 +26,7 @@ from tests.support.examples import EXAMPLES, example
 from tests.support.polling import WAIT_TIMEOUT_S, until
 from tests.support.processes import running
 
-pytestmark = [pytest.mark.extended, pytest.mark.xdist_group("examples-web")]
+pytestmark = pytest.mark.xdist_group("examples-web")
 DJANGO = EXAMPLES / "django"
 APP = example("flask/app.py")
 STOPPED, UNREACHABLE = 75, 3

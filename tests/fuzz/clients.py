@@ -29,7 +29,7 @@ PATHS = [
     "/v1/events",
     "/v1/jobs", "/v1/jobs/report", "/v1/jobs/report/claim", "/v1/jobs/report/run", "/v1/jobs/report/end",
     "/v1/pause", "/v1/resume", "/v1/nodes/b/forget", "/metrics", "/livez", "/readyz", "/", "", "*", "//",
-    "/..",
+    "/..", "/v1/mute", "/v1/unmute", "/v1/annotations",
 ]  # fmt: skip
 NAMES = [
     "..", ".", "a/../b", "%2e%2e%2f", "%00", "%0d%0aX: y", "\x1b[31m", "%1b%5b31m", "é", "%ff", "a" * 65, "%",

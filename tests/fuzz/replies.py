@@ -10,7 +10,7 @@ from leader.claims import wire as jobs_wire
 from leader.claims.runs import JobRunsRedisRequest, ReadRuns
 from leader.election import wire
 from leader.election.rules.calls import MAX_TERM, HeartbeatReply, LeaseRequest, ObserveLease
-from leader.node.registry_reader import DAY_MS, read_index
+from leader.membership.reader import DAY_MS, read_index
 
 CALLS = [LeaseRequest("default", "x1", 6, ObserveLease())]
 TICKS = [JobRunsRedisRequest("report", ReadRuns())]
@@ -147,8 +147,8 @@ def check_heartbeat(reply: object) -> bool:
         outcome = wire.decode(reply, CALLS)
     except ValueError:
         return False
-    if isinstance(outcome, wire.AcceptedRedisHeartbeatReply):
-        _check_reply(outcome.reply)
+    if isinstance(outcome, HeartbeatReply):
+        _check_reply(outcome)
     return True
 
 

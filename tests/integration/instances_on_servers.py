@@ -22,7 +22,7 @@ from leader.election.rules.calls import (
     QuorumCompatibilityKey,
     RawNodeRegistryEntry,
 )
-from leader.node.registry_client import NodeRegistryClient
+from leader.membership.client import NodeRegistryClient
 from leader.redis_client.client import RedisServerClient
 from leader.redis_client.endpoint import RedisCredentials
 from tests.support.polling import until
@@ -105,7 +105,7 @@ class LeaseTestClient:
 
     async def registry(self) -> tuple[RawNodeRegistryEntry, ...]:
         """Return the instance's node registry."""
-        return await self.registry_client.read(self.instance, TIMEOUT_NS)
+        return await self.registry_client.read(self.instance)
 
     async def ask(self, operation: LeaseOperation, election: str = "default") -> LeaseOperationResult:
         """Send one operation, and return its result."""
@@ -120,9 +120,12 @@ async def lease_client(
     node: str = "n1",
     configuration: QuorumCompatibilityKey = CONFIGURATION,
     credentials: RedisCredentials | None = None,
+    lease_ns: int = 10 * TIMEOUT_NS,
 ) -> AsyncIterator[LeaseTestClient]:
     """Yield a lease client, and close it afterwards."""
-    instance = RedisServerClient(name, url, cluster="test", node=node, credentials=credentials)
+    instance = RedisServerClient(
+        name, url, cluster="test", node=node, credentials=credentials, lease_ns=lease_ns
+    )
     try:
         yield LeaseTestClient(instance, configuration)
     finally:

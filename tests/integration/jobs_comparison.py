@@ -17,10 +17,10 @@ import pytest
 from leader.agent.subscription import subscribe_to_cluster
 from leader.claims import redis_calls
 from leader.claims.redis_calls import call_jobs
-from leader.claims.runs import RunRecord
 from leader.demo.local_servers import LocalRedisServers
 from leader.election.heartbeat import HeartbeatSender
 from leader.election.rules.calls import LeaseRequest
+from leader.model.runs import RunRecord
 from leader.redis_client.client import RedisServerClient
 from leader.redis_client.connection import raise_on_error
 from leader.redis_client.script import LuaScript
@@ -133,7 +133,6 @@ class JobsComparison:
         _require_equal("replies", reply.results, expected.ticks.results)
         _require_equal("stored runs", stored, expected_stored)
         _require_equal("notifications", tuple(self._notifications), expected.runs)
-        _require_equal("malformed notifications", self.client.malformed_notices, 0)
         if len(call.requests) == 1:  # the states between the requests of a batch are not visible
             self.outcomes.update(classify(call.requests[0], before, expected, self._model))
 

@@ -3,16 +3,9 @@
 from collections.abc import Iterator
 from enum import Enum, auto
 
-from leader.claims.runs import (
-    MAX_STORED_RUNS,
-    ClaimScheduledRun,
-    JobRunsRedisRequest,
-    ReadRuns,
-    RunOperationVerdict,
-    RunRecord,
-    RunState,
-)
+from leader.claims.runs import ClaimScheduledRun, JobRunsRedisRequest, ReadRuns, RunOperationVerdict
 from leader.election.rules.calls import LeaseState
+from leader.model.runs import MAX_STORED_RUNS, RunRecord, RunState
 from tests.simulation.instance import InstanceSnapshot, ModelInstance, ScriptResult
 
 

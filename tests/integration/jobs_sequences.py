@@ -17,8 +17,6 @@ from leader.claims.runs import (
     JobRunsRedisRequest,
     ReadRuns,
     ReportRunOutcome,
-    RunRecord,
-    RunState,
 )
 from leader.election.rules.calls import (
     MAX_TERM,
@@ -30,6 +28,7 @@ from leader.election.rules.calls import (
     ReleaseLease,
     TakeLease,
 )
+from leader.model.runs import RunRecord, RunState
 from tests.integration.sequences import ServerFault
 from tests.simulation.instance import ModelInstance
 from tests.simulation.jobs_instance import StoredRun

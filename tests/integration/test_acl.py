@@ -14,21 +14,16 @@ import redis
 
 from leader.agent.subscription import subscribe_to_cluster
 from leader.claims.redis_calls import call_jobs
-from leader.claims.runs import (
-    CLAIM_TABLE_LIMIT,
-    ClaimScheduledRun,
-    JobRunsRedisRequest,
-    ReadRuns,
-    RunRecord,
-    RunState,
-)
+from leader.claims.runs import CLAIM_TABLE_LIMIT, ClaimScheduledRun, JobRunsRedisRequest, ReadRuns
 from leader.cli.main import main
 from leader.demo.local_servers import LocalRedisServers
 from leader.doctor.probe import MissingAclPermissions, find_missing_permissions
 from leader.election.rules.calls import ObserveLease, TakeLease
 from leader.errors import Refused
-from leader.node.registry_client import forget_on_server
+from leader.membership.client import forget_on_server
+from leader.model.runs import RunRecord, RunState
 from leader.reconfigure.purge import purge_server
+from leader.records.redis_calls import read_record_stamps
 from leader.redis_client import pubsub
 from leader.redis_client.connection import RedisConnection
 from leader.redis_client.endpoint import RedisCredentials, RedisEndpoint
@@ -100,7 +95,7 @@ def test_minimal_acl_suffices_for_agents_and_commands(capsys: pytest.CaptureFixt
             for node in (leader, other):
                 until(lambda node=node: not any(node.problems().values()), "all servers respond")
                 assert node.stop() == 0
-            assert run_in_process(capsys, other, "quorum", "--purge").count(" keys removed") == len(urls)
+            assert run_in_process(capsys, other, "quorum", "--purge").count(" removed") == len(urls)
         for quorum in quorums:
             with redis.Redis.from_url(second_database(quorum)) as client:
                 assert client.dbsize() == 0
@@ -182,11 +177,11 @@ async def test_every_rule_of_the_minimal_acl_is_needed(program: str, monkeypatch
 
 @each_server
 async def test_doctor_reports_each_missing_acl_rule(program: str) -> None:
-    """It reports exactly the rule that is missing."""
+    """It reports exactly the rule that is missing, except HSCAN, which ACLs of earlier releases lack."""
     with servers(program) as quorum:
         for right in RIGHTS:
             set_acl(quorum, *(rule for rule in RULES if rule != right))
-            assert (await missing_permissions(quorum)).rules == right
+            assert (await missing_permissions(quorum)).rules == ("" if right == "+hscan" else right)
 
 
 @each_server
@@ -228,6 +223,7 @@ async def send_all_request_kinds(quorum: LocalRedisServers) -> None:
             JobRunsRedisRequest("report", ReadRuns()),
         ):
             await ignore_refusal(call_jobs(hand.instance, [call], timeout_ns=TIMEOUT_NS))
+        await ignore_refusal(read_record_stamps(hand.instance))
         await ignore_refusal(forget_on_server(hand.instance, "nobody", TIMEOUT_NS))
         await eventually(lambda: bool(denied(quorum)) or has_received_ping(quorum))
         listening.cancel()

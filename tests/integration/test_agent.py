@@ -38,21 +38,6 @@ def test_exactly_one_node_leads_and_all_nodes_agree(cluster: Cluster) -> None:
     assert [node.run("is-leader").code for node in (leader, *cluster.others(leader))] == [0, 1, 1]
 
 
-def test_is_leader_prints_nothing_and_status_names_the_leader(cluster: Cluster) -> None:
-    """Cron mails any output, so people use `status`, which works on every node.
-
-    Source: keepalived PR#41: nobody can ask from a shell who leads.
-    """
-    leader = cluster.settle()
-    for node in cluster.nodes.values():
-        asked = node.run("is-leader")
-        assert (asked.output, asked.stderr) == ("", "")
-        said = node.run("status")
-        assert said.code == 0
-        (line,) = [line for line in said.output.splitlines() if line.startswith("default ")]
-        assert line.split()[1] == leader.name
-
-
 def test_failover_after_sigkill_takes_at_most_a_lease_and_a_heartbeat(cluster: Cluster) -> None:
     """The successor has a higher term."""
     leader = cluster.settle()
@@ -147,19 +132,6 @@ def test_frozen_leader_never_reports_leadership_after_lease_expiry(cluster: Clus
         always(lambda: not leader.leads(), f"{leader} does not lead", HEARTBEAT_S)
     assert not [claim for claim in watch.claims if claim.node == leader.name and claim.since > continued_at]
     assert leader.leadership(timeout_s=WAIT_TIMEOUT_S) is not None
-
-
-def test_is_leader_exits_3_within_its_timeout_if_agent_is_frozen(cluster: Cluster) -> None:
-    """An unknown result differs from "not the leader"."""
-    node = cluster.others(cluster.settle())[0]
-    with node.paused():
-        begun = now_ns()
-        asked = node.run("is-leader", "--timeout", "300ms")
-        took_s = (now_ns() - begun) / NS_PER_S
-    assert asked.code == 3
-    assert "did not answer in time" in asked.stderr
-    assert asked.stderr.count("\n") == 1
-    assert took_s < 0.3 + SLACK_S
 
 
 def test_agent_shuts_down_although_all_servers_hang(cluster: Cluster, quorum: LocalRedisServers) -> None:

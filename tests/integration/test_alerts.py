@@ -100,7 +100,7 @@ def test_problems_route_health_metrics_and_notifications_agree(cluster: Cluster,
     node, labels = start(cluster, "a"), '{election="default",leader_job="pay"}'
     run_job(node, "pay")
     run_job(node, "pay", 3)
-    expect(pager, ": leader job logs pay")
+    expect(pager, ": leader jobs pay")
     check(request(node, "/v1/problems")[1], "problems")
     until(
         lambda: "WARNING - job pay failed on a with exit code 3" in node.run("health").output, "health warns"
@@ -127,6 +127,28 @@ def test_config_test_alert_reports_success_and_failure(cluster: Cluster, pager: 
     node.configure(replace(node.settings, more=""))
     node.reload()
     assert request(node, "/v1/test-alert", {})[0] == 409
+
+
+def test_failure_points_to_job_logs_only_if_output_is_stored(cluster: Cluster, pager: Receiver) -> None:
+    """A command that redirects its output leaves nothing to show."""
+    seed_released_lease(cluster.quorum)
+    cluster.settings = replace(
+        cluster.settings, lease="10s", more=f"{cluster.settings.more}keep_output = true"
+    )
+    node = start(cluster, "a")
+    for job, redirection in (("printed", ""), ("logged", f">> {cluster.directory}/log 2>&1")):
+        assert node.run("once", job, "--", "sh", "-c", f"(echo broken; exit 3) {redirection}").code == 3
+    expect(pager, ": leader job logs printed", ": leader jobs logged")
+
+
+def test_machine_that_was_shut_down_is_reported_by_its_node_name(cluster: Cluster, pager: Receiver) -> None:
+    """Its agent has deregistered, so the status no longer lists it."""
+    seed_released_lease(cluster.quorum)
+    (follower,) = cluster.others(start(cluster))
+    follower.stop()
+    cluster.quorum.kill(0)
+    until(lambda: "(no spare leader; 2 of 3 Redis servers)" in str(pager.heard), "the alert arrives", 90)
+    assert f"{follower} is down, and Redis server " in str(pager.heard)
 
 
 @pytest.mark.slow

@@ -106,8 +106,7 @@ def test_node_with_different_quorum_settings_cannot_lead_and_says_why(
             lambda: text if "different server list, lease or generation" in (text := odd.reason()) else "",
             "the status shows the reason",
         )
-        assert f"written by node {leader.name}: give all nodes the same [quorum]" in reason
-        assert "`leader quorum`" in reason
+        assert f"written by node {leader.name}: compare with `leader quorum`" in reason
         until(lambda: reason in " ".join(odd.run("status", "default").output.split()), "the status shows it")
         always(lambda: not odd.leads(), "the node does not lead", LEASE_S * 2)
         assert odd.run("is-leader").code == 1

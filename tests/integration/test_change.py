@@ -8,12 +8,12 @@ from datetime import datetime, timedelta
 import pytest
 
 from leader.demo.local_servers import LocalRedisServers
-from leader.node.membership import SUCCESSOR_TIMEOUT_LEASES
+from leader.node.successor_waiter import SUCCESSOR_TIMEOUT_LEASES
 from tests.support.agents import LEASE_S, Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.polling import until
 from tests.support.watch import LeaderMonitor
 
-pytestmark = [pytest.mark.extended, pytest.mark.xdist_group("change")]
+pytestmark = pytest.mark.xdist_group("change")
 LEASE = "1s"
 
 

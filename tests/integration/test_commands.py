@@ -76,7 +76,7 @@ def test_quorum_reports_an_unreachable_server_in_one_line(pair: Cluster) -> None
     problem, verdict = asked.output.splitlines()[1:]
     assert f"{address}/0 refuses connections" in problem
     assert "start its server" in problem
-    assert verdict.startswith("generation 2 may not begin yet: 0 of 1 servers")
+    assert verdict.startswith("generation 2 may not begin yet: 0 of 1 Redis server stores")
 
 
 def test_purge_is_refused_while_agents_run(pair: Cluster) -> None:

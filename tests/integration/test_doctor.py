@@ -15,7 +15,7 @@ from leader.base.clock import wall_ms
 from leader.cli.doctor import check_configuration
 from leader.demo.local_servers import LocalRedisServers
 from leader.election.wire import registration_digest
-from leader.node.registry_entry import NodeRegistryEntry, encode
+from leader.membership.entry import NodeRegistryEntry, encode
 from leader.redis_client.error_replies import MINIMAL_ACL
 from tests.e2e.terminal import on_terminal
 from tests.support.agents import CLUSTER, HEARTBEAT_S, Cluster, Node, Settings, quorum_of, short_directory
@@ -78,7 +78,7 @@ def test_doctor_shows_progress_on_a_terminal() -> None:
             node.command("doctor", "--config", str(node.config)), node.base_environment()
         ) as terminal:
             terminal.shows("Watching the Redis servers and the other nodes for 2 s")
-            terminal.shows("Checked: ")
+            terminal.shows("agent-absent")
 
 
 def test_doctor_writes_no_keys_and_works_without_an_agent() -> None:

@@ -12,7 +12,6 @@ from leader.claims.redis_calls import call_jobs, read_run_digests
 from leader.claims.run_reports import RedisJobRequestWorker
 from leader.claims.runs import (
     CLAIM_TABLE_LIMIT,
-    MAX_STORED_RUNS,
     OLD_CLAIM_TABLE_LIMIT,
     ClaimScheduledRun,
     JobRunsRedisRequest,
@@ -20,12 +19,11 @@ from leader.claims.runs import (
     ReportRunOutcome,
     RunOperationResult,
     RunOperationVerdict,
-    RunRecord,
-    RunState,
     TickOperation,
 )
 from leader.demo.local_servers import LocalRedisServers
 from leader.election.rules.calls import LeaseHolder, ObserveLease, ReleaseLease, TakeLease
+from leader.model.runs import MAX_STORED_RUNS, RunRecord, RunState
 from leader.redis_client.client import RedisServerClient
 from leader.redis_client.problems import RedisRefusalError
 from tests.integration.instances_on_servers import (
@@ -196,7 +194,7 @@ async def test_stored_runs_and_jobs_are_limited(client: LeaseTestClient) -> None
     ]
     for first in range(0, len(calls), 100):
         await call_jobs(client.instance, calls[first : first + 100], timeout_ns=TIMEOUT_NS)
-    kept = await read_run_digests(client.instance, TIMEOUT_NS)
+    kept = await read_run_digests(client.instance)
     assert len(kept) == CLAIM_TABLE_LIMIT.kept_jobs
     assert "report" not in kept
 

@@ -13,7 +13,7 @@ from leader.election.rules.calls import (
     RawNodeRegistryEntry,
     TakeLease,
 )
-from leader.node.registry_client import forget_on_server
+from leader.membership.client import forget_on_server
 from leader.reconfigure.purge import purge_server
 from leader.redis_client.problems import RedisRefusalError
 from tests.integration.instances_on_servers import (
@@ -188,7 +188,6 @@ async def test_client_reports_server_version_and_round_trip_time(client: LeaseTe
     await client.send()
     assert client.instance.server.startswith(("Valkey ", "Redis "))
     assert 0 < (client.instance.round_trip_ns or 0) < TIMEOUT_NS
-    assert client.instance.problem is None
 
 
 async def test_purge_deletes_only_the_clusters_keys(

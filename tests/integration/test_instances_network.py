@@ -68,7 +68,6 @@ async def no_reply_problem(client: LeaseTestClient, *, times_out: bool = True) -
     with pytest.raises(RedisNoReplyError) as unanswered:
         await client.send(client.call(ObserveLease()), timeout_ns=timeout_ns)
     assert clock.now_ns() - began < timeout_ns + MAX_OVERRUN_MS * NS_PER_MS
-    assert client.instance.problem is unanswered.value.problem
     return unanswered.value.problem
 
 
@@ -300,7 +299,7 @@ async def test_handover_announcement_reaches_subscribers(
     assert received == [announcement]
 
 
-async def test_malformed_notifications_are_counted_and_ignored(
+async def test_malformed_notifications_are_ignored(
     client: LeaseTestClient, server: LocalRedisServers
 ) -> None:
     """Anybody may publish on a channel."""
@@ -308,8 +307,10 @@ async def test_malformed_notifications_are_counted_and_ignored(
     async with subscribed(client, server, received):
         for payload in ("", "[", "{}", json.dumps(["default"]), json.dumps([1] * 10), "[" * 100_000):
             admin(server, "PUBLISH", "leader:test:0", payload)
-        await eventually(lambda: client.instance.malformed_notices == 6)
-        assert received == []
+        seen = await client.ask(ObserveLease())
+        await client.ask(TakeLease(seen.record.version, holder(3), CONFIGURATION.lease_ms))
+        await eventually(lambda: bool(received))
+        assert [notice.record.holder for notice in received] == [holder(3)]
 
 
 async def test_subscription_is_restored_after_server_restart(

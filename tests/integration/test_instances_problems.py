@@ -11,16 +11,10 @@ import redis
 
 from leader.agent.subscription import subscribe_to_cluster
 from leader.claims.redis_calls import call_jobs, read_run_digests
-from leader.claims.runs import (
-    ClaimScheduledRun,
-    JobRunsRedisRequest,
-    ReadRuns,
-    ReportRunOutcome,
-    RunRecord,
-    RunState,
-)
+from leader.claims.runs import ClaimScheduledRun, JobRunsRedisRequest, ReadRuns, ReportRunOutcome
 from leader.election.rules.calls import LeaseVerdict, ObserveLease, TakeLease
-from leader.node.registry_client import forget_on_server
+from leader.membership.client import forget_on_server
+from leader.model.runs import RunRecord, RunState
 from leader.redis_client.endpoint import RedisCredentials
 from leader.redis_client.error_replies import MINIMAL_ACL, RedisProblemKind
 from leader.redis_client.problems import RedisNoReplyError, RedisProblem, RedisRefusalError
@@ -48,10 +42,7 @@ async def refusal_problem(client: LeaseTestClient) -> RedisProblem:
     """Send a request that the server must refuse, and return the problem."""
     with pytest.raises(RedisRefusalError) as refused:
         await client.send(client.call(ObserveLease()), registration="me")
-    problem = client.instance.problem
-    assert problem is not None
-    assert str(refused.value) == problem.message
-    return problem
+    return refused.value.problem
 
 
 async def test_writable_replica_does_not_vote(program: str) -> None:
@@ -126,7 +117,6 @@ async def test_too_few_replicas_is_reported(program: str) -> None:
             if "redis_version:6.2.6" in str(admin(quorum, "EVAL", "return redis.call('INFO')", "0")).split():
                 # This version does not apply the setting to scripts, so it still votes.
                 await client.send(client.call(ObserveLease()), registration="me")
-                assert client.instance.problem is None
             else:
                 assert (await refusal_problem(client)).kind is RedisProblemKind.TOO_FEW_REPLICAS
 
@@ -143,7 +133,6 @@ async def test_busy_script_is_reported_until_it_is_killed(program: str) -> None:
             quorum.execute(0, "SCRIPT", "KILL")
             await endless
             assert (await client.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
-            assert client.instance.problem is None
 
 
 async def test_max_clients_is_reported(program: str) -> None:
@@ -198,12 +187,11 @@ async def test_minimal_acl_allows_agent_operations(program: str) -> None:
                 await call_jobs(
                     client.instance, [JobRunsRedisRequest("report", operation)], timeout_ns=TIMEOUT_NS
                 )
-            await read_run_digests(client.instance, TIMEOUT_NS)
+            await read_run_digests(client.instance)
             assert [entry.node for entry in await client.registry()] == ["n1"]
             assert not await forget_on_server(client.instance, "nobody", TIMEOUT_NS)
             await client.send(registration="-")
             await eventually(lambda: len(received) == 1)
-            assert client.instance.problem is None
             await end(listening)
 
 
@@ -229,7 +217,6 @@ async def test_server_votes_without_permission_to_read_the_registry(program: str
             with pytest.raises(RedisRefusalError, match="does not let user agent run HGETALL") as refused:
                 await client.registry()
             await client.send(registration="me")
-            assert client.instance.problem is None
             admin(quorum, *str(refused.value).partition("there: ")[2].split())
             assert [entry.node for entry in await client.registry()] == ["n1"]
 
@@ -242,19 +229,15 @@ async def test_missing_key_permission_is_reported(program: str) -> None:
             assert (await refusal_problem(client)).message.endswith("ACL SETUSER agent ~leader:test:*")
 
 
-@pytest.mark.parametrize(("without", "rule"), [("resetchannels", "&leader:test:*"), ("-publish", "+publish")])
-async def test_server_votes_without_permission_to_publish(program: str, without: str, rule: str) -> None:
-    """A lost notification only causes a delay, so the reported problem says that the server votes."""
+@pytest.mark.parametrize("without", ["resetchannels", "-publish"])
+async def test_server_votes_without_permission_to_publish(program: str, without: str) -> None:
+    """A lost notification only causes a delay."""
     with servers(program) as quorum:
         admin(quorum, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *ACL.split(), without)
         async with lease_client(quorum.urls[0], credentials=AGENT) as client:
             seen = await client.ask(ObserveLease())
             answer = await client.ask(TakeLease(seen.record.version, holder(5), CONFIGURATION.lease_ms))
             assert answer.verdict is LeaseVerdict.GRANTED
-            problem = client.instance.problem
-            assert problem is not None
-            assert problem.votes
-            assert problem.message.endswith(f"ACL SETUSER agent {rule}")
 
 
 @pytest.mark.parametrize(
@@ -266,14 +249,10 @@ async def test_server_votes_without_permission_to_subscribe(program: str, withou
         admin(quorum, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *ACL.split(), without)
         async with lease_client(quorum.urls[0], credentials=AGENT) as client:
             listening = asyncio.create_task(subscribe_to_cluster(client.instance, lambda _notice: None))
-            await eventually(lambda: client.instance.problem is not None)
-            problem = client.instance.problem
-            assert problem is not None
-            assert problem.votes
-            assert problem.message.endswith(f"ACL SETUSER agent {rule}")
+            await eventually(lambda: b"agent" in quorum.execute(0, "ACL", "LOG"))
             assert (await client.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
             admin(quorum, "ACL", "SETUSER", "agent", rule)
-            await eventually(lambda: client.instance.problem is None)
+            await eventually(lambda: b"leader:test:0" in quorum.execute(0, "PUBSUB", "CHANNELS"))
             await end(listening)
 
 

@@ -7,8 +7,8 @@ import redis
 
 from leader.base.capacity import MAX_LINES
 from leader.base.clock import wall_ms
-from leader.claims.runs import MAX_STORED_RUNS
 from leader.config.load import from_document
+from leader.model.runs import MAX_STORED_RUNS
 from leader.reconfigure.job_copy import copy_jobs
 from tests.support.agents import quorum_of
 

@@ -9,8 +9,8 @@ import pytest
 from leader.api.claims import JobClaimRetryState, JobInvocation, claim_tick
 from leader.api.run_reporting import JobRunLivenessConnection, JobRunReportBuilder, report_end
 from leader.base import clock
-from leader.inventory.schedule import DAY_MS
-from leader.job_history.history import JOB_EXPIRY_MS
+from leader.model.job_history import JOB_EXPIRY_MS
+from leader.model.schedule import DAY_MS
 from tests.integration.long_leases import seeded_quorum
 from tests.support.agents import Cluster, Node, Settings, short_directory
 from tests.support.inventories import CrontabTree

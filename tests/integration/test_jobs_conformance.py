@@ -11,8 +11,6 @@ from tests.integration.jobs_outcomes import Outcome
 from tests.integration.jobs_script_mutants import SCRIPT_MUTANTS, ScriptMutant
 from tests.integration.sequences import ServerFault
 
-pytestmark = pytest.mark.extended
-
 SEEDS = range(3)
 STEPS = 300
 

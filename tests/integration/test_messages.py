@@ -18,7 +18,7 @@ from tests.support.mail import mail_server
 from tests.support.polling import always, until
 from tests.support.receivers import Receiver, receiver, short_alert_delays
 
-pytestmark = [pytest.mark.extended, pytest.mark.xdist_group("messages"), pytest.mark.needs("curl")]
+pytestmark = [pytest.mark.xdist_group("messages"), pytest.mark.needs("curl")]
 POST_SUMMARY = 'curl -fsS -d "$LEADER_SUMMARY" {}'
 LEASE = "6s"
 """A claim without a wait has one attempt, which times out after a tenth of the lease."""
@@ -79,7 +79,7 @@ def test_each_receiver_gets_one_failure_and_one_recovery_notification(
         assert chat.heard[0].startswith(f"report failed on {leader.name} with exit code 3 at 20")
         assert box.letters()[0]["Subject"] == chat.heard[0]
         assert file.read_text().startswith(f"test report failed on {leader.name} with exit code 3")
-        assert file.read_text().endswith("Z: leader job logs report\n")
+        assert file.read_text().endswith("Z: leader jobs report\n")
         until(lambda: "WARNING - job report failed" in nodes[0].run("health").output, "health warns")
 
         assert leader.run("once", "report", "--gap", "1s", "--", "true").code == 0
@@ -138,7 +138,7 @@ def test_failures_within_a_minute_are_batched_into_one_notification(
         always(lambda: len(summary.read_text().splitlines()) == 1, "no second notification arrives", 3)
     assert (
         summary.read_text()
-        == "jobs failing: job-000, job-001, job-002 and 97 more (start with: leader job logs job-000)\n"
+        == "jobs failing: job-000, job-001, job-002 and 97 more (start with: leader jobs job-000)\n"
     )
     assert [line.split()[0] for line in text.read_text().splitlines()] == jobs
 
@@ -160,7 +160,7 @@ def test_hung_or_failing_receiver_is_retried_and_loses_no_alert(
         leader.wait_for_log("timed out after 2s")
         assert once([leader], "second", "false") == {1}
         until(lambda: chat.heard and received.read_text(), "both receivers are notified")
-        assert chat.heard == ["jobs failing: first, second (start with: leader job logs first)"]
+        assert chat.heard == ["jobs failing: first, second (start with: leader jobs first)"]
         assert received.read_text() == f"{chat.heard[0]}\n"
         until(lambda: "cannot be delivered" not in leader.run("health").output, "the warning ends")
         assert (leader.leads(), term_of(leader)) == (True, term)

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from leader.alerts.unconfirmed_miss_file import FILE
-from leader.claims.runs import MAX_STORED_RUNS
+from leader.missed_runs.records import MISS_FILE
+from leader.model.runs import MAX_STORED_RUNS
 from tests.faults.proxy import Fault
 from tests.faults.wall import ProxyGroup, wall
 from tests.integration.long_leases import seeded_quorum
@@ -71,7 +71,7 @@ def test_cut_off_follower_reports_only_the_run_that_no_node_started(
     outage, *others = request(follower, "/v1/problems")[1]["problems"]
     assert outage["detail"] == "this node saw no start of: daily, frequent, timer"
     assert not any(problem["job"] for problem in others)
-    saved = follower.state / FILE
+    saved = follower.state / MISS_FILE
     until(lambda: saved.exists() and "timer" in saved.read_text(), "the misses are saved")
     if is_killed:
         follower.kill()

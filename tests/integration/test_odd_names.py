@@ -9,7 +9,6 @@ from urllib.parse import quote
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from leader.agent.counters import AgentMetricCounters
 from leader.base.sanitize import is_valid_name
 from leader.base.snapshot import LeadershipStatus
 from leader.config.load import from_document
@@ -71,23 +70,26 @@ def test_invalid_name_in_configuration_is_rejected(
     assert all(problem.isprintable() for problem in caught.value.problems)
 
 
-@pytest.mark.parametrize("invalid", INVALID_NAMES)
+ROUTES = [
+    ("GET", "/v1/elections/{}/leader", {}),
+    ("GET", "/v1/elections/{}", {}),
+    ("GET", "/v1/jobs/{}", {}),
+    ("GET", "/{}", {}),
+    ("POST", "/v1/jobs/{}/claim", {"election": "default"}),
+    ("POST", "/v1/jobs/report/claim", {"election": None, "nonce": "ODD"}),
+    ("POST", "/v1/jobs/{}/end", {"nonce": "n"}),
+    ("POST", "/v1/jobs/{}/run", {"nonce": "n"}),
+    ("POST", "/v1/elections/{}/step-down", {}),
+    ("POST", "/v1/elections/default/step-down", {"to": "ODD"}),
+    ("POST", "/v1/nodes/{}/forget", {}),
+    ("POST", "/v1/pause", {"reason": "ODD", "for_ms": 0}),
+]
+
+
+# All routes share one validator, so one gets every name and the others get one.
 @pytest.mark.parametrize(
-    ("method", "path", "body"),
-    [
-        ("GET", "/v1/elections/{}/leader", {}),
-        ("GET", "/v1/elections/{}", {}),
-        ("GET", "/v1/jobs/{}", {}),
-        ("GET", "/{}", {}),
-        ("POST", "/v1/jobs/{}/claim", {"election": "default"}),
-        ("POST", "/v1/jobs/report/claim", {"election": None, "nonce": "ODD"}),
-        ("POST", "/v1/jobs/{}/end", {"nonce": "n"}),
-        ("POST", "/v1/jobs/{}/run", {"nonce": "n"}),
-        ("POST", "/v1/elections/{}/step-down", {}),
-        ("POST", "/v1/elections/default/step-down", {"to": "ODD"}),
-        ("POST", "/v1/nodes/{}/forget", {}),
-        ("POST", "/v1/pause", {"reason": "ODD", "for_ms": 0}),
-    ],
+    ("method", "path", "body", "invalid"),
+    [(*ROUTES[0], name) for name in INVALID_NAMES] + [(*route, INVALID_NAMES[0]) for route in ROUTES[1:]],
 )
 async def test_invalid_name_in_request_path_or_body_is_rejected(
     method: str, path: str, body: dict[str, object], invalid: str
@@ -127,7 +129,7 @@ async def test_invalid_node_name_cannot_inject_a_header(tmp_path: Path, invalid:
 @pytest.mark.parametrize("invalid", INVALID_NAMES)
 def test_invalid_job_name_cannot_inject_a_metric_label(invalid: str) -> None:
     """Prometheus parses the name unchanged, and finds no extra sample."""
-    source = FakeSource(counted=AgentMetricCounters(runs={(invalid, "done"): 3}))
+    source = FakeSource(run_counts={(invalid, "done"): 3})
     response = respond(source, HttpRequest("GET", "/metrics"))
     families = text_string_to_metric_families(response.body.decode())
     (runs,) = [family for family in families if family.name == "leader_job_runs"]

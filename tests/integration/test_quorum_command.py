@@ -13,10 +13,11 @@ import pytest
 from leader.api.transport import send_request
 from leader.base.clock import SECOND_NS, now_ns, wall_ms
 from leader.claims.redis_calls import call_jobs
-from leader.claims.runs import JobRunsRedisRequest, ReportRunOutcome, RunRecord, RunState
+from leader.claims.runs import JobRunsRedisRequest, ReportRunOutcome
 from leader.config.load import from_document, load
 from leader.demo.local_servers import LocalRedisServers
 from leader.errors import Refused
+from leader.model.runs import RunRecord, RunState
 from leader.reconfigure.job_copy import copy_jobs
 from leader.redis_client.fanout import request_all
 from tests.support import schemas
@@ -81,6 +82,7 @@ def test_reloads_that_would_stop_or_split_the_cluster_are_refused(cluster: Clust
         json.loads(send_request(str(node.socket), "/v1/quorum", now_ns() + TIMEOUT_NS)[1]), "quorum"
     )
     assert_reload_refused(node, edited, "leader quorum --lease")
+    node.configure(replace(old, urls=old.urls[:1]))
     assert_refused(node, "undo the edit", "--lease", "3s")
     node.configure(replace(edited, generation=2, previous=old))
     node.reload()
@@ -128,6 +130,73 @@ def test_config_set_changes_the_lease_on_all_nodes(cluster: Cluster) -> None:
     assert result.code == 0, result
     assert result.output.startswith(f"Running: leader quorum --lease 3s --ssh b --config {a.config}\n")
     assert {(node.status()["generation"], node.status()["lease_ms"]) for node in (a, b)} == {(3, 3000)}
+
+
+def test_outdated_file_is_refused_by_the_check_and_repaired_on_all_nodes(cluster: Cluster) -> None:
+    """Configuration management puts back the files from before a change, and all agents restart."""
+    a, b = cluster.nodes.values()
+    connect_by_fake_ssh(a, b)
+    old_texts = {node.config: node.config.read_text() for node in (a, b)}
+    assert run(a, "quorum", "--lease", "3s", "--ssh", "b").code == 0
+    candidate = a.directory / "candidate.toml"
+    edited = a.config.read_text().replace('"3s"', '"4s"')
+    for text, code in ((old_texts[a.config], 78), (edited, 78), (a.config.read_text(), 0)):
+        candidate.write_text(text)
+        assert a.run("config", "check", "--config", str(candidate)).code == code
+
+    a.config.write_text(old_texts[a.config])
+    assert "run `leader quorum --lease 3s`" in run(a, "config", "check").stderr
+    assert run(a, "quorum", "--lease", "3s").code == 0
+    assert run(a, "config", "check").code == 0
+
+    for node in (a, b):
+        node.stop()
+        node.config.write_text(old_texts[node.config])
+    for node in (a, b):
+        node.start()
+    until(lambda: all(node.status()["elections"][0]["barred"] for node in (a, b)), "both are rejected")
+    result = run(a, "quorum", "--ssh", "b")
+    assert result.code == 0, result
+    assert {(node.status()["generation"], node.status()["lease_ms"]) for node in (a, b)} == {(3, 3000)}
+    cluster.wait_for_leader()
+
+
+def test_outdated_server_list_is_repaired_with_set(cluster: Cluster, servers: LocalRedisServers) -> None:
+    """The servers store only a digest of their list."""
+    a, b = cluster.nodes.values()
+    connect_by_fake_ssh(a, b)
+    old = a.settings
+    for node in (a, b):
+        node.stop()
+    for index in range(3):
+        servers.execute(index, "FLUSHALL")
+    current = (*servers.urls[:2], servers.urls[3])
+    for node in (a, b):
+        node.configure(replace(old, urls=current, generation=5))
+        node.start()
+    cluster.wait_for_leader()
+    for node in (a, b):
+        node.stop()
+        node.configure(old)
+    for node in (a, b):
+        node.start()
+    until(lambda: all(node.status()["elections"][0]["barred"] for node in (a, b)), "both are rejected")
+    assert_refused(a, "`leader quorum --set ADDRESS…` with the cluster's current servers", "--ssh", "b")
+    result = run(a, "quorum", "--set", *current, "--ssh", "b")
+    assert result.code == 0, result
+    assert {node.status()["generation"] for node in (a, b)} == {5}
+    cluster.wait_for_leader()
+
+
+def test_servers_of_another_cluster_with_the_same_name_are_not_adopted(
+    cluster: Cluster, servers: LocalRedisServers
+) -> None:
+    """That cluster's file is valid too."""
+    a = cluster.nodes["a"]
+    with short_directory() as directory, Cluster(directory, Settings(servers.urls[3:4]), "c") as other:
+        file = other.wait_for_leader().config
+        assert_refused(a, "a new server must be empty", "--set", servers.urls[3])
+        assert a.run("config", "check", "--config", str(file)).code == 0
 
 
 def test_config_set_of_the_servers_behaves_as_leader_quorum(

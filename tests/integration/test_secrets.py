@@ -30,8 +30,6 @@ from tests.support.agents import Cluster, Node, Settings, quorum_of, short_direc
 from tests.support.polling import NS_PER_S, until
 from tests.support.unix import UnixConnection
 
-pytestmark = pytest.mark.extended
-
 WORD = "kanarienvogel"
 IN_URL, IN_VARIABLE, IN_FILE, IN_CREDENTIAL = (f"{WORD}/@:{number}#%" for number in range(4))
 PASSWORDS = (IN_URL, IN_VARIABLE, IN_FILE, IN_CREDENTIAL)

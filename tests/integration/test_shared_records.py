@@ -20,6 +20,7 @@ from leader.redis_client.error_replies import MINIMAL_ACL
 from tests.support.polling import WAIT_TIMEOUT_S, eventually
 
 pytestmark = pytest.mark.xdist_group("shared-records")
+LEASE_NS = 5 * SECOND_NS
 NAMES = ("0", "1", "2")
 STAMPS, VALUES = "leader:test:record-stamps", "leader:test:records"
 SCHEMA = ReplicatedTableSchema(
@@ -41,11 +42,13 @@ async def open_store(quorum: LocalRedisServers, tmp_path: Path) -> AsyncIterator
     def start(node: str) -> tuple[SharedRecordStore, ReplicatedRecordTable[str]]:
         credentials = RedisCredentials("agent", "pw")
         instances = [
-            RedisServerClient(n, quorum.urls[int(n)], cluster="test", node=node, credentials=credentials)
+            RedisServerClient(
+                n, quorum.urls[int(n)], cluster="test", node=node, credentials=credentials, lease_ns=LEASE_NS
+            )
             for n in NAMES
         ]
         store = SharedRecordStore(
-            tmp_path / node, instances, JointQuorum((NAMES,)), 5 * SECOND_NS, lambda: NAMES
+            tmp_path / node, instances, JointQuorum((NAMES,)), LEASE_NS, lambda: NAMES, lambda: False
         )
         listeners = [
             subscribe_to_cluster(i, print, on_shared_record=partial(store.on_message, i.name))
@@ -130,7 +133,7 @@ async def test_sync_leaves_evictions_to_an_agent_with_a_lower_limit(
             quorum.execute(index, "HSET", VALUES, record.path, record.text)
             quorum.execute(index, "HSET", STAMPS, record.path, record.stamp)
     store, table = open_store("a")
-    store.has_older_agent = lambda: True
+    store._has_older_agent = lambda: True
     for _ in range(2):  # the second sync reads the evicted record again
         await sync()
     assert (set(table), count_copies()) == ({"2", "3", "4"}, [3, 3, 3, 3])
@@ -138,7 +141,7 @@ async def test_sync_leaves_evictions_to_an_agent_with_a_lower_limit(
         quorum.flush(index)
     await sync()
     assert count_copies() == [0, 0, 3, 3]
-    store.has_older_agent = lambda: False
+    store._has_older_agent = lambda: False
     await sync()
     assert count_copies() == [0, 3, 3, 3]
 

@@ -13,15 +13,20 @@ import pytest
 import redis
 
 from leader.base.clock import wall_ms
-from leader.inventory.schedule import YEAR_MS
+from leader.catch_up.data_epochs import read_data_epoch
+from leader.catch_up.evidence import DataEpoch
+from leader.model.schedule import YEAR_MS
 from tests.chaos.clocks import WallClock, compiled_shim
-from tests.e2e.released import RELEASES_WITH_RECORDS
-from tests.samples.stored import SAMPLES, read_json, without_new_keys
+from tests.e2e.released import RELEASES_WITH_CATCH_UP, RELEASES_WITH_RECORDS
+from tests.integration.instances_on_servers import TIMEOUT_NS, lease_client
+from tests.samples.stored import OUTAGE, SAMPLES, read_json, without_new_keys
 from tests.support.agents import CLUSTER, Cluster, Node, Settings, quorum_of, short_directory
-from tests.support.job_api import operate, request
+from tests.support.job_api import operate, request, status_of
 from tests.support.polling import until
 
-pytestmark = [pytest.mark.needs("gcc"), pytest.mark.parametrize("commit", RELEASES_WITH_RECORDS)]
+pytestmark = pytest.mark.needs("gcc")
+each_release = pytest.mark.parametrize("commit", RELEASES_WITH_RECORDS)
+each_outage = pytest.mark.parametrize("commit", [f"{commit}/{OUTAGE}" for commit in RELEASES_WITH_CATCH_UP])
 CRONTAB_KEYS = ("lines", "removed")
 """The parts of a job's status that come from the inventories, which only the Redis servers store."""
 
@@ -104,6 +109,7 @@ def wait_for_stored_records(server: redis.Redis, commit: str) -> None:
         )
 
 
+@each_release
 def test_agent_opens_a_released_state_directory(cluster: Cluster, server: redis.Redis, commit: str) -> None:
     """It shows the jobs, leaderships and uncertain runs, and restores the empty server."""
     node, responses = start_on_state_directory(cluster, commit), read_json(commit, "api.json")
@@ -117,6 +123,7 @@ def test_agent_opens_a_released_state_directory(cluster: Cluster, server: redis.
     assert "unfit" in [entry["cause"] for entry in ended]
 
 
+@each_release
 def test_new_agent_opens_released_redis_data(cluster: Cluster, server: redis.Redis, commit: str) -> None:
     """It shows the jobs and each node's crontab lines, and saves every record to its empty disk."""
     hashes, node = read_json(commit, "redis.json"), cluster.nodes["d"]
@@ -139,6 +146,7 @@ def test_new_agent_opens_released_redis_data(cluster: Cluster, server: redis.Red
 
 @pytest.mark.slow
 @pytest.mark.parametrize("age_ms", [10 * YEAR_MS], ids=["ten-years"])
+@each_release
 def test_old_records_still_apply(cluster: Cluster, server: redis.Redis, commit: str) -> None:
     """No record is lost to its age. Only the job that was disabled for an hour runs again."""
     node = start_on_state_directory(cluster, commit)
@@ -147,3 +155,27 @@ def test_old_records_still_apply(cluster: Cluster, server: redis.Redis, commit: 
     # A claim carries its caller's time, so it must come from a process on the node's clock.
     results = [node.run("once", job, "--", "echo", "ran") for job in ("archive", "import")]
     assert [(result.code, result.output) for result in results] == [(0, ""), (0, "ran\n")]
+
+
+@each_outage
+def test_agent_opens_the_state_directory_of_an_outage(cluster: Cluster, commit: str) -> None:
+    """It shows the late, retried and stopped runs and their trends, and confirms the saved miss."""
+    node, responses = start_on_state_directory(cluster, commit), read_json(commit, "api.json")
+    until(lambda: status_of(node, "report")["recent"] == ["missed"] * 2, "the saved miss is confirmed")
+    for job in ("backup", "retried", "limited", "forced", "stopped"):
+        status = f"/v1/job-status/{job}"
+        assert_same(request(node, status)[1]["jobs"], responses[status]["jobs"], *CRONTAB_KEYS)
+        for path in (f"/v1/job-attempts/{job}", f"/v1/job-trend/{job}"):
+            assert_same(request(node, path)[1], responses[path])
+
+
+@each_outage
+async def test_released_data_epoch_continues(cluster: Cluster, server: redis.Redis, commit: str) -> None:
+    """A new epoch at each upgrade would make the servers look as if they had lost their data."""
+    stored, key = read_json(commit, "redis.json")["data-epoch"], f"leader:{CLUSTER}:data-epoch"
+    # An epoch belongs to one server process, so the sample gets this server's run ID and replication ID.
+    process = f"{server.info('server')['run_id']}:{server.info('replication')['master_replid']}"
+    server.hset(key, mapping=stored | {"process": process})
+    async with lease_client(cluster.quorum.urls[0]) as client:
+        epoch = await read_data_epoch(client.instance, int(stored["generation"]), None, TIMEOUT_NS)
+    assert epoch == DataEpoch(stored["id"], int(stored["since_ms"]))

@@ -18,7 +18,7 @@ from tests.support.job_api import operate, request, run_job, status_of
 from tests.support.polling import until
 from tests.support.schemas import check
 
-pytestmark = [pytest.mark.extended, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.timeout(300)
 
 ROUTES = {
     "alerts": "/v1/problems",

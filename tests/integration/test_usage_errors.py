@@ -1,6 +1,7 @@
 """Invalid arguments and unexpected peers: the exit code, and a one-line error that names the cause."""
 
 import os
+import shlex
 import sys
 from pathlib import Path
 
@@ -42,7 +43,10 @@ def assert_one_line_error(result: ProcessResult, code: int, fact: str) -> None:
         ("forget", "missing argument 'NODE'"),
         ("is-leader --for", "--for needs a value"),
         ("is-leader --socket", "--socket needs a value"),
-        ("once a --gap 30d -- true", "more than 7d"),
+        ("job report", "`leader jobs report`"),
+        ("jobs logs report", "`leader job logs report`"),
+        ("logs report", "`leader job logs report`"),
+        ("once a --gap 30d -- true", "at most 7d"),
         ("pause --for=", "--for: '' is not a duration"),
         ("pause --for 0s", "empty or zero"),
         ("run -- --timeout=5s true", "put it before --"),
@@ -54,11 +58,33 @@ def assert_one_line_error(result: ProcessResult, code: int, fact: str) -> None:
         ("top", "needs a terminal"),
         ("wach", "no such command 'wach'"),
         ("wait --timeout=", "--timeout: '' is not a duration"),
+        ("once -- true", "name the job"),
+        ("once a b -- true", "one job at a time"),
+        ("once a", "no command is given"),
+        ("once a --wait 40s -- true", "a late node could run the job twice"),
+        ("once a --gap 1m --wait 51s -- true", "is more than --gap minus 10s, 50s: a late node"),
+        ("once a --gap soon -- true", "--gap"),
+        ("once a --overlap maybe -- true", "use allow or skip"),
+        ("once a --skipped-exit 255 -- true", "from 0 to 254"),
+        ("once a/b -- true", "cannot be a name"),
+        ("once a -c ' '", "the line is empty"),
+        ("once a -c cd /srv", "put the whole line after -c in quotes"),
+        ("once a -c true -- true", "there are two commands"),
+        ("run", "no command is given: put it after --"),
+        ("run true", "no command is given: put it after --"),
+        ("run --bogus -- true", "there is no option '--bogus'"),
+        ("run --grace soon -- true", "--grace: "),
+        ("run --grace", "--grace needs a value"),
+        ("run --grace -- true", "--grace needs a value"),
+        ("run --forever=1 -- true", "--forever takes no value"),
+        ("run a b -- true", "one election at a time: leave out 'b'"),
+        ("status --nope", "--nope"),
+        ("status --timeout soon", "soon"),
     ],
 )
 def test_invalid_arguments_exit_2_with_one_line(tmp_path: Path, arguments: str, fact: str) -> None:
     """The line names the argument or the remedy."""
-    assert_one_line_error(run_leader(tmp_path, *arguments.split()), USAGE, fact)
+    assert_one_line_error(run_leader(tmp_path, *shlex.split(arguments)), USAGE, fact)
 
 
 @pytest.mark.parametrize(("path", "fact"), [("/proc", "is a directory"), ("/proc/x", "cannot be written")])

@@ -22,7 +22,6 @@ from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, always, until
 from tests.support.watchdogs import FakeWatchdog, fake_watchdog
 
 pytestmark = [
-    pytest.mark.extended,
     pytest.mark.xdist_group("watchdog"),
     pytest.mark.skipif(os.name != "posix", reason="FIFOs"),
 ]

@@ -4,15 +4,16 @@ import json
 import re
 import shutil
 import subprocess
+import tomllib
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 
-from tests.packaging.installed import PORTS, SERVER, term
+from tests.packaging.installed import FILE, PORTS, SERVER, term
 from tests.packaging.machine import SHARED, Machine, machine
-from tests.support.node import PROJECT
+from tests.support.node import PROJECT, ProcessResult
 from tests.support.polling import until
 
 LONG_S = 240
@@ -44,12 +45,17 @@ class Target:
 
     machine: Machine
 
-    def play(self, **overrides: object) -> int:
-        """Run the playbook, and return the number of changed tasks from its recap."""
+    def run_playbook(self, **overrides: object) -> ProcessResult:
+        """Run the playbook with these variables."""
         self.machine.write("/root/said.json", json.dumps(VARIABLES | overrides))
         line = f"HOME=/root ansible-playbook -i hosts.yml -l {HOST} -c local -e @/root/said.json site.yml"
-        output = self.machine.do(f"cd {SHARED}/ansible; {line}", within_s=LONG_S)
-        (changed,) = re.findall(rf"^{HOST} .* changed=(\d+) ", output, re.MULTILINE)
+        return self.machine.run(f"cd {SHARED}/ansible; {line}", within_s=LONG_S)
+
+    def play(self, **overrides: object) -> int:
+        """Run the playbook, which must succeed, and return the number of changed tasks from its recap."""
+        result = self.run_playbook(**overrides)
+        assert result.code == 0, result
+        (changed,) = re.findall(rf"^{HOST} .* changed=(\d+) ", result.output, re.MULTILINE)
         return int(changed)
 
 
@@ -77,6 +83,36 @@ def test_role_installs_node_and_keeps_leadership_on_config_change(target: Target
     )
     assert term(target.machine) == before
     assert target.machine.do("systemctl is-enabled leader") == "enabled"
+
+
+@pytest.mark.slow
+def test_role_undoes_neither_config_set_nor_a_quorum_change(target: Target) -> None:
+    """It stops until its variables have the new values."""
+
+    def assert_refused(message: str, **overrides: object) -> None:
+        before = target.machine.do(f"cat {FILE}")
+        result = target.run_playbook(**overrides)
+        assert (result.code > 0, message in result.output) == (True, True), result
+        assert target.machine.do(f"cat {FILE}") == before
+
+    target.play(leader_lease="3s")
+    assert "may overwrite" in target.machine.do("leader config set jobs.users nobody")
+    assert_refused("would remove users", leader_lease="3s")
+    assert "may overwrite" in target.machine.do("leader quorum --lease 4s", within_s=LONG_S)
+    assert_refused("leader quorum --lease 4s", leader_lease="3s", leader_users=["nobody"])
+    command = 'echo "🔔 $LEADER_SUMMARY"'
+    target.play(
+        leader_lease="4s",
+        leader_generation=3,
+        leader_users=["nobody"],
+        leader_on_trouble=[command],
+        leader_extra_config="[fitness]\nrise = 3",
+    )
+    written = tomllib.loads(target.machine.do(f"cat {FILE}"))
+    assert written["jobs"] == {"users": ["nobody"], "on_trouble": [command]}
+    assert written["fitness"] == {"rise": 3}
+    assert not target.machine.succeeds(f"cat {FILE}", user="nobody")
+    target.machine.do("leader config test-alert")
 
 
 def test_role_passes_ansible_lint() -> None:

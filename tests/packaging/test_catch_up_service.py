@@ -16,8 +16,8 @@ pytestmark = [
     pytest.mark.needs("root", "systemctl", "unshare", "nsenter", "dpkg", "redis-server", "cron"),
     pytest.mark.timeout(600),
 ]
-NOTICE_S = 50
-"""The agent must have known the job for 45 s when it is due, or it cannot vouch for that run."""
+NOTICE_S = 90
+"""The leader must have recorded the line a minute before it is due (rule R12). The rest is for its scan."""
 MAJORITY = " ".join(f"redis@{port}" for port in PORTS[1:])
 STAMP = "/var/lib/leader-catch-up/backup:default"
 
@@ -33,6 +33,12 @@ def install_hourly_job(node: Machine, earliest_in_s: int) -> None:
     node.do("crontab -u app /run/crontab")
 
 
+def owed_lines(node: Machine) -> set[str]:
+    """Return the fingerprints of the catch-up lines that the leader has recorded."""
+    text = node.do(f"redis-cli -p {PORTS[0]} --raw HGET leader:test:records owed-lines/default")
+    return set(json.loads(text)["lines"]) if text else set()
+
+
 def test_users_run_starts_late_as_that_user_after_the_majority_was_down(node: Machine) -> None:
     """The agent's user cannot remove the stamp that keeps the launcher from starting it again."""
     node.do("useradd -m app; systemd-run --unit=test-cron cron -f")
@@ -46,8 +52,10 @@ def test_users_run_starts_late_as_that_user_after_the_majority_was_down(node: Ma
     assert [finding for finding in findings if "catch-up" in json.dumps(finding)] == []
 
     # The real time is chosen last, so that a slow setup cannot overrun it.
-    node.do(f"systemctl stop {MAJORITY}")
+    placeholder = until(lambda: owed_lines(node), "the leader records the first line")
     install_hourly_job(node, earliest_in_s=NOTICE_S)
+    until(lambda: owed_lines(node) - placeholder, "the leader records the line", 60)
+    node.do(f"systemctl stop {MAJORITY}")
     misses = "/var/lib/leader/unconfirmed-misses.json"
     until(lambda: node.succeeds(f"grep -q backup {misses}"), "the scheduled call ends", 240, poll_s=1)
     node.do(f"systemctl start {MAJORITY}")

@@ -71,7 +71,9 @@ def test_deb_installs_upgrades_while_leading_and_purges_cleanly(fresh: Machine) 
     fresh.do("crontab -u nobody /srv/tab; (cron -f -L 0 > /tmp/cron.log 2>&1 &)")
     lead(fresh, "# mine\n")
     before = term(fresh)
-    fresh.do(f"echo '# mine' >> {LAUNCHER_CRONTAB}; mkdir /var/lib/leader-catch-up")
+    fresh.do(f"echo '# mine' >> {LAUNCHER_CRONTAB}")
+    # The launcher creates its directory too, if a minute has begun since cron started.
+    fresh.do("mkdir -p /var/lib/leader-catch-up")
 
     fresh.do(f"dpkg --install {SHARED}/next.deb")
     fresh.wait_for_log("leader", f"version={NEXT}")

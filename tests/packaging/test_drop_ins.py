@@ -37,6 +37,14 @@ def test_watchdog_drop_in_lets_agent_open_device(node: Machine) -> None:
     node.wait_for_log("leader", "/dev/watchdog is not a watchdog device")
 
 
+def test_watchdog_drop_in_lets_agent_lead_without_device(node: Machine) -> None:
+    """The device is missing after a reboot if its driver was loaded only by hand."""
+    node.do("rm -f /dev/watchdog")
+    install_drop_in(node, "watchdog.conf")
+    lead(node, '[watchdog]\nmode = "automatic"\n')
+    node.wait_for_log("leader", "/dev/watchdog cannot be opened")
+
+
 def test_address_drop_in_lets_hook_add_and_remove_virtual_ip(node: Machine) -> None:
     """The example hook adds the address when leadership is gained, and removes it when it is lost."""
     install_drop_in(node, "address.conf")

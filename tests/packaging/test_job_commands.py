@@ -68,7 +68,7 @@ def test_manual_job_run_matches_cron_run(node: Machine) -> None:
     for user in ("root", "daemon"):
         manual = node.run("SECRET=1 leader job run probe", user)
         assert (manual.code, comparable(manual.output)) == (3, comparable(scheduled)), manual.stderr
-        assert "crontabs/daemon:6 as daemon" in manual.stderr
+        assert "crontabs/daemon:3 as daemon" in manual.stderr
     for action in ("run", "logs", "disable"):
         refused = node.run(f"leader job {action} probe", "nobody")
         assert (refused.code, refused.output, refused.stderr.count("\n")) == (1, "", 1)

@@ -37,7 +37,6 @@ def test_lock_satisfies_pyproject(lock: str) -> None:
 
 
 @pytest.mark.needs("dpkg-deb")
-@pytest.mark.extended
 def test_package_has_exactly_the_required_dependencies(deb: Path, tmp_path: Path) -> None:
     """Following the requirements on every supported Python reaches all locked packages, and no others."""
     run(["dpkg-deb", "--extract", str(deb), str(tmp_path)])

@@ -9,6 +9,7 @@ import pytest
 from tests.chaos.clocks import WallClock, compiled_shim
 from tests.packaging.bare import ADDRESSES, PACKAGE, bare_machines, join, token_of
 from tests.packaging.machine import SHARED, Machine
+from tests.support.pages import blocks
 from tests.support.polling import until
 
 pytestmark = [
@@ -128,7 +129,7 @@ def test_killed_setup_resumes_when_rerun(pair: list[Machine], step: str) -> None
     first, second = pair
     first.do(KILL_AFTER_STEP.format(words=ADDRESSES[0], step=step))
     before = first.do("cat /etc/leader/password")
-    assert "1 of 1 Redis servers answer." in first.do(f"leader setup {ADDRESSES[0]}")
+    assert "1 of 1 Redis server answers." in first.do(f"leader setup {ADDRESSES[0]}")
     assert first.do("cat /etc/leader/password") == before
 
     second.write("/run/token", token_of(first), 0o600)
@@ -192,6 +193,24 @@ def test_machine_with_clock_two_years_behind_joins_and_leads(pair: list[Machine]
     second.do("rm /etc/systemd/system/service.d/late.conf")
     for node in pair:
         reinstall(node)
+
+
+@on_a_pair
+def test_machine_restored_by_the_manual_starts_its_services_at_boot(pair: list[Machine]) -> None:
+    """The doctor reports a Redis server that was only started."""
+    node = pair[0]
+    backup, restore = blocks("sh", "Backup and restore")
+    node.do(f"leader setup {ADDRESSES[0]}")
+    node.do(backup)
+    reinstall(node)
+    node.do(f"set -e\n{restore}")
+    assert node.do("systemctl is-enabled leader leader-redis").split() == ["enabled", "enabled"]
+    node.do("leader wait --timeout 50s")
+    assert "host-unit-disabled" not in node.run("leader doctor").output
+    node.do("systemctl disable leader-redis")
+    assert "do:  systemctl enable leader-redis" in node.run("leader doctor").output
+    node.do("rm /root/leader-backup.tar.gz")
+    reinstall(node)
 
 
 @on_a_pair

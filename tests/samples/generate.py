@@ -1,9 +1,9 @@
-"""Record the stored formats of a release by running its own programs. Needs root and takes six minutes.
+"""Record the stored formats of a release by running its own programs. Needs root and takes ten minutes.
 
     python -m tests.samples.generate COMMIT
 
 First add the commit to `VERSIONS` in tests/e2e/released.py. If the release has a new format, extend the
-scenario here and the assertions in tests/unit/test_stored_formats.py and
+scenario here or in `outage.py`, and the assertions in tests/unit/test_stored_formats.py and
 tests/integration/test_stored_samples.py.
 """
 
@@ -17,16 +17,23 @@ from typing import Any
 
 import redis
 
-from tests.e2e.released import RELEASES_WITH_RECORDS, RELEASES_WITH_SETUP, Release, install_release
-from tests.samples.stored import BOOT_ID, PASSWORD, SAMPLES, SERVER_ADDRESS
-from tests.support.agents import CLUSTER, Node, Settings, quorum_of, short_directory
+from tests.e2e.released import (
+    RELEASES_WITH_CATCH_UP,
+    RELEASES_WITH_RECORDS,
+    RELEASES_WITH_SETUP,
+    Release,
+    install_release,
+)
+from tests.samples.outage import record_outage
+from tests.samples.recording import read_consistent_files, read_responses, record_file, run
+from tests.samples.stored import BOOT_ID, OUTAGE, PASSWORD, SAMPLES, SERVER_ADDRESS
+from tests.support.agents import Node, Settings, quorum_of, short_directory
 from tests.support.cron_cluster import MINUTE_S, CronCluster, CronNode
 from tests.support.inventories import CrontabTree, inventory_of
 from tests.support.job_api import operate, request
 from tests.support.polling import until
 from tests.support.shell import network, shells
 
-HASHES = ("records", "record-stamps", "inventories", "inventory-index", "nodes", "about", "jobs")
 JOBS_SECTION = '[jobs]\nkeep_output = true\non_trouble = ["true"]'
 COMMON_CRONTAB = """\
 0 3 29 2 * root leader once backup -- true
@@ -39,14 +46,16 @@ SHELL=/usr/bin/leader-once
 30 3 29 2 * root /bin/true --nightly
 """
 """Lines that are due only on leap days, so that the generator decides when these jobs run."""
+SHARED_LINE = "* * * * * root leader once shared -- true\n"
+"""The leadership moves away from a silent cron only if a follower's call waits."""
 CRONTABS = {
     "a": f"""\
 * * * * * root leader once minutely -- true
 * * * * * root leader is-leader && /bin/true
-{COMMON_CRONTAB}""",
-    "b": COMMON_CRONTAB,
+{SHARED_LINE}{COMMON_CRONTAB}""",
+    "b": SHARED_LINE + COMMON_CRONTAB,
 }
-"""Each node's /etc/cron.d/jobs. Only node a has lines that are due, so only its cron can fall silent."""
+"""Each node's /etc/cron.d/jobs."""
 OBSERVER_CRONTAB = """\
 15,45 9-17 1 * 1-5 nobody leader once invoices -- true
 @daily root leader once $JOB -- true
@@ -85,6 +94,8 @@ def main() -> None:
         files = record_setup(release, directory)
         if commit in RELEASES_WITH_RECORDS:
             files |= record_cluster(release)
+        if commit in RELEASES_WITH_CATCH_UP:
+            files |= {f"{OUTAGE}/{name}": text for name, text in record_outage(release).items()}
     for name, text in files.items():
         path = SAMPLES / commit / name
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -136,13 +147,7 @@ def record_cluster(release: Release) -> dict[str, str]:
         stack.callback(observer.kill)
         start_observer(observer, release)
         inventory_of(observer, seen_by=a)
-        return until(lambda: read_consistent_files(a, server), "the records stop changing", poll_s=1)
-
-
-def run(node: Node, expected_code: int, *arguments: str) -> None:
-    """Run a released command and check its exit code."""
-    result = node.run(*arguments)
-    assert result.code == expected_code, (arguments, result)
+        return until(lambda: read_files(a, server), "the records stop changing", poll_s=1)
 
 
 def fail_over_and_back(a: CronNode, b: CronNode) -> None:
@@ -168,37 +173,17 @@ def start_observer(node: Node, release: Release) -> None:
     node.start()
 
 
-def record_file(node: Node) -> str:
-    """Return the text of a node's file of shared records."""
-    return (node.state / f"records-{CLUSTER}.log").read_text()
-
-
-def read_consistent_files(node: Node, server: redis.Redis) -> dict[str, str] | None:
-    """Return the sample files, or None unless the disk, the server and the API show the same records."""
-    before = record_file(node)
-    responses = read_responses(node)
-    hashes = {name: server.hgetall(f"leader:{CLUSTER}:{name}") for name in HASHES}
-    state = {f"state/{file.name}": file.read_text() for file in node.state.iterdir() if file.suffix}
-    stamps = dict(line.split()[:2] for line in before.splitlines())
-    if stamps != hashes["record-stamps"] or record_file(node) != before:
-        return None
-    memory = (node.directory / "cron-memory.json").read_text()
-    return state | {
-        "runtime/cron-memory.json": memory.replace(json.loads(memory)["boot"], BOOT_ID),
-        "redis.json": json.dumps(hashes, indent=1, sort_keys=True) + "\n",
-        "api.json": json.dumps(responses, indent=1) + "\n",
-    }
-
-
-def read_responses(node: Node) -> dict[str, Any]:
-    """Return the agent's responses about jobs, crontabs and past events, by request path."""
+def read_files(node: CronNode, server: redis.Redis) -> dict[str, str] | None:
+    """Return the sample files, or None while the records change."""
     jobs = [job["job"] for job in request(node, "/v1/job-status")[1]["jobs"]]
     paths = ["/v1/inventory", "/v1/history", "/v1/uncertain-runs", *(f"/v1/job-status/{job}" for job in jobs)]
-    responses = {}
-    for path in paths:
-        status, responses[path] = request(node, path)
-        assert status == 200, (path, responses[path])
-    return responses | {"/v1/jobs/backup/logs": operate(node, "backup", "logs")}
+
+    def read_api() -> dict[str, Any]:
+        return read_responses(node, paths) | {"/v1/jobs/backup/logs": operate(node, "backup", "logs")}
+
+    files = read_consistent_files(node, server, read_api)
+    memory = (node.directory / "cron-memory.json").read_text()
+    return files and files | {"runtime/cron-memory.json": memory.replace(json.loads(memory)["boot"], BOOT_ID)}
 
 
 if __name__ == "__main__":

@@ -6,7 +6,7 @@ test compares or, on request, regenerates. The idea comes from etcd-raft's `test
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from leader.election.rules.events import NS_PER_MS, ElectorEffect, PreemptionDeferred
 from tests.scenarios.crontab import Crontab, ScenarioDivergedError
@@ -41,6 +41,8 @@ class Story(Crontab):
 
     _holds: dict[str, MessageHold] = field(default_factory=dict)
     _saved: dict[str, InstanceSnapshot] = field(default_factory=dict)
+    _stopped_clocks: dict[str, int] = field(default_factory=dict)
+    """The reading at which each frozen machine's boot clock stands."""
     _steps: list[changes.QuorumStep] = field(default_factory=list)
 
     def do(self, line: str) -> None:
@@ -191,9 +193,19 @@ class Story(Crontab):
         """Suspend an agent, as with SIGSTOP: `freeze A`."""
         self._agent(name).freeze()
 
+    def do_freeze_machine(self, name: str) -> None:
+        """Suspend an agent together with its boot clock, as a hypervisor can: `freeze machine A`."""
+        self._stopped_clocks[name] = self._agent(name).now
+        self.do_freeze(name)
+
     def do_thaw(self, name: str) -> None:
-        """Continue a suspended agent: `thaw A`."""
-        self._agent(name).thaw()
+        """Continue a suspended agent or machine: `thaw A`."""
+        node, agent = self.world.nodes[name], self._agent(name)
+        if name in self._stopped_clocks:
+            stopped_ns = agent.now - self._stopped_clocks.pop(name)
+            node.clock = replace(node.clock, offset=node.clock.offset - stopped_ns)
+            agent.set_clock(node.clock)
+        agent.thaw()
 
     def do_crash(self, name: str, when: str = "", effect: str = "") -> None:
         """Crash an agent now or just before an effect: `crash A`, `crash A before SaveLeaseHolder`."""
@@ -218,6 +230,12 @@ class Story(Crontab):
     def do_stop(self, name: str) -> None:
         """Stop an agent, as with SIGTERM: `stop A`."""
         self.world.nodes[name].stop()
+
+    def do_stopped(self, name: str) -> None:
+        """Require that a stopping agent has exited: `stopped A`."""
+        if self.world.nodes[name].agent is not None:
+            promise = "patience"
+            raise InvariantViolation(promise, f"{name} has not stopped")
 
     def do_reload(self, name: str) -> None:
         """Reload an agent, as with SIGHUP, keeping its leases: `reload A`."""
@@ -254,10 +272,15 @@ class Story(Crontab):
         self.world.nodes[name].allow(allowed=True)
 
     def do_disk(self, name: str, what: str, state: str) -> None:
-        """Set a disk's state: `disk A terms full`, `disk A holders full`, `disk A holders good`."""
+        """Set a disk's state: `disk A terms full`, `disk A holders full`, `disk A holders good`.
+
+        After `disk A loads 10`, a starting agent needs ten seconds to load each shared record.
+        """
         disk = self.world.nodes[name].disk
         if what == "terms":
             disk.terms_writable = state == "good"
+        elif what == "loads":
+            disk.load_step_s = float(state)
         else:
             disk.runtime_writable = state == "good"
 
@@ -320,6 +343,10 @@ class Story(Crontab):
     def do_lie(self, name: str) -> None:
         """Give an instance's election record an implausible term: `lie 1`."""
         self.world.servers[name].lie("default")
+
+    def do_forge(self, name: str, node: str, term_increase: str) -> None:
+        """Make an instance name another holder, with a term relative to the stored one: `forge 1 B +5`."""
+        self.world.servers[name].forge_holder("default", node, int(term_increase))
 
     # Network events.
 

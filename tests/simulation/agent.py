@@ -6,15 +6,12 @@ be slow or fail, and it may freeze or crash between two effects.
 
 from collections import deque
 from collections.abc import Callable, Coroutine, Iterable
-from contextlib import suppress
 from dataclasses import dataclass
 from random import Random
 from types import coroutine
 from typing import Any, assert_never
 
-from leader.claims.runs import RunRecord
 from leader.cron_failover.policy import CronHandoverPolicy
-from leader.cron_failover.readiness import CronReadinessReport
 from leader.election.rules import resume
 from leader.election.rules.calls import LeaseHolder, LeaseRequest, PublishedLeaseRecord
 from leader.election.rules.coordinator import (
@@ -53,7 +50,10 @@ from leader.election.rules.events import (
     TimerFired,
 )
 from leader.election.shutdown import ShutdownPlan, shut_down
+from leader.model.cron_readiness import CronReadinessReport
+from leader.model.runs import RunRecord
 from tests.simulation import registry
+from tests.simulation.clock import BootClock
 from tests.simulation.instance import Request, ScriptResult
 from tests.simulation.machine import AgentSettings, Disk, describe_effect, outcome
 from tests.simulation.network import InFlightRequest, Network
@@ -184,6 +184,12 @@ class Agent:
         self.frozen = True
         self._time.tell(f"{self.place} freezes")
 
+    def set_clock(self, clock: BootClock) -> None:
+        """Replace the boot clock of a frozen agent."""
+        self.clock, self._rate, self._offset = clock, clock.rate, clock.offset
+        self._tick_at = None
+        self._promises.clock_stopped(self)
+
     def thaw(self) -> None:
         """Resume: answer leadership queries first, then handle the queued events."""
         if self.dead or not self.frozen:
@@ -226,8 +232,10 @@ class Agent:
     def _go_on(self) -> None:
         """Advance the shutdown and any waiting work."""
         if self._steps is not None and not (self._steps.cr_running or self.dead or self.frozen):
-            with suppress(StopIteration):
+            try:
                 self._steps.send(None)
+            except StopIteration:
+                self._steps = None
         self.work.go_on()
 
     def feed_each(self, events: Iterable[tuple[str, MemberEvent]]) -> None:
@@ -430,7 +438,7 @@ class Agent:
             case LeadershipGained() | LeadershipEnded() | LeaseClaimFailed():
                 self._count(effect)
                 self._time.tell(f"{self.place} {election}: {describe_effect(effect)}")
-                self._count_role(effect)
+                self._on_role_change(election, effect)
                 self._promises.effect(self, election, effect)
             case LeaseClaimsBlocked() | LeaseClaimsUnblocked():
                 self._count(effect)
@@ -440,7 +448,9 @@ class Agent:
     def _count(self, effect: MemberEffect) -> None:
         self._time.counts[f"effect: {type(effect).__name__}"] += 1
 
-    def _count_role(self, effect: LeadershipGained | LeadershipEnded | LeaseClaimFailed) -> None:
+    def _on_role_change(
+        self, _election: str, effect: LeadershipGained | LeadershipEnded | LeaseClaimFailed
+    ) -> None:
         if isinstance(effect, LeadershipGained):
             self._time.count("role: resumes" if effect.resumed else "role: leads")
         elif isinstance(effect, LeadershipEnded):

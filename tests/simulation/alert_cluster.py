@@ -9,23 +9,27 @@ from dataclasses import dataclass, field, fields, replace
 from functools import cache
 from typing import Any, NamedTuple
 
-from leader.alerts.cluster_state import ClusterState
 from leader.alerts.engine import AlertEngine, AlertTables
-from leader.alerts.miss_confirmation import UnconfirmedMiss, check_crontabs, check_history
 from leader.alerts.notification_policy import Notification
 from leader.base.clock import utc_iso
 from leader.base.snapshot import ClusterStatusView, LeadershipPeriodView
-from leader.claims.gap import DEFAULT_GAP_MS
-from leader.claims.runs import DISABLED, SKIPPED, RunRecord, RunState
-from leader.inventory.model import (
+from leader.base.steps import run_at_once
+from leader.job_history.removed_jobs import REMOVAL_SCHEMA, RemovedJobs
+from leader.missed_runs.call_rules import UnconfirmedMiss, check_crontabs, check_history
+from leader.missed_runs.schedule_check import ScheduleChecker
+from leader.model.cluster_state import ClusterState
+from leader.model.gap import DEFAULT_GAP_MS
+from leader.model.inventory import (
     CrontabInventory,
     GuardedCrontabLine,
     NodeCronSnapshot,
     NodeCronStatus,
 )
-from leader.inventory.schedule import DAY_MS, HOUR_MS, MINUTE_MS, UTC, Schedule, TimeZone
-from leader.job_history.history import JobHistory, JobHistoryEntry
-from leader.job_history.removed_jobs import REMOVAL_SCHEMA, RemovedJobs
+from leader.model.job_history import JobHistory, JobHistoryEntry
+from leader.model.runs import DISABLED, SKIPPED, JobKey, RunRecord, RunState
+from leader.model.schedule import DAY_MS, HOUR_MS, MINUTE_MS, UTC, Schedule, TimeZone
+from leader.problems.job_problems import job_problems
+from leader.problems.model import Problem
 from leader.records.table import ReplicatedRecordTable
 from tests.unit.tui import examples
 
@@ -73,6 +77,7 @@ class SimulatedMachine:
     inventory: NodeCronSnapshot
     crontab: Crontab = ()
     engine: AlertEngine | None = None
+    schedule_checker: ScheduleChecker | None = None
     booted_ms: int = 0
     is_cron_hung: bool = False
     misses: list[UnconfirmedMiss] = field(default_factory=list)
@@ -85,6 +90,7 @@ class AlertCluster:
     def __init__(self, crontab: Iterable[CronEntry], names: str = "abc", zone: TimeZone = UTC) -> None:
         self.now_ms, self.zone = START_MS - HOUR_MS, zone
         self.tables = AlertTables(*(MemoryTable() for _ in fields(AlertTables)))
+        self.checkpoints, self.line_histories = MemoryTable(), MemoryTable()
         self.machines = {name: SimulatedMachine(NodeCronSnapshot(name)) for name in names}
         self.jobs: dict[tuple[str, str], JobHistory] = {}
         self.removed_jobs = RemovedJobs(ReplicatedRecordTable(REMOVAL_SCHEMA))
@@ -126,6 +132,9 @@ class AlertCluster:
         """Start these machines."""
         for name in names:
             self.machines[name].engine = AlertEngine(self.tables, ["pager"] * (name in self.notifiers))
+            self.machines[name].schedule_checker = ScheduleChecker(
+                self.checkpoints, self.line_histories, self, lambda *_: None
+            )
             self.machines[name].booted_ms = self.now_ms
 
     def run(self, minutes: int) -> None:
@@ -148,6 +157,12 @@ class AlertCluster:
         is_skip = state in (SKIPPED, DISABLED)
         self.jobs[history.key] = history.with_skip(run) if is_skip else history.with_runs([run])
         self.calls.setdefault((job, tick_ms - tick_ms % MINUTE_MS), []).append(state)
+
+    def record_missed(self, key: JobKey, due_ms: int, node: str) -> None:
+        self.record(key[0], "missed", due_ms, node)
+
+    def write_due(self) -> None:
+        """Do nothing, since no write is buffered."""
 
     def finish(self, job: str, state: str = "done") -> None:
         """End a job's running runs."""
@@ -220,17 +235,24 @@ class AlertCluster:
 
     def _check(self, name: str) -> None:
         machine, state = self.machines[name], self.state(name)
-        if self._has_majority(name):
-            is_known = state.are_inventories_known
-            self.removed_jobs.update(self.jobs.values(), state.lines, are_inventories_known=is_known)
-        for check in machine.engine.update(state, self.now_ms - machine.booted_ms):
-            for run in check.missed:
-                self.record(run.job, "missed", run.due_ms, name)
-            machine.engine.save_checkpoint(check)
+        run_at_once(self.removed_jobs.update(state))
+        update_engine(machine.engine, state, self.now_ms - machine.booted_ms)
+        if machine.engine.is_settled:
+            run_at_once(machine.schedule_checker.check(state))
         if self.is_receiver_up and name in self.notifiers:
-            due = machine.engine.due(state, "pager", self.now_ms - machine.booted_ms)
+            due = run_at_once(machine.engine.due(state, "pager", self.now_ms - machine.booted_ms))
             self.messages += [(self.now_ms, entry) for entry in due]
-            machine.engine.record_delivery("pager", due, state.now_ms)
+            run_at_once(machine.engine.record_delivery("pager", due, state.now_ms))
+
+
+def update_engine(engine: AlertEngine, state: ClusterState, uptime_ms: int) -> None:
+    """Run all steps of an engine's update."""
+    run_at_once(engine.update(state, run_at_once(job_problems(state)), uptime_ms))
+
+
+def listed_problems(engine: AlertEngine, state: ClusterState, uptime_ms: int) -> tuple[Problem, ...]:
+    """Return the problems that an engine displays."""
+    return engine.report(state, run_at_once(job_problems(state)), uptime_ms).problems
 
 
 @cache

@@ -6,13 +6,14 @@ and any node records a miss without confirming it, so only the agents' rules pre
 
 from collections.abc import Callable, Iterable
 from dataclasses import replace
+from functools import partial
 
-from leader.claims.gap import late_nonce_prefix
 from leader.election.rules.events import NS_PER_MS
-from leader.inventory.model import GuardedCrontabLine
-from leader.inventory.schedule import DAY_MS, HOUR_MS
-from leader.inventory.schedule import Schedule as CronSchedule
-from tests.simulation.catch_up_agent import KEY, CatchUpAgent, ModelDataEpochs
+from leader.model.gap import late_nonce_prefix
+from leader.model.inventory import GuardedCrontabLine
+from leader.model.schedule import DAY_MS, HOUR_MS
+from leader.model.schedule import Schedule as CronSchedule
+from tests.simulation.catch_up_agent import CatchUpAgent, ModelDataEpochs
 from tests.simulation.instance import EMPTY_SNAPSHOT
 from tests.simulation.jobs_once import JOB, OnceCall, OnceCallObserver, Schedule
 from tests.simulation.node import Node
@@ -65,17 +66,18 @@ class CatchUpCluster(OnceCallObserver):
         """Advance the simulation."""
         self.time.run_until(self.time.now + int(seconds * SECOND_NS))
 
-    def call(self, node: Node, tick_ms: int = TICK_MS) -> None:
-        """Call the job as cron does, at this time by the node's clock."""
-        self._send(node, tick_ms, "")
+    def call(self, node: Node, tick_ms: int = TICK_MS, job: str = JOB) -> None:
+        """Call a job as cron does, at this time by the node's clock."""
+        self._send(node, tick_ms, job, "")
 
-    def call_late(self, node: Node) -> None:
-        """Call the job as the launcher does."""
-        prefix = late_nonce_prefix(node.cron_clock.read_ms(self.time.now) - TICK_MS)
-        self._send(node, TICK_MS, self.time.unique(f"{prefix}{node.place}"))
+    def call_late(self, node: Node, tick_ms: int = TICK_MS, job: str = JOB) -> None:
+        """Call a job as the launcher does."""
+        prefix = late_nonce_prefix(node.cron_clock.read_ms(self.time.now) - tick_ms)
+        self._send(node, tick_ms, job, self.time.unique(f"{prefix}{node.place}"))
 
-    def _send(self, node: Node, tick_ms: int, nonce: str) -> None:
+    def _send(self, node: Node, tick_ms: int, job: str, nonce: str) -> None:
         call = OnceCall(node, replace(CALL_OPTIONS, period_ms=tick_ms), 1, self, JOB_DURATION_NS, nonce)
+        call.job = job
         self.time.tell(f"{node.place} calls once: {call.nonce}")
         node.jobs.append(call)
         call.ask()
@@ -86,19 +88,27 @@ class CatchUpCluster(OnceCallObserver):
             agent = node.agent
             if agent is None or agent.frozen:
                 continue
-            if node.cron_clock.read_ms(self.time.now) > TICK_MS + MISS_DELAY_MS:
-                agent.act(lambda agent=agent: agent.history.record_missed(KEY, TICK_MS, agent.setup.node))
-            if self.has_launchers and any(not run.obstacle for run in agent.missed_runs()):
-                self.call_late(node)
+            agent.act(partial(self.record_misses, node))
+            for run in agent.missed_runs() if self.has_launchers else ():
+                if not run.obstacle:
+                    self.call_late(node, run.tick_ms, run.job)
+
+    def record_misses(self, node: Node) -> None:
+        """Record each past run of the node's lines as missed. The history drops those that have started."""
+        until_ms = node.cron_clock.read_ms(self.time.now) - MISS_DELAY_MS - 1
+        for line in node.agent.inventory.lines:
+            for due_ms in line.due_times(BOOT_WALL_MS, until_ms):
+                node.agent.history.record_missed((line.job, line.election), due_ms, node.name)
 
     def started(self, once: OnceCall) -> None:
         """Check a start."""
         self.starts.append(once)
-        late = [call for call in self.starts if call.nonce.startswith("leader.late-")]
+        starts = [call for call in self.starts if call.job == once.job]
+        late = [call for call in starts if call.nonce.startswith("leader.late-")]
         self.time.count("start: late" if once in late else "start: on schedule")
         # Two starts on schedule are the subject of the job simulation.
-        if late and len(self.starts) > 1:
-            raise InvariantViolation("once", f"{once.nonce} started after {self.starts[0].nonce}")
+        if late and len(starts) > 1:
+            raise InvariantViolation("once", f"{once.nonce} started after {starts[0].nonce}")
         if late and self.late_start_ban:
             raise InvariantViolation("late", f"{once.nonce} started although {self.late_start_ban}")
         self.after_start(once)

@@ -5,13 +5,15 @@ from functools import partial
 from tests.simulation.mutants import Mutant
 
 EVIDENCE = "leader/catch_up/evidence.py"
-MISSED_RUNS = "leader/catch_up/missed_runs.py"
+MISSED_RUNS = "leader/catch_up/selection.py"
 SERVICE = "leader/catch_up/service.py"
 CLAIM = "leader/claims/tick_claim.py"
 CHECKS = "leader/claims/claim_checks.py"
-HISTORY = "leader/job_history/history.py"
+HISTORY = "leader/model/job_history.py"
 STORE = "leader/job_history/store.py"
-ONCE, LATE, CAUGHT_UP = "once", "late", "caught up"
+COORDINATOR = "leader/claims/coordinator.py"
+START_FILE = "leader/catch_up/start_file.py"
+ONCE, LATE, CAUGHT_UP, TOLD = "once", "late", "caught up", "told"
 
 LateMutant = partial(Mutant, by_seeds=False, seeds="tests.simulation.catch_up_scenarios")
 
@@ -50,6 +52,62 @@ CATCH_UP_MUTANTS = (
         EVIDENCE,
         "if key not in self.last_start_ms:",
         "if True:",
+    ),
+    LateMutant(
+        "the coordinator saves no start",
+        ONCE,
+        "starter_returns",
+        COORDINATOR,
+        "if not self._saved_starts.requires_saving(",
+        "if True or self._saved_starts.requires_saving(",
+    ),
+    LateMutant(
+        "a start precedes the end of its write",
+        ONCE,
+        "starter_has_a_slow_disk",
+        START_FILE,
+        "return await asyncio.shield(self._write)",
+        "return True",
+    ),
+    LateMutant(
+        "an unsaved start is granted",
+        ONCE,
+        "start_cannot_be_saved",
+        COORDINATOR,
+        "tick.reject(JobClaimDecision.UNSAVED)",
+        "pass",
+    ),
+    LateMutant(
+        "a failed write counts as saved",
+        ONCE,
+        "start_cannot_be_saved",
+        START_FILE,
+        "return not self._is_failing",
+        "return True",
+    ),
+    LateMutant(
+        "a late call counts as a call of cron",
+        TOLD,
+        "late_call_is_no_cron_call",
+        COORDINATOR,
+        "if request.is_late:",
+        "if False:",
+    ),
+    LateMutant(
+        "the skip of a late call replaces its miss",
+        TOLD,
+        "late_call_is_skipped",
+        COORDINATOR,
+        " and not tick.request.is_late:",
+        ":",
+    ),
+    LateMutant(
+        "a manual run ignores a start that is being saved",
+        "no overlap",
+        "manual_run_while_a_start_is_saved",
+        COORDINATOR,
+        " or tick.decision is JobClaimDecision.YOURS",
+        "",
     ),
     LateMutant(
         "an empty disk vouches for the past",
@@ -144,7 +202,7 @@ CATCH_UP_MUTANTS = (
         CAUGHT_UP,
         "agent_restarts_just_before_the_late_call",
         SERVICE,
-        "if not self._inventories()[self._node].are_lines_reliable:",
+        "if not self._cluster.inventories()[self._node].are_lines_reliable:",
         "if False:",
     ),
     LateMutant(
@@ -160,7 +218,7 @@ CATCH_UP_MUTANTS = (
         LATE,
         "operator_clears_the_job",
         HISTORY,
-        "self.cleared_ms >= tick_ms or ",
+        "self.last_clear_ms >= tick_ms or ",
         "",
     ),
     LateMutant(

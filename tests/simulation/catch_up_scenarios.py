@@ -4,21 +4,25 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from leader.claims.run_cache import MAX_CACHED_RUNS
-from leader.claims.runs import RunRecord, RunState
-from leader.inventory.model import GuardedCrontabLine
-from leader.inventory.schedule import DAY_MS
-from leader.job_history.status import JobDisableRecord
+from leader.model.gap import MANUAL_NONCE_PREFIX
+from leader.model.inventory import GuardedCrontabLine
+from leader.model.job_status import JobDisableRecord
+from leader.model.runs import RunRecord, RunState
+from leader.model.schedule import DAY_MS
 from tests.simulation.catch_up_agent import KEY
 from tests.simulation.catch_up_cluster import (
     BOOT_WALL_MS,
+    CALL_OPTIONS,
     LINE,
+    SECOND_NS,
     TICK_AT_S,
     TICK_MS,
     CatchUpCluster,
     make_world,
 )
+from tests.simulation.jobs_once import ManualRun
 from tests.simulation.machine import Disk
-from tests.simulation.network import NOTICES, REQUESTS, SHARED, MessageHold
+from tests.simulation.network import NOTICES, REQUESTS, MessageHold
 from tests.simulation.node import Node
 from tests.simulation.promises import InvariantViolation
 
@@ -145,6 +149,43 @@ def starter_returns() -> None:
     cluster.finish(1)
 
 
+def starter_has_a_slow_disk() -> None:
+    """The job starts only once its start is on the disk, however long that takes."""
+    cluster = Scenario()
+    cluster.a.disk.write_s = 5
+    cluster.call(cluster.a)
+    cluster.lose_power_at_next_start()
+    cluster.start("ABC")
+    cluster.finish(1)
+
+
+def manual_run_while_a_start_is_saved() -> None:
+    """The claim is won but not yet in the history. A manual run that may not overlap is refused."""
+    cluster = Scenario()
+    cluster.a.disk.write_s = 5
+    cluster.call(cluster.a)
+    cluster.run_for(1)
+    options = replace(CALL_OPTIONS, overlaps=False)
+    manual = ManualRun(cluster.a, options, 1, cluster, 10 * SECOND_NS, f"{MANUAL_NONCE_PREFIX}A")
+    manual.ask()
+    cluster.finish(1, seconds=5)
+    if manual.is_running:
+        raise InvariantViolation("no overlap", "the manual run overlaps with the scheduled one")
+
+
+def start_cannot_be_saved() -> None:
+    """The call is refused, so the late start after a power failure is the only one."""
+    cluster = Scenario()
+    cluster.a.disk.files_writable = False
+    cluster.call(cluster.a)
+    cluster.run_for(0.1)
+    cluster.power_failure()
+    cluster.run_for(2)
+    cluster.a.disk.files_writable = True
+    cluster.start("ABC")
+    cluster.finish(1)
+
+
 def starter_returns_with_an_empty_disk() -> None:
     """It cannot vouch for the time before."""
     cluster = Scenario()
@@ -255,20 +296,20 @@ def former_leader_finds_its_claim_on_a_majority() -> None:
     # B learns nothing of the claim: it gets no notification, no history from A and no runs from server 1.
     network.holds.append(MessageHold(lambda direction, *_: direction == NOTICES))
     reads_of_b = cluster.hold_requests("B", "1", lambda kinds: READ in kinds)
-    lease_of_b = cluster.hold_requests("B", "2", lambda kinds: kinds.isdisjoint((READ, SHARED)))
     delayed_claim = cluster.hold_requests("A", "2", lambda kinds: CLAIM in kinds)
     cluster.hold_requests("A", "3", lambda kinds: CLAIM in kinds)
     cluster.call_late(cluster.a)
     cluster.run_for(0.1)
-    cluster.hold_requests("A", "123", lambda kinds: READ not in kinds)
-    cluster.run_for(16)
+    cluster.hold_requests("A", "13", lambda kinds: READ not in kinds)
+    # A still renews at server 2, so B can read there but cannot take that record yet.
+    cluster.hold_requests("A", "2", lambda kinds: kinds.isdisjoint((READ, "renew")))
+    cluster.run_for(14)
     assert cluster.leader() is cluster.b
     cluster.b.agent.claim_delay_s = 25
     cluster.call_late(cluster.b)
-    cluster.run_for(4)
+    cluster.run_for(2.5)
     cluster.hold_requests("B", "2", lambda kinds: not kinds.isdisjoint((READ, CLAIM)))
     delayed_claim.kept[0]()
-    cluster.end_hold(lease_of_b)
     cluster.run_until_start(5)  # A must not start, although it now reads its claim at servers 1 and 2
     cluster.a.reboot()
     cluster.world.servers["1"].flush()
@@ -341,6 +382,31 @@ def operator_disables_and_enables_the_job() -> None:
     _ban_late_start("the job was disabled", disable_and_enable)
 
 
+def late_call_is_skipped() -> None:
+    """The job is disabled between the check and the claim. The run stays missed, so that its alert lasts."""
+    cluster = Scenario()
+    cluster.record_miss_without_launchers()
+    agent = cluster.a.agent
+    agent.claim_delay_s = 2
+    cluster.call_late(cluster.a)
+    cluster.run_for(1)
+    agent.set_disable(KEY, JobDisableRecord(TICK_MS + 81_000, None, "", "root", "A"), lambda *_: None)
+    cluster.finish(0, seconds=5)
+    if [run.state for run in agent.history.get(KEY).runs] != [RunState.MISSED]:
+        raise InvariantViolation("told", "the history no longer shows the run as missed")
+
+
+def late_call_is_no_cron_call() -> None:
+    """Only one node makes a late call, so the other nodes' crons would look broken if it counted."""
+    cluster, calls = Scenario(), []
+    cluster.record_miss_without_launchers()
+    cluster.a.agent.jobs.call_listeners.append(calls.append)
+    cluster.call_late(cluster.a)
+    cluster.finish(1, seconds=5)
+    if calls:
+        raise InvariantViolation("told", "a late call counts as a call of cron")
+
+
 def clock_was_stepped() -> None:
     """Cron may make up for the run itself."""
 
@@ -367,6 +433,8 @@ SCENARIOS = {
         *(servers_lose_data_just_before_the_launcher_runs, agent_restarts_just_before_the_late_call),
         *(stalled_cron_makes_up_for_the_run, operator_clears_the_job, operator_disables_and_enables_the_job),
         *(clock_was_stepped, max_delay_has_passed),
+        *(starter_has_a_slow_disk, start_cannot_be_saved, late_call_is_skipped, late_call_is_no_cron_call),
+        manual_run_while_a_start_is_saved,
     )
 }
 

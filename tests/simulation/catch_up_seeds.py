@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from leader.inventory.schedule import HOUR_MS
+from leader.model.schedule import HOUR_MS
 from tests.simulation.catch_up_cluster import BOOT_WALL_MS, SECOND_NS, TICK_AT_S, CatchUpCluster, make_world
 from tests.simulation.instance import EMPTY_SNAPSHOT
 from tests.simulation.instance_faults import InstanceFaultInjector
@@ -15,7 +15,7 @@ from tests.simulation.promises import InvariantViolation
 from tests.simulation.seeds import SeedResult
 
 FAULTS_FROM_S, FAULTS_UNTIL_S, RECOVERY_S = TICK_AT_S - 15, TICK_AT_S + 200, 75
-RARE_FAULTS = ("power failure", "all data lost", "empty disk", "clock step")
+RARE_FAULTS = ("power failure", "all data lost", "empty disk", "slow disk", "full disk", "clock step")
 MUST_HAPPEN = (
     *("start: late", "start: on schedule", "late call: in doubt", "late call: refused"),
     *("late start after all data was lost", "power failure just after a start"),
@@ -40,6 +40,8 @@ class CatchUpSimulation(JobSimulation):
             "power failure": self._power_failure,
             "all data lost": self._lose_all_data,
             "empty disk": self._replace_machine,
+            "slow disk": lambda: self._impair_disk(write_s=self.random.choice((1, 10, 40)), load_step_s=1),
+            "full disk": lambda: self._impair_disk(files_writable=False),
             "clock step": self._step_clock,
         }
         self._faults = *self.climate.faults, "step down", self.random.choice(DATA_FAULTS + RARE_FAULTS * 2)
@@ -62,6 +64,8 @@ class CatchUpSimulation(JobSimulation):
             self.time.at(self._any_time(), lambda: self.cluster.call_late(self._victim()))
         self.cluster.run_for(FAULTS_UNTIL_S - FAULTS_FROM_S)
         self.calm()
+        for node in self.world.nodes.values():
+            _repair(node.disk)
         self.cluster.run_for(RECOVERY_S)
         if not (self.cluster.starts or self._may_stay_missed or self._was_claimed()):
             raise InvariantViolation("caught up", "the missed run did not start after all faults had ended")
@@ -101,6 +105,12 @@ class CatchUpSimulation(JobSimulation):
         node.disk = Disk(terms=node.disk.terms)  # the election's checkers require growing terms
         self.later(node.start)
 
+    def _impair_disk(self, **state: float) -> None:
+        disk = self._victim().disk
+        for name, value in state.items():
+            setattr(disk, name, value)
+        self.later(partial(_repair, disk))
+
     def _step_clock(self) -> None:
         """Set a node's clock an hour ahead or back, and correct it after a while."""
         node, step_ms, self._may_stay_missed = self._victim(), self.random.choice((-HOUR_MS, HOUR_MS)), True
@@ -112,6 +122,11 @@ class CatchUpSimulation(JobSimulation):
         node.cron_clock.offset_ms += step_ms
         if node.agent is not None:
             node.agent.cron_status = node.agent.cron_status.with_clock_step(before_ms, before_ms + step_ms)
+
+
+def _repair(disk: Disk) -> None:
+    good = Disk()
+    disk.files_writable, disk.write_s, disk.load_step_s = good.files_writable, good.write_s, good.load_step_s
 
 
 def run_seed(seed: int, *, keeps_log: bool = False, checks_deadline: bool = True) -> SeedResult:

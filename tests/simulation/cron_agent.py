@@ -1,6 +1,6 @@
 """A simulated machine's cron, and agents that follow it or predate that feature."""
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -15,10 +15,10 @@ from leader.cron_failover.policy import (
     cron_handover_at,
     cron_report,
 )
-from leader.cron_failover.readiness import CronReadinessReport
 from leader.cron_failover.wire import decode_calls, encode_calls
 from leader.election.rules.events import NS_PER_MS, NodeRegistryRead
-from leader.inventory.model import (
+from leader.model.cron_readiness import CronReadinessReport
+from leader.model.inventory import (
     CrontabInventory,
     CrontabIssue,
     GuardedCrontabLine,
@@ -27,7 +27,6 @@ from leader.inventory.model import (
 )
 from tests.simulation.agent import HEARTBEAT_NS, QueuedEvent
 from tests.simulation.jobs_agent import JobAgent
-from tests.simulation.jobs_calls import ClaimResponse
 from tests.simulation.jobs_once import JOB, OnceCall, OnceCallObserver, Schedule
 from tests.simulation.network import NOTICES, REQUESTS
 from tests.simulation.node import Node
@@ -100,6 +99,8 @@ class CronAgent(JobAgent):
         )
         self._inventory = self._host.scan(self.place)
         self._is_batch_scheduled = False
+        self.jobs.call_listeners.append(self._on_call)
+        self.jobs.decision_listeners.append(self._on_decision)
 
     def start(self) -> None:
         """Start the election and the polling of cron."""
@@ -123,13 +124,9 @@ class CronAgent(JobAgent):
         self._on_call(request)
         self.detector.calls.on_decision(request, None)
 
-    def _open(self, request: JobClaimRequest, answer: Callable[[ClaimResponse], None]) -> None:
-        self._on_call(request)
-        super()._open(request, answer)
-
-    def _finish_claim(self, tick: ScheduledRunClaimer) -> None:
-        self.detector.calls.on_decision(tick.request, tick)
-        super()._finish_claim(tick)
+    def _on_decision(self, request: JobClaimRequest, claim: ScheduledRunClaimer | None) -> None:
+        if not self.dead:  # the host's evidence outlives the agent
+            self.detector.calls.on_decision(request, claim)
 
     def _on_call(self, request: JobClaimRequest) -> None:
         self.detector.on_call(request, self.now, leads=self.electors[ELECTION].leads(self.now))
@@ -155,7 +152,7 @@ class CronAgent(JobAgent):
                 for server in self.names:
                     if (
                         not {(self.place, server, REQUESTS), (agent.place, server, NOTICES)}
-                        & self.network_cuts
+                        & self._network.cuts
                     ):
                         delay_ns = self._time.random.randrange(NS_PER_MS, 20 * NS_PER_MS)
                         self._time.after(delay_ns, agent.receive_calls, encode_calls(announcement))
@@ -184,7 +181,9 @@ class CronAgent(JobAgent):
 
     def _observe(self) -> None:
         detector, host = self.detector, self._host
-        detector.on_jobs_running((known.run.job for known in self.memory.running(self.place)), self.now)
+        detector.on_jobs_running(
+            (known.run.job for known in self.jobs.runs.cache.running(self.place)), self.now
+        )
         state = detector.observe(
             self._inventory,
             self.now,

@@ -1,7 +1,7 @@
 """Mutants of the rule that makes a waiting call evidence, and the scenarios that kill them."""
 
 from tests.simulation.cron_calls import Call, CallScenario
-from tests.simulation.cron_mutants import DETECTOR, POLICY
+from tests.simulation.cron_mutants import DETECTOR, POLICY, READINESS_MODEL
 from tests.simulation.mutants import Mutant
 
 PATTERN = "leader/cron_failover/call_pattern.py"
@@ -94,7 +94,7 @@ def _mutant(name: str, scenario: str, file: str, old: str, new: str = "False") -
 
 CALL_MUTANTS = (
     _mutant("a minute is no interval", "dead cron after one minute", PATTERN, "== MINUTE_MS", "< 0"),
-    _mutant("the hand-over is too late", "dead cron without a scan", DETECTOR, "= 15_000", "= 35_000"),
+    _mutant("the hand-over is too late", "dead cron without a scan", READINESS_MODEL, "= 15_000", "= 35_000"),
     _mutant(
         "the call need not wait", "slow cron", DETECTOR, "values()) >= CALL_TIMEOUT_MS", "values()) >= 0"
     ),

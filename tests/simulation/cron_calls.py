@@ -7,8 +7,8 @@ from functools import partial
 from random import Random
 
 from leader.base.clock import SECOND_NS
-from leader.inventory.model import CrontabInventory, GuardedCrontabLine
-from leader.inventory.schedule import HOUR_MS, MINUTE_MS, Schedule, TimeZone
+from leader.model.inventory import CrontabInventory, GuardedCrontabLine
+from leader.model.schedule import HOUR_MS, MINUTE_MS, Schedule, TimeZone
 from tests.simulation.clock import BootClock
 from tests.simulation.cron_agent import ELECTION, START_MS, CronAgent, CronHost, call_once
 from tests.simulation.jobs_once import JOB, OnceCall, OnceCallObserver

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 
 from leader.base.clock import SECOND_NS
 from leader.cron_failover.policy import cron_report
-from leader.cron_failover.readiness import CronReadiness
+from leader.model.cron_readiness import CronReadiness
 from tests.simulation.cron_agent import ELECTION, CronHost
 from tests.simulation.jobs_once import OnceCall, OnceCallObserver
 from tests.simulation.promises import Agent, InvariantViolation

@@ -5,6 +5,7 @@ from tests.simulation.mutants import PREFERENCE, Mutant
 
 POLICY = "leader/cron_failover/policy.py"
 DETECTOR = "leader/cron_failover/detector.py"
+READINESS_MODEL = "leader/model/cron_readiness.py"
 STOP_A, HANG_A = ("stop cron", "A"), ("hang cron", "A")
 
 SCENARIOS = {
@@ -54,7 +55,7 @@ CRON_MUTANTS = (
         "CronReadiness.UNKNOWN",
         "CronReadiness.NO_LINES",
     ),
-    _mutant("silent cron is found late", "hung cron", DETECTOR, "= 15_000", "= 35_000"),
+    _mutant("silent cron is found late", "hung cron", READINESS_MODEL, "= 15_000", "= 35_000"),
     _mutant(
         "cron stays silent",
         "recovered cron",

@@ -8,8 +8,8 @@ from leader.base.clock import SECOND_NS
 from leader.cron_failover.detector import RECOVERY_NS
 from leader.cron_failover.external_jobs import record_own_call
 from leader.cron_failover.policy import OperatorChoseThisNode
-from leader.cron_failover.readiness import CronHandoverBlockReason
 from leader.election.rules.events import NS_PER_MS
+from leader.model.cron_readiness import CronHandoverBlockReason
 from tests.simulation.clock import BootClock
 from tests.simulation.cron_agent import ELECTION, START_MS, CronAgent, CronHost, OlderAgent, call_once
 from tests.simulation.cron_checker import HARMLESS_OUTAGE_NS, CronChecker

@@ -7,14 +7,14 @@ from dataclasses import replace
 from itertools import product
 from pathlib import Path
 
-from leader.cron_failover.handover import due_windows
-from leader.cron_failover.uncertain_runs import (
+from leader.missed_runs.gaps import (
     LastKnownLeader,
     LeaderlessPeriod,
     LeaderlessPeriodTracker,
     find_uncertain_runs,
 )
-from leader.inventory.model import (
+from leader.model.handover import due_windows
+from leader.model.inventory import (
     CronGuardCommand,
     CrontabInventory,
     CrontabIssue,
@@ -22,7 +22,7 @@ from leader.inventory.model import (
     NodeCronSnapshot,
     NodeCronStatus,
 )
-from leader.inventory.schedule import DAY_MS, MINUTE_MS, Schedule
+from leader.model.schedule import DAY_MS, MINUTE_MS, Schedule
 from tests.scenarios.story import play
 
 DUE = 20_000 * DAY_MS

@@ -1,58 +1,57 @@
-"""A simulated agent that also serves `once`, with a `ScheduledRunClaimer` per call, and reports runs.
+"""A simulated agent that serves `once` with the real `JobCoordinator`, on a simulated event loop.
 
-It stands in for the part of `leader/agent` that serves jobs. Its elections are those of the base class.
-It keeps no job history, so that the claim rules are tested alone; `jobs_history_agent.py` adds one.
+This module only connects the coordinator to the simulated elections, network and clients, as `leader/agent`
+does. It keeps no job history, so that the claim rules are tested alone; `jobs_history_agent.py` adds one.
 """
 
-from collections.abc import Callable, Sequence
-from dataclasses import replace
+import asyncio
+from collections.abc import Callable, Coroutine, Iterator
 from functools import partial
+from types import SimpleNamespace
+from typing import Any
 
-from leader.claims.run_cache import RunCache
-from leader.claims.runs import (
-    JobRunsRedisRequest,
-    ReadRuns,
-    ReportRunOutcome,
-    RunOperationResult,
-    RunOperationVerdict,
-    RunRecord,
-    RunState,
-)
-from leader.claims.tick_claim import (
-    JobClaimClusterState,
-    JobClaimDecision,
-    JobClaimRequest,
-    PerServerRunOperation,
-    ScheduledRunClaimer,
-)
-from leader.election.rules.calls import LeaseHolder, LeaseRecordVersion, LeaseState
-from leader.election.rules.events import NS_PER_MS
-from tests.simulation.agent import HEARTBEAT_NS, REQUEST_TIMEOUT_NS, Agent
-from tests.simulation.instance import Request, ScriptResult
-from tests.simulation.jobs_calls import (
-    WRITTEN_BEFORE,
-    ClaimResponse,
-    InFlightJobsRequest,
-    PendingClaim,
-    PendingReport,
-)
-from tests.simulation.machine import AgentSettings
+from leader.agent.cluster_view import AgentClusterView
+from leader.base import clock, fault_log
+from leader.base.event_bus import AgentEventBus
+from leader.base.scheduling import RedisHeartbeatSchedule, wait_for_event
+from leader.claims import coordinator, run_reports
+from leader.claims.routes import RECORD_TIMEOUT_S
+from leader.claims.run_cache import CachedRun
+from leader.claims.runs import CLAIM_TABLE_LIMIT
+from leader.claims.tick_claim import JobClaimRequest
+from leader.election.rules.events import LeadershipEnded, LeadershipGained, LeaseClaimFailed
+from leader.election.shutdown import HandoverBlockingJobs, ShutdownPlan
+from leader.model.runs import RunRecord
+from leader.server.listener import LAST_REQUEST_TIMEOUT_S
+from tests.simulation.agent import REQUEST_TIMEOUT_NS, Agent
+from tests.simulation.event_loop import Replacement, SimulatedLoop
+from tests.simulation.instance import ScriptResult
+from tests.simulation.jobs_observations import ClaimResponse, ObservedClaim
+from tests.simulation.machine import AgentSettings, Disk
 from tests.simulation.network import InFlightRequest, Network, Notifications
-from tests.simulation.promises import Disk, InvariantChecker
-from tests.simulation.timeline import LEASE_NS
+from tests.simulation.promises import InvariantChecker
+from tests.simulation.redis_client import AwaitedRequest, SimulatedRedisClient
+from tests.simulation.registry import SimulatedNodeRegistry
+from tests.support.fake_job_history import NO_SAVED_STARTS
 
-ALIVE_NS, SEEN_LATELY_NS = 2 * LEASE_NS, 4 * LEASE_NS
-"""How long after its last registration a node and its jobs, respectively, count as alive."""
-MAX_REPORT_RETRY_NS = 6 * LEASE_NS
-"""How long a report that a majority has stored is retried at an unresponsive instance."""
-DATA_LOSS_CHECK_INTERVAL_NS = LEASE_NS // 3
-"""The interval between checks for an instance's data loss."""
-RECONNECT_GRACE_NS = LEASE_NS // 2
-"""The time that a run's `once` process has to reconnect."""
-FULL_READ_INTERVAL_NS = 6 * LEASE_NS
-"""The interval between reads of all runs from all instances."""
-MAX_CLAIM_WAIT_NS = REQUEST_TIMEOUT_NS
-"""How long a hand-over waits for claims in flight."""
+DRAIN_TIMEOUT_NS = int(LAST_REQUEST_TIMEOUT_S * clock.SECOND_NS)
+"""How long a stopping agent waits for its open requests."""
+
+
+class InjectedError(Exception):
+    """An exception that a scenario causes on purpose."""
+
+
+class NoHistory:
+    """A `RunHistory` that records nothing and never vetoes."""
+
+    is_loaded = is_first_sync_over = True
+
+    async def wait_synced(self) -> None:
+        """Return at once."""
+
+    def __getattr__(self, _name: str) -> Callable[..., None]:
+        return lambda *_arguments, **_options: None
 
 
 class JobAgent(Agent):
@@ -62,406 +61,274 @@ class JobAgent(Agent):
         self, setup: AgentSettings, place: str, network: Network, promises: InvariantChecker, disk: Disk
     ) -> None:
         super().__init__(setup, place, network, promises, disk)
-        self.opened: dict[str, PendingClaim] = {}
-        self.tellings: dict[str, PendingReport] = {}
         self.began = self._time.now
-        self.memory = RunCache()
-        self.stood_for: set[str] = set()
-        """The nonces of all runs whose `once` was ever connected."""
         self.heard_of: dict[str, int] = {}
-        """When this agent first received each run, by nonce; for the checkers."""
-        self._given_up: dict[str, ScheduledRunClaimer] = {}
+        """When this agent first received or reported each run, by nonce; for the checkers."""
         self._silent: set[str] = set()
-        self._alive: dict[str, int] = {}
-        self._walls: dict[str, tuple[int, int]] = {}
-        self._serve_at: int | None = None
-        self._serving = False
-        self._yielding_since: dict[tuple[str, int], int] = {}
-        self._look_at = self.now
-        """The time of the next full read, which is deferred until a job exists."""
-        self._unlooked: set[str] = set()
-        self._shown: dict[str, tuple[RunRecord, ...]] = {}
-        """Each instance's reply to the last read; one may have runs that another lacks."""
-        self._cared_for: set[tuple[str, LeaseRecordVersion]] = set()
-        self._time.after(DATA_LOSS_CHECK_INTERVAL_NS, self._care)
-
-    @property
-    def network_cuts(self) -> set[tuple[str, str, str]]:
-        """The blocked network paths, as (machine, instance, direction)."""
-        return self._network.cuts
-
-    # Requests from local processes.
-
-    def ask(self, wish: JobClaimRequest, answer: Callable[[ClaimResponse], None]) -> None:
-        """Decide a claim request and pass the result to `answer`. The request may be retried."""
-        self._whenever_awake(partial(self._open, wish, answer))
-
-    def _open(self, wish: JobClaimRequest, answer: Callable[[ClaimResponse], None]) -> None:
-        known = self.opened.get(wish.nonce)
-        if known is not None:
-            known.answer = answer
-            return
-        tick = ScheduledRunClaimer(
-            wish, self.setup.voters, self.setup.configuration.held_lease_ms, self.now, self.memory
+        """The instances whose last election request failed."""
+        self._open_claims: dict[str, asyncio.Task[None]] = {}
+        self._connections: dict[str, Callable[[], None]] = {}
+        """The function that closes the connection of each running job, by nonce."""
+        self._clients = {
+            name: SimulatedRedisClient(self, network, name, self.allow_fault) for name in self.names
+        }
+        lease_ms, generation = setup.configuration.held_lease_ms, setup.configuration.generation
+        current, *previous = ([SimpleNamespace(name=name) for name in names] for names in self.voters.lists)
+        self._config = SimpleNamespace(
+            cluster="simulated",
+            node=SimpleNamespace(name=setup.node),
+            quorum=SimpleNamespace(
+                instances=current,
+                previous=SimpleNamespace(instances=previous[0]) if previous else None,
+                held_lease_ms=lease_ms,
+                generation=generation,
+            ),
+            jobs=SimpleNamespace(keep_output=False),
         )
-        self.opened[wish.nonce] = PendingClaim(tick, answer)
-        self._serve()
-
-    def tell_run(self, report: ReportRunOutcome, done: Callable[[], None] = lambda: None) -> None:
-        """Accept a run report from a `once` process, and call `done` once a majority has stored it."""
-        self._write_report(report, done)
-
-    def _report(self, report: ReportRunOutcome) -> None:
-        """Report a run whose state this agent has determined itself."""
-        self._write_report(report)
-
-    def _write_report(self, report: ReportRunOutcome, done: Callable[[], None] = lambda: None) -> None:
-        """Send a run report to the instances, retrying until a majority has stored it."""
-        since = self.now - report.run.age_ms * NS_PER_MS
-
-        def begin() -> None:
-            self.memory.add_own(report.run, since)
-            known = self.tellings.get(report.run.nonce)
-            if known is None or known.report.run.state.rank <= report.run.state.rank:
-                telling = self.tellings[report.run.nonce] = PendingReport(report, since, done, self.now)
-                self._tell_all(telling)
-
-        self._whenever_awake(begin)
-
-    # Claim requests from `once`.
-
-    def _serve(self) -> None:
-        """Advance every pending claim and set the timer."""
-        if self._serving or self.dead or self.frozen:
-            return
-        self._serving = True
-        claiming: set[str] = set()
-        for nonce, opened in list(self.opened.items()):
-            wish = opened.tick.request
-            self._step(nonce, opened, may_claim=wish.job not in claiming)
-            claiming.add(wish.job)
-        self._serving = False
-        if self._lives():
-            self._arm_ticks()
-
-    def _lives(self, before: str = "") -> bool:
-        """Allow a fault before the named action, and return whether the agent is still alive."""
-        strike = self.setup.habits.strike_tick
-        if before and strike is not None and not self.dead:
-            strike(self.place, before)
-        return not self.dead
-
-    def _step(self, nonce: str, opened: PendingClaim, *, may_claim: bool) -> None:
-        """Advance one claim. `may_claim` serializes the claims of one job."""
-        tick = opened.tick
-        if self.dead:
-            return
-        context = self._full_environment(tick.request.election, may_claim=may_claim)
-        for ask in self._advance(opened, context):
-            self._send_ask(nonce, tick.request.job, ask)
-        if tick.decision is not None and self._lives():
-            self._decide(nonce, opened, tick.decision)
-
-    def _advance(self, opened: PendingClaim, context: JobClaimClusterState) -> list[PerServerRunOperation]:
-        """Step the claim's state machine, and return the requests to send."""
-        return opened.tick.step(context, self.now)
-
-    def _decide(self, nonce: str, opened: PendingClaim, decision: JobClaimDecision) -> None:
-        self._time.count(f"decision: {decision}")
-        if not self._lives("a decision"):
-            return
-        del self.opened[nonce]
-        self._finish_claim(opened.tick)
-        heard_of = frozenset(self.heard_of)
-        opened.answer(
-            ClaimResponse(decision, opened.tick.conflicting_run, opened.voters, opened.seen, heard_of)
+        self.registry = SimulatedNodeRegistry(setup.elections)
+        servers = SimpleNamespace(responding=self._responding)
+        self.cluster = AgentClusterView(
+            self._config, self.electors, servers, self.registry, self, read_state=None
         )
-        self._lives("an answer is heard")
+        self._event_bus = AgentEventBus(setup.node)
+        self._heartbeats = RedisHeartbeatSchedule(self.now, self.lease_ns // 3)
+        self._guards = HandoverBlockingJobs()
+        self._guards.on_finished = self._on_claims_ended
+        self.loop = SimulatedLoop(self._time, self.clock, lambda: self.frozen)
+        self.loop.replacements += self._replacements()
+        with self.loop.installed():
+            self._make_components()
+        self.jobs.runs.run_listeners.append(self._on_runs)
+        cache = self.jobs.runs.cache
+        cache.runs_to_rewrite = partial(self._count_rewrites, cache.runs_to_rewrite)
 
-    def _finish_claim(self, tick: ScheduledRunClaimer) -> None:
-        if tick.decision is JobClaimDecision.YOURS:
-            self.memory.add_own(tick.request.run(RunState.RUNNING, tick.term), tick.called_at)
-        else:
-            self._given_up[tick.request.nonce] = tick
-            self._report_not_started(tick)
+    # Wiring.
 
-    def _report_not_started(self, tick: ScheduledRunClaimer) -> None:
-        report = tick.report(self.now)
-        if report is not None:
-            self._report(report)
+    def _replacements(self) -> Iterator[Replacement]:
+        """Yield the simulated clocks and I/O functions."""
+        yield clock, "now_ns", lambda: self.now
+        yield clock, "wall_ms", lambda: self.setup.cron_clock.read_ms(self._time.now)
+        yield run_reports, "call_jobs", SimulatedRedisClient.call_jobs
+        yield run_reports, "read_run_digests", SimulatedRedisClient.read_run_digests
+        yield coordinator, "ScheduledRunClaimer", partial(ObservedClaim, self, self._data_losses)
+        yield fault_log, "log", SimpleNamespace(error=_raise_unless_injected)
 
-    def _full_environment(self, election: str, *, may_claim: bool) -> JobClaimClusterState:
-        holder: LeaseHolder | None = None
-        elector = self.electors[election]
-        if may_claim and elector.leads(self.now) and elector.tenure is not None:
-            holder = elector.tenure.holder
-        alive, seen_lately = (
-            frozenset(node for node, at in self._alive.items() if at > self._time.now - silence_ns)
-            for silence_ns in (ALIVE_NS, SEEN_LATELY_NS)
-        )
-        answering = frozenset(name for name in self.names if name not in self._silent)
-        return JobClaimClusterState(
-            holder, answering, alive | {self.setup.node}, seen_lately | {self.setup.node}
+    def _make_components(self) -> None:
+        self.jobs = coordinator.JobCoordinator(
+            node=self.setup.node,
+            workers={
+                name: run_reports.RedisJobRequestWorker(client, REQUEST_TIMEOUT_NS)
+                for name, client in self._clients.items()
+            },
+            voters=self.voters,
+            lease_ms=self.setup.configuration.held_lease_ms,
+            history=NoHistory(),
+            cluster=self.cluster,
+            table_limit=lambda: CLAIM_TABLE_LIMIT,
+            saved_starts=NO_SAVED_STARTS,
+            hold_miss=lambda _report: False,
+            guards=self._guards,
+            event_bus=self._event_bus,
+            heartbeats=self._heartbeats,
         )
 
-    def _arm_ticks(self) -> None:
-        wakes = [opened.tick.wake_at for opened in self.opened.values()]
-        if not wakes:
-            return
-        wake = max(self.clock.when(min(wakes)), self._time.now + NS_PER_MS)
-        if self._serve_at is None or wake < self._serve_at:
-            self._serve_at = wake
-            self._time.at(wake, self._on_serve_timer, wake)
+    def _background_work(self) -> Iterator[Coroutine[Any, Any, None]]:
+        """Yield the coroutines that run for as long as the agent does."""
+        yield self.jobs.run()
 
-    def _on_serve_timer(self, moment: int) -> None:
-        if moment == self._serve_at:
-            self._serve_at = None
-            self._serve()
+    def _after_callback(self, action: Callable[..., None], *arguments: object) -> None:
+        """Pass control to the simulated elections, once the loop's current callback has returned."""
+        if not self.loop.is_closed():
+            self._time.after(0, self._whenever_awake, partial(action, *arguments))
 
-    def _drain(self) -> None:
-        super()._drain()
-        if self.opened:
-            self._serve()
+    def act(self, action: Callable[[], object]) -> None:
+        """Run an action that uses the agent's components."""
+        self.loop.call(action)
+
+    def spawn(self, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        """Run a coroutine function that uses the agent's components."""
+        self.loop.call(lambda: self.loop.create_task(work()))
+
+    # Lifecycle.
+
+    def start(self) -> None:
+        """Start the components and the elections."""
+        for work in self._background_work():
+            self.loop.create_task(work)
+        super().start()
+
+    def die(self) -> None:
+        """Exit immediately."""
+        super().die()
+        self.loop.close()
 
     def thaw(self) -> None:
-        """Resume, and advance the pending claims."""
+        """Resume the elections and the event loop."""
         super().thaw()
-        self._serve()
+        self.loop.run_ready()
 
-    # Requests and replies.
+    async def _leave(self, leaving: ShutdownPlan, gone: Callable[[], None]) -> None:
+        if not leaving.kept_elections:
+            self.loop.call_soon(self.jobs.stop)
+        await super()._leave(leaving, gone)
 
-    def _send_ask(self, nonce: str, job: str, ask: PerServerRunOperation) -> None:
-        is_look = isinstance(ask.operation, ReadRuns)
-        if not self._lives("" if is_look else "a claim"):
-            return
+    async def _see_off(self) -> None:
+        self.loop.call_soon(self.jobs.stop)
+        await self._pass(DRAIN_TIMEOUT_NS, lambda: not self._open_claims)
+        await super()._see_off()
 
-        def hear(sent: InFlightJobsRequest, process: str, answer: RunOperationResult) -> None:
-            self._time.count(f"{'look' if is_look else 'claim'}: {answer.verdict}")
-            self._hear(nonce, sent, process, answer)
+    # Elections.
 
-        def miss(sent: InFlightJobsRequest) -> None:
-            if nonce in self.opened:
-                self.opened[nonce].tick.on_timeout(sent.name, self.now)
-
-        self._send_tick(ask.instance, JobRunsRedisRequest(job, ask.operation), hear, miss)
-
-    def _send_tick(
-        self,
-        name: str,
-        call: JobRunsRedisRequest,
-        hear: Callable[[InFlightJobsRequest, str, RunOperationResult], None],
-        miss: Callable[[InFlightJobsRequest], None],
+    def _on_role_change(
+        self, election: str, effect: LeadershipGained | LeadershipEnded | LeaseClaimFailed
     ) -> None:
-        setup = self.setup
-        as_of_ms = self._as_of(name)
-        request = Request(setup.configuration, setup.node, (), ticks=(call,), as_of_ms=as_of_ms)
-        expires_at = self._time.now + REQUEST_TIMEOUT_NS * 1000 // self.clock.rate
-        losses = self._promises.servers[name].runs_lost
-        sent = InFlightJobsRequest(self, name, request, (), expires_at, self._network.epoch)
-        sent.hear, sent.miss, sent.losses = hear, miss, losses
-        if isinstance(call.operation, ReadRuns) or as_of_ms:
-            self._network.request(sent)
-        else:  # the run would be dated by the request's execution, which can be arbitrarily late
-            self._time.count("call about runs held back: the instance's clock is not known")
-            self._network.expect_silence(sent)
+        super()._on_role_change(election, effect)
+        with self.loop.installed():
+            if isinstance(effect, LeadershipGained):
+                self._guards.begin_term(election)
+                self._event_bus.publish("gained", "this node leads", election=election)
+            elif isinstance(effect, LeadershipEnded):
+                self._event_bus.publish("lost", "this node no longer leads", election=election)
 
-    def _as_of(self, name: str) -> int:
-        """Estimate an instance's wall clock from its last reply; return 0 if there was none for a lease."""
-        if name not in self._walls:
-            return 0
-        wall_ms, at = self._walls[name]
-        since_ms = (self.now - at) // NS_PER_MS
-        return wall_ms + since_ms if since_ms <= self.setup.configuration.lease_ms else 0
-
-    def receive(self, sent: InFlightRequest, executed: ScriptResult) -> None:
-        """Handle a reply, dropping late replies from the jobs script."""
-        if not isinstance(sent, InFlightJobsRequest):
-            super().receive(sent, executed)
-        elif not sent.answered:
-            sent.answered = True
-            self._whenever_awake(partial(self._take_ticks, sent, executed))
+    def _jobs_ended(self, election: str, term: int) -> None:
+        """Let a hand-over wait for the claims in flight, after the other jobs have ended."""
+        if self.dead or not self._guards.count(election):
+            super()._jobs_ended(election, term)
         else:
-            self._time.count("answer about runs after patience ended")
+            self._time.count("a hand-over waits for a claim")
+            self.loop.call(self._guards.stop_jobs, election, term)
 
-    def _take_ticks(self, sent: InFlightJobsRequest, executed: ScriptResult) -> None:
-        if executed.ticks is None:
-            self._take_silence(sent)
-            return
-        self._silent.discard(sent.name)
-        runs = executed.ticks.results[0].runs
-        self.memory.on_reply(sent.name, runs, self.now)
-        self._on_runs(runs)
-        sent.hear(sent, executed.ticks.process, executed.ticks.results[0])
-        self._serve()
+    def _on_claims_ended(self, election: str, term: int) -> None:
+        self._guards.begin_term(election)  # the simulated elections expect one notification
+        self._after_callback(super()._jobs_ended, election, term)
 
-    def _on_runs(self, runs: Sequence[RunRecord]) -> None:
-        """Handle runs from a reply or notification, after they have been cached."""
-        for run in runs:
-            self.heard_of.setdefault(run.nonce, self._time.now)
-
-    def _take_silence(self, sent: InFlightRequest) -> None:
-        self._silent.add(sent.name)
-        if isinstance(sent, InFlightJobsRequest):
-            self._time.count("call about runs unanswered")
-            sent.miss(sent)
-            self._serve()
-        else:
-            super()._take_silence(sent)
+    def _responding(self) -> frozenset[str]:
+        since = self._time.now - self.lease_ns
+        return frozenset(name for name, (at, _) in self._answered.items() if at > since) - self._silent
 
     def _take_reply(self, sent: InFlightRequest, executed: ScriptResult) -> None:
         if executed.eligibility == "ok":
             self._silent.discard(sent.name)
-            asked_at = sent.calls[0][1]
-            if self.now - asked_at < REQUEST_TIMEOUT_NS:  # else the clock may have been read long ago
-                self._walls[sent.name] = (executed.reply.wall_ms, asked_at)
-        for entry in executed.registry or ():
-            self._alive[entry.node] = self._time.now - entry.age_ms * NS_PER_MS
+            sent_at = sent.calls[0][1]
+            if self.now - sent_at < REQUEST_TIMEOUT_NS:  # else the clock may have been read long ago
+                self._clients[sent.name].record_wall_clock(executed.reply.wall_ms, sent_at)
+        else:
+            self._silent.add(sent.name)
+        if executed.registry is not None:
+            self.registry.update(sent.name, executed.registry, self.now)
         super()._take_reply(sent, executed)
 
-    def _hear(self, nonce: str, sent: InFlightJobsRequest, process: str, answer: RunOperationResult) -> None:
-        opened = self.opened.get(nonce)
-        if opened is None:
-            self._hear_late(nonce, sent, process, answer)
-            return
-        opened.seen[sent.name] = answer.runs
-        opened.voters.pop(sent.name, None)
-        is_standing = any(run.nonce == nonce and run.state is RunState.RUNNING for run in answer.runs)
-        if answer.verdict is RunOperationVerdict.GRANTED:
-            opened.voters[sent.name] = sent.losses
-        elif answer.verdict in (RunOperationVerdict.YOURS, RunOperationVerdict.SEEN) and is_standing:
-            opened.voters[sent.name] = WRITTEN_BEFORE
-        opened.tick.on_reply(sent.name, process, answer, self.now)
+    def _take_silence(self, sent: InFlightRequest) -> None:
+        if isinstance(sent, AwaitedRequest):
+            self.loop.call(sent.resolve, None)
+        else:
+            self._silent.add(sent.name)
+            super()._take_silence(sent)
 
-    def _hear_late(
-        self, nonce: str, sent: InFlightJobsRequest, process: str, answer: RunOperationResult
-    ) -> None:
-        """Report a claim as interrupted if it was stored after its request was decided otherwise."""
-        tick = self._given_up.get(nonce)
-        if tick is not None:
-            tick.on_reply(sent.name, process, answer, self.now)
-            self._report_not_started(tick)
+    # Messages from the instances.
+
+    def receive(self, sent: InFlightRequest, executed: ScriptResult) -> None:
+        """Handle a reply. One that a coroutine has stopped waiting for is dropped."""
+        if not isinstance(sent, AwaitedRequest):
+            super().receive(sent, executed)
+        elif not sent.answered:
+            sent.answered = True
+            self._whenever_awake(partial(self.loop.call, sent.resolve, executed))
+        else:
+            self._time.count("answer about runs after patience ended")
 
     def notice(self, name: str, notices: Notifications) -> None:
         """Handle the runs or lease records that an instance published."""
-        runs = [run for run in notices if isinstance(run, RunRecord)]
-        if not runs:
+        if not isinstance(notices[0], RunRecord):
             super().notice(name, notices)
-        else:
-            self._whenever_awake(partial(self._notice_runs, runs))
-
-    def _notice_runs(self, runs: list[RunRecord]) -> None:
-        for run in runs:
-            self.memory.on_published(run, self.now)
-        self._on_runs(runs)
-        for opened in self.opened.values():
-            for run in runs:
-                if run.job == opened.tick.request.job:
-                    opened.tick.on_published(run, self.now)
-        self._serve()
-
-    # Repair of lost run records.
-
-    def _care(self) -> None:
-        """Read all runs periodically, and from any instance whose lease record has just become `fresh`."""
-        if self.dead:
             return
-        self._time.after(DATA_LOSS_CHECK_INTERVAL_NS, self._care)
+        for run in notices:
+            self._whenever_awake(partial(self.loop.call, self.jobs.runs.on_published_run, run))
+
+    # Requests from `once`.
+
+    def ask(self, request: JobClaimRequest, answer: Callable[[ClaimResponse], None]) -> None:
+        """Decide a claim request and pass the result to `answer`. A stopping agent may give none."""
+
+        def accept() -> None:
+            task = self._open_claims[request.nonce] = self.loop.create_task(self._claim(request, answer))
+            task.add_done_callback(close)
+
+        def close(_task: asyncio.Task[None]) -> None:
+            del self._open_claims[request.nonce]
+            if self.leaving is not None:
+                self._after_callback(self._go_on)
+
+        self.loop.call(accept)
+
+    async def _claim(self, request: JobClaimRequest, answer: Callable[[ClaimResponse], None]) -> None:
+        claim = await self.jobs.claim(request)
         if self.frozen:
+            await asyncio.sleep(0)  # the response is sent after the thaw
+        if claim is None or self.loop.is_closed():
             return
-        self._interrupt_forgotten()
-        witnesses = [
-            w for elector in self.electors.values() for w in elector.election_state.trackers.values()
-        ]
-        records = [(w.name, w.record) for w in witnesses if w.record is not None]
-        renewed = {(name, record.version) for name, record in records if record.state is LeaseState.FRESH}
-        self._cared_for &= renewed
-        wanted = {name for name, _ in renewed - self._cared_for}
-        if self.now > self._look_at and any(s.model.ledger.jobs for s in self._promises.servers.values()):
-            self._unlooked, self._look_at = {*self.names}, self.now + FULL_READ_INTERVAL_NS
-            self._shown.clear()
-        for name in sorted(wanted | self._unlooked):
-            hear = partial(self._write_again, {one for one in renewed if one[0] == name})
-            self._send_tick(name, JobRunsRedisRequest("", ReadRuns()), hear, lambda _: None)
+        self._time.count(f"decision: {claim.decision}")
+        answer(ClaimResponse(claim.decision, claim.conflicting_run, claim.voters, frozenset(self.heard_of)))
+        self._after_callback(self.allow_fault, "an answer is heard")
 
-    def _interrupt_forgotten(self) -> None:
-        """Report as interrupted this node's runs from a previous agent that no client holds."""
-        if self._time.now - self.began < RECONNECT_GRACE_NS:
-            return
-        known = self.opened.keys() | self.stood_for
-        for lost in self.memory.orphaned_runs(self.setup.node, known, self.now - RECONNECT_GRACE_NS):
-            age_ms = (self.now - lost.since) // NS_PER_MS
-            self._interrupt(replace(lost.run, state=RunState.INTERRUPTED, age_ms=age_ms))
+    def connect(self, run: RunRecord) -> None:
+        """Accept the connection of a `once` process whose job is running."""
+        self.loop.call(lambda: self._connections.update({run.nonce: self.jobs.runs.connect(run)}))
 
-    def _interrupt(self, run: RunRecord) -> None:
-        self._report(ReportRunOutcome(run))
+    def report_end(self, run: RunRecord, done: Callable[[], None]) -> None:
+        """Accept a run's result, and call `done` if a majority stores it in time."""
 
-    def _write_again(
-        self,
-        renewed: set[tuple[str, LeaseRecordVersion]],
-        sent: InFlightJobsRequest,
-        _process: str,
-        answer: RunOperationResult,
-    ) -> None:
-        """Rewrite this node's runs that an instance has lost."""
-        self._cared_for |= renewed
-        self._unlooked.discard(sent.name)
-        self._shown[sent.name] = answer.runs
-        news = [
-            known
-            for runs in self._shown.values()
-            for known in self.memory.runs_to_rewrite(self.setup.node, runs)
-        ]
-        for known in news:
-            self._time.count("a lost start is written again")
-            age_ms = (self.now - known.since) // NS_PER_MS
-            self._write_report(ReportRunOutcome(replace(known.run, age_ms=age_ms)))
+        async def report() -> None:
+            written = self.jobs.runs.report_end(run)
+            await wait_for_event(written, RECORD_TIMEOUT_S)
+            if written.is_set():
+                done()
 
-    # Reports.
+        self.spawn(report)
 
-    def _tell_all(self, telling: PendingReport) -> None:
-        """Send a report to every instance that lacks it, unless a newer report has replaced it."""
-        if self.dead or self.tellings.get(telling.report.run.nonce) is not telling:
-            return
-        run = replace(telling.report.run, age_ms=(self.now - telling.since) // NS_PER_MS)
-        report = replace(telling.report, run=run)
-        for name in self.names:
-            if name not in telling.taken | telling.asked:
-                telling.asked.add(name)
-                call = JobRunsRedisRequest(run.job, report)
-                self._send_tick(name, call, partial(self._told, telling), partial(self._untold, telling))
+    def disconnect(self, nonce: str) -> None:
+        """Handle the exit of a `once` process."""
 
-    def _told(
-        self, telling: PendingReport, sent: InFlightJobsRequest, _: str, __: RunOperationResult
-    ) -> None:
-        telling.asked.discard(sent.name)
-        telling.taken.add(sent.name)
-        if self.voters.spare_votes(telling.taken) >= 0 and not telling.is_written:
-            self._time.count(f"report: {telling.report.run.state}")
-            telling.is_written = True
-            telling.done()
-        if telling.taken >= {*self.names}:
-            self._drop(telling)
+        def close() -> None:
+            if nonce in self._open_claims:
+                self._open_claims[nonce].cancel()
+            if nonce in self._connections:
+                self._connections.pop(nonce)()
 
-    def _untold(self, telling: PendingReport, sent: InFlightJobsRequest) -> None:
-        if telling.is_written and self.now - telling.told_at > MAX_REPORT_RETRY_NS:
-            self._drop(telling)
-        else:
-            telling.asked.discard(sent.name)
-            self._time.after(HEARTBEAT_NS, self._whenever_awake, partial(self._tell_all, telling))
+        self.loop.call(close)
 
-    def _drop(self, telling: PendingReport) -> None:
-        nonce = telling.report.run.nonce
-        if self.tellings.get(nonce) is telling:
-            del self.tellings[nonce]
+    # Faults and observations.
 
-    # Handing over.
+    def allow_fault(self, before: str) -> None:
+        """Let the fault schedule strike before the named action."""
+        strike = self.setup.habits.strike_tick
+        if strike is not None and not self.loop.is_closed():
+            strike(self.place, before)
 
-    def _jobs_ended(self, election: str, term: int) -> None:
-        """Delay a hand-over briefly while claims are in flight."""
-        began = self._yielding_since.setdefault((election, term), self._time.now)
-        at_stake = any(opened.tick.is_in_flight for opened in self.opened.values())
-        if at_stake and not self.dead and self._time.now - began < MAX_CLAIM_WAIT_NS:
-            self._time.count("a hand-over waits for a claim")
-            self._time.after(LEASE_NS // 500, self._jobs_ended, election, term)
-        else:
-            super()._jobs_ended(election, term)
+    def on_first_claim(self, claim: ObservedClaim) -> None:
+        """Do nothing: only the checkers of the history need this."""
+
+    def on_veto(self, claim: ObservedClaim) -> None:
+        """Do nothing: there is no history."""
+
+    def is_reporting(self, nonce: str) -> bool:
+        """Return whether a report of this run is still being sent to the instances."""
+        return nonce in self.jobs.runs._reports._pending
+
+    def _data_losses(self, instance: str) -> int:
+        return self._promises.servers[instance].runs_lost
+
+    def _on_runs(self, runs: tuple[RunRecord, ...], _now: int) -> None:
+        for run in runs:
+            self.heard_of.setdefault(run.nonce, self._time.now)
+
+    def _count_rewrites(self, find: Callable[..., list[CachedRun]], *arguments: object) -> list[CachedRun]:
+        runs = find(*arguments)
+        self._time.counts["a lost start is written again"] += len(runs)
+        return runs
+
+
+def _raise_unless_injected(_message: str, _name: str, *, exc_info: Exception) -> None:
+    """End the simulation at an exception that the agent would contain and only log."""
+    if not isinstance(exc_info, InjectedError):
+        raise exc_info

@@ -11,7 +11,6 @@ from dataclasses import dataclass, replace
 
 from leader.claims.runs import (
     CLAIM_TABLE_LIMIT,
-    MAX_STORED_RUNS,
     ClaimScheduledRun,
     ClaimTableLimit,
     JobRunsRedisRequest,
@@ -19,11 +18,10 @@ from leader.claims.runs import (
     ReportRunOutcome,
     RunOperationResult,
     RunOperationVerdict,
-    RunRecord,
-    RunState,
     TickOperation,
 )
 from leader.election.rules.calls import LeaseRecord
+from leader.model.runs import MAX_STORED_RUNS, RunRecord, RunState
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +52,7 @@ class ModelRunStore:
     def shown(self, job: str, wall_ms: int) -> tuple[RunRecord, ...]:
         """Return a job's runs with their ages, or all jobs' runs if `job` is empty.
 
-        The script cannot read all jobs. That stands for a real agent's refresh, which reads them in batches.
+        The script cannot read all jobs. That stands for `run_digests.lua`.
         """
         jobs = [job] if job else list(self.jobs)
         return tuple(kept.shown(wall_ms) for name in jobs for kept in self.jobs.get(name, ()))

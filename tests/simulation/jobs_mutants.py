@@ -7,7 +7,8 @@ from tests.simulation.mutants import Mutant
 TICKS = "leader/claims/tick_claim.py"
 RUN_STORE = "tests/simulation/jobs_instance.py"
 MEMORY = "leader/claims/run_cache.py"
-AGENT = "tests/simulation/jobs_agent.py"
+TRACKER = "leader/claims/run_tracker.py"
+REFRESH = "leader/claims/run_refresh.py"
 ONCE = "tests/simulation/jobs_once.py"
 
 TickMutant = partial(Mutant, seeds="tests.simulation.jobs_seeds")
@@ -136,17 +137,17 @@ JOB_MUTANTS = (
         "a lost start is not written again",
         "memory",
         "tick-data-loss-written-again",
-        AGENT,
-        "for known in news:",
+        TRACKER,
+        "for known in lost:",
         "for known in ():",
     ),
     TickMutant(
         "who has lost its data once is not looked at again",
         "memory",
         "tick-data-loss-twice",
-        AGENT,
-        "renewed = {(name, record.version) for",
-        'renewed = {(name, LeaseRecordVersion(0, "")) for',
+        REFRESH,
+        "not recreated <= self._handled",
+        "not dict(recreated).keys() <= dict(self._handled).keys()",
         by_seeds=False,  # a server must lose its data twice within a lease, just after a start
     ),
     TickMutant(

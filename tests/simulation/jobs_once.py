@@ -7,11 +7,11 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 
-from leader.claims.runs import ReportRunOutcome, RunRecord, RunState
 from leader.claims.tick_claim import JobClaimDecision, JobClaimRequest
 from leader.election.rules.events import NS_PER_MS
+from leader.model.runs import RunRecord, RunState
 from tests.simulation.jobs_agent import JobAgent
-from tests.simulation.jobs_calls import ClaimResponse
+from tests.simulation.jobs_observations import ClaimResponse
 from tests.simulation.node import Node
 from tests.simulation.timeline import Timeline
 
@@ -30,6 +30,7 @@ class Schedule:
     wait_ms: int
     overlaps: bool = True
     reruns_interrupted: bool = False
+    by_hand: bool = False
 
 
 class OnceCall:
@@ -45,6 +46,7 @@ class OnceCall:
         nonce: str = "",
     ) -> None:
         self.node = node
+        self.job = JOB
         self.time: Timeline = node.network.time
         self.schedule = schedule
         self.tick = tick
@@ -67,7 +69,8 @@ class OnceCall:
         self.led_ns = 0
         """How long the agent has led without interruption while this call waited."""
         self.lost_answers = 0.5
-        """The probability that a response in flight is lost when the agent dies."""
+        """The probability that a response in flight is lost when the agent crashes."""
+        self.loses_next_answer = False
         self.losses: dict[str, int] = {}
         """Each instance's data loss count at the start of the call."""
         self.there_ns: Counter[str] = Counter()
@@ -111,6 +114,7 @@ class OnceCall:
             self.time.count("once: undecided")
             self.time.tell(f"{self.node.place} could not decide about {self.nonce}")
             self.observer.ended(self)
+            self._exit()
             return
         if agent is not None and agent not in self.asked:
             self.time.count("once: asks again" if self.asked else "once: asks")
@@ -128,7 +132,7 @@ class OnceCall:
     def _wish(self) -> JobClaimRequest:
         schedule, waited_ms = self.schedule, self.waited_ns // NS_PER_MS
         return JobClaimRequest(
-            JOB,
+            self.job,
             self.nonce,
             self.node.name,
             self.node.elections[0],
@@ -138,6 +142,7 @@ class OnceCall:
             overlaps=schedule.overlaps,
             reruns_interrupted=schedule.reruns_interrupted,
             called_at=self.node.clock.read(self.began),
+            by_hand=schedule.by_hand,
         )
 
     def _answer(self, agent: JobAgent) -> Callable[[ClaimResponse], None]:
@@ -147,10 +152,12 @@ class OnceCall:
         return answer
 
     def _hear(self, agent: JobAgent, answered: ClaimResponse) -> None:
-        """Handle a response, which may be lost if the agent has died."""
+        """Handle a response, which may be lost if the agent has crashed."""
         if not self.is_open:
             return
-        if agent.dead and self.time.chance(self.lost_answers):
+        has_crashed = agent.dead and agent.leaving is None  # a stopping agent flushes its responses
+        if self.loses_next_answer or (has_crashed and self.time.chance(self.lost_answers)):
+            self.loses_next_answer = False
             self.time.count("once: answer lost")
             return
         self.said, self.answered, self.decided_by = answered.decision, answered, agent
@@ -177,8 +184,7 @@ class OnceCall:
         agent = self._agent()
         if agent is not None and agent is not self._told_to:
             self._told_to = agent
-            agent.stood_for.add(self.nonce)
-            agent.tell_run(ReportRunOutcome(self._run(RunState.RUNNING)))
+            agent.connect(self._run(RunState.RUNNING))
         self.time.after(4 * POLL_NS, self._stand_for_it)
 
     def _end(self) -> None:
@@ -192,11 +198,16 @@ class OnceCall:
         agent = self._agent()
         if agent is not None:
             state = RunState.FAILED if self._duration_ns % 2 else RunState.DONE
-            agent.tell_run(ReportRunOutcome(self._run(state)), self._told)
+            agent.report_end(self._run(state), self._told)
         self.time.after(4 * POLL_NS, self._tell_end)
 
     def _told(self) -> None:
         self._end_is_told = True
+        self._exit()
+
+    def _exit(self) -> None:
+        if (agent := self._agent()) is not None:
+            self.time.after(self._delay(), agent.disconnect, self.nonce)
 
     def _run(self, state: RunState) -> RunRecord:
         run = self._wish().run(state, age_ms=self.waited_ns // NS_PER_MS)
@@ -208,7 +219,11 @@ class ManualRun(OnceCall):
     """A run of `leader job run`, which starts without a claim and exists only in the history."""
 
     def ask(self) -> None:
-        """Start the job."""
+        """Ask the agent to record the run, and start the job if it agrees."""
+        self._agent().start_manual_run(self._wish(), self._start)
+
+    def _start(self) -> None:
+        self.time.tell(f"{self.node.place} starts {self.nonce}")
         self.said = JobClaimDecision.YOURS
         self.is_running = True
         self.time.after(self._duration_ns, self._end)

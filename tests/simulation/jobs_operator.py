@@ -4,7 +4,7 @@ from functools import partial
 from random import Random
 
 from leader.election.rules.events import NS_PER_MS
-from leader.job_history.status import JobDisableRecord
+from leader.model.job_status import JobDisableRecord
 from tests.simulation.jobs_crontab import Crontab
 from tests.simulation.jobs_history_agent import JobHistoryAgent
 from tests.simulation.jobs_once import JOB

@@ -7,13 +7,14 @@ data, but not the internal state of a `ScheduledRunClaimer`.
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from leader.claims.runs import ClaimScheduledRun, RunOperationVerdict, RunRecord, RunState
+from leader.claims.runs import ClaimScheduledRun, RunOperationVerdict
 from leader.claims.tick_claim import JobClaimDecision
 from leader.election.rules.calls import LeaseHolder
 from leader.election.rules.events import NS_PER_MS
+from leader.model.runs import RunRecord, RunState
 from tests.simulation.instance import ScriptResult
 from tests.simulation.jobs_agent import JobAgent
-from tests.simulation.jobs_calls import WRITTEN_BEFORE
+from tests.simulation.jobs_observations import WRITTEN_BEFORE
 from tests.simulation.jobs_once import JOB, OnceCall, OnceCallObserver
 from tests.simulation.jobs_veto_promises import VetoChecker
 from tests.simulation.network import REPLIES, REQUESTS, InFlightRequest
@@ -223,7 +224,8 @@ class TickChecker(OnceCallObserver):
     def _reaches(self, name: str, place: str) -> bool:
         """Return whether an instance is serving and reachable from the machine."""
         server = self.servers[name]
-        is_cut = any((place, name, way) in server.network.cuts for way in (REQUESTS, REPLIES))
+        cuts = server.network.cuts
+        is_cut = (place, name, REQUESTS) in cuts or (place, name, REPLIES) in cuts
         return server.up and not server.hung and not is_cut and server.model.eligibility == "ok"
 
     def _obeys(self, name: str, place: str, election: str, holder: LeaseHolder) -> bool:
@@ -271,7 +273,8 @@ class TickChecker(OnceCallObserver):
         is_cut = seen.able in seen.copied or self._others_claimed(seen, seen.able)
         if seen.able is not None and not (is_told and is_cut):
             self._break("every tick", f"tick {tick} was not started although {seen.able.node.place} led")
-        if any(once.said is JobClaimDecision.MISSED or once.is_undecided for once in seen.calls):
+        errors = JobClaimDecision.MISSED, JobClaimDecision.CLOCK_STEPPED
+        if any(once.said in errors or once.is_undecided for once in seen.calls):
             self.time.count("tick: missed, and a call said so")
         elif is_told or seen.was_told:
             self.time.count("tick: told by the instances")
@@ -305,8 +308,8 @@ class TickChecker(OnceCallObserver):
         kept = [
             name
             for name, server in self.servers.items()
-            for run in server.model.ledger.shown(JOB, server.wall_ms)
-            if run.nonce == once.nonce and run.state in (RunState.INTERRUPTED, RunState.MISSED)
+            for stored in server.model.ledger.jobs.get(JOB, ())
+            if stored.run.nonce == once.nonce and stored.run.state in (RunState.INTERRUPTED, RunState.MISSED)
         ]
         return once.node.voters.spare_votes(kept) >= 0
 
@@ -317,7 +320,7 @@ class TickChecker(OnceCallObserver):
         """
         shown = [server.model.ledger.shown(JOB, server.wall_ms) for server in self.servers.values()]
         agents = {once.node.agent for once in seen.calls if isinstance(once.node.agent, JobAgent)}
-        shown += [tuple(known.run for known in agent.memory.all()) for agent in agents]
+        shown += [tuple(known.run for known in agent.jobs.runs.cache.all()) for agent in agents]
         merged = merge(shown)
         for once in seen.calls:
             run = merged.get(once.nonce)
@@ -325,7 +328,7 @@ class TickChecker(OnceCallObserver):
                 return True
             if run is not None and run.state is RunState.RUNNING and once.is_dead:
                 return True
-        return any(once.nonce in agent.tellings for agent in agents for once in seen.calls)
+        return any(agent.is_reporting(once.nonce) for agent in agents for once in seen.calls)
 
 
 def merge(shown: list[tuple[RunRecord, ...]]) -> dict[str, RunRecord]:

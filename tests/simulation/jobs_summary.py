@@ -8,7 +8,7 @@ VETOES_MUST_HAPPEN = (
     *(f"veto: {decision}" for decision in ("disabled", "taken", "overlaps")),
     *("operator: disables the job", "operator: enables the job", "operator: clocks set back"),
     *("tick: disabled", "tick: started after a disable expired"),
-    *("shared records: request failed", "shared records: read by a sync"),
+    *("call about shared records unanswered", "shared records: read by a sync"),
 )
 """The events of the job history, which even the seeds of CI must cover."""
 
@@ -30,7 +30,7 @@ TICKS_MUST_HAPPEN = (
     "a lost start is written again",
     "a hand-over waits for a claim",
 )
-"""The counters that must be nonzero after the seeds that `make test` runs."""
+"""The counters that must be nonzero after the seeds that `make test ALL=1` runs."""
 
 MIN_TICK_SEEDS = 200
 """The number of seeds that covers all required events."""

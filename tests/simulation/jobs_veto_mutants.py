@@ -11,8 +11,8 @@ from tests.simulation.mutants import Mutant
 CHECKS = "leader/claims/claim_checks.py"
 STORE = "leader/job_history/store.py"
 MAINTENANCE = "leader/job_history/maintenance.py"
-HISTORY = "leader/job_history/history.py"
-STATUS = "leader/job_history/status.py"
+HISTORY = "leader/model/job_history.py"
+STATUS = "leader/model/job_status.py"
 RECORD_STORE = "leader/records/store.py"
 RECORD_TABLE = "leader/records/table.py"
 
@@ -281,8 +281,16 @@ VETO_MUTANTS = (
         "overlap",
         "veto-overlap-after-reboot",
         CHECKS,
-        "if is_restored or tick.awaits_returned_node(running.node, context, now):",
+        "if is_restored or tick.awaits_returned_node(run, context, now):",
         "if False:",
+    ),
+    StoryMutant(
+        "a leader skips without waiting for a returned node",
+        "told",
+        "gate-overlap-two-leaders-lost",
+        "leader/claims/tick_claim.py",
+        "self._awaited_run, context = running, replace(context, holder=None)",
+        "self._awaited_run = running",
     ),
     StoryMutant(
         "an abandoned run stays running",

@@ -8,12 +8,13 @@ import json
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 
-from leader.claims.runs import RunRecord, RunState
 from leader.claims.tick_claim import JobClaimDecision
 from leader.election.rules.events import NS_PER_MS
-from leader.job_history.status import JobDisableRecord
+from leader.model.job_status import JobDisableRecord
+from leader.model.runs import RunRecord, RunState
 from leader.records.model import SharedRecord
-from tests.simulation.jobs_history_agent import AgentKnowledge, JobHistoryAgent
+from tests.simulation.jobs_history_agent import JobHistoryAgent
+from tests.simulation.jobs_observations import AgentKnowledge
 from tests.simulation.jobs_once import OnceCall
 from tests.simulation.promises import InvariantViolation
 from tests.simulation.server import Server
@@ -114,7 +115,7 @@ class VetoChecker:
             return
         for run in known.history.runs:
             is_recorded = run.state == RunState.RUNNING and run.gap_ms >= 0
-            if is_recorded and run.node in known.context.recently_seen and self._calls[run.nonce].is_running:
+            if is_recorded and run.node in known.recently_seen and self._calls[run.nonce].is_running:
                 self._break(
                     "no overlap", f"{once.nonce} started although its node knew that {run.nonce} runs"
                 )
@@ -146,7 +147,7 @@ class VetoChecker:
         if not any(other.nonce in server.model.ledger.written for server in self._servers.values()):
             self._break("veto", f"{once.nonce} was vetoed for {other.nonce}, which was never claimed")
         if once.schedule.reruns_interrupted and not other.state.is_end:
-            is_interrupted = other.state is RunState.INTERRUPTED or other.node not in known.context.alive
+            is_interrupted = other.state is RunState.INTERRUPTED or other.node not in known.alive
             # If the instances show the run, the call must wait and see whether it is interrupted.
             if is_interrupted or other.nonce in agent.heard_of:
                 self._break("veto", f"{once.nonce} was vetoed although it may rerun {other.nonce}")
@@ -156,7 +157,7 @@ class VetoChecker:
     ) -> None:
         if once.schedule.overlaps:
             self._break("veto", f"{once.nonce} was vetoed although it may overlap")
-        if other.node not in known.context.recently_seen:
+        if other.node not in known.recently_seen:
             self._break("veto", f"{once.nonce} was vetoed for {other.nonce}, whose node is gone")
         if once.schedule.reruns_interrupted and self._calls[other.nonce].tick == once.tick:
             self._break("veto", f"{once.nonce} was vetoed although it may rerun {other.nonce}")

@@ -20,7 +20,9 @@ from typing import Protocol
 ROOT = Path(__file__).resolve().parents[2]
 COPIED = (
     *("leader.election.", "leader.claims.", "leader.records.", "leader.job_history."),
-    *("leader.cron_failover.", "leader.catch_up.", "tests.simulation.", "tests.scenarios."),
+    *("leader.cron_failover.", "leader.catch_up.", "leader.agent.", "leader.alerts."),
+    *("leader.model.", "leader.membership.", "leader.problems.", "leader.missed_runs."),
+    *("tests.simulation.", "tests.scenarios."),
 )
 """The name prefixes of the modules that the simulation runs and that a mutation can affect."""
 

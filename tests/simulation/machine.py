@@ -8,7 +8,6 @@ from leader.election.rules.calls import LeaseOperation, LeaseVerdict, QuorumComp
 from leader.election.rules.events import ElectorEffect, LeadershipEnded, LeadershipGained, LeaseClaimFailed
 from leader.election.rules.quorum import JointQuorum
 from leader.election.rules.resume import LeaseResumeScope
-from leader.records.model import SharedRecord
 from tests.simulation.clock import BootClock, CronClock
 
 MIN_LATENCY_NS = 1000
@@ -25,10 +24,13 @@ class Disk:
     runtime: str = ""
     terms_writable: bool = True
     runtime_writable: bool = True
-    shared: dict[str, SharedRecord] = field(default_factory=dict)
-    """The saved shared records, by path."""
-    start_record: object = None
-    """The saved `StartRecord`, if any."""
+    files: dict[str, str] = field(default_factory=dict)
+    """The other files of the state directory, by name: shared records, starts and unconfirmed misses."""
+    files_writable: bool = True
+    write_s: float = 0.03
+    """The time that a write of one of these files takes."""
+    load_step_s: float = 0.0
+    """The time that a starting agent needs to load one shared record."""
     must_remember: set[str] = field(default_factory=set)
     """The nonces of the starts that an agent has had time to save; only the checkers read them."""
 

@@ -4,9 +4,9 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from leader.claims.runs import RunRecord
 from leader.election.rules.calls import LeaseRequest, PublishedLeaseRecord
 from leader.election.rules.events import NS_PER_MS, Instant
+from leader.model.runs import RunRecord
 from leader.records.model import SharedRecord
 from tests.simulation.instance import Request, ScriptResult
 from tests.simulation.timeline import LEASE_NS, Timeline

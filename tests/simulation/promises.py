@@ -105,6 +105,10 @@ class ObservedElectorState:
     chosen: dict[int, list[int]] = field(default_factory=dict)
     """Per term, the instances' wall clock readings when it was chosen."""
     seen_term: int = 0
+    shown_holders: dict[str, tuple[str, int]] = field(default_factory=dict)
+    """Per instance, the server and the holder's term in its latest reply."""
+    stale_until: Instant | None = None
+    """The deadline of a lease that expired while the agent's clock stood still, on that clock."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -198,6 +202,8 @@ class InvariantChecker:
         seat.clocks[reply.instance] = reply.wall_ms
         if reply.result.record.term < IMPLAUSIBLE_TERM:
             seat.seen_term = max(seat.seen_term, reply.result.record.term)
+        shown = reply.result.record.holder
+        seat.shown_holders[reply.instance] = reply.process.partition(":")[0], shown.term if shown else 0
         call, at = asked
         if reply.result.verdict is LeaseVerdict.GRANTED and isinstance(
             call.operation, TakeLease | RenewLease | ResumeLease
@@ -302,7 +308,7 @@ class InvariantChecker:
         if reign is None or holder.term >= reign.holder.term:
             losses = {name: self.servers[name].losses for name in self._voters(seat, holder)}
             self._reigns[election] = LatestLeadership(holder, losses)
-        seat.holder, seat.over = holder, False
+        seat.holder, seat.over, seat.stale_until = holder, False, None
         seat.dismissed = seat.dismissed and gained.resumed  # a step-down during a resume applies after it
         seat.until = 0
 
@@ -356,6 +362,14 @@ class InvariantChecker:
             self._break("steady", f"{agent.place} lost the lease although nothing was wrong")
         seat.over = True
 
+    def clock_stopped(self, agent: Agent) -> None:
+        """Record that an agent's clock stood still, so that it may trust a lease that has expired."""
+        for election in agent.electors:
+            seat = self._seat(agent, election)
+            if not seat.over and seat.until <= self.time.now:
+                seat.stale_until, seat.until = self._sure_until(seat), 0
+                self._active.get(election, {}).pop(agent, None)
+
     def agent_died(self, agent: Agent) -> None:
         """Discard the state of a dead agent."""
         self.drains.agent_died(agent)
@@ -389,6 +403,9 @@ class InvariantChecker:
                 self._stepped_back(agent, seat)
             return
         seat = self._seat(agent, election)
+        if seat.stale_until is not None and now < seat.stale_until and not seat.over:
+            self._check_stale_leader(agent, seat)
+            return
         remaining = elector.remaining_ns(now)
         if seat.forbidden:
             self._break("contention", f"{agent.place} leads {election}, and was told not to contend")
@@ -406,6 +423,14 @@ class InvariantChecker:
         active[agent] = seat
         if len(active) > 1:
             self._compare(agent, election, active)
+
+    def _check_stale_leader(self, agent: Agent, seat: ObservedElectorState) -> None:
+        """Check the manual's limit for a frozen virtual machine: no yes once it has seen a newer leader."""
+        assert seat.holder is not None
+        for names in agent.voters.lists:
+            shown = [seat.shown_holders[name] for name in names if name in seat.shown_holders]
+            if len({server for server, term in shown if term > seat.holder.term}) > len(names) // 2:
+                self._break("one leader", f"{agent.place} answers yes after a majority showed a newer leader")
 
     def _stepped_back(self, agent: Agent, seat: ObservedElectorState) -> None:
         """Check an agent that has stopped reporting itself as leader."""

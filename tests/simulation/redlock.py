@@ -11,9 +11,9 @@ Source: Redis documentation, "Distributed Locks with Redis": "The Redlock Algori
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from leader.claims.runs import RunRecord
 from leader.election.rules.calls import PublishedLeaseRecord
 from leader.election.rules.events import NS_PER_MS, Instant
+from leader.model.runs import RunRecord
 from tests.simulation.clock import BootClock
 from tests.simulation.instance import ScriptResult
 from tests.simulation.network import InFlightRequest, Network

@@ -2,11 +2,14 @@
 
 from collections.abc import Iterable
 from functools import lru_cache
+from types import SimpleNamespace
 from typing import NamedTuple
 
-from leader.cron_failover.readiness import CronReadiness, CronReadinessReport
 from leader.election.rules.calls import RawNodeRegistryEntry
 from leader.election.rules.events import NS_PER_MS, CandidateNode, Instant
+from leader.membership.entry import FEATURES
+from leader.membership.registry import NodeRegistry
+from leader.model.cron_readiness import CronReadiness, CronReadinessReport
 
 
 class RegistryEntry(NamedTuple):
@@ -72,3 +75,15 @@ def candidates(
                 )
             )
     return tuple(found)
+
+
+class SimulatedNodeRegistry(NodeRegistry):
+    """The real registry. Every node in it is a candidate in all elections, and has the current features."""
+
+    def __init__(self, elections: Iterable[str]) -> None:
+        super().__init__()
+        entry = SimpleNamespace(priorities=dict.fromkeys(elections, 1), features=FEATURES, roles={})
+        self._decoded_entry = SimpleNamespace(entry=entry)
+
+    def _decode(self, _node: str, _text: str) -> SimpleNamespace:
+        return self._decoded_entry

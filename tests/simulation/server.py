@@ -4,7 +4,7 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import replace
 
-from leader.election.rules.calls import MAX_TERM
+from leader.election.rules.calls import MAX_TERM, LeaseHolder
 from leader.election.rules.events import NS_PER_MS
 from tests.simulation.instance import EMPTY_SNAPSHOT, InstanceSnapshot, ModelInstance, ScriptResult
 from tests.simulation.network import InFlightRequest, Network
@@ -151,6 +151,13 @@ class Server:
         if record is not None:
             self.model.records[election] = replace(record, term=IMPLAUSIBLE_TERM)
             self.time.tell(f"{self.name} lies about the term of {election}")
+
+    def forge_holder(self, election: str, node: str, term_increase: int) -> None:
+        """Make an election's record name another holder, as a hostile server could."""
+        record = self.model.records[election]
+        holder = LeaseHolder(node, "forged", record.term + term_increase)
+        self.model.records[election] = replace(record, holder=holder, term=max(record.term, holder.term))
+        self.time.tell(f"{self.name} pretends that {holder} holds {election}")
 
     def repent(self) -> None:
         """Evict all records with an implausible term."""

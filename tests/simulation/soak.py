@@ -2,9 +2,10 @@
 
 By default each seed enables everything: faults, operator actions, quorum changes and a crontab. The other
 simulations are `leases` (elections only), `operators` (frequent hand-overs), `changes` (continual quorum
-changes), `ticks` (once-only runs), `catch-up` (late runs) and `cron` (cron faults). `--mutants` instead runs
-each mutant until a seed violates an invariant, and reports the number of seeds needed. A failing seed is
-printed immediately with the command that reproduces it, and the exit code is 1.
+changes), `ticks` (once-only runs), `catch-up` (late runs), `deploys` (changing crontabs), `cron` (cron
+faults) and `is-leader` (reports of lost runs). `--mutants` instead runs each mutant until a seed violates an
+invariant, and reports the number of seeds needed. A failing seed is printed at once with the command that
+reproduces it, and the exit code is 1.
 """
 
 import argparse
@@ -21,7 +22,9 @@ from tests.simulation import (
     catch_up_seeds,
     changes_seeds,
     cron_seeds,
+    deploy_seeds,
     everything_seeds,
+    is_leader_seeds,
     jobs_seeds,
     operators_seeds,
     seeds,
@@ -68,7 +71,9 @@ RUNNERS = {
     "changes": CHANGES,
     "ticks": TICKS,
     "catch-up": SeedRunner(catch_up_seeds.run_seed, catch_up_seeds.MUST_HAPPEN),
+    "deploys": SeedRunner(deploy_seeds.run_seed, deploy_seeds.MUST_HAPPEN),
     "cron": SeedRunner(cron_seeds.run_seed, cron_seeds.MUST_HAPPEN),
+    "is-leader": SeedRunner(is_leader_seeds.run_seed, is_leader_seeds.MUST_HAPPEN),
 }
 
 

@@ -8,9 +8,10 @@ from random import Random
 import pytest
 
 from leader.alerts import engine as alert_engine
-from leader.alerts import miss_confirmation, missed_runs, notification_policy
-from leader.alerts.problems import FAILURE_KINDS
-from leader.inventory.schedule import DAY_MS, HOUR_MS, TimeZone
+from leader.alerts import notification_policy
+from leader.missed_runs import call_rules, schedule_check
+from leader.model.schedule import DAY_MS, HOUR_MS, TimeZone
+from leader.problems.model import FAILURE_KINDS
 from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry
 
 SLOW = [pytest.mark.slow, pytest.mark.timeout(900)]
@@ -139,15 +140,15 @@ def test_alerting_invariants_hold(seed: int, days: float, *, faults: bool) -> No
 @pytest.mark.parametrize(
     ("target", "name", "mutant", "faults"),
     [
-        (miss_confirmation, "is_false_miss", lambda *_: False, False),
-        (miss_confirmation, "has_start", lambda *_: False, True),
-        (miss_confirmation, "_covers", lambda *_: True, True),
-        (miss_confirmation, "_covers", lambda *_: False, True),
-        (missed_runs, "_is_accounted_for", lambda *_: False, False),
-        (missed_runs, "_has_other_version_run", lambda *_: False, False),
-        (missed_runs, "_has_other_version_run", lambda *_: True, True),
+        (call_rules, "is_false_miss", lambda *_: False, False),
+        (call_rules, "has_start", lambda *_: False, True),
+        (call_rules, "_covers", lambda *_: True, True),
+        (call_rules, "_covers", lambda *_: False, True),
+        (schedule_check, "_is_accounted_for", lambda *_: False, False),
+        (schedule_check, "_has_other_version_run", lambda *_: False, False),
+        (schedule_check, "_has_other_version_run", lambda *_: True, True),
         (alert_engine.AlertEngine, "_is_raised", lambda *_: True, False),
-        (alert_engine.AlertEngine, "_raise_overtaken_failures", lambda *_: None, True),
+        (alert_engine, "overtaken_failure", lambda *_: None, True),
         (notification_policy.Alert, "reopened", lambda alert, *_: alert, True),
     ],
 )

@@ -31,7 +31,6 @@ def test_invariants_hold_with_all_features_combined(seeds: int, figures: Callabl
 
 
 @pytest.mark.timeout(SEEDS_TIMEOUT_S)
-@pytest.mark.extended
 def test_combined_simulation_is_deterministic() -> None:
     """Two runs of one seed have the same transcript."""
     assert_deterministic(EVERYTHING)

@@ -6,6 +6,7 @@ import pytest
 
 from leader.election.rules import quorum
 from leader.election.rules.calls import LeaseState
+from leader.election.rules.election_state import ElectionStateTracker
 from leader.election.rules.events import NS_PER_MS, Instant
 from leader.election.rules.instance_tracker import ServerLeaseTracker
 from tests.simulation.exhaustive import StateSearch
@@ -81,6 +82,8 @@ def test_search_finds_two_leaders_in_each_mutant(name: str, monkeypatch: pytest.
     """This shows that the search can fail."""
     place, attribute, mutant, budget = MUTANTS[name]
     monkeypatch.setattr(place, attribute, mutant)
+    # A leader that sees its rival's records stops early, which hides the overlap unless a message is late.
+    monkeypatch.setattr(ElectionStateTracker, "is_superseded", lambda _self, _term: False)
     result = StateSearch(begin_led(budget)).run()
     assert result.broken is not None, str(result)
     assert result.broken[0] == "two leaders"

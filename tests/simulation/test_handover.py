@@ -7,7 +7,7 @@ import pytest
 from tests.simulation import handover_checks
 from tests.simulation.loader import load
 
-HANDOVER, UNCERTAIN = "leader/cron_failover/handover.py", "leader/cron_failover/uncertain_runs.py"
+HANDOVER, UNCERTAIN = "leader/model/handover.py", "leader/missed_runs/gaps.py"
 ELECTOR = "leader/election/rules/elector.py"
 
 

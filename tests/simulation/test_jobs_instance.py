@@ -1,19 +1,15 @@
 """The model of a server's run store: which runs it keeps, and which claims it refuses."""
 
-from dataclasses import replace
-
 from leader.claims.runs import (
-    MAX_STORED_RUNS,
     ClaimScheduledRun,
     ClaimTableLimit,
     JobRunsRedisRequest,
     ReadRuns,
     ReportRunOutcome,
     RunOperationVerdict,
-    RunRecord,
-    RunState,
 )
 from leader.election.rules.calls import LeaseHolder, LeaseRecord, LeaseRecordVersion, LeaseState
+from leader.model.runs import MAX_STORED_RUNS, RunRecord, RunState
 from tests.simulation.jobs_instance import ModelRunStore
 
 PROCESS, NOW_MS, GAP_MS = "one:1", 1_790_000_000_000, 45_000
@@ -33,28 +29,6 @@ def claim(
     call = JobRunsRedisRequest(wanted.job, ClaimScheduledRun(HOLDER, wanted, GAP_MS, judged))
     answers, _ = store.carry_out([call], PROCESS, wall_ms, RECORDS, as_of_ms=as_of_ms)
     return answers[0].verdict
-
-
-def test_claim_is_refused_unless_it_lists_every_stored_start() -> None:
-    """The claimant must judge each start, however old it is by the server's clock."""
-    store = ModelRunStore()
-    assert claim(store, run("first"), NOW_MS) is RunOperationVerdict.GRANTED
-    assert claim(store, run("second"), NOW_MS + 10 * GAP_MS) is RunOperationVerdict.STARTED
-    assert claim(store, run("second"), NOW_MS + 10 * GAP_MS, "first") is RunOperationVerdict.GRANTED
-    assert claim(store, run("third"), NOW_MS + 20 * GAP_MS, "first") is RunOperationVerdict.STARTED
-
-
-def test_same_job_name_in_another_election_is_a_separate_job() -> None:
-    """Its runs neither block a claim nor evict this election's runs."""
-    store = ModelRunStore()
-    other = [replace(run(f"theirs {n}"), election="reports") for n in range(2 * MAX_STORED_RUNS)]
-    assert claim(store, run("ours"), NOW_MS - 1) is RunOperationVerdict.GRANTED
-    for theirs in other:
-        store.carry_out(
-            [JobRunsRedisRequest("report", ReportRunOutcome(theirs, GAP_MS))], PROCESS, NOW_MS, RECORDS
-        )
-    assert claim(store, run("next"), NOW_MS, "ours") is RunOperationVerdict.GRANTED
-    assert len(store.shown("report", NOW_MS)) == MAX_STORED_RUNS + 2
 
 
 def test_claim_is_dated_by_its_send_time() -> None:

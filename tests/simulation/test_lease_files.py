@@ -45,7 +45,6 @@ def run(
 
 
 @pytest.mark.timeout(SEEDS_TIMEOUT_S)
-@pytest.mark.extended
 def test_shell_never_reports_leadership_falsely(seeds: int, figures: Callable[[str], None]) -> None:
     """The file's agent is alive and leads, or it cannot remove the file and no other node leads yet."""
     counts: Counter[str] = Counter()

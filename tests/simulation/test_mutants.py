@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.simulation.jobs_gate_mutants import GATE_MUTANTS
 from tests.simulation.jobs_mutants import JOB_MUTANTS
 from tests.simulation.jobs_veto_mutants import VETO_MUTANTS
 from tests.simulation.loader import ROOT, load
@@ -12,7 +13,9 @@ from tests.simulation.mutants import MUTANTS, Mutant
 STORIES = ROOT / "tests" / "scenarios" / "stories"
 
 
-@pytest.mark.parametrize("mutant", [*MUTANTS, *JOB_MUTANTS, *VETO_MUTANTS], ids=lambda mutant: mutant.name)
+@pytest.mark.parametrize(
+    "mutant", [*MUTANTS, *JOB_MUTANTS, *VETO_MUTANTS, *GATE_MUTANTS], ids=lambda mutant: mutant.name
+)
 def test_mutant_violates_an_invariant_in_its_scenario(mutant: Mutant) -> None:
     """A crash does not count. `test_stories.py` runs the same scenarios on the real code."""
     text = (STORIES / f"{mutant.story}.txt").read_text()

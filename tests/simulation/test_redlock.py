@@ -26,7 +26,7 @@ from tests.simulation.redlock_instance import (
 from tests.simulation.redlock_summary import LeadershipTotals
 from tests.simulation.timeline import LEASE_MS, LEASE_NS, Timeline
 from tests.simulation.trials import ENOUGH_SEEDS
-from tests.support.pages import GUIDE
+from tests.support.node import PROJECT
 
 NO_FAULTS = ROWS[0]
 SAFE_FOR_REDLOCK = (
@@ -191,7 +191,6 @@ def test_data_loss_on_one_server_gives_only_redlock_two_leaders(
     assert (simulation.account.twice_led_ns > 0) is twice
 
 
-@pytest.mark.extended
 def test_random_restarts_with_data_loss_give_only_redlock_two_leaders() -> None:
     """The same restarts, at the same moments."""
     line = measure(row("restart, data lost"), 3)
@@ -239,7 +238,7 @@ def cells(line: str) -> list[str]:
 
 def table_of_guide() -> list[str]:
     """The lines of the table for users, header and rule included."""
-    lines = (GUIDE / "compared.md").read_text().splitlines()
+    lines = (PROJECT / "tests/simulation/REDLOCK.md").read_text().splitlines()
     head = next(table(0))
     start = lines.index(head)
     return lines[start : start + 2 + len(ROWS)]

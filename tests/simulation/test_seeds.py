@@ -20,7 +20,6 @@ def test_invariants_hold_for_every_seed(seeds: int, figures: Callable[[str], Non
     assert seeds < ENOUGH_SEEDS or not summary.never()
 
 
-@pytest.mark.extended
 def test_lease_simulation_is_deterministic_and_lasts_sixty_leases() -> None:
     """Two runs of one seed have the same transcript."""
     assert assert_deterministic(LEASES).leases >= 60

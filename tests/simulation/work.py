@@ -8,11 +8,11 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any, Protocol
 
-from leader.cron_failover.handover import DrainingJobRuns
 from leader.election.rules.coordinator import NodeElectionCoordinator
 from leader.election.rules.elector import Elector
 from leader.election.rules.events import Instant
 from leader.election.shutdown import ShutdownPlan, drain
+from leader.model.handover import DrainingJobRuns
 from tests.simulation.drains import DrainChecker
 from tests.simulation.timeline import Timeline
 

@@ -10,25 +10,27 @@ import pytest
 from leader.agent.descriptors import FILES_PER_INSTANCE, RESERVED_FILES, connection_limits
 from leader.alerts import records as alert_records
 from leader.alerts.engine import alert_key
-from leader.alerts.missed_runs import DueRun, MissedRunCheckpoint
-from leader.alerts.problems import Problem, ProblemKind
 from leader.base.capacity import MAX_JOBS, MAX_LINES, MAX_SHARED_RECORDS
 from leader.base.clock import wall_ms
 from leader.base.open_file_limit import MAX_USEFUL_FILES
 from leader.base.sanitize import MAX_NAME_LENGTH
-from leader.claims.gap import MAX_OUTPUT_BYTES
 from leader.claims.run_reports import MAX_PENDING_REPORTS
-from leader.claims.runs import CLAIM_TABLE_LIMIT, MAX_STORED_RUNS
+from leader.claims.runs import CLAIM_TABLE_LIMIT
 from leader.claims.wire import decode_digests
 from leader.config.quorum import MAX_INSTANCES
-from leader.inventory.model import CronGuardCommand, CrontabInventory, GuardedCrontabLine
-from leader.inventory.schedule import UTC, Schedule
 from leader.inventory.wire import decode_inventory, encode_inventory
-from leader.job_history.history import JobHistory, JobHistoryEntry
 from leader.job_history.records import DISABLE_SCHEMA, HISTORY_SCHEMA, OUTPUT_SCHEMA
 from leader.job_history.removed_jobs import REMOVAL_SCHEMA
 from leader.job_history.run_control import RUN_DETAILS_SCHEMA, STOP_REQUEST_SCHEMA
 from leader.job_history.store import MAX_UNWRITTEN_JOBS, WARNING_PERCENT
+from leader.missed_runs.records import SCHEDULE_CHECK_SCHEMA
+from leader.missed_runs.schedule_check import DueRun, MissedRunCheckpoint
+from leader.model.gap import MAX_OUTPUT_BYTES
+from leader.model.inventory import CronGuardCommand, CrontabInventory, GuardedCrontabLine
+from leader.model.job_history import JobHistory, JobHistoryEntry
+from leader.model.runs import MAX_STORED_RUNS
+from leader.model.schedule import UTC, Schedule
+from leader.problems.model import Problem, ProblemKind
 from leader.records.file import MAX_FILE_BYTES
 from leader.records.model import STAMP_DIGITS, ReplicatedTableSchema
 from leader.records.table import ReplicatedRecordTable
@@ -46,7 +48,7 @@ JOB_SCHEMAS = (
     STOP_REQUEST_SCHEMA,
     RUN_DETAILS_SCHEMA,
 )
-ALERT_SCHEMAS = (alert_records.ALERT_SCHEMA, alert_records.NODE_ALERT_SCHEMA)
+ALERT_SCHEMAS = (alert_records.ALERT_SCHEMA, alert_records.NODE_ALERT_SCHEMA, alert_records.V3_ALERT_SCHEMA)
 BULK_STRING_OVERHEAD = len("$999\r\n\r\n")
 JOINT_INSTANCES = 2 * MAX_INSTANCES
 
@@ -116,7 +118,7 @@ def test_digests_of_a_full_claim_table_can_be_read() -> None:
 
 
 def test_stamps_of_all_full_tables_fit_into_one_reply() -> None:
-    """Otherwise every sync would fail."""
+    """Agents of 0.3 and earlier read them that way, and so does an agent whose ACL lacks HSCAN."""
     key_chars = {schema.name: 2 * MAX_NAME_LENGTH + 1 for schema in JOB_SCHEMAS}
     key_chars |= {schema.name: len(alert_key(Problem(ProblemKind.FAILED, ""))) for schema in ALERT_SCHEMAS}
     schemas, overhead = find_table_schemas(), STAMP_DIGITS + 2 * BULK_STRING_OVERHEAD
@@ -145,7 +147,7 @@ def test_full_job_tables_fit_into_the_record_file() -> None:
 def test_checkpoint_with_max_deferred_runs_fits_into_its_record() -> None:
     """A checkpoint that cannot be stored would stop the search for missed runs."""
     deferred = tuple(DueRun(long_name(number), wall_ms()) for number in range(MAX_JOBS))
-    table = ReplicatedRecordTable(alert_records.CHECKPOINT_SCHEMA)
+    table = ReplicatedRecordTable(SCHEDULE_CHECK_SCHEMA)
     table.put("default", MissedRunCheckpoint(wall_ms(), deferred))
     assert table["default"].deferred == deferred
 

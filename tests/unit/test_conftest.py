@@ -47,9 +47,7 @@ ONE_WITH_FIGURES = 'def test_one(figures): figures("counted 7 faults")\n'
 SKIPS_ALL = "import pytest\npytest.importorskip('no_such_module_anywhere')\n"
 FAILS = "def test_bad(): assert 1 == 2\n"
 XDIST = ("-n", "1")
-WORKERS = pytest.mark.parametrize(
-    "options", [(), pytest.param(XDIST, marks=pytest.mark.extended)], ids=["one process", "xdist"]
-)
+WORKERS = pytest.mark.parametrize("options", [(), XDIST], ids=["one process", "xdist"])
 
 PytestRun = subprocess.CompletedProcess[str]
 

@@ -8,8 +8,9 @@ import pytest
 
 PICTURES = sorted((Path(__file__).parents[2] / "leader" / "manual" / "pictures").glob("*.svg"))
 EXPECTED_TEXT = {
-    "demo.svg": "each ran once, on node-",
+    "demo.svg": "kill -9 of the agent",
     "how-it-works.svg": "watch whether the",
+    "page.svg": "OK: cluster prod has no problems",
     "status.svg": "3 of 3 Redis servers respond; 1 more may fail",
     "top.svg": "next in",
 }
@@ -22,7 +23,7 @@ def text_of(picture: Path) -> str:
 
 
 def test_every_picture_has_expected_text_entry() -> None:
-    """`make pictures` generates the terminal pictures; one is drawn by hand."""
+    """`make pictures` generates the screenshots; one picture is a diagram."""
     assert {picture.name for picture in PICTURES} == EXPECTED_TEXT.keys()
 
 

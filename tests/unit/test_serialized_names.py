@@ -5,8 +5,6 @@ from dataclasses import fields
 import pytest
 
 from leader.agent.election_routes import AgentIdentity
-from leader.alerts.notification_policy import AlertResolution
-from leader.alerts.problems import ProblemKind
 from leader.base.snapshot import (
     ClusterStatusView,
     ElectionRole,
@@ -23,20 +21,23 @@ from leader.base.snapshot import (
     ServerLeaseView,
     StallOrClockJumpView,
 )
-from leader.claims.runs import RunOperationVerdict, RunState
+from leader.claims.runs import RunOperationVerdict
 from leader.claims.tick_claim import JobClaimDecision
 from leader.config.model import JobsConfig, TlsConfig, WatchdogMode
-from leader.cron_failover.readiness import CronHandoverBlockReason, CronReadiness
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.election.rules.calls import LeaseState, LeaseVerdict
 from leader.election.rules.events import LeadershipEndCause, LeaseClaimBlockReason
 from leader.election.rules.resume import LeaseResumeScope
-from leader.inventory.model import CronGuardCommand
+from leader.membership.entry import NodeRegistryEntry, PublishedLeadershipEndCause
+from leader.model.cron_readiness import CronHandoverBlockReason, CronReadiness
+from leader.model.inventory import CronGuardCommand
+from leader.model.mutes import Mute, MuteChangeResult
+from leader.model.runs import RunState
 from leader.node.history import LeadershipHistoryEntry, StallHistoryEntry
 from leader.node.operator_commands import HandoverResult, NodePauseResult
 from leader.node.pause import NodePause
-from leader.node.registry_entry import NodeRegistryEntry, PublishedLeadershipEndCause
 from leader.node.step_down import RunningJobsSummary
+from leader.problems.model import AlertResolution, ProblemKind
 from leader.redis_client.error_replies import RedisProblemKind
 
 FIELDS = {
@@ -69,6 +70,8 @@ FIELDS = {
     LeadershipHistoryEntry: "election term node began_ms ended_ms lasted_ms cause reason since renewed "
     "released unseen",
     StallHistoryEntry: "kind at_ms duration_ms sentence",
+    Mute: "job since_ms until_ms reason user",
+    MuteChangeResult: "changed warning now_ms mutes older_nodes",
     DoctorFinding: "severity code what why remedy",
     JobsConfig: "users on_trouble keep_output",
     TlsConfig: "ca_file cert_file key_file pinned_file",
@@ -77,7 +80,7 @@ VALUES = {
     ElectionRole: "holder candidate observer",
     FindingSeverity: "info warning critical",
     WatchdogMode: "off automatic required",
-    JobClaimDecision: "yours taken overlaps missed disabled unsaved",
+    JobClaimDecision: "yours taken overlaps missed disabled unsaved clock-stepped",
     RunState: "running done failed stopped interrupted taken missed",
     RunOperationVerdict: "seen granted yours started not-holder",
     LeaseState: "fresh held released",
@@ -91,7 +94,7 @@ VALUES = {
     ProblemKind: "no-majority no-leader leader-not-ready server-down paused unfit barred undelivered "
     "failed stopped interrupted missed stuck lost-runs cron-down drift crontab user-refused "
     "storage job-limit incident uncertain-runs no-jobs quorum-change feature-down scan-incomplete "
-    "late-start",
+    "late-start config-refused",
     LeaseClaimBlockReason: "other-configuration two-servers",
     RedisProblemKind: "not-authenticated wrong-password no-password-set no-permission protected "
     "replica loading busy out-of-memory cannot-save too-few-replicas cluster "

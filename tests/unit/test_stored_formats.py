@@ -4,6 +4,7 @@ Encoding a decoded sample again shows that nothing was dropped. Named values sho
 """
 
 import json
+import os
 import shutil
 from dataclasses import asdict
 from pathlib import Path
@@ -12,25 +13,89 @@ from typing import Any
 import pytest
 
 from leader.alerts.engine import alert_key
+from leader.alerts.mute_records import MUTE_SCHEMA
 from leader.alerts.notifications import AlertCommandRunner
-from leader.alerts.records import ALERT_SCHEMA, BASELINE_SCHEMA, CHECKPOINT_SCHEMA
+from leader.alerts.records import (
+    ALERT_SCHEMA,
+    BASELINE_SCHEMA,
+    DELIVERY_FAILURE_SCHEMA,
+    NODE_ALERT_SCHEMA,
+    SCAN_HISTORY_SCHEMA,
+)
+from leader.alerts.safeguard_service import CRON_FAILOVER_CHECK_SCHEMA
 from leader.base import clock
-from leader.cron_failover.state_file import CronFailoverStateFile
-from leader.cron_failover.uncertain_run_file import UncertainRunFile
+from leader.catch_up.owed_line_records import OWED_LINES_SCHEMA
+from leader.catch_up.stamps import take_stamp
+from leader.catch_up.start_file import StartRecordFile
+from leader.catch_up.start_reports import START_REPORT_SCHEMA, encode_record
+from leader.cron_failover.state_file import open_cron_failover_file
 from leader.election.store import TermStore
-from leader.inventory.schedule import HOUR_MS, MINUTE_MS
 from leader.inventory.wire import decode_inventory, digest_of, encode_inventory
 from leader.job_history.records import DISABLE_SCHEMA, HISTORY_SCHEMA, OUTPUT_SCHEMA
-from leader.node import registry_entry as node_entry
+from leader.job_history.removed_jobs import REMOVAL_SCHEMA
+from leader.job_history.run_control import RUN_DETAILS_SCHEMA, STOP_REQUEST_SCHEMA
+from leader.job_history.trend_file import JobTrendFile, decode_totals, encode_totals
+from leader.membership import entry as node_entry
+from leader.missed_runs import lease_check, line_history
+from leader.missed_runs.records import (
+    IS_LEADER_LINES_SCHEMA,
+    LEASE_CHECK_SCHEMA,
+    LINE_HISTORY_SCHEMA,
+    SCHEDULE_CHECK_SCHEMA,
+    open_uncertain_run_file,
+    open_unconfirmed_miss_file,
+)
+from leader.model.cluster_state import ScanHistory
+from leader.model.gap import DEFAULT_GAP_MS, late_delay_ms
+from leader.model.inventory import NodeCronSnapshot
+from leader.model.job_history import JobHistoryEntry
+from leader.model.run_details import RunDetails
+from leader.model.schedule import DAY_MS, HOUR_MS, MINUTE_MS
+from leader.model.stop_causes import StopCause
 from leader.records.file import ReplicatedRecordDiskCopy
 from leader.records.model import ReplicatedTableSchema, SharedRecord
 from leader.records.table import ReplicatedRecordTable
 from leader.setup.files import staged_config
 from leader.setup.tokens import decode_token
-from tests.e2e.released import RELEASES_WITH_RECORDS, RELEASES_WITH_SETUP, VERSIONS
-from tests.samples.stored import BOOT_ID, PASSWORD, SAMPLES, SERVER_ADDRESS, read_json, without_new_keys
+from tests.e2e.released import RELEASES_WITH_CATCH_UP, RELEASES_WITH_RECORDS, RELEASES_WITH_SETUP, VERSIONS
+from tests.samples.stored import (
+    BOOT_ID,
+    OUTAGE,
+    PASSWORD,
+    SAMPLES,
+    SERVER_ADDRESS,
+    read_json,
+    without_new_keys,
+)
 
-SCHEMAS = (HISTORY_SCHEMA, DISABLE_SCHEMA, OUTPUT_SCHEMA, ALERT_SCHEMA, CHECKPOINT_SCHEMA, BASELINE_SCHEMA)
+FIRST_SCHEMAS = (
+    HISTORY_SCHEMA,
+    DISABLE_SCHEMA,
+    OUTPUT_SCHEMA,
+    ALERT_SCHEMA,
+    SCHEDULE_CHECK_SCHEMA,
+    BASELINE_SCHEMA,
+)
+SCHEMAS_0_3 = (
+    *FIRST_SCHEMAS,
+    CRON_FAILOVER_CHECK_SCHEMA,
+    DELIVERY_FAILURE_SCHEMA,
+    LEASE_CHECK_SCHEMA,
+    LINE_HISTORY_SCHEMA,
+    NODE_ALERT_SCHEMA,
+    REMOVAL_SCHEMA,
+    RUN_DETAILS_SCHEMA,
+    SCAN_HISTORY_SCHEMA,
+    START_REPORT_SCHEMA,
+    STOP_REQUEST_SCHEMA,
+)
+SCHEMAS = {
+    "0.2.0": FIRST_SCHEMAS,
+    "0.3.0": SCHEMAS_0_3,
+    "0.4.0": (*SCHEMAS_0_3, OWED_LINES_SCHEMA, IS_LEADER_LINES_SCHEMA, MUTE_SCHEMA),
+}
+"""The tables of shared records in each version."""
+OUTAGES = [f"{commit}/{OUTAGE}" for commit in RELEASES_WITH_CATCH_UP]
 
 
 @pytest.fixture(params=RELEASES_WITH_RECORDS)
@@ -39,28 +104,45 @@ def commit(request: pytest.FixtureRequest) -> str:
     return request.param
 
 
-def redis_records(commit: str) -> list[SharedRecord]:
+@pytest.fixture(params=OUTAGES)
+def outage(request: pytest.FixtureRequest) -> str:
+    """The directory of each release's second cluster, which has the formats of version 0.3 and later."""
+    return request.param
+
+
+@pytest.fixture(params=[*RELEASES_WITH_RECORDS, *OUTAGES])
+def sample(request: pytest.FixtureRequest) -> str:
+    """The directory of each cluster's samples."""
+    return request.param
+
+
+def redis_records(sample: str) -> list[SharedRecord]:
     """Return the shared records that the Redis server held."""
-    hashes = read_json(commit, "redis.json")
+    hashes = read_json(sample, "redis.json")
     return [
         SharedRecord(path, hashes["record-stamps"][path], text) for path, text in hashes["records"].items()
     ]
 
 
-def read_table(commit: str, schema: ReplicatedTableSchema[Any]) -> dict[str, Any]:
+def read_table(sample: str, schema: ReplicatedTableSchema[Any]) -> dict[str, Any]:
     """Decode one table's records as an agent does on receiving them."""
     table = ReplicatedRecordTable(schema)
-    for record in redis_records(commit):
+    for record in redis_records(sample):
         if record.path.startswith(f"{schema.name}/"):
             table.receive(record)
     return dict(table)
 
 
-def read_node_entry(commit: str, node: str) -> node_entry.NodeRegistryEntry:
+def read_node_entry(sample: str, node: str) -> node_entry.NodeRegistryEntry:
     """Decode a node's entry in the registry."""
-    entry = node_entry.decode(node, read_json(commit, "redis.json")["about"][node])
+    entry = node_entry.decode(node, read_json(sample, "redis.json")["about"][node])
     assert entry is not None
     return entry
+
+
+def missed_job(commit: str) -> str:
+    """Return the job whose run the silent cron missed. The samples of version 0.2 have no shared line."""
+    return "shared" if commit in RELEASES_WITH_CATCH_UP else "minutely"
 
 
 def bit_mask(*values: int) -> int:
@@ -73,25 +155,28 @@ def assert_same_json(value: object, stored: object) -> None:
     assert without_new_keys(json.loads(json.dumps(value)), stored) == stored
 
 
-def test_record_file_loads_the_newest_version_of_each_record(commit: str) -> None:
+def test_record_file_loads_the_newest_version_of_each_record(sample: str) -> None:
     """The file also holds older versions, and the server held only the newest ones."""
-    path = SAMPLES / commit / "state/records-test.log"
+    path = SAMPLES / sample / "state/records-test.log"
     file = ReplicatedRecordDiskCopy(path, list)
     records = list(filter(None, file.load()))
-    assert sorted(records) == sorted(redis_records(commit))
+    assert sorted(records) == sorted(redis_records(sample))
     assert len(records) < len(path.read_text().splitlines())
     assert file.problem == ""
 
 
 def test_every_shared_record_survives_decoding_and_encoding(commit: str) -> None:
     """The samples cover every table."""
-    encoded = {
-        f"{schema.name}/{key}": schema.encode(value)
-        for schema in SCHEMAS
-        for key, value in read_table(commit, schema).items()
-    }
-    assert_same_json(encoded, {record.path: json.loads(record.text) for record in redis_records(commit)})
-    assert {path.partition("/")[0] for path in encoded} == {schema.name for schema in SCHEMAS}
+    schemas, tables = SCHEMAS[VERSIONS[commit]], set()
+    for sample in (commit, f"{commit}/{OUTAGE}") if commit in RELEASES_WITH_CATCH_UP else (commit,):
+        encoded = {
+            f"{schema.name}/{key}": schema.encode(value)
+            for schema in schemas
+            for key, value in read_table(sample, schema).items()
+        }
+        assert_same_json(encoded, {record.path: json.loads(record.text) for record in redis_records(sample)})
+        tables.update(path.partition("/")[0] for path in encoded)
+    assert tables == {schema.name for schema in schemas}
 
 
 def test_released_job_histories_decode_to_expected_values(commit: str) -> None:
@@ -105,7 +190,7 @@ def test_released_job_histories_decode_to_expected_values(commit: str) -> None:
     assert [run.state for run in histories["archive:default"].runs] == ["disabled", "done"]
     assert histories["export:default"].cleared_ms > histories["export:default"].runs[0].tick_ms
     assert [run.is_manual for run in histories["sync:default"].runs] == [True, False]
-    assert histories["minutely:default"].runs[0].state == "missed"
+    assert histories[f"{missed_job(commit)}:default"].runs[0].state == "missed"
     assert histories["cleanup:reports"].key == ("cleanup", "reports")
     assert (failed.in_crontab, histories["timer:default"].runs[0].in_crontab) == (True, False)
 
@@ -143,7 +228,7 @@ def test_alerts_keep_their_keys_and_deliveries(commit: str) -> None:
     assert list(backup.deliveries) == [AlertCommandRunner("true", {}).name]
     assert (sync.resolution, sync.is_closed) == ("recovered", True)
     assert [delivery.is_final for delivery in sync.deliveries.values()] == [True]
-    assert by_job["minutely"].problem.kind == "missed"
+    assert by_job[missed_job(commit)].problem.kind == "missed"
 
 
 def test_released_alert_baseline_and_schedule_checks_decode_to_expected_values(commit: str) -> None:
@@ -151,16 +236,16 @@ def test_released_alert_baseline_and_schedule_checks_decode_to_expected_values(c
     baseline = read_table(commit, BASELINE_SCHEMA)["cluster"]
     assert baseline.has_lines is True
     assert baseline.outage_senders[:2] == ("a", "b")
-    checkpoint = read_table(commit, CHECKPOINT_SCHEMA)["default"]
+    checkpoint = read_table(commit, SCHEDULE_CHECK_SCHEMA)["default"]
     (deferred,) = checkpoint.deferred
     assert (deferred.job, deferred.due_ms % MINUTE_MS) == ("minutely", 0)
     assert baseline.since_ms < deferred.due_ms < checkpoint.checked_ms
 
 
-def test_every_inventory_survives_decoding_and_encoding(commit: str) -> None:
+def test_every_inventory_survives_decoding_and_encoding(sample: str) -> None:
     """An agent deletes an inventory whose digest it cannot confirm."""
-    hashes = read_json(commit, "redis.json")
-    digests = {read_node_entry(commit, node).cron.digest for node in "abc"}
+    hashes = read_json(sample, "redis.json")
+    digests = {read_node_entry(sample, node).cron.digest for node in hashes["about"]}
     assert hashes["inventories"].keys() == hashes["inventory-index"].keys() == digests
     for digest, text in hashes["inventories"].items():
         assert digest_of(text) == digest
@@ -184,10 +269,10 @@ def test_released_inventory_decodes_to_expected_values(commit: str) -> None:
     assert [(issue.code, issue.number) for issue in inventory.scan_errors] == [("unresolved", 4)]
 
 
-def test_every_node_entry_survives_decoding_and_encoding(commit: str) -> None:
-    """The nodes are a leader, a candidate and an observer."""
-    for node, text in read_json(commit, "redis.json")["about"].items():
-        assert_same_json(json.loads(node_entry.encode(read_node_entry(commit, node))), json.loads(text))
+def test_every_node_entry_survives_decoding_and_encoding(sample: str) -> None:
+    """The nodes are leaders, candidates and an observer."""
+    for node, text in read_json(sample, "redis.json")["about"].items():
+        assert_same_json(json.loads(node_entry.encode(read_node_entry(sample, node))), json.loads(text))
 
 
 def test_released_node_entries_decode_to_expected_values(commit: str) -> None:
@@ -205,21 +290,21 @@ def test_released_node_entries_decode_to_expected_values(commit: str) -> None:
 def test_cron_failover_state_loads_in_the_same_boot(commit: str, tmp_path: Path) -> None:
     """Its times are on the boot clock, so another boot must ignore it."""
     directory = SAMPLES / commit / "runtime"
-    states = CronFailoverStateFile(directory, BOOT_ID).load()
+    states = open_cron_failover_file(directory, BOOT_ID, dict).load()
     stored = read_json(commit, "runtime/cron-memory.json")["elections"]
-    CronFailoverStateFile(tmp_path, BOOT_ID).save(states)
+    open_cron_failover_file(tmp_path, BOOT_ID, lambda: states).flush()
     assert_same_json(json.loads((tmp_path / "cron-memory.json").read_text())["elections"], stored)
     evidence, handovers = states["default"].evidence, states["default"].handovers
     assert evidence.silent_at > 0
     assert list(evidence.external_jobs) == ["timer"]
     assert handovers.pinned_term > handovers.silent_term > 0
-    assert CronFailoverStateFile(directory, "another boot").load() == {}
+    assert open_cron_failover_file(directory, "another boot", dict).load() == {}
 
 
 def test_uncertain_runs_file_loads_leaders_and_reports(commit: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """The reader limits times to the present, so the clock is set after them."""
     monkeypatch.setattr(clock, "wall_ms", lambda: clock.MAX_WALL_MS)
-    leaders, reports = UncertainRunFile(SAMPLES / commit / "state", "test").load()
+    leaders, reports = open_uncertain_run_file(SAMPLES / commit / "state", "test", tuple).load()
     stored = read_json(commit, "state/uncertain-runs.json")
     assert_same_json({election: asdict(leader) for election, leader in leaders.items()}, stored["leaders"])
     assert_same_json([asdict(report) for report in reports], stored["reports"])
@@ -231,6 +316,144 @@ def test_term_file_loads_the_highest_term(commit: str, tmp_path: Path) -> None:
     shutil.copy(SAMPLES / commit / "state/terms.json", tmp_path)
     leaders = read_json(commit, "state/uncertain-runs.json")["leaders"]
     assert TermStore(tmp_path, "test").highest("default") == leaders["default"]["term"]
+
+
+def only_run(sample: str, job: str) -> JobHistoryEntry:
+    """Return the run of a job that has just one."""
+    (run,) = read_table(sample, HISTORY_SCHEMA)[f"{job}:default"].runs
+    return run
+
+
+def test_late_run_id_gives_the_delay(outage: str) -> None:
+    """The run started about four minutes late, and has replaced its miss."""
+    run = only_run(outage, "backup")
+    (released,) = read_json(outage, "api.json")["/v1/job-status/backup"]["jobs"][0]["runs"]
+    assert (run.is_late, run.is_manual, run.state, run.tick_ms % MINUTE_MS) == (True, False, "done", 0)
+    assert run.tick_ms + late_delay_ms(run.nonce) == run.started_ms == released["started_ms"]
+    assert run.started_ms - run.tick_ms > 3 * MINUTE_MS
+    assert only_run(outage, "forced").is_manual
+
+
+def test_start_record_loads_starts_candidates_and_the_clock_step(outage: str) -> None:
+    """Node a has started backup, and has seen b leave. An unreadable file would load as an empty record."""
+    record = StartRecordFile(SAMPLES / outage / "state", "test").record
+    assert_same_json(encode_record(record), read_json(outage, "state/starts-test.json"))
+    missed_ms = only_run(outage, "report").tick_ms
+    assert record.last_start_ms["backup", "default"] == only_run(outage, "backup").tick_ms
+    assert record.last_start_ms["report", "default"] < missed_ms
+    assert record.candidates["default", "a"] is None
+    assert missed_ms < record.candidates["default", "b"] < record.clock_stepped_ms
+    assert record.large_step_ms == record.clock_stepped_ms
+
+
+def test_start_reports_decode_to_expected_values(outage: str) -> None:
+    """Each node states that it has not started the missed run within the three servers' data epochs."""
+    reports = read_table(outage, START_REPORT_SCHEMA)
+    assert reports.keys() == {"a", "b"}
+    for report in reports.values():
+        assert report.last_start_ms.keys() == {("report", "default")}
+        assert report.last_start_ms["report", "default"] < only_run(outage, "report").tick_ms
+        assert report.candidates.keys() == {("default", "a"), ("default", "b")}
+        assert len(report.epochs) == 3
+        assert read_json(outage, "redis.json")["data-epoch"]["id"] in report.epochs
+
+
+def test_released_stamp_prevents_a_second_late_start(
+    outage: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The next day's run can still start."""
+    monkeypatch.setenv("LEADER_CRON_ROOT", str(tmp_path))
+    for name, stamp_ms in read_json(outage, "stamps.json").items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).touch()
+        os.utime(tmp_path / name, ns=(stamp_ms * clock.MILLISECOND_NS,) * 2)
+    tick_ms = only_run(outage, "backup").tick_ms
+    assert not take_stamp("backup", "default", tick_ms, "root")
+    assert take_stamp("backup", "default", tick_ms + DAY_MS, "root")
+
+
+def test_unconfirmed_misses_survive_loading_and_saving(outage: str, tmp_path: Path) -> None:
+    """The call was made while no majority responded."""
+    misses = open_unconfirmed_miss_file(SAMPLES / outage / "state", "test", "a", list).load()
+    open_unconfirmed_miss_file(tmp_path, "test", "a", lambda: misses).flush()
+    name = "unconfirmed-misses.json"
+    assert_same_json(json.loads((tmp_path / name).read_text()), read_json(outage, f"state/{name}"))
+    (miss,) = misses
+    assert (miss.job_key, miss.run.state, miss.gap_ms) == (("report", "default"), "missed", DEFAULT_GAP_MS)
+    assert (miss.needs_history_check, miss.needs_crontab_check, miss.repeats_ms) == (True, False, None)
+
+
+def test_trends_survive_decoding_and_give_the_released_totals(outage: str) -> None:
+    """A damaged line would decode as empty totals."""
+    texts, responses = JobTrendFile(SAMPLES / outage / "state", "test").read(), read_json(outage, "api.json")
+    assert {f"{job}:{election}" for job, election in texts} == read_table(outage, HISTORY_SCHEMA).keys()
+    for (job, _), text in texts.items():
+        totals = decode_totals(text)
+        assert json.loads(encode_totals(totals)) == json.loads(text)
+        (trend,) = responses[f"/v1/job-trend/{job}"]["trends"]
+        views = totals.views(responses[f"/v1/job-status/{job}"]["now_ms"])
+        assert_same_json([asdict(view) for view in views], trend["days"])
+    (day,) = decode_totals(texts["retried", "default"]).days.values()
+    assert (day.done, day.failed, day.missed) == (1, 1, 0)
+
+
+def test_run_details_stop_requests_and_removals_decode_to_expected_values(outage: str) -> None:
+    """Details are stored by position."""
+    details = {key: run for key, (run,) in read_table(outage, RUN_DETAILS_SCHEMA).items()}
+    limited, stopped = only_run(outage, "limited").nonce, only_run(outage, "stopped").nonce
+    retried = read_table(outage, HISTORY_SCHEMA)["retried:default"].runs[-1].nonce
+    assert details == {
+        "retried:default": RunDetails(retried, attempts=3),
+        "limited:default": RunDetails(limited, stop_cause=StopCause.TIME_LIMIT, time_limit_ms=1000),
+        "stopped:default": RunDetails(stopped, stop_cause=StopCause.STOP_REQUEST),
+    }
+    assert read_table(outage, STOP_REQUEST_SCHEMA) == {"stopped:default": (stopped,)}
+    assert read_table(outage, REMOVAL_SCHEMA) == {"obsolete:default": True}
+
+
+def test_line_history_and_is_leader_checkpoint_match_the_released_inventory(outage: str) -> None:
+    """A changed fingerprint or digest would hide the runs that are missed during an upgrade."""
+    entry = read_node_entry(outage, "a")
+    inventory = decode_inventory(read_json(outage, "redis.json")["inventories"][entry.cron.digest])
+    node = NodeCronSnapshot("a", entry.cron, inventory)
+    history = read_table(outage, LINE_HISTORY_SCHEMA)["default"]
+    present = {key for key, line in history.lines.items() if line.until_ms is None}
+    assert present == {line_history._fingerprint(line) for line in inventory.lines if line.catch_up_ms}
+    (removed,) = (line for line in history.lines.values() if line.until_ms is not None)
+    assert removed.since_ms < removed.checked_ms < removed.until_ms < history.updated_ms
+    checkpoint = read_table(outage, LEASE_CHECK_SCHEMA)["default"]
+    assert (checkpoint.node, checkpoint.term > entry.ended[0].term) == ("a", True)
+    assert checkpoint.checked_ms >= entry.cron.clock_stepped_ms
+    assert checkpoint.lines_digest == lease_check._digest(node, "default")
+
+
+def test_catch_up_settings_refused_lines_and_clock_steps_decode_to_expected_values(outage: str) -> None:
+    """They extend the inventory and the node entry of version 0.2."""
+    status = read_node_entry(outage, "a").cron
+    inventory = decode_inventory(read_json(outage, "redis.json")["inventories"][status.digest])
+    late = {
+        line.job: line.catch_up_ms for line in inventory.lines if line.can_start_late and line.has_launcher
+    }
+    assert late == {"backup": 6 * HOUR_MS, "report": 2 * HOUR_MS}
+    assert [(line.job, line.number) for line in inventory.refused_lines] == [("refused", 3)]
+    assert status.clock_stepped_ms - status.clock_step_start_ms == pytest.approx(2 * MINUTE_MS, abs=5000)
+
+
+def test_node_faults_decode_to_expected_values(outage: str) -> None:
+    """The alert command of a fails, the scan of b is incomplete, and neither node runs cron."""
+    alerts = read_table(outage, NODE_ALERT_SCHEMA)
+    assert [alert_key(alert.problem) for alert in alerts.values()] == list(alerts)
+    problems = {(alert.problem.kind, alert.problem.node or alert.problem.job) for alert in alerts.values()}
+    assert problems == {("late-start", "backup"), ("undelivered", "a"), ("scan-incomplete", "b")}
+    (failure,) = read_table(outage, DELIVERY_FAILURE_SCHEMA)["a"]
+    assert (failure.node, failure.number, failure.error) == ("a", 1, "exited with 7")
+    assert failure.oldest_ms < only_run(outage, "backup").tick_ms
+    scans = read_table(outage, SCAN_HISTORY_SCHEMA)
+    assert scans["a"] == ScanHistory(read_node_entry(outage, "a").version, None)
+    assert scans["b"].incomplete_since_ms >= read_node_entry(outage, "b").cron.changed_ms
+    check = read_table(outage, CRON_FAILOVER_CHECK_SCHEMA)["default"]
+    assert (check.follows_cron, check.block.reason) == (True, "no-successor")
+    assert check.term == read_table(outage, LEASE_CHECK_SCHEMA)["default"].term
 
 
 @pytest.mark.parametrize("release", RELEASES_WITH_SETUP)

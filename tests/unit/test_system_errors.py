@@ -27,7 +27,7 @@ from leader.config.model import Config, ElectionConfig
 from leader.demo import chapters
 from leader.demo import dev_quorum as dev
 from leader.demo import local_servers as embedded
-from leader.demo.crontab import DemoJobRunLog
+from leader.demo.crontab import ONCE, DemoTick, summarize_ticks
 from leader.demo.dev_quorum import join_dev_quorum
 from leader.demo.local_servers import LocalRedisServers
 from leader.demo.stage import DemoCheckError, DemoCluster, ObservedLeader
@@ -289,10 +289,8 @@ class FakeDemoCluster:
         assert milliseconds
         invariant()
 
-    def tally(self) -> DemoJobRunLog:
-        tally = DemoJobRunLog()
-        tally.add(["a 3", "a 4"])
-        return tally
+    def totals(self, _first: int) -> list[object]:
+        return [summarize_ticks(ONCE, [DemoTick(("a",), has_active_call=False)])]
 
     def _query_leaders(self, _among: object) -> list[ObservedLeader]:
         return list(self.leads)
@@ -308,5 +306,5 @@ def test_demo_fails_on_two_leaders_or_activity_without_majority() -> None:
         FakeDemoCluster(ObservedLeader("a", 7), ObservedLeader("b", 8)).leader()
     with raises_naming(DemoCheckError, "without a majority"):
         chapters.check_no_leader(cast(DemoCluster, FakeDemoCluster(ObservedLeader("a", 7))))
-    with raises_naming(DemoCheckError, "2 jobs"):
+    with raises_naming(DemoCheckError, "a job ran while nobody led"):
         chapters.kill_majority(cast(DemoCluster, FakeDemoCluster()))

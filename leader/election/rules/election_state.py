@@ -255,6 +255,23 @@ class ElectionStateTracker:
         ]
         return max(leading, key=lambda holder: holder.term, default=None)
 
+    def is_superseded(self, term: int) -> bool:
+        """Return whether a majority of the Redis servers has granted the lease in a term above `term`.
+
+        A lease that was released since then also counts.
+        """
+        if self.known_term <= term:
+            return False  # the usual case, and a leader asks at every event
+        # Only the holder's term counts. Agents copy a record's own term from any one server to all others.
+        newer = {
+            tracker.name: tracker.server
+            for tracker in self.trackers.values()
+            if tracker.record and tracker.record.holder and tracker.record.holder.term > term
+        }
+        # A failed claim or a hostile server can account for a minority. One list is enough, because a node
+        # at an adjacent step of a quorum change is elected by that list alone.
+        return self.quorum.has_majority_of_any_list(newer)
+
     def may_have_unseen_holder(self, now: Instant) -> bool:
         """Return whether a leader may exist unnoticed, with votes from Redis servers that do not respond."""
         silent = [tracker.name for tracker in self.trackers.values() if tracker.unresponsive]

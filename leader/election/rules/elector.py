@@ -102,6 +102,7 @@ class Elector:
     | resuming       | a majority grants the lease                        | leading       |
     | resuming       | refusal or timeout                                 | yielding      |
     | leading        | step-down, pause, stop, a better candidate         | yielding      |
+    | leading        | a majority shows a holder with a higher term       | yielding      |
     | leading        | the lease expires                                  | erasing       |
     | yielding       | `LeaderJobsEnded`, or the lease expires (R4)       | erasing       |
     | erasing        | `LeaseHolderSaved`: the lease is released          | none          |
@@ -346,6 +347,7 @@ class Elector:
     def _advance(self, now: Instant) -> None:
         """Perform all state transitions and heartbeats that are due."""
         self._report_block(now)
+        self._yield_if_superseded(now)
         if self._preemption is not None:
             self._preempt_if_due(self._preemption, now)
         if self.tenure is not None:
@@ -731,6 +733,16 @@ class Elector:
         if better is not None and not self._deferral.start <= now < self._deferral.end:
             preemption.begin_attempt(better, tenure.holder.term, now)
             self._yield(f"{better} has a higher priority", LeadershipEndCause.PREEMPTED, now, better)
+
+    def _yield_if_superseded(self, now: Instant) -> None:
+        """Stop leading if the lease has passed to a newer holder, although its deadline still seems ahead.
+
+        That happens to a virtual machine that was frozen together with its clocks.
+        """
+        term = self.leading_term(now)
+        if term and self.election_state.is_superseded(term):
+            reason = "a newer leader was elected, probably while this machine was frozen"
+            self._yield(reason, LeadershipEndCause.FROZEN, now)
 
     def _yield(
         self, reason: str, cause: LeadershipEndCause, now: Instant, successor: str | None = None

@@ -110,7 +110,7 @@ class LeadershipEndCause(StrEnum):
     QUORUM_LOST = "quorum-lost"
     """No majority renewed the lease in time."""
     FROZEN = "frozen"
-    """The agent or its machine stalled past the deadline, or for most of the lease."""
+    """The agent or its machine stalled for most of the lease, or until it had lost the lease."""
     CLOCK_JUMPED = "clock-jumped"
     """The wall clock jumped, as when it is corrected after a machine was frozen."""
     EXPIRED = "expired"

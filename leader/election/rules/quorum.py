@@ -99,6 +99,13 @@ class JointQuorum:
         """
         return all(len(set(members.values())) >= needed for members, needed in self._by_list(servers))
 
+    def has_majority_of_any_list(self, servers: Mapping[str, str]) -> bool:
+        """Return whether these Redis servers form a majority of the current or the previous list.
+
+        Unlike `has_any_majority`, this counts server IDs, as `has_majority` does.
+        """
+        return any(len(set(found.values())) >= needed for found, needed in self._by_list(servers))
+
     def deadline(self, grants: Mapping[str, LeaseGrant], lease_ms: int) -> Instant | None:
         """Return when the lease granted by a majority of Redis servers expires, or None without a majority.
 

@@ -6,6 +6,7 @@ adjacent to the stored one, so a cluster that reloaded such a configuration ever
 
 from collections.abc import Mapping
 
+from leader.base.durations import format_duration
 from leader.base.immutable import immutable
 from leader.election.rules.calls import QuorumCompatibilityKey
 
@@ -33,12 +34,26 @@ def is_legal_step(current: QuorumCompatibilityKey, new: QuorumCompatibilityKey) 
     return new == current or new.is_adjacent_to(current)
 
 
+def restore_command(own: QuorumCompatibilityKey, stored: QuorumCompatibilityKey) -> str:
+    """Return the command that replaces a file's `own` configuration with the one that the servers store."""
+    if own.fingerprint == stored.fingerprint:
+        return f"`leader quorum --lease {format_duration(stored.lease_ms)}`"
+    # The servers store only a digest of their list.
+    return "`leader quorum --set ADDRESS…` with the cluster's current servers"
+
+
 def reload_refusal(running: ActiveQuorumConfig, cluster: str, new: QuorumCompatibilityKey) -> str:
     """Return why the agent must keep its configuration, or an empty string if it may switch to `new`."""
     current = running.configuration
     if new == current or cluster != running.cluster or not running.usable:
         return ""
     if not is_legal_step(current, new):
+        if new.generation < current.generation:
+            return (
+                f"[quorum] has generation {new.generation}, but the cluster is at generation "
+                f"{current.generation}, and the Redis servers would refuse it: update the tool that writes "
+                f"this file; to repair a node that has it, run {restore_command(new, current)}"
+            )
         option = "--lease DURATION" if new.fingerprint == current.fingerprint else "--set ADDRESS…"
         return (
             f"[quorum] is neither the running configuration (generation {current.generation}) nor a step "

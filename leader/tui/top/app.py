@@ -159,7 +159,7 @@ ModalScreen { align: center middle; background: ansi_default; }
         if view is not None:
             update_if_changed(screen.query_one("#head", Static), to_text(headline(view)))
             verdict = (
-                verdict_text(view, self.state.problems_at(view, self._now(), self._wall_ms()))
+                verdict_text(self.state.verdict_at(view, self._now(), self._wall_ms()))
                 if is_online
                 else verdict
             )
@@ -205,7 +205,7 @@ ModalScreen { align: center middle; background: ansi_default; }
             agent,
             self.state.history_at(now),
             self.state.jobs_at(view, now, self._wall_ms()),
-            self.state.problems_at(view, now, self._wall_ms()),
+            self.state.verdict_at(view, now, self._wall_ms()),
             self._wall_ms(),
             "" if self.state.is_online else OFFLINE_MESSAGE,
             self.state.safeguards,

@@ -13,8 +13,8 @@ from textual.widgets import Static
 
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView, ElectionRole, ElectionView
-from leader.job_history.status import JobStatus
-from leader.safeguards.model import Safeguard, SafeguardReport
+from leader.model.job_status import JobStatus
+from leader.problems.safeguards import Safeguard, SafeguardReport
 from leader.tui.job_list import RUN_MARKS_LEGEND
 from leader.tui.safeguards import safeguard_table
 from leader.tui.terminal import TerminalReportRenderer

@@ -9,8 +9,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequenc
 from typing import Any, Protocol
 
 from leader.base.clock import SECOND_NS
-from leader.job_history.status import JobStatusReport
-from leader.safeguards.model import Safeguard, SafeguardReport
+from leader.model.job_status import JobStatusReport
+from leader.problems.safeguards import Safeguard, SafeguardReport
 from leader.tui.jobs import CrontabCommands
 from leader.tui.top.model import DashboardStateCache
 
@@ -54,11 +54,14 @@ class DashboardAgentClient(Protocol):
     async def run_notes(self, job: str) -> Mapping[str, Any]:
         """Request the attempts and stop causes of the job's runs."""
 
+    async def annotations(self, job: str = "") -> Mapping[str, Any]:
+        """Request the annotations of the cluster or of one job."""
+
     async def scanned_leaders(self) -> Mapping[str, str]:
         """Request the leader of each election whose crontab scan is complete."""
 
     async def problems(self) -> Mapping[str, Any] | None:
-        """Request the cluster's current problems; return None if the agent cannot report them."""
+        """Request the verdict, or else the list of problems; return None if the agent has neither."""
 
     async def safeguards(self, *, if_paused: bool = False) -> Mapping[str, Any] | None:
         """Request the state of the safeguards; return None if the agent cannot report it.
@@ -134,7 +137,8 @@ class DashboardAgentPoller:
                 self._refresh(status, REFRESH_S, [(self._status, self._state.update_status), problems])
             )
             leaders = self._agent.scanned_leaders, self._state.update_scanned_leaders
-            tasks.create_task(self._refresh(jobs, REFRESH_S, [job_status, leaders]))
+            annotations = self._agent.annotations, self._state.update_annotations
+            tasks.create_task(self._refresh(jobs, REFRESH_S, [job_status, leaders, annotations]))
             requests: list[tuple[Callable[[], Awaitable[Any]], Callable[[Any, int], None]]] = [
                 (self._agent.history, self._state.update_history),
                 (self._agent.jobs, self._state.update_jobs),

@@ -7,7 +7,7 @@ from typing import ClassVar
 from textual.binding import BindingType
 
 from leader.base.clock import utc_iso
-from leader.job_history.status import (
+from leader.model.job_status import (
     JobOutputView,
     JobRunNotes,
     JobStatus,

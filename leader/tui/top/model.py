@@ -11,8 +11,6 @@ from itertools import islice
 from operator import itemgetter
 from typing import Any
 
-from leader.alerts.problem_rules import report_from_status
-from leader.alerts.problems import ProblemReport
 from leader.base.clock import MILLISECOND_NS
 from leader.base.snapshot import (
     ClusterStatusView,
@@ -23,11 +21,15 @@ from leader.base.snapshot import (
     RedisServerView,
     RunView,
 )
-from leader.job_history.status import JobStatusReport, decode_job_document
-from leader.safeguards.model import SafeguardReport
+from leader.model.annotations import AnnotationReport
+from leader.model.job_status import JobStatusReport, decode_job_document
+from leader.problems.model import ProblemReport
+from leader.problems.problem_rules import report_from_status
+from leader.problems.safeguards import SafeguardReport
 from leader.tui.decode import read_agent, read_history, read_job, read_problems
 from leader.tui.job_list import JobStatusPresenter, report_from_views, summarize_jobs
 from leader.tui.top.past import StreamEvent, job_events, past_events
+from leader.tui.verdict import Verdict
 
 MAX_EVENTS = 500
 MAX_TIMESTAMP = "9999"
@@ -55,8 +57,11 @@ class DashboardStateCache:
     job_status: JobStatusReport | None = None
     problems: ProblemReport | None = None
     """Like `job_status`, None for an older agent: both are then derived from its other documents."""
+    verdict: Verdict | None = None
+    """None for an agent that sends only its problems."""
     safeguards: SafeguardReport | None = None
     scanned_leaders: Mapping[str, str] = field(default_factory=dict)
+    annotations: AnnotationReport | None = None
 
     def update_status(self, document: Mapping[str, Any], now: int) -> None:
         """Store a status response.
@@ -93,34 +98,44 @@ class DashboardStateCache:
         """Store a job status response; raise ValueError if it is incompatible."""
         self.job_status = None if document is None else decode_job_document(JobStatusReport, document)
 
+    def update_annotations(self, document: Mapping[str, Any], _now: int) -> None:
+        """Store an annotations response; raise ValueError if it is incompatible."""
+        self.annotations = decode_job_document(AnnotationReport, document)
+
     def update_scanned_leaders(self, leaders: Mapping[str, str], _now: int) -> None:
         """Store the leader of each election whose crontab scan is complete."""
         self.scanned_leaders = leaders
 
     def update_problems(self, document: Mapping[str, Any] | None, _now: int) -> None:
-        """Store a problems response; raise ValueError if it is incompatible."""
-        self.problems = None if document is None else read_problems(document)
+        """Store a verdict or a list of problems; raise ValueError if it is incompatible."""
+        if document is not None and "status" in document:
+            self.verdict = Verdict.from_json(document)
+        else:
+            self.verdict = None
+            self.problems = None if document is None else read_problems(document)
 
     def update_safeguards(self, document: Mapping[str, Any] | None, _now: int) -> None:
         """Store a safeguards response; raise ValueError if it is incompatible."""
         self.safeguards = None if document is None else SafeguardReport.from_json(document)
 
-    def problems_at(self, view: ClusterStatusView, now: int, wall_ms: int) -> ProblemReport:
-        """Return the cluster's current problems, such as failed jobs.
-
-        If the agent has sent no problem report, they are derived from its status, `view`.
-        """
-        return self.problems or report_from_status(
+    def verdict_at(self, view: ClusterStatusView, now: int, wall_ms: int) -> Verdict:
+        """Return the agent's verdict. For an older agent, it is derived from its status, `view`."""
+        if self.verdict is not None:
+            return self.verdict
+        report = self.problems or report_from_status(
             view, self.with_earlier_runs(view.jobs, now), self.history_at(now).incidents, wall_ms
         )
+        return Verdict(view, report)
 
     def jobs_at(self, view: ClusterStatusView, now: int, wall_ms: int) -> list[JobStatusPresenter]:
         """Return the jobs, those with problems first."""
         report = self.job_status or report_from_views(
             view.node, self.with_earlier_runs(view.jobs, now), wall_ms
         )
-        problems = self.problems_at(view, now, wall_ms).problems
-        return summarize_jobs(replace(report, now_ms=wall_ms), problems, self.scanned_leaders)
+        problems = self.verdict_at(view, now, wall_ms).problems
+        return summarize_jobs(
+            replace(report, now_ms=wall_ms), problems, self.scanned_leaders, self.annotations
+        )
 
     def add_event(self, event: StreamEvent) -> None:
         """Add an event from the agent to the dashboard's event log, which is ordered newest first."""

@@ -4,6 +4,7 @@ These are pure functions from the read model to lines. Each block lists its wors
 """
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from functools import partial
 from itertools import zip_longest
 from typing import TypeVar
@@ -11,25 +12,25 @@ from typing import TypeVar
 from rich.cells import cell_len, set_cell_size
 from rich.text import Text
 
-from leader.alerts.problems import ProblemReport
 from leader.base.clock import utc_iso
 from leader.base.immutable import immutable
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView
-from leader.safeguards.model import SafeguardReport, SafeguardState
+from leader.problems.safeguards import SafeguardReport, SafeguardState
 from leader.tui.job_list import JobStatusPresenter
-from leader.tui.safeguards import STATE_STYLES, safeguard_lines, summarize_states
+from leader.tui.safeguards import STATE_STYLES, brief_safeguard_lines, summarize_states
 from leader.tui.table import StyledText, TableColumn, TableData, TableRow
 from leader.tui.terminal import truncate
 from leader.tui.top import rows
 from leader.tui.top.lines import ScreenLine, line_width, table_lines, wrap
 from leader.tui.top.past import build_timeline
-from leader.tui.verdict import NagiosCheckSeverity, by_urgency, describe_problem, severity_of
+from leader.tui.verdict import MUTE_STYLE, NagiosCheckSeverity, Verdict, VerdictMessage
 
 BADGES = {
-    NagiosCheckSeverity.OK: (" healthy  ", "bold black on green"),
+    NagiosCheckSeverity.OK: ("    OK    ", "bold black on green"),
     NagiosCheckSeverity.WARNING: (" WARNING  ", rows.WARNING_STYLE),
     NagiosCheckSeverity.CRITICAL: (" CRITICAL ", "bold white on red"),
+    NagiosCheckSeverity.UNKNOWN: (" UNKNOWN  ", "bold reverse"),
 }
 HEADING_HEIGHT_DIVISOR = 7
 """The heading may use one in this many screen lines to list problems, and any that the blocks leave."""
@@ -48,7 +49,7 @@ Item = TypeVar("Item")
 
 @immutable
 class DashboardOverviewData:
-    """The data shown on the dashboard's overview: cluster status, history, jobs and problems.
+    """The data shown on the dashboard's overview: cluster status, history, jobs and the verdict.
 
     `offline_message` is set while the agent is unreachable.
     """
@@ -56,7 +57,7 @@ class DashboardOverviewData:
     agent: ClusterStatusView
     history: LeadershipHistoryView
     jobs: Sequence[JobStatusPresenter]
-    problems: ProblemReport
+    verdict: Verdict
     wall_ms: int
     offline_message: str = ""
     safeguards: SafeguardReport | None = None
@@ -122,8 +123,9 @@ def render_overview(data: DashboardOverviewData, size: tuple[int, int], selected
     spacing: list[ScreenLine] = [()] if height >= MIN_HEIGHT_FOR_SPACING else []
     spare = height - len(spacing) - sum(_requested_heights(blocks))
     share = max(1, height // HEADING_HEIGHT_DIVISOR)
-    heading = _heading(data, width, max(share, spare - bool(data.safeguards)))
-    if data.safeguards and height >= MIN_HEIGHT_FOR_SAFEGUARDS:
+    mute = [(StyledText(truncate(data.verdict.mute, width), MUTE_STYLE),)] if data.verdict.mute else []
+    heading = [*_heading(data, width, max(share, spare - bool(data.safeguards) - len(mute))), *mute]
+    if data.safeguards and not data.verdict.is_pending and height >= MIN_HEIGHT_FOR_SAFEGUARDS:
         heading += _safeguards(data.safeguards, width, max(share, spare - len(heading)))
     heading += spacing
     return [*heading, *_stack(blocks, height - len(heading), width, selected)]
@@ -202,30 +204,31 @@ def _heading(data: DashboardOverviewData, width: int, max_lines: int) -> list[Sc
     The node name and the current time appear in the top right corner.
     """
     agent = data.agent
-    problems = [
-        (severity_of(each), describe_problem(each, data.wall_ms)) for each in by_urgency(data.problems)
-    ]
+    # The ages of the problems advance between two responses.
+    messages = _messages(replace(data.verdict, report=replace(data.verdict.report, now_ms=data.wall_ms)))
     if data.offline_message:
-        problems = [(NagiosCheckSeverity.CRITICAL, data.offline_message)]
+        messages = [VerdictMessage(NagiosCheckSeverity.CRITICAL, printable(data.offline_message))]
     origin = truncate(
         printable(f"{agent.cluster}  {agent.node}" if width >= MIN_WIDTH_FOR_CLUSTER else agent.node),
         width // 4,
     )
     corner = f"  {origin}  {utc_iso(data.wall_ms)[11:19]}"
     lines: list[ScreenLine] = []
-    for index, (severity, message) in enumerate(problems or [(NagiosCheckSeverity.OK, agent.verdict)]):
+    for index, (severity, message, _) in enumerate(messages):
         badge, style = BADGES[severity]
-        available = max(1, width - len(badge) - 1 - (0 if lines else cell_len(corner)))
-        more = f"; {len(problems) - index - 1} more" if index + 1 < len(problems) else ""
-        parts = wrap(printable(message), available)
+        available = max(1, width - len(badge) - 1)
+        first_width = available if lines else max(1, available - cell_len(corner))
+        more = f"; {len(messages) - index - 1} more" if index + 1 < len(messages) else ""
+        first, *rest = wrap(message, first_width)
+        parts = [first, *(wrap(message.removeprefix(first).lstrip(), available) if rest else ())]
         if len(lines) + len(parts) + bool(more) > max_lines:
             left = max_lines - len(lines)
-            last = " ".join(parts[left - 1 :])
-            parts = [*parts[: left - 1], truncate(last, max(1, available - len(more))) + more]
+            last, last_width = " ".join(parts[left - 1 :]), available if left > 1 and rest else first_width
+            parts = [*parts[: left - 1], truncate(last, max(1, last_width - len(more))) + more]
         for number, part in enumerate(parts):
-            end = corner if not lines else ""
             mark = StyledText(badge, style) if number == 0 else StyledText(" " * len(badge))
-            lines.append((mark, StyledText(" " + set_cell_size(part, available) + end)))
+            text = set_cell_size(part, available) if lines else set_cell_size(part, first_width) + corner
+            lines.append((mark, StyledText(f" {text}")))
         if len(lines) >= max_lines:
             break
     return lines
@@ -234,7 +237,9 @@ def _heading(data: DashboardOverviewData, width: int, max_lines: int) -> list[Sc
 def _safeguards(report: SafeguardReport, width: int, max_lines: int) -> list[ScreenLine]:
     """Render the safeguards with their reasons, or only their states if that exceeds `max_lines`."""
     lines: list[ScreenLine] = [
-        (StyledText(part, line.style),) for line in safeguard_lines(report) for part in wrap(line.text, width)
+        (StyledText(part, line.style),)
+        for line in brief_safeguard_lines(report)
+        for part in wrap(line.text, width)
     ]
     if len(lines) <= max_lines:
         return lines
@@ -245,15 +250,17 @@ def _safeguards(report: SafeguardReport, width: int, max_lines: int) -> list[Scr
     return [(StyledText(summary, style), StyledText(key, "dim"))]
 
 
-def verdict_text(view: ClusterStatusView, report: ProblemReport) -> Text:
-    """Return the dashboard's one-line health summary: the worst problem, or else the Redis quorum status."""
-    if not report.problems:
-        return Text.assemble(BADGES[NagiosCheckSeverity.OK], " ", printable(view.verdict))
-    worst, *others = by_urgency(report)
-    more = f"; {len(others)} more" if others else ""
-    return Text.assemble(
-        BADGES[severity_of(worst)], f" {'job ' if worst.job else ''}{printable(worst.message)}{more}"
-    )
+def _messages(verdict: Verdict) -> list[VerdictMessage]:
+    """Return all problems, since the screen decides how many fit; or else the summary."""
+    return verdict.messages(max_per_kind=None) or [VerdictMessage(verdict.severity, verdict.summary)]
+
+
+def verdict_text(verdict: Verdict) -> Text:
+    """Return the verdict for the heading of a pane: the worst problem, and any mute."""
+    worst, *others = verdict.messages(max_per_kind=1) or _messages(verdict)
+    more = f"; {len(verdict.problems) - 1} more" if others else ""
+    mute = (f"; {verdict.mute}", MUTE_STYLE) if verdict.mute else ""
+    return Text.assemble(BADGES[worst.severity], f" {worst.text}{more}", mute)
 
 
 # Layout.

@@ -162,7 +162,7 @@ def _job_row(job: JobStatusPresenter) -> DashboardPaneRow:
     next_run_ms = None if status.disabled or job.is_missing_on_leader else status.next_run_ms
     return _row(
         job_key(job),
-        _text(status.job),
+        (job.name(), status.job),
         (job.recent(), status.recent.count("done") - len(status.recent)),
         (result, result.text),
         _duration(job.elapsed_ms(run) if run else None),

@@ -194,7 +194,10 @@ def server_row(view: RedisServerView) -> TableRow:
         StyledText("votes") if view.votes else StyledText("no vote", "bold red"),
         StyledText("" if trip_ms is None else f"{trip_ms:5.1f} ms"),
         StyledText(sparkline(view.last_round_trips_ms)),
-        _text(view.problem or view.server, "red" if view.problem else ""),
+        _text(
+            view.problem.removeprefix(f"Redis server {view.name} ") or view.server,
+            "red" if view.problem else "",
+        ),
     )
 
 
@@ -205,7 +208,7 @@ def job_row(job: JobStatusPresenter) -> TableRow:
     """Build a row with a job's recent results, last and next run, schedule and crontab line."""
     run = job.displayed_run
     return (
-        cell(job.status.job),
+        job.name(),
         job.recent(),
         job.result(),
         cell(job.describe_run()),

@@ -5,7 +5,7 @@ from hashlib import sha256
 
 STYLE = """
 :root { color-scheme: light dark; font: 15px/1.5 system-ui, sans-serif }
-body { margin: 0 auto; max-width: 80rem; padding: 1rem; overflow-wrap: anywhere }
+body { margin: 0 auto; max-width: 90rem; padding: 1rem; overflow-wrap: anywhere }
 header { border-left: .4rem solid; padding: .5rem 1rem; background: #8881 }
 header p { color: CanvasText }
 h1 { font-size: 1.25rem; margin: 0 }
@@ -41,8 +41,9 @@ svg .running rect { fill-opacity: .3; stroke: currentColor; stroke-dasharray: 4 
   .charts { display: flex; gap: 3rem }
   .charts section { flex: 1 }
   th, .jobs td:nth-child(n+2):nth-child(-n+6), .notes td:not(:last-child) { overflow-wrap: normal }
-  .jobs td:is(:nth-child(2), :nth-child(3), :nth-child(6)) { white-space: nowrap }
-  .jobs td:first-child { width: 25% }
+  .jobs th, .jobs td:is(:nth-child(2), :nth-child(3), :nth-child(6)) { white-space: nowrap }
+  .jobs td:first-child { min-width: 12rem }
+  .jobs small { max-width: 22rem }
   .notes td:last-child { min-width: 15rem }
 }
 @media not (min-width: 60rem) {

@@ -7,8 +7,8 @@ from collections.abc import Iterator, Mapping
 
 from leader.base.clock import utc_iso
 from leader.base.sanitize import printable
-from leader.claims.gap import late_delay_ms
-from leader.job_history.status import JobRunSummary
+from leader.model.gap import late_delay_ms
+from leader.model.job_status import JobRunSummary
 from leader.tui.job_list import FAILURE_MARK, RUN_MARKS, SKIPPED_STATES, STATE_STYLES, JobStatusPresenter
 from leader.tui.web.markup import Html, element, join, legend
 

@@ -17,12 +17,12 @@ def job_page(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
     yield element("nav", element("a", "← All jobs and problems", href=WebPageQuery(every=query.every).url))
     if not data.jobs.jobs:
         yield element("p", f"This node knows no job “{printable(query.job)}”.")
-    for job in summarize_jobs(data.jobs, data.problems.problems, data.scanned_leaders):
+    problems = data.problems.problems
+    for job in summarize_jobs(data.jobs, problems, data.scanned_leaders, data.annotations, with_hidden=True):
         status = job.status
         yield element("h2", printable(f"Job {status.job}, election {status.election}"))
-        yield from (
-            element("p", unbroken_words(line.text), class_=line.style) for line in job_state_lines(job)
-        )
+        state_lines = job_state_lines(job)
+        yield from (element("p", unbroken_words(line.text), class_=line.style) for line in state_lines)
         for line in status.lines:
             yield from (styled("p", detail) for detail in crontab_line_details(line))
         if status.has_output:

@@ -4,11 +4,13 @@ from collections.abc import Mapping
 from dataclasses import field, fields
 from urllib.parse import parse_qsl, urlencode
 
-from leader.alerts.problems import ProblemReport
 from leader.base.immutable import immutable
 from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView
-from leader.job_history.status import JobRunNotes, JobStatusReport, JobTrend
-from leader.safeguards.model import SafeguardReport
+from leader.model.annotations import AnnotationReport
+from leader.model.job_status import JobRunNotes, JobStatusReport, JobTrend
+from leader.problems.model import ProblemReport
+from leader.problems.safeguards import SafeguardReport
+from leader.tui.verdict import Verdict
 
 DEFAULT_REFRESH_S = 10
 NUMBER_RANGES = {"every": range(3601), "page": range(1, 10_000)}
@@ -81,3 +83,11 @@ class WebPageData:
     run_notes: JobRunNotes = field(default_factory=JobRunNotes)
     scanned_leaders: Mapping[str, str] = field(default_factory=dict)
     trends: tuple[JobTrend, ...] = ()
+    annotations: AnnotationReport = field(default_factory=AnnotationReport)
+    is_pending: bool = False
+    mute: str = ""
+
+    @property
+    def verdict(self) -> Verdict:
+        """The verdict with which the page begins."""
+        return Verdict(self.view, self.problems, self.is_pending, self.mute)

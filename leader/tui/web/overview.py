@@ -6,6 +6,7 @@ from dataclasses import replace
 from functools import lru_cache
 
 from leader.base.sanitize import printable
+from leader.problems.safeguards import SafeguardReport, SafeguardState
 from leader.tui.formatting import cell
 from leader.tui.history import incident_table, leadership_table
 from leader.tui.job_list import (
@@ -17,7 +18,7 @@ from leader.tui.job_list import (
     JobStatusPresenter,
     summarize_jobs,
 )
-from leader.tui.jobs import UNTRACKED_NOTE, unlisted_problem
+from leader.tui.jobs import DIFFERENCE_NOTE, UNTRACKED_NOTE, unlisted_problem
 from leader.tui.safeguards import safeguard_table
 from leader.tui.status import election_table, headline, instance_table, node_table, summary_lines
 from leader.tui.table import StyledText
@@ -59,10 +60,10 @@ def overview(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
     view, history = data.view, data.history.filtered("", MAX_HISTORY_ROWS)
     if data.jobs.jobs:
         yield from _job_section(
-            summarize_jobs(data.jobs, data.problems.problems, data.scanned_leaders), query
+            summarize_jobs(data.jobs, data.verdict.problems, data.scanned_leaders, data.annotations), query
         )
     if data.safeguards:
-        yield table_section("Safeguards", safeguard_table(data.safeguards))
+        yield from _safeguard_section(data.safeguards)
     yield element("h2", "Cluster")
     yield from (
         styled("p", line) for line in (headline(view), *summary_lines(view)) if isinstance(line, StyledText)
@@ -72,6 +73,15 @@ def overview(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
     yield table_section("Nodes", node_table(view))
     yield table_section("Leaderships", leadership_table(history.leaderships))
     yield table_section("Incidents", incident_table(history.incidents))
+
+
+def _safeguard_section(report: SafeguardReport) -> Iterator[Html]:
+    """Render a table of the safeguards that are not on, and name the others."""
+    others = tuple(safeguard for safeguard in report.safeguards if safeguard.state != SafeguardState.ON)
+    table_data = safeguard_table(replace(report, safeguards=others))
+    yield table_section("Safeguards", table_data) or element("h2", "Safeguards")
+    if titles := [safeguard.title for safeguard in report.with_state(SafeguardState.ON)]:
+        yield element("p", element("span", "on", class_="green"), f": {', '.join(titles)}")
 
 
 def _job_section(jobs: Sequence[JobStatusPresenter], query: WebPageQuery) -> Iterator[Html]:
@@ -124,6 +134,7 @@ def _job_row(job: JobStatusPresenter, query: WebPageQuery, *, with_election: boo
         StyledText(f"election {status.election}" if with_election else "", "dim"),
         StyledText(unlisted_problem(job), "red"),
         StyledText(job.describe_disable(), "yellow"),
+        StyledText(DIFFERENCE_NOTE if job.difference else "", "yellow"),
     )
     link = element("a", printable(status.job), href=url, class_="bold" if job.problem else "")
     marks = element("span", *map(_run_mark, reversed(status.recent)), class_="marks")

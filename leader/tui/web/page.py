@@ -6,35 +6,32 @@ from dataclasses import replace
 from leader.base.clock import utc_iso
 from leader.tui.formatting import cell
 from leader.tui.jobs import cluster_warnings
-from leader.tui.verdict import NagiosCheckSeverity, verdict
+from leader.tui.verdict import MUTE_STYLE, SEVERITY_COLOURS, verdict_sentences
 from leader.tui.web.assets import ASSETS_VERSION, SCRIPT, STYLE
 from leader.tui.web.job_page import job_page
 from leader.tui.web.markup import Html, element, join, start_tag, styled, unbroken_words
 from leader.tui.web.model import DEFAULT_REFRESH_S, WebPageData, WebPageQuery
 from leader.tui.web.overview import overview, search_form
 
-VERDICT_COLOURS = {
-    NagiosCheckSeverity.OK: "green",
-    NagiosCheckSeverity.WARNING: "yellow",
-    NagiosCheckSeverity.CRITICAL: "red",
-}
-
 
 def write_page(data: WebPageData, query: WebPageQuery) -> str:
     """Render the complete HTML page."""
-    state, sentences = verdict(data.view, data.problems)
-    title = f"{state.name} - leader: {data.view.cluster}" + (f", job {query.job}" if query.job else "")
+    verdict = data.verdict
+    title = f"{verdict.severity.name} - leader: {data.view.cluster}" + (
+        f", job {query.job}" if query.job else ""
+    )
     # A job's page leaves out the problems of other jobs, which would fill a phone's screen.
-    messages = [] if query.job else sentences
-    warnings = cluster_warnings(data.jobs, data.problems.problems if query.job else ())
+    messages = [] if query.job else verdict_sentences(verdict)
+    warnings = cluster_warnings(data.jobs, verdict.problems if query.job else ())
     header = element(
         "header",
-        styled("h1", cell(f"{state.name}: cluster {data.view.cluster}")),
+        styled("h1", cell(verdict.headline)),
         *(element("p", message) for message in messages),
         *(styled("p", warning) for warning in warnings),
+        styled("p", cell(verdict.mute, MUTE_STYLE)) if verdict.mute else "",
         _refresh_line(data, query),
         id="summary",
-        class_=VERDICT_COLOURS[state],
+        class_=SEVERITY_COLOURS[verdict.severity],
     )
     body = element(
         "body",

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from leader.job_history.status import DAY_MS, TREND_DAYS, JobDayView
+from leader.model.job_status import DAY_MS, TREND_DAYS, JobDayView
 from leader.tui.formatting import short_duration
 from leader.tui.job_list import FAILURE_MARK, RUN_MARKS
 from leader.tui.job_trend import describe_counts, trend_lines, utc_date

@@ -35,10 +35,9 @@ def test_counters_are_exported_with_their_labels() -> None:
         gained={"default": 3},
         lost={("default", "paused"): 2},
         incidents={"frozen": 1},
-        runs={("report", "missed"): 4},
         round_trips={"unknown": LatencyHistogram(((0.1, 1),), 1, 0.1)},
     )
-    values = samples(FakeSource(counted=counted))
+    values = samples(FakeSource(counted=counted, run_counts={("report", "missed"): 4}))
     assert values["leader_leaderships_gained_total", (("election", "default"),)] == 3
     assert values["leader_leaderships_lost_total", (("cause", "paused"), ("election", "default"))] == 2
     assert values["leader_clock_incidents_total", (("kind", "frozen"),)] == 1

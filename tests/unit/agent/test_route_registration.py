@@ -1,6 +1,5 @@
 """The routes of a real agent that has not started, and so contacts no Redis server."""
 
-import asyncio
 import json
 import logging
 from collections.abc import AsyncIterator
@@ -15,8 +14,7 @@ from leader.agent.routes import make_router
 from leader.agent.runtime_files import AgentDirectories
 from leader.base.clock import wall_ms
 from leader.config.load import from_document
-from leader.job_history import service
-from leader.job_history.history import JobHistory, JobHistoryEntry
+from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.redis_client.factory import make_instances
 from leader.server.http import HttpRequest
 from leader.server.peers import PeerCredentials
@@ -82,39 +80,17 @@ def add_job(agent: Agent, name: str) -> None:
     agent.job_service.history.update(JobHistory((name, "default"), (run,)))
 
 
-async def test_concurrent_page_requests_read_one_slice_of_jobs_per_loop_iteration(
-    agent: Agent, router: Router, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Lease renewals run between the iterations."""
-    count = 4 * service.JOBS_PER_SLICE
-    for number in range(count):
-        add_job(agent, f"job-{number}")
-    calls_per_iteration, job_status = [], service.job_status
-
-    def counting_job_status(*arguments, **options):
-        calls_per_iteration[-1] += 1
-        return job_status(*arguments, **options)
-
-    monkeypatch.setattr(service, "job_status", counting_job_status)
-    requests = asyncio.gather(*(router.respond(HttpRequest("GET", "/")).produce() for _ in range(3)))
-    while not requests.done():
-        calls_per_iteration.append(0)
-        await asyncio.sleep(0)
-    assert (max(calls_per_iteration), sum(calls_per_iteration)) == (service.JOBS_PER_SLICE, 3 * count)
-    assert all(f">{count} ok<".encode() in response.body for response in requests.result())
-
-
 async def test_job_page_shows_recorded_attempts(agent: Agent, router: Router) -> None:
     """They are stored apart from the job's history."""
     add_job(agent, "backup")
     agent.job_service.run_control.record_attempt(("backup", "default"), "run", 3)
-    response = await router.respond(HttpRequest("GET", "/?job=backup")).produce()
+    response = router.respond(HttpRequest("GET", "/?job=backup"))
     assert b'data-title="Attempts">3<' in response.body
 
 
 async def test_page_warns_while_job_history_is_loading(router: Router) -> None:
     """Otherwise it would look like a cluster without jobs."""
-    response = await router.respond(HttpRequest("GET", "/")).produce()
+    response = router.respond(HttpRequest("GET", "/"))
     assert b"this may be out of date" in response.body
 
 

@@ -120,11 +120,9 @@ async def test_node_name_cannot_inject_response_headers(path: Path) -> None:
         ("/?job=nope%ff", 404, b"knows no job"),
     ],
 )
-async def test_web_page_has_security_headers_and_is_not_cached(
-    target: str, status: int, expected: bytes
-) -> None:
+def test_web_page_has_security_headers_and_is_not_cached(target: str, status: int, expected: bytes) -> None:
     """An unknown job also gets a page, which keeps refreshing."""
-    response = await respond(FakeSource(), HttpRequest("GET", target)).produce()
+    response = respond(FakeSource(), HttpRequest("GET", target))
     assert response.status == status
     assert response.body.startswith(b"<!doctype html>")
     assert expected in response.body

@@ -12,8 +12,8 @@ from leader.agent.feature_wiring import make_agent
 from leader.agent.runtime_files import AgentDirectories
 from leader.agent.supervisor import FeatureScope, SupervisedFeature, restart_delay_s
 from leader.config.load import from_document
-from leader.cron_failover.readiness import CronReadinessReport
 from leader.election.rules.events import TimerFired
+from leader.model.cron_readiness import CronReadinessReport
 from leader.redis_client.factory import make_instances
 from leader.server.http import HttpRequest, HttpResponse, deferred
 from leader.server.router import Router

@@ -5,13 +5,14 @@ from dataclasses import dataclass, field, replace
 
 import pytest
 
-from leader.alerts.cluster_state import DeliveryFailure
 from leader.alerts.delivery import DeliveryAttempts
 from leader.alerts.engine import AlertEngine
 from leader.alerts.messages import AlertMessage
 from leader.alerts.notification_policy import CHECKS_PER_MINUTE, COMMAND_TIMEOUT_MS, Notification
-from leader.alerts.problem_rules import find_problems
-from tests.simulation.alert_cluster import AlertCluster
+from leader.base.steps import run_at_once
+from leader.model.cluster_state import DeliveryFailure
+from leader.problems.problem_rules import find_problems
+from tests.simulation.alert_cluster import AlertCluster, update_engine
 
 CHECK_INTERVAL_S = 60 // CHECKS_PER_MINUTE
 TIMEOUT_S = COMMAND_TIMEOUT_MS // 1000
@@ -97,9 +98,9 @@ class DeliveryCluster:
             if sender.attempts.error
         ]
         state = replace(self.cluster.state(node), now_ms=self.cluster.now_ms, delivery_failures=failures)
-        self.engines[node].update(state, self.now_s * 1000)
+        update_engine(self.engines[node], state, self.now_s * 1000)
         for sender in (sender for sender in self.senders if sender.node == node):
-            due = self.engines[node].due(state, sender.receiver, self.now_s * 1000)
+            due = run_at_once(self.engines[node].due(state, sender.receiver, self.now_s * 1000))
             if not sender.messages:
                 sender.due, sender.started_s = due, self.now_s
                 sender.messages = sender.attempts.plan(due, state.now_ms)
@@ -115,7 +116,9 @@ class DeliveryCluster:
         if not error:
             sender.messages.clear()
             sender.attempts.record_success(message)
-            self.engines[sender.node].record_delivery(sender.receiver, message.notifications, now_ms)
+            run_at_once(
+                self.engines[sender.node].record_delivery(sender.receiver, message.notifications, now_ms)
+            )
             self.received.append((self.now_s, sender, message))
         elif not sender.messages:
             sender.attempts.record_failure(sender.due, error, now_ms, is_first_sender=sender.node == "a")

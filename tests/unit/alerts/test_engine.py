@@ -5,20 +5,23 @@ from functools import partial
 
 import pytest
 
-from leader.alerts import job_problems
-from leader.alerts.cluster_state import ClusterState, DeliveryFailure
-from leader.alerts.missed_runs import DueRun, MissedRunCheckpoint, check_schedule, is_false_miss
+from leader.alerts.engine import MAX_REFUSED_USER_ALERTS
 from leader.alerts.notification_policy import may_retry
-from leader.alerts.problem_rules import find_problems
 from leader.base.fault_log import FaultLog
-from leader.cron_failover.readiness import CronHandoverBlockReason, CronReadiness, NodeCronReadinessFault
-from leader.inventory.model import CrontabIssue, NodeCronSnapshot
-from leader.inventory.schedule import DAY_MS, HOUR_MS, MINUTE_MS, TimeZone
-from leader.job_history.history import JobHistory, JobHistoryEntry
-from leader.job_history.run_details import RunDetails
-from leader.job_history.status import JobDisableRecord
+from leader.base.steps import run_at_once
+from leader.missed_runs.call_rules import is_false_miss
+from leader.missed_runs.schedule_check import DueRun, MissedRunCheckpoint, check_schedule
+from leader.model.cluster_state import ClusterState, DeliveryFailure
+from leader.model.cron_readiness import CronHandoverBlockReason, CronReadiness, NodeCronReadinessFault
+from leader.model.inventory import MAX_ISSUES, CrontabIssue, NodeCronSnapshot
+from leader.model.job_history import JobHistory, JobHistoryEntry
+from leader.model.job_status import JobDisableRecord
+from leader.model.run_details import RunDetails
+from leader.model.schedule import DAY_MS, HOUR_MS, MINUTE_MS, TimeZone
+from leader.problems import job_problems
+from leader.problems.problem_rules import find_problems
 from tests.simulation import alert_cluster
-from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry
+from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry, listed_problems, update_engine
 
 SYNC, NIGHT = CronEntry("sync", 1), CronEntry("night", daily_at=8)
 
@@ -125,6 +128,19 @@ def test_removed_job_stays_removed_while_a_node_has_no_inventory(cluster: AlertC
     assert ("night", "default") not in cluster.removed_jobs
 
 
+def test_starting_node_with_outdated_lines_does_not_undo_a_removal(cluster: AlertCluster) -> None:
+    """A node's new lines reach the others only with its next heartbeat."""
+    cluster.results["night"] = "failed"
+    assert sent(cluster, 7) == ["failed"]
+    outdated = cluster.machines["a"].inventory
+    cluster.install("abc", [SYNC])
+    assert sent(cluster, 4) == ["removed"]
+    cluster.machines["b"].inventory = NodeCronSnapshot("b")
+    state = cluster.state("b")
+    run_at_once(cluster.removed_jobs.update(replace(state, inventories={**state.inventories, "a": outdated})))
+    assert sent(cluster, 4) == []
+
+
 def test_clock_that_was_ahead_does_not_misdate_or_hide_later_failures(cluster: AlertCluster) -> None:
     """Later runs are sorted after the future one. That position is not their time."""
     key = "timer", "default"
@@ -214,7 +230,7 @@ def test_differing_time_zone_is_drift_but_empty_crontab_is_not() -> None:
     cluster.install("b", crontab, TimeZone("Other", HOUR_MS))
     assert sent(cluster, 10) == []
     machine = cluster.machines["a"]
-    assert not machine.engine.report(cluster.state("a"), cluster.now_ms - machine.booted_ms).problems
+    assert not listed_problems(machine.engine, cluster.state("a"), cluster.now_ms - machine.booted_ms)
     assert sent(cluster, 1) == ["drift"]
     assert (
         cluster.messages[0][1].alert.problem.message == "the time zones differ between (a) and (b) for noon"
@@ -245,6 +261,24 @@ def test_survivors_report_lost_majority_if_planned_senders_died(minutes_between:
     cluster.has_majority = False
     assert sent(cluster, 10) == ["no-majority"] * 2
     assert [entry.alert.problem.node for _, entry in cluster.messages] == ["b", "d"]
+
+
+def test_first_node_to_reach_a_returning_server_gives_the_planned_senders_a_lease() -> None:
+    """They are not registered there yet, so they look dead."""
+    cluster = AlertCluster([], "abcde")
+    cluster.run(10)
+    cluster.cut_off = "b"
+    engine, one_server = cluster.machines["b"].engine, cluster.state("b")
+    no_server = replace(one_server, view=replace(one_server.view, instances=()))
+    start_ms, lease_ms = cluster.now_ms - cluster.machines["b"].booted_ms, one_server.view.lease_ms
+
+    def reports(state: ClusterState, after_ms: int) -> bool:
+        update_engine(engine, state, start_ms + after_ms)
+        return bool(run_at_once(engine.due(state, "pager", start_ms + after_ms)))
+
+    assert not any(reports(no_server, after_ms) for after_ms in (0, HOUR_MS))
+    assert not reports(one_server, HOUR_MS + 1)
+    assert reports(one_server, HOUR_MS + 1 + lease_ms)
 
 
 def test_outage_senders_exclude_dead_nodes_and_failing_commands() -> None:
@@ -314,8 +348,10 @@ def test_deferred_run_is_checked_again_before_it_is_reported(cluster: AlertClust
     cluster.run(20)
     state = cluster.state("a")
     checkpoint = MissedRunCheckpoint(state.now_ms, (DueRun("night", START_MS + 8 * MINUTE_MS),))
-    assert check_schedule(state, "default", checkpoint)[0] == []
-    assert check_schedule(replace(state, jobs={}), "default", checkpoint)[0] == list(checkpoint.deferred)
+    assert run_at_once(check_schedule(state, "default", checkpoint))[0] == []
+    assert run_at_once(check_schedule(replace(state, jobs={}), "default", checkpoint))[0] == list(
+        checkpoint.deferred
+    )
 
 
 def test_faulty_job_keeps_its_alert_open_and_other_jobs_are_notified(
@@ -338,3 +374,70 @@ def test_faulty_job_keeps_its_alert_open_and_other_jobs_are_notified(
     cluster.results["night"] = "failed"
     assert sent(cluster, 8) == ["failed"]
     assert [entry.alert.problem.job for _, entry in cluster.messages] == ["night"]
+
+
+@pytest.mark.parametrize(
+    ("files", "count"),
+    [
+        (["/etc/crontab", "/etc/cron.d/app"], 2),
+        (["/var/spool/cron/crontabs/guest", "/etc/crontabs/guest"], 0),
+        ([f"/etc/cron.d/app-{number}" for number in range(MAX_ISSUES)], MAX_REFUSED_USER_ALERTS),
+    ],
+)
+def test_refused_user_raises_an_alert_only_for_a_system_crontab(files: list[str], count: int) -> None:
+    """The job runs nowhere, and no miss is recorded. A released leader would resolve the alert."""
+    cluster = AlertCluster([CronEntry("sync", 1)])
+    cluster.overrides["nodes_without_v3_alerts"] = {cluster.leader}
+    machine = cluster.machines["b"]
+    node = machine.inventory
+    findings = tuple(CrontabIssue("crontab-user-refused", file, 1) for file in files)
+    machine.inventory = replace(node, inventory=replace(node.inventory, findings=findings))
+    assert sent(cluster, 5) == []
+    assert sent(cluster, 10) == ["user-refused"] * count
+    machine.inventory = node
+    assert sent(cluster, 3) == ["recovered"] * count
+
+
+def freeze_run(cluster: AlertCluster, job: str) -> None:
+    """Record a run of the silent node c, as the next leader does."""
+    cluster.record(job, "interrupted", cluster.now_ms + 30_000, "c")
+
+
+def finish_frozen_run(cluster: AlertCluster, job: str) -> None:
+    """Replace the job's interrupted runs with their results."""
+    history = cluster.jobs[job, "default"]
+    done = (run._replace(state="done") for run in history.runs if run.state == "interrupted")
+    cluster.jobs[history.key] = history.with_runs(done)
+
+
+@pytest.mark.parametrize("job", ["sync", "night"], ids=["overtaken by a success", "latest run"])
+@pytest.mark.parametrize("has_failed_before", [False, True])
+def test_run_that_finishes_after_a_short_freeze_raises_no_alert(
+    cluster: AlertCluster, job: str, *, has_failed_before: bool
+) -> None:
+    """A later success, or the earlier alert of a job, must not shorten the wait for its node."""
+    cluster.run(6)
+    if has_failed_before:
+        cluster.record(job, "failed", cluster.now_ms + 10_000)
+        cluster.record(job, "done", cluster.now_ms + 20_000)
+        assert sent(cluster, 3) == ["failed recovered"]
+    freeze_run(cluster, job)
+    assert sent(cluster, 1) == []
+    finish_frozen_run(cluster, job)
+    assert sent(cluster, 90) == []
+
+
+def test_interrupted_run_that_was_overtaken_is_reported_after_a_minute(cluster: AlertCluster) -> None:
+    """The wait for its node also counts as the time for batching."""
+    freeze_run(cluster, "sync")
+    assert (sent(cluster, 1), sent(cluster, 1)) == ([], ["interrupted"])
+
+
+def test_unsent_alert_is_withdrawn_if_its_interrupted_run_finishes(cluster: AlertCluster) -> None:
+    """The receiver was down during a long freeze."""
+    cluster.is_receiver_up = False
+    freeze_run(cluster, "sync")
+    cluster.run(3)
+    finish_frozen_run(cluster, "sync")
+    cluster.is_receiver_up = True
+    assert sent(cluster, 90) == []

@@ -4,7 +4,7 @@ import pytest
 
 from leader.alerts.event_recorder import EventAlertRecorder
 from leader.base import clock
-from leader.node.membership import NodeRegistry
+from leader.membership.registry import NodeRegistry
 from tests.simulation.alert_cluster import AlertCluster, MemoryTable
 
 EVENT = {"event": "runs-uncertain", "election": "default", "term": 2, "until": "x", "reason": "sync was due"}

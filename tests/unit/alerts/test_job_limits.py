@@ -4,14 +4,14 @@ from dataclasses import replace
 
 import pytest
 
-from leader.alerts import missed_runs
-from leader.alerts.missed_runs import DueRun, MissedRunCheckpoint, check_schedule
-from leader.alerts.notification_policy import AlertResolution
-from leader.alerts.problems import Problem, ProblemKind
 from leader.alerts.resolution import find_resolution
-from leader.inventory.model import NodeCronSnapshot
-from leader.inventory.schedule import MINUTE_MS
-from leader.job_history.history import JobHistory, JobHistoryEntry
+from leader.base.steps import run_at_once
+from leader.missed_runs import schedule_check
+from leader.missed_runs.schedule_check import DueRun, MissedRunCheckpoint, check_schedule
+from leader.model.inventory import NodeCronSnapshot
+from leader.model.job_history import JobHistory, JobHistoryEntry
+from leader.model.schedule import MINUTE_MS
+from leader.problems.model import AlertResolution, Problem, ProblemKind
 from tests.simulation.alert_cluster import AlertCluster, CronEntry
 
 
@@ -39,13 +39,13 @@ def test_alert_of_evicted_job_stays_open_until_it_has_a_result(
 def test_rollout_with_too_many_deferred_runs_reports_no_miss(monkeypatch: pytest.MonkeyPatch) -> None:
     """Every job keeps a deferred run, so a real miss is still reported after the drift period."""
     lines = [CronEntry(f"job-{number}", 1) for number in range(3)]
-    monkeypatch.setattr(missed_runs, "MAX_LINES", len(lines))
-    monkeypatch.setattr(missed_runs, "MAX_JOBS", 2 * len(lines))
+    monkeypatch.setattr(schedule_check, "MAX_LINES", len(lines))
+    monkeypatch.setattr(schedule_check, "MAX_JOBS", 2 * len(lines))
     cluster = AlertCluster([CronEntry("old", daily_at=600)], "ab")
     cluster.install("b", lines)
     checkpoint = MissedRunCheckpoint(cluster.now_ms)
     state = replace(cluster.state("a"), now_ms=cluster.now_ms + 8 * MINUTE_MS)
-    missed, checkpoint = check_schedule(state, "default", checkpoint)
+    missed, checkpoint = run_at_once(check_schedule(state, "default", checkpoint))
     assert missed == []
     assert len(checkpoint.deferred) <= 2 * len(lines)
     assert {run.job for run in checkpoint.deferred} == {f"job-{number}" for number in range(3)}
@@ -67,12 +67,12 @@ def test_schedule_check_does_not_list_all_lines_for_each_missed_run(
     lines = [CronEntry(f"job-{number}", 1) for number in range(50)]
     cluster = AlertCluster(lines, "ab")
     due_ms = cluster.now_ms + 2 * MINUTE_MS
-    state = replace(cluster.state("a"), now_ms=due_ms + missed_runs.CALL_TIMEOUT_MS)
+    state = replace(cluster.state("a"), now_ms=due_ms + schedule_check.CALL_TIMEOUT_MS)
     checkpoint = MissedRunCheckpoint(due_ms - 1)
     if is_deferred:
         checkpoint = MissedRunCheckpoint(due_ms, tuple(DueRun(line.job, due_ms) for line in lines))
     listings, list_lines = [], NodeCronSnapshot.lines
     monkeypatch.setattr(NodeCronSnapshot, "lines", lambda *args: listings.append(args) or list_lines(*args))
-    missed, checkpoint = check_schedule(state, "default", checkpoint)
+    missed, checkpoint = run_at_once(check_schedule(state, "default", checkpoint))
     assert len(checkpoint.deferred if is_deferred else missed) == len(lines)
     assert len(listings) <= len(state.inventories)

@@ -6,7 +6,6 @@ from dataclasses import replace
 
 import pytest
 
-from leader.alerts.cluster_state import DeliveryFailure
 from leader.alerts.messages import (
     AlertMessage,
     build_message,
@@ -15,10 +14,11 @@ from leader.alerts.messages import (
     format_summary,
     format_text,
 )
-from leader.alerts.notification_policy import Alert, AlertDeliveryRecord, AlertResolution, Notification
+from leader.alerts.notification_policy import Alert, AlertDeliveryRecord, Notification
 from leader.alerts.notifications import AlertCommandRunner, without_output
-from leader.alerts.problems import Problem
 from leader.alerts.records import ALERT_SCHEMA, DELIVERY_FAILURE_SCHEMA
+from leader.model.cluster_state import DeliveryFailure
+from leader.problems.model import AlertResolution, Problem
 from leader.records.model import SharedRecord
 from leader.records.table import ReplicatedRecordTable
 
@@ -111,3 +111,28 @@ async def test_shared_error_omits_the_commands_output(command: str, shared: str)
     """Every user of every node can read that error, and the output may quote a token."""
     error = await AlertCommandRunner(command, {}).send(AlertMessage("summary", "text"))
     assert without_output(error) == shared
+
+
+@pytest.mark.parametrize(
+    ("kind", "message", "expected"),
+    [
+        (
+            "server-down",
+            "Redis server r1 refuses connections; start its server",
+            "Redis server r1 refuses connections",
+        ),
+        (
+            "server-down",
+            "b is down, and r1 hangs (no spare leader; 2 of 3 servers)",
+            "b is down, and r1 hangs",
+        ),
+        ("job-limit", "the history holds 4000: clear old failures", "the history holds 4000"),
+        ("feature-down", "features are down on b: metrics", "features are down on b: metrics"),
+    ],
+)
+def test_resolved_message_omits_the_advice(kind: str, message: str, expected: str) -> None:
+    """The first message has it."""
+    alert = Alert(Problem(kind, message), 0)
+    assert format_line(Notification(alert, True, False)) == message
+    resolved = replace(alert, resolution=AlertResolution.RECOVERED)
+    assert format_line(Notification(resolved, False, True)) == f"resolved: {expected}"

@@ -7,46 +7,62 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from types import SimpleNamespace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 from leader.agent.election_routes import AgentIdentity, ElectionRoutes
-from leader.agent.metrics import MetricsSnapshot, register_metrics_route
+from leader.agent.metrics import JobMetricsSnapshot, MetricsSnapshot, register_metrics_route
 from leader.agent.page_route import register_page_route
 from leader.agent.reload_route import register_reload_route
 from leader.agent.routes import SUGGESTED_PATHS
-from leader.agent.status_routes import StatusRoutes, register_feature_state_route
-from leader.alerts.problem_rules import report_from_status
-from leader.alerts.problems import ProblemReport
+from leader.agent.status_routes import (
+    StatusRoutes,
+    register_annotation_routes,
+    register_feature_state_route,
+    register_verdict_route,
+)
+from leader.alerts.mute_service import register_mute_routes
 from leader.alerts.routes import AlertRoutes
+from leader.alerts.safeguard_service import register_safeguard_route
 from leader.base.event_bus import EventListener
 from leader.base.snapshot import NodePauseView
-from leader.catch_up.routes import register_catch_up_route
+from leader.base.steps import Steps
+from leader.catch_up.routes import register_catch_up_routes
 from leader.claims.routes import ClaimRouteCallbacks, ClaimRoutes
-from leader.claims.runs import RunRecord, RunState
 from leader.claims.tick_claim import JobClaimRequest
-from leader.cron_failover.routes import register_uncertain_run_routes
 from leader.errors import Refused
-from leader.inventory.model import NodeCronSnapshot
 from leader.inventory.routes import register_inventory_routes, register_scanned_leader_route
 from leader.job_history.attempt_routes import JobAttemptRoutes
 from leader.job_history.routes import JobControlRoutes, JobListRoutes
-from leader.job_history.status import JobStatusReport, JobTrendReport
-from leader.job_history.store import JobHistoryStore
 from leader.job_history.trend_service import register_job_trend_route
+from leader.missed_runs.routes import register_uncertain_run_routes
+from leader.model.annotations import AnnotationReport
+from leader.model.inventory import NodeCronSnapshot
+from leader.model.job_status import JobStatusReport, JobTrendReport
+from leader.model.runs import RunRecord, RunState
 from leader.node.operator_commands import HandoverResult, NodePauseResult
 from leader.node.routes import OperatorRoutes, register_history_routes
 from leader.node.step_down import RunningJobsSummary, StepDownRequest
-from leader.safeguards.model import Safeguard, SafeguardName, SafeguardReport
-from leader.safeguards.service import register_safeguard_route
+from leader.problems.model import Problem, ProblemReport
+from leader.problems.problem_rules import report_from_status
+from leader.problems.safeguards import Safeguard, SafeguardName, SafeguardReport
 from leader.server.http import HttpRequest, HttpResponse, error_response
 from leader.server.peers import PeerCredentials
 from leader.server.router import Router
+from leader.tui.verdict import Verdict
 from leader.tui.web.model import WebPageData
+from tests.support.fake_job_history import history_in_memory
 
 if TYPE_CHECKING:
     from tests.unit.api.fakes import FakeSource
 
 NOW_MS = 1_800_000_000_000
+Result = TypeVar("Result")
+
+
+def one_step(result: Result) -> Steps[Result]:
+    """Return a computation with this result."""
+    yield
+    return result
 
 
 @dataclass
@@ -170,11 +186,11 @@ class FakeJobService:
     async def wait_synced(self) -> None:
         """Return immediately, since there are no shared records."""
 
-    def report(self, _only: str = "") -> JobStatusReport:
-        return JobStatusReport(self.source.node, NOW_MS)
+    def report(self, _only: str = "") -> Steps[JobStatusReport]:
+        return one_step(JobStatusReport(self.source.node, NOW_MS))
 
-    async def report_in_slices(self, only: str = "") -> JobStatusReport:
-        return self.report(only)
+    def jobs_named(self, _name: str) -> tuple[()]:
+        return ()
 
     async def check_late_run(self, _request: JobClaimRequest) -> int:
         return self.source.term
@@ -200,7 +216,10 @@ class FakeAlerts:
 
     source: "FakeSource"
 
-    def problems(self) -> ProblemReport:
+    def job_problems(self) -> Steps[list[Problem]]:
+        return one_step([])
+
+    def problems(self, _of_jobs: object = ()) -> ProblemReport:
         view = self.source.view()
         return report_from_status(view, view.jobs, self.source.past.incidents, NOW_MS)
 
@@ -222,20 +241,28 @@ def fake_router(source: "FakeSource") -> Router:
         leaderships=lambda _now: source.past.leaderships, incidents=lambda: source.past.incidents
     )
 
-    def metrics_snapshot() -> MetricsSnapshot:
-        problems = alerts.problems().problems
-        return MetricsSnapshot(
-            source.view(), not source.reasons, source.counted, problems, jobs.report().jobs
-        )
+    def job_metrics() -> Steps[JobMetricsSnapshot]:
+        keys = [(view.job, view.election) for view in (yield from source.views())]
+        return JobMetricsSnapshot(list(source.run_counts.items()), keys, alerts.problems().problems, ())
 
-    async def page_data(job: str) -> WebPageData:
-        return WebPageData(source.view(), source.past, jobs.report(job), alerts.problems())
+    def metrics_snapshot(_of_jobs: object) -> MetricsSnapshot:
+        return MetricsSnapshot(source.view(), not source.reasons, source.counted, alerts.problems().problems)
+
+    def page_data(job: str) -> Steps[WebPageData]:
+        report = yield from jobs.report(job)
+        return WebPageData(source.view(), source.past, report, alerts.problems())
+
+    def verdict() -> Steps[Verdict]:
+        report = yield from one_step(alerts.problems())
+        return Verdict(source.view(), report, source.is_starting())
 
     identity = AgentIdentity(config.cluster, source.node, source.lease_ms)
     election = ElectionRoutes(identity, driver, source.leadership, source.operator.is_draining)
     election.register(router.feature("election"))
     StatusRoutes(status=source, event_bus=source).register(router.feature("status"))
     register_feature_state_route(router.feature("status"), lambda: {"alerts": True})
+    register_annotation_routes(router.feature("status"), lambda _job: one_step(AnnotationReport(NOW_MS)))
+    register_verdict_route(router.feature("status"), verdict, source.view, source.refresh_runs)
     register_reload_route(router.feature("reload"), lambda: "a fake agent does not reload", permissions)
     callbacks = ClaimRouteCallbacks(
         "nobody leads {}".format,
@@ -247,22 +274,23 @@ def fake_router(source: "FakeSource") -> Router:
     claims = ClaimRoutes(config, driver, FakeCoordinator(source), permissions, callbacks)
     claims.register(router.feature("claims"))
     OperatorRoutes(source.operator, source.names, permissions).register(router.feature("node"))
-    JobListRoutes(lambda: jobs, source.jobs).register(router.feature("job_history"))
+    JobListRoutes(lambda: jobs, source.refresh_runs, source.views).register(router.feature("job_history"))
     register_job_trend_route(router.feature("job_trend"), lambda _job: JobTrendReport())
     JobControlRoutes(lambda: jobs, permissions).register(router.feature("job_control"))
     attempts = JobAttemptRoutes(
-        JobHistoryStore(), source.run_control, driver, lambda _: source.term, permissions
+        history_in_memory(), source.run_control, driver, lambda _: source.term, permissions
     )
     attempts.register(router.feature("job_control"))
-    AlertRoutes(lambda: alerts, source.jobs, permissions).register(router.feature("alerts"))
+    register_mute_routes(router.feature("job_control"), SimpleNamespace(), permissions)
+    AlertRoutes(lambda: alerts, source.refresh_runs, permissions).register(router.feature("alerts"))
     safeguards = SafeguardReport(source.node, NOW_MS, tuple(map(Safeguard, SafeguardName)))
     register_safeguard_route(router.feature("safeguards"), lambda _if_paused: safeguards)
-    register_catch_up_route(router.feature("catch_up"), source.node, tuple)
+    register_catch_up_routes(router.feature("catch_up"), source.node, lambda: one_step([]))
     inventories = {source.node: NodeCronSnapshot(source.node)}
     register_inventory_routes(router.feature("inventory"), source.node, lambda: inventories)
     register_scanned_leader_route(router.feature("inventory"), dict)
     register_uncertain_run_routes(router.feature("cron_failover"), lambda: SimpleNamespace(reports=tuple))
     register_history_routes(router.feature("leadership_history"), lambda: history)
-    register_metrics_route(router.feature("metrics"), metrics_snapshot)
+    register_metrics_route(router.feature("metrics"), job_metrics, metrics_snapshot)
     register_page_route(router.feature("page"), page_data)
     return router

@@ -26,14 +26,15 @@ from leader.base.snapshot import (
     LeadershipHistoryView,
     LeadershipStatus,
 )
-from leader.claims.runs import RunRecord
+from leader.base.steps import Steps, collect
 from leader.claims.tick_claim import JobClaimDecision, JobClaimRequest
 from leader.job_history.run_control import JobRunControl
-from leader.job_history.store import JobHistoryStore
+from leader.model.runs import RunRecord
 from leader.server.binding import bind_socket
 from leader.server.http import HttpRequest, HttpResponse
 from leader.server.limits import HttpServerLimits
 from leader.server.server import ApiServer
+from tests.support.fake_job_history import history_in_memory
 from tests.support.polling import WAIT_TIMEOUT_S
 from tests.unit.api.fake_components import FakeControl, FakePermissions, fake_router
 
@@ -70,15 +71,22 @@ class FakeSource:
     outputs: list[tuple[bytes, bool]] = field(default_factory=list)
     job_views: tuple[JobView, ...] = ()
     writes: bool = True
-    run_control: JobRunControl = field(default_factory=lambda: JobRunControl(JobHistoryStore()))
+    run_control: JobRunControl = field(default_factory=lambda: JobRunControl(history_in_memory()))
     past: LeadershipHistoryView = field(default_factory=lambda: LeadershipHistoryView((), ()))
     counted: AgentMetricCounters = field(default_factory=AgentMetricCounters)
+    run_counts: dict[tuple[str, str], int] = field(default_factory=dict)
     operator: FakeControl = field(default_factory=FakeControl)
     decides: asyncio.Event = field(default_factory=asyncio.Event)
     resumed: asyncio.Event = field(default_factory=already_set_event)
 
-    async def jobs(self, only: str = "") -> tuple[JobView, ...]:
-        return tuple(job for job in self.job_views if only in ("", job.job))
+    async def refresh_runs(self, _only: str = "") -> None:
+        """Return immediately, since there is no Redis server."""
+
+    def views(self, only: str = "") -> Steps[list[JobView]]:
+        return collect(lambda job: job if only in ("", job.job) else None, self.job_views)
+
+    def recent_runs(self) -> Steps[list[JobView]]:
+        return collect(lambda job: replace(job, runs=job.runs[:1]), self.job_views)
 
     def leadership(self, election: str) -> LeadershipStatus:
         left = self.remaining_ms if self.leads else 0
@@ -95,6 +103,9 @@ class FakeSource:
         return ClusterStatusView(
             "prod", self.node, "0.1.0", self.lease_ms, 1, 2, 1, "well", None, "", elections, (), ()
         )
+
+    def is_starting(self) -> bool:
+        return False
 
     def unready_reasons(self) -> list[str]:
         return self.reasons

@@ -5,7 +5,7 @@ from textwrap import indent
 
 import pytest
 
-from leader.claims.runs import RunState
+from leader.model.runs import RunState
 from tests.support.polling import always, until
 from tests.unit.api.applications import GEVENT, application
 from tests.unit.api.fakes import FakeSource, thread

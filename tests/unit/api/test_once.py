@@ -14,9 +14,9 @@ from leader.api.async_client import AsyncClient
 from leader.api.client import Client
 from leader.api.once import ClaimedTick, JobClaimOptions, classify_exit
 from leader.base.clock import now_ns, utc_iso
-from leader.claims.runs import RunState
 from leader.claims.tick_claim import JobClaimDecision
 from leader.errors import AgentUnreachable, LeadershipLost, Refused, Undecided, UnknownElection, UsageError
+from leader.model.runs import RunState
 from tests.support.blocks import BLOCKS, Block
 from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, always, eventually, until
 from tests.unit.api.fakes import FakeSource, serving, thread
@@ -59,7 +59,7 @@ def test_claimed_tick_yields_fencing_token_and_reports_result(path: Path, block:
     (claim,), (run,) = served.source.wishes, served.source.ended
     assert ticks == [ClaimedTick("report", "default", "web-1", 4610, utc_iso(claim.tick_ms))]
     assert (claim.job, claim.election, claim.gap_ms, claim.wait_ms) == ("report", "default", 45_000, 30_000)
-    assert (claim.overlaps, claim.reruns_interrupted) == (True, False)
+    assert (claim.overlaps, claim.reruns_interrupted, claim.has_catch_up) == (True, False, False)
     assert (run.state, run.code, run.nonce, run.term) == (RunState.DONE, 0, claim.nonce, 4610)
     assert 0 <= run.duration_ms <= run.age_ms < 30_000
 

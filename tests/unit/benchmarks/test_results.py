@@ -75,11 +75,11 @@ def test_results_page_lists_quick_and_failed_steps() -> None:
     assert "- Failed, so figures are missing: is-leader" in lines
 
 
-def test_missed_goal_is_listed_even_without_published_row() -> None:
+def test_every_missed_goal_has_a_published_row() -> None:
     """The selection of rows cannot hide a bad result."""
-    assert "- Other missed goals: is_leader, unpublished: 210 ms (goal ≤ 150 ms)" in page(
-        RESULTS.runs, RESULTS.rows
-    )
+    published = {(entry.case, name) for entry in (*COMPARISONS, *OTHERS) for name in entry.figures}
+    figures = ((row.case, figure) for row in load().rows for figure in row.figures)
+    assert {(case, figure.name) for case, figure in figures if figure.reached is False} <= published
 
 
 def test_every_published_row_has_data() -> None:

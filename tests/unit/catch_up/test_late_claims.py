@@ -8,11 +8,13 @@ import pytest
 from leader.catch_up.evidence import StartRecord
 from leader.catch_up.start_file import StartRecordFile
 from leader.claims.coordinator import JobCoordinator
-from leader.claims.gap import late_nonce_prefix
 from leader.claims.run_cache import MAX_CACHED_RUNS
-from leader.claims.runs import RunOperationVerdict, RunState
+from leader.claims.runs import RunOperationVerdict
 from leader.claims.tick_claim import JobClaimDecision
 from leader.job_history.store import JobHistoryStore
+from leader.model.gap import late_nonce_prefix
+from leader.model.runs import RunState
+from tests.support.fake_job_history import history_in_memory
 from tests.unit.claims import test_coordinator as coordinator
 from tests.unit.claims.test_tick_claim import HOLDER, NAMES, ClaimDriver, claim_request, other_run
 
@@ -21,10 +23,10 @@ LATE = replace(claim_request(), nonce=f"{late_nonce_prefix(DELAY_MS)}mine", chec
 KEY = LATE.job_key
 
 
-def make_coordinator(history: JobHistoryStore) -> JobCoordinator:
+def make_coordinator(history: JobHistoryStore, **arguments) -> JobCoordinator:
     """Build the coordinator of a leader whose servers grant every claim."""
     workers = {name: coordinator.FakeJobWorker(name, answers=True) for name in NAMES}
-    return coordinator.make_coordinator(workers, history)
+    return coordinator.make_coordinator(workers, history, **arguments)
 
 
 @pytest.mark.parametrize(("before_ms", "conflicts"), [(45_000, False), (44_999, True), (-86_400_000, True)])
@@ -74,7 +76,7 @@ def test_unanswered_late_call_records_no_second_miss() -> None:
 
 async def test_late_call_that_would_overlap_leaves_the_miss_in_the_history() -> None:
     """A recorded skip would end the alert, although the job has not run."""
-    history = JobHistoryStore()
+    history = history_in_memory()
     history.record(replace(other_run(before_ms=60_000), node="a"), 45_000)
     history.record_missed(KEY, LATE.tick_ms, "a")
     jobs = make_coordinator(history)
@@ -85,9 +87,9 @@ async def test_late_call_that_would_overlap_leaves_the_miss_in_the_history() -> 
 
 async def test_start_is_on_disk_when_the_claim_is_granted(tmp_path: Path) -> None:
     """A job that is not in the file causes no write."""
-    jobs, request = make_coordinator(JobHistoryStore()), coordinator.claim_request("report")
-    jobs.saved_starts = StartRecordFile(tmp_path, "c")
-    jobs.saved_starts.record = StartRecord({KEY: 0})
+    starts, request = StartRecordFile(tmp_path, "c"), coordinator.claim_request("report")
+    starts.record = StartRecord({KEY: 0})
+    jobs = make_coordinator(history_in_memory(), saved_starts=starts)
     assert (await jobs.claim(coordinator.claim_request("other"))).decision is JobClaimDecision.YOURS
     assert StartRecordFile(tmp_path, "c").record == StartRecord()
     assert (await jobs.claim(request)).decision is JobClaimDecision.YOURS
@@ -96,9 +98,9 @@ async def test_start_is_on_disk_when_the_claim_is_granted(tmp_path: Path) -> Non
 
 async def test_start_that_cannot_be_saved_is_refused_and_recorded_as_interrupted(tmp_path: Path) -> None:
     """The state directory is missing."""
-    history = JobHistoryStore()
-    jobs = make_coordinator(history)
-    jobs.saved_starts = StartRecordFile(tmp_path / "missing", "c")
-    jobs.saved_starts.record = StartRecord({KEY: 0})
+    history = history_in_memory()
+    starts = StartRecordFile(tmp_path / "missing", "c")
+    starts.record = StartRecord({KEY: 0})
+    jobs = make_coordinator(history, saved_starts=starts)
     assert (await jobs.claim(coordinator.claim_request("report"))).decision is JobClaimDecision.UNSAVED
     assert history.get(KEY).failure.state == RunState.INTERRUPTED

@@ -4,17 +4,23 @@ from dataclasses import replace
 
 import pytest
 
-from leader.alerts.messages import format_line
-from leader.claims.gap import late_nonce_prefix
-from leader.claims.runs import RunRecord, RunState
-from leader.inventory.schedule import HOUR_MS, MINUTE_MS
-from leader.job_history.history import JobHistoryEntry
+from leader.alerts.messages import format_line, format_summary
+from leader.catch_up.selection import latest_miss
+from leader.model.gap import late_nonce_prefix
+from leader.model.job_history import JobHistoryEntry
+from leader.model.job_status import LateRunForecast, LateRunOutcome
+from leader.model.runs import JobKey, RunRecord, RunState
+from leader.model.schedule import DAY_MS, HOUR_MS, MINUTE_MS, Schedule
+from leader.problems.model import ProblemKind
+from leader.problems.problem_rules import find_problems
+from leader.tui.verdict import describe_problem
 from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry
 from tests.unit.alerts.test_engine import sent
-from tests.unit.safeguards.examples import healthy_state, report_of, with_lines
+from tests.unit.problems.safeguard_examples import healthy_state, report_of, with_lines
 
 KEY, TICK_MS = ("night", "default"), START_MS + 8 * MINUTE_MS
 SETTING = {"catch_up_ms": HOUR_MS, "can_start_late": True, "has_launcher": True}
+HOURLY = Schedule("0 * * * *", minutes=1)
 
 
 @pytest.fixture
@@ -80,22 +86,111 @@ def test_interrupted_late_claim_is_not_reported_as_a_start(cluster: AlertCluster
     assert sent(cluster, 5) == ["interrupted"]
 
 
+def set_forecast(cluster: AlertCluster, outcome: str, reason: str = "") -> None:
+    """Give every node this forecast while the job's latest run is missed."""
+
+    def forecast(key: JobKey) -> LateRunForecast | None:
+        miss = latest_miss(cluster.jobs[key])
+        return miss and LateRunForecast(*key, miss.tick_ms, outcome, reason)
+
+    cluster.overrides["late_run_forecast"] = forecast
+
+
+def test_run_that_starts_within_five_minutes_sends_only_the_late_start(cluster: AlertCluster) -> None:
+    """The problem is listed meanwhile."""
+    set_forecast(cluster, LateRunOutcome.STARTS)
+    assert sent(cluster, 4) == []
+    (problem,) = find_problems(cluster.state("b"))
+    assert "it will start late" in describe_problem(problem, cluster.now_ms)
+    start_late(cluster, RunState.DONE)
+    assert sent(cluster, 90) == ["late-start"]
+
+
+def test_waiting_run_is_alerted_after_five_minutes_with_its_reason(cluster: AlertCluster) -> None:
+    """A change of the reason or of the sender does not restart the delay."""
+    set_forecast(cluster, LateRunOutcome.STARTS)
+    assert sent(cluster, 3) == []
+    set_forecast(cluster, LateRunOutcome.WAITS, "c may have started it")
+    cluster.notifiers = "bc"
+    assert (sent(cluster, 2), sent(cluster, 1)) == ([], ["missed"])
+    ((_, notification),) = cluster.messages
+    for text in (format_line(notification), format_summary([notification])):
+        assert "it is waiting to start late, because c may have started it" in text
+
+
+def test_run_that_stays_missed_is_alerted_without_the_delay(cluster: AlertCluster) -> None:
+    """Only the minute for batching remains."""
+    set_forecast(cluster, LateRunOutcome.STAYS_MISSED, "its max delay of 1h has passed")
+    assert sent(cluster, 2) == ["missed"]
+    assert "it will not start late, because its max delay" in format_line(cluster.messages[0][1])
+
+
+def test_changing_forecast_sends_no_further_notification(cluster: AlertCluster) -> None:
+    """Neither does a sender without forecasts, such as a node of version 0.3."""
+    set_forecast(cluster, LateRunOutcome.WAITS, "no node leads")
+    assert sent(cluster, 6) == ["missed"]
+    for outcome, senders in zip(LateRunOutcome, ("bc", "c", "abc"), strict=True):
+        del cluster.overrides["late_run_forecast"]
+        cluster.notifiers = senders
+        assert sent(cluster, 10) == []
+        set_forecast(cluster, outcome, f"of {outcome}")
+        assert sent(cluster, 70) == []
+
+
+def test_notification_has_the_forecast_at_the_time_of_its_delivery(cluster: AlertCluster) -> None:
+    """The stored alert still has the first one."""
+    set_forecast(cluster, LateRunOutcome.STAYS_MISSED, "c runs an older version")
+    assert sent(cluster, 1) == []
+    set_forecast(cluster, LateRunOutcome.STARTS)
+    assert sent(cluster, 1) == ["missed"]
+    assert "it will start late" in format_line(cluster.messages[0][1])
+
+
+def test_miss_waits_for_its_late_start_although_yesterdays_alert_is_open(cluster: AlertCluster) -> None:
+    """Otherwise the reminder would report it at once."""
+    set_forecast(cluster, LateRunOutcome.STAYS_MISSED, "its max delay of 1h has passed")
+    assert sent(cluster, DAY_MS // MINUTE_MS - 1) == ["missed"]
+    while len(cluster.jobs[KEY].runs) == 1:
+        cluster.run(1)
+    set_forecast(cluster, LateRunOutcome.STARTS)
+    assert (sent(cluster, 5), sent(cluster, 1)) == ([], ["missed"])
+
+
+def test_miss_without_catch_up_has_no_forecast(cluster: AlertCluster) -> None:
+    """Other failures count the failed runs in the same field."""
+    cluster.record("night", "done", TICK_MS - DAY_MS)
+    (problem,) = find_problems(cluster.state("b"))
+    assert (problem.kind, problem.forecast) == (ProblemKind.MISSED, "")
+
+
 @pytest.mark.parametrize(
     ("changes", "expected"),
     [
         ({}, "catch-up is on"),
         ({"has_launcher": False}, "catch-up is off: cron runs no launcher on b"),
         ({"can_start_late": False}, "catch-up is off: sync (:0) cannot start late on b"),
+        (
+            {"schedule": Schedule()},
+            "catch-up is off: sync (:0) is due every minute, so it cannot start late on b",
+        ),
+        (
+            {"catch_up_ms": MINUTE_MS},
+            "catch-up is off: sync (:0) allows a delay of at most a minute, so it cannot start late on b",
+        ),
+        ({"schedule": Schedule("* 2 * * *", hours=1 << 2)}, "catch-up is on"),
+        ({"schedule": Schedule("* * * * 1", days_of_week=1 << 1)}, "catch-up is on"),
     ],
 )
 def test_catch_up_safeguard_names_the_node_that_could_not_start_a_line(changes: dict, expected: str) -> None:
     """The follower counts too, since it may lead after the outage."""
-    state = with_lines(with_lines(healthy_state(), "ab", **SETTING), "b", **changes)
+    state = with_lines(with_lines(healthy_state(), "ab", **SETTING, schedule=HOURLY), "b", **changes)
     assert report_of(state).safeguards[-1].describe() == expected
 
 
 def test_catch_up_safeguard_is_off_with_an_older_candidate_and_absent_without_the_setting() -> None:
     """An older leader starts nothing late."""
-    state = replace(with_lines(healthy_state(), "a", **SETTING), nodes_without_safeguards={"b"})
+    state = replace(
+        with_lines(healthy_state(), "a", **SETTING, schedule=HOURLY), nodes_without_safeguards={"b"}
+    )
     assert report_of(state).safeguards[-1].describe() == "catch-up is off: an older version runs on b"
     assert "catch-up" not in [safeguard.name for safeguard in report_of(healthy_state()).safeguards]

@@ -2,9 +2,11 @@
 
 import os
 import pwd
+import signal
 import subprocess
+import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
 
@@ -12,14 +14,16 @@ import pytest
 
 from leader.base import clock
 from leader.catch_up import launcher, stamps
-from leader.catch_up.launcher import is_account_expired, launch_missed_runs
+from leader.catch_up.launcher import Launcher
 from leader.catch_up.stamps import take_stamp
 from leader.cron import host
-from leader.cron.dialects import CRONIE, DEBIAN, CronDialect
+from leader.cron.dialects import BUSYBOX, CRONIE, DEBIAN, CronDialect
+from leader.cron.job_lines import LocalJobCrontabLine
 from leader.doctor.crontab import check_text
-from leader.inventory.schedule import DAY_MS, HOUR_MS, MINUTE_MS
-from leader.job_history.status import MissedRunStatus
+from leader.errors import AgentUnreachable
 from leader.jobs.crontab_shell import current_user
+from leader.model.job_status import MissedRunStatus
+from leader.model.schedule import DAY_MS, HOUR_MS, MINUTE_MS
 from tests.support.inventories import CrontabTree
 from tests.support.node import PROJECT
 from tests.unit.cron.test_scanner import HOST, JOBS, SHELL, SPOOL, scan
@@ -32,23 +36,83 @@ LINE = f"0 0 * * * {USER} {GUARD} -- job\n"
 LAUNCHER_FILE = "/etc/cron.d/leader-catch-up"
 LAUNCHER = (PROJECT / "packaging/cron/leader-catch-up").read_text()
 NOBODY = pwd.getpwnam("nobody")
+HUNG_HOME = """
+import os
+from leader.base import clock
+from leader.catch_up import launcher, stamps
+from leader.model.job_status import MissedRunStatus
+
+clock.wall_ms, launcher.cron_time_zone, launcher.CLAIM_TIMEOUT_NS = lambda: {now_ms}, lambda: "UTC", 0
+stamps._has_lasting_stamp = lambda user, *_: user == "nobody" and not os.read(0, 1)
+launcher.run_late_line = lambda local, *_, **__: print(local.guard.job, flush=True) or 0
+runs = [
+    MissedRunStatus(job, "default", {tick_ms}, "/etc/cron.d/jobs", user, "")
+    for job, user in (("backup", "nobody"), ("other", "root"))
+]
+launcher.Launcher(lambda: runs, "/run/leader/leader.sock", print, id).launch(runs)
+"""
+LOCK_HOLDER = """
+import os
+from leader.catch_up.stamps import launcher_lock
+with launcher_lock():
+    if os.fork() == 0:
+        print("locked", flush=True)
+    os.read(0, 1)
+"""
 
 
 class Machine(CrontabTree):
-    """Crontabs and stamps in a directory. Lines are noted instead of started."""
+    """Crontabs and stamps in a directory, under a virtual clock. Lines are noted instead of started."""
+
+    def __init__(self, root: Path) -> None:
+        super().__init__(root)
+        self.elapsed_s = 0.0
+        self.starts: list[tuple[str, int, float]] = []
+        """The job, the tick and the virtual time of each start."""
+        self.child_command = "exit 0"
+        """The shell command that stands in for a job's process."""
+        self.children: list[int] = []
 
     def launch(self, *runs: MissedRunStatus) -> tuple[list[str], str]:
-        """Run the launcher; return the ticks of all starts so far, and its messages."""
-        notes: list[str] = []
-        (self.root / "starts").touch()
-        launch_missed_runs(runs, SOCKET, notes.append)
-        return (self.root / "starts").read_text().split(), "\n".join(notes)
+        """Run the launcher with a fixed list; return the ticks of all starts so far, and its errors."""
+        errors: list[str] = []
+        Launcher(lambda: runs, SOCKET, errors.append, lambda _progress: None).launch(runs)
+        return [str(tick_ms) for _, tick_ms, _ in self.starts], "\n".join(errors)
 
-    def run_line(self, _local: object, option: str) -> int:
-        """Note a start; this runs in the launcher's child."""
-        with (self.root / "starts").open("a") as file:
-            file.write(option.removeprefix("--late=") + "\n")
+    def follow(self, list_runs: Callable[[], list[MissedRunStatus]]) -> int:
+        """Run the launcher with an agent whose list changes, and return its exit code."""
+        return Launcher(list_runs, SOCKET, pytest.fail, lambda _progress: None).launch(list_runs())
+
+    def write_minutely_jobs(self, count: int) -> list[MissedRunStatus]:
+        """Write lines that were due in successive minutes, and return their runs in that order."""
+        minutes = range(count)
+        self.write("".join(f"{m} 0 * * * {USER} leader once job{m} --catch-up 6h -- job\n" for m in minutes))
+        return [replace(RUN, job=f"job{m}", tick_ms=TICK_MS + m * MINUTE_MS) for m in minutes]
+
+    def unstarted(self, runs: list[MissedRunStatus]) -> list[MissedRunStatus]:
+        """Return the runs that an agent would still list."""
+        return [run for run in runs if run.job not in self.started_jobs()]
+
+    def started_jobs(self) -> list[str]:
+        """Return the names of the started jobs, in order."""
+        return [job for job, _, _ in self.starts]
+
+    def run_line(self, local: LocalJobCrontabLine, tick_ms: int, **_: bool) -> int:
+        """Note a start."""
+        self.starts.append((local.guard.job, tick_ms, self.elapsed_s))
         return 0
+
+    def fork(self, run: Callable[[], int]) -> int:
+        """Call `run` in this process, and return the ID of a real child."""
+        run()
+        self.children.append(os.posix_spawn("/bin/sh", ["sh", "-c", self.child_command], {}))
+        if self.child_command.startswith("exit"):
+            os.waitid(os.P_PID, self.children[-1], os.WEXITED | os.WNOWAIT)
+        return self.children[-1]
+
+    def sleep(self, seconds: float) -> None:
+        """Advance the virtual clock."""
+        self.elapsed_s += seconds
 
 
 @pytest.fixture
@@ -58,9 +122,11 @@ def machine(tmp_path: Path) -> Iterator[Machine]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("LEADER_CRON_ROOT", str(tmp_path))
         patch.setattr(launcher, "cron_time_zone", lambda: "UTC")
-        patch.setattr(launcher, "run_line", found.run_line)
-        patch.setattr(launcher, "_fork", lambda run, _print: run())
-        patch.setattr(launcher, "_wait", int)
+        patch.setattr(launcher, "run_late_line", found.run_line)
+        patch.setattr(launcher, "_fork", found.fork)
+        patch.setattr(launcher, "time", found)
+        patch.setattr(stamps, "time", found)
+        patch.setattr(clock, "now_ns", lambda: int(found.elapsed_s * clock.SECOND_NS))
         patch.setattr(clock, "wall_ms", lambda: TICK_MS + HOUR_MS)
         yield found
     time.tzset()
@@ -146,36 +212,170 @@ def test_run_does_not_start_without_a_stamp(machine: Machine) -> None:
         (machine.root / top).touch()
     starts, notes = machine.launch(RUN)
     assert starts == []
-    assert "backup is not started late" in notes
+    assert "no run is started late" in notes
+
+
+def test_runs_start_one_per_second_in_due_order(machine: Machine) -> None:
+    """The order of the agent's list does not matter."""
+    runs = machine.write_minutely_jobs(5)
+    assert machine.follow(lambda: machine.unstarted(runs[::-1])) == 0
+    assert machine.starts == [(run.job, run.tick_ms, second) for second, run in enumerate(runs)]
+
+
+def test_run_that_the_agent_withdraws_keeps_its_attempt(machine: Machine) -> None:
+    """The launcher asks again before each stamp, so a lost lease uses up no further run."""
+    runs = machine.write_minutely_jobs(3)
+    waiting = [replace(run, obstacle="this node does not lead") for run in runs]
+    machine.follow(lambda: machine.unstarted(waiting if machine.starts else runs))
+    assert machine.started_jobs() == ["job0"]
+    assert machine.elapsed_s == launcher.OBSTACLE_TIMEOUT_NS / clock.SECOND_NS
+    machine.follow(lambda: machine.unstarted(runs))
+    assert machine.started_jobs() == ["job0", "job1", "job2"]
+
+
+def test_one_launcher_starts_a_chain_of_runs_that_wait_for_each_other(machine: Machine) -> None:
+    """Each run holds back the later ones for ten seconds. The chain outlasts the launcher's timeout."""
+    runs = machine.write_minutely_jobs(10)
+
+    def list_runs() -> list[MissedRunStatus]:
+        is_running = bool(machine.starts) and machine.elapsed_s < machine.starts[-1][2] + 10
+        return [
+            replace(run, obstacle="an earlier run" if position or is_running else "")
+            for position, run in enumerate(machine.unstarted(runs))
+        ]
+
+    machine.follow(list_runs)
+    assert machine.starts == [(run.job, run.tick_ms, 10 * number) for number, run in enumerate(runs)]
+
+
+def test_launcher_that_starts_nothing_does_not_wait(machine: Machine) -> None:
+    """One run is stamped already, and the other has an obstacle."""
+    first, second = machine.write_minutely_jobs(2)
+    take_stamp(first.job, first.election, first.tick_ms, USER)
+    machine.follow(lambda: [first, replace(second, obstacle="an earlier run")])
+    assert (machine.starts, machine.elapsed_s) == ([], 0)
+
+
+def test_agent_that_invents_runs_cannot_keep_the_launcher_running(machine: Machine) -> None:
+    """Only a start extends the timeout."""
+    machine.write(LINE)
+    machine.follow(lambda: [RUN, replace(RUN, job=f"job{machine.elapsed_s}", obstacle="wait")])
+    assert (len(machine.starts), machine.elapsed_s) == (1, launcher.OBSTACLE_TIMEOUT_NS / clock.SECOND_NS)
+
+
+def test_launcher_of_cron_outlasts_a_scan_that_empties_the_list(
+    machine: Machine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """One scan precedes the first start, and another the second. The last list stays empty."""
+    monkeypatch.setattr(launcher, "is_started_by_cron", lambda: True)
+    runs = machine.write_minutely_jobs(2)
+    machine.follow(lambda: machine.unstarted(runs) if machine.elapsed_s in (3, 9) else [])
+    assert [second for _, _, second in machine.starts] == [3, 9]
+    assert machine.elapsed_s == 9 + launcher.SCAN_TIMEOUT_NS / clock.SECOND_NS
+
+
+def test_launcher_stops_when_the_agent_is_unreachable(machine: Machine) -> None:
+    """It still returns the exit code of the job that it has started."""
+    runs, machine.child_command = machine.write_minutely_jobs(2), "exit 3"
+
+    def list_runs() -> list[MissedRunStatus]:
+        if machine.starts:
+            raise AgentUnreachable("the agent is not running")
+        return runs
+
+    assert (machine.follow(list_runs), machine.started_jobs()) == (3, ["job0"])
+
+
+def test_line_that_is_removed_between_two_starts_does_not_start(machine: Machine) -> None:
+    """The launcher may run for minutes, so it reads the crontab again."""
+    runs = machine.write_minutely_jobs(2)
+
+    def list_runs() -> list[MissedRunStatus]:
+        machine.write_minutely_jobs(1)
+        return runs
+
+    errors: list[str] = []
+    assert Launcher(list_runs, SOCKET, errors.append, lambda _progress: None).launch(runs) == 75
+    assert (machine.started_jobs(), len(errors)) == (["job0"], 1)
+
+
+@pytest.mark.parametrize(("claimed_after_s", "next_start_s"), [(3, 3), (60, 5)])
+def test_busybox_launcher_waits_briefly_for_a_claim_but_not_for_the_job(
+    machine: Machine, monkeypatch: pytest.MonkeyPatch, claimed_after_s: int, next_start_s: int
+) -> None:
+    """The jobs outlive the launcher."""
+    monkeypatch.setattr(host, "detect_cron", lambda: BUSYBOX)
+    monkeypatch.setattr(launcher, "is_started_by_cron", lambda: True)
+    file = f"{SPOOL}/{USER}"
+    machine.write("".join(f"0 0 * * * leader once {job} --catch-up 6h -- job\n" for job in "ab"), file)
+    runs = [replace(RUN, job=job, file=file) for job in "ab"]
+    machine.child_command = "exec sleep 100"
+    try:
+        machine.follow(lambda: runs if machine.elapsed_s < claimed_after_s else machine.unstarted(runs))
+        assert [second for _, _, second in machine.starts] == [0, next_start_s]
+        assert [os.waitpid(child, os.WNOHANG)[0] for child in machine.children] == [0, 0]
+    finally:
+        for child in machine.children:
+            os.kill(child, signal.SIGKILL)
+            os.waitpid(child, 0)
+
+
+def test_second_launcher_starts_nothing_until_the_first_has_released_its_lock(machine: Machine) -> None:
+    """A child of the first launcher, which stands for a long job, does not keep the lock."""
+    machine.write(LINE)
+    with subprocess.Popen(
+        [sys.executable, "-c", LOCK_HOLDER], stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0
+    ) as first:
+        assert first.stdin
+        assert first.stdout
+        assert first.stdout.readline() == b"locked\n"
+        assert machine.launch(RUN) == ([], "")
+        first.kill()
+        first.wait()
+        assert machine.launch(RUN) == ([str(TICK_MS)], "")
 
 
 @pytest.mark.needs("root")
-def test_expired_account_is_refused_once(machine: Machine) -> None:
-    """Cron would not run its line either."""
-    machine.write(f"0 0 * * * {GUARD} -- job\n", f"{SPOOL}/nobody")
-    machine.write("nobody:*:19000:0:99999:7::1:\n", "/etc/shadow")
-    run = replace(RUN, file=f"{SPOOL}/nobody", user="nobody")
-    assert machine.launch(run) == (
-        [],
-        "backup is not started late: the account or the password of nobody has expired",
-    )
-    assert machine.launch(run) == ([], "")
-
-
 @pytest.mark.parametrize(
-    ("fields", "is_expired"),
+    ("own_crontab", "mode", "is_left"),
     [
-        ("", False),
-        ("90:0:10:7::", False),
-        ("89:0:10:7::", True),
-        ("0:::::", True),
-        (":::::100", True),
-        (":::::101", False),
+        ("* * * * * leader job catch-up\n", 0o644, True),
+        ("* * * * * leader job catch-up\n", 0o600, False),
+        ("0 * * * * leader job catch-up\n", 0o644, False),
+        ("* * * * * leader job catch-up\nbroken\n", 0o644, False),
     ],
+    ids=["launcher", "unreadable line", "hourly launcher", "rejected crontab"],
 )
-def test_account_expiry_follows_the_shadow_file(fields: str, *, is_expired: bool) -> None:
-    """Today is day 100."""
-    assert is_account_expired(f"app:x:{fields}:", 100) == is_expired
+def test_root_leaves_a_run_to_its_user_only_if_that_launcher_can_start_it(
+    machine: Machine, monkeypatch: pytest.MonkeyPatch, own_crontab: str, mode: int, *, is_left: bool
+) -> None:
+    """Root then writes no stamp, which would stop the user's launcher."""
+    monkeypatch.setattr(host, "detect_cron", lambda: DEBIAN)
+    machine.write(f"0 0 * * * nobody {GUARD} -- job\n", mode=mode)
+    machine.write(own_crontab, f"{SPOOL}/nobody")
+    assert machine.launch(replace(RUN, user="nobody")) == ([] if is_left else [str(TICK_MS)], "")
+    assert (machine.root / stamps.ROOT_DIRECTORY / "backup:default").exists() != is_left
+
+
+@pytest.mark.needs("root")
+def test_users_can_see_the_stamps_of_root_despite_its_umask(machine: Machine) -> None:
+    """Otherwise a user's launcher would try a run that root's has tried."""
+    previous = os.umask(0o077)
+    try:
+        take_stamp("backup", "default", TICK_MS, USER)
+    finally:
+        os.umask(previous)
+    assert (machine.root / stamps.ROOT_DIRECTORY).stat().st_mode & 0o777 == 0o755
+
+
+@pytest.mark.needs("root")
+def test_hung_home_directory_of_one_user_blocks_no_other_run(machine: Machine) -> None:
+    """The launcher runs in its own process here, in which the search for that user's stamp never ends."""
+    machine.write(f"0 0 * * * nobody {GUARD} -- job\n0 0 * * * root leader once other --catch-up 6h -- job\n")
+    command = [sys.executable, "-c", HUNG_HOME.format(tick_ms=TICK_MS, now_ms=TICK_MS + HOUR_MS)]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        assert process.stdout
+        assert process.stdout.readline() == b"other\n"
 
 
 def user_stamp(machine: Machine) -> Path:

@@ -11,7 +11,7 @@ from leader.base.capacity import MAX_LINES
 from leader.catch_up import start_file
 from leader.catch_up.evidence import MAX_ABSENCE_MS, DataEpoch, StartRecord, StartReport, nodes_in_doubt
 from leader.catch_up.start_file import StartRecordFile
-from leader.catch_up.start_reports import START_REPORT_SCHEMA
+from leader.catch_up.start_reports import START_REPORT_SCHEMA, decode_record, encode_record
 from leader.election.rules.quorum import JointQuorum
 from leader.records.table import ReplicatedRecordTable
 from tests.support.polling import eventually
@@ -125,3 +125,11 @@ async def test_start_during_a_slow_write_waits_for_a_write_of_its_own(
     may_finish.set()
     assert [await first, *await starts] == [True] * 3
     assert [str(TICK_MS) in text for text in texts] == [False, True]
+
+
+def test_saved_clock_step_of_unknown_size_counts_as_large() -> None:
+    """Version 0.3 saved only the time of a step."""
+    document = encode_record(StartRecord(clock_stepped_ms=TICK_MS))
+    assert decode_record(document).large_step_ms is None
+    del document["large_step_ms"]
+    assert decode_record(document).large_step_ms == TICK_MS

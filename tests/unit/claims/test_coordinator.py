@@ -2,24 +2,24 @@
 
 import asyncio
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
 from leader.base import clock
 from leader.base.event_bus import AgentEventBus
 from leader.base.scheduling import RedisHeartbeatSchedule
+from leader.base.steps import run_at_once
 from leader.claims import run_refresh, run_tracker
-from leader.claims.cluster_callbacks import ClusterStateCallbacks
 from leader.claims.coordinator import JobCoordinator
 from leader.claims.run_reports import RedisJobReply, RedisJobRequestWorker
 from leader.claims.runs import (
+    CLAIM_TABLE_LIMIT,
     ClaimScheduledRun,
     JobRunsRedisRequest,
     ReportRunOutcome,
     RunOperationResult,
     RunOperationVerdict,
-    RunRecord,
-    RunState,
 )
 from leader.claims.tick_claim import JobClaimDecision, JobClaimRequest
 from leader.election.rules.calls import LeaseHolder
@@ -28,6 +28,8 @@ from leader.election.shutdown import HandoverBlockingJobs
 from leader.job_history.recent_runs import RecentRunDisplay
 from leader.job_history.store import JobHistoryStore
 from leader.job_history.upkeep import JobHistoryUpkeep
+from leader.model.runs import RunRecord, RunState
+from tests.support.fake_job_history import NO_SAVED_STARTS, history_in_memory
 from tests.support.polling import WAIT_TIMEOUT_S, eventually
 
 NAMES = ("1", "2", "3")
@@ -73,7 +75,8 @@ class HangingJobWorker(FakeJobWorker):
         return await super().request(call)
 
 
-LEADING_CLUSTER = ClusterStateCallbacks(
+LEADING_CLUSTER = SimpleNamespace(
+    leading_term=lambda _: 7,
     holder=lambda _: LeaseHolder("a", "i", 7),
     responding=lambda: frozenset(NAMES),
     recreated_records=frozenset,
@@ -83,7 +86,10 @@ LEADING_CLUSTER = ClusterStateCallbacks(
 
 
 def make_coordinator(
-    workers: dict[str, FakeJobWorker], history: JobHistoryStore | None = None, lease_ms: int = 10_000
+    workers: dict[str, FakeJobWorker],
+    history: JobHistoryStore | None = None,
+    lease_ms: int = 10_000,
+    saved_starts=NO_SAVED_STARTS,
 ) -> JobCoordinator:
     """Build the coordinator of node `a`, which leads."""
     return JobCoordinator(
@@ -91,8 +97,11 @@ def make_coordinator(
         workers=workers,
         voters=JointQuorum((NAMES,)),
         lease_ms=lease_ms,
-        history=history or JobHistoryStore(),
+        history=history or history_in_memory(),
         cluster=LEADING_CLUSTER,
+        table_limit=lambda: CLAIM_TABLE_LIMIT,
+        saved_starts=saved_starts,
+        hold_miss=lambda _report: False,
         guards=HandoverBlockingJobs(),
         event_bus=AgentEventBus("a"),
         heartbeats=RedisHeartbeatSchedule(0, HEARTBEAT_NS),
@@ -157,7 +166,7 @@ async def test_run_that_connects_after_reporting_its_end_stays_done() -> None:
 @pytest.mark.parametrize("veto", ["find_run", "disable_of", "start_within_gap", "overlapping_run"])
 async def test_job_whose_veto_raises_is_missed_and_other_jobs_start(veto: str, caplog) -> None:
     """No server receives a claim for that job, and the fault is logged once."""
-    workers, history = {name: FakeJobWorker(name, answers=True) for name in NAMES}, JobHistoryStore()
+    workers, history = {name: FakeJobWorker(name, answers=True) for name in NAMES}, history_in_memory()
     query = getattr(history, veto)
 
     def faulty_query(subject, argument):
@@ -186,13 +195,13 @@ async def test_failing_run_listener_does_not_affect_claim() -> None:
 
 async def test_upkeep_task_revives_connected_run_and_counts_its_result() -> None:
     """Neither the upkeep nor the display needs the coordinator's task."""
-    history = JobHistoryStore()
+    history = history_in_memory()
     jobs = make_coordinator({name: FakeJobWorker(name, answers=True) for name in NAMES}, history)
     heartbeats = RedisHeartbeatSchedule(0, HEARTBEAT_NS)
     upkeep = JobHistoryUpkeep(
         node="a", history=history, runs=jobs.runs, cluster=LEADING_CLUSTER, heartbeats=heartbeats
     )
-    display = RecentRunDisplay(history, LEADING_CLUSTER.alive)
+    display = RecentRunDisplay(history, LEADING_CLUSTER)
     jobs.runs.run_listeners.append(display.on_runs)
     run, key = claim_request("report").run(RunState.RUNNING), ("report", "default")
     jobs.runs.connect(run)
@@ -203,7 +212,7 @@ async def test_upkeep_task_revives_connected_run_and_counts_its_result() -> None
     upkeep_task.cancel()
     jobs.runs.report_end(replace(run, state=RunState.DONE))
     assert display.counts["report"][RunState.DONE] == 1
-    assert [view.runs[0].state for view in display.views()] == [RunState.DONE]
+    assert [view.runs[0].state for view in run_at_once(display.views())] == [RunState.DONE]
 
 
 async def test_reply_and_decision_do_not_touch_claims_of_other_jobs(monkeypatch: pytest.MonkeyPatch) -> None:

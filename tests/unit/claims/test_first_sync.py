@@ -6,8 +6,9 @@ from dataclasses import replace
 from leader.base import clock
 from leader.claims.tick_claim import JobClaimDecision
 from leader.job_history.records import record_key
-from leader.job_history.status import JobDisableRecord
 from leader.job_history.store import JobHistoryStore
+from leader.model.job_status import JobDisableRecord
+from tests.support.fake_job_history import InMemoryRecords, no_crontabs
 from tests.support.polling import WAIT_TIMEOUT_S, eventually
 from tests.unit.claims.test_coordinator import NAMES, FakeJobWorker, claim_request, make_coordinator
 
@@ -21,7 +22,7 @@ class UnsyncedHistory(JobHistoryStore):
     is_first_sync_over = False
 
     def __init__(self) -> None:
-        super().__init__()
+        super().__init__(InMemoryRecords(), no_crontabs())
         self.disables.put(KEY, DISABLED)
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from leader.base import clock
 from leader.claims.run_tracker import RECONNECT_TIMEOUT_NS, JobRunTracker
-from leader.claims.runs import RunRecord, RunState
+from leader.model.runs import RunRecord, RunState
 from tests.unit.claims.test_coordinator import NAMES, FakeJobWorker, make_coordinator
 
 RUN = RunRecord("report", "mine", RunState.RUNNING, "a", "default", 7, 0)

@@ -3,8 +3,8 @@
 import pytest
 
 from leader.claims.responses import conflict_response
-from leader.claims.runs import RunRecord, RunState
 from leader.claims.tick_claim import JobClaimRequest
+from leader.model.runs import RunRecord, RunState
 
 TICK_MS, DURATION_MS = 1_800_000_000_000, 600_000
 

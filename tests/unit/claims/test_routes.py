@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from leader.base.clock import now_ns
-from leader.claims.runs import RunState
 from leader.claims.tick_claim import JobClaimDecision
+from leader.model.runs import RunState
 from leader.server.limits import HttpServerLimits
 from tests.support.polling import eventually
 from tests.unit.api.fakes import FakeSource, serving
@@ -41,6 +41,7 @@ async def test_granted_claim_returns_term_tick_node_and_cluster(path: Path, sour
     assert (request.job, request.nonce, request.gap_ms, request.wait_ms) == ("report", NONCE, 45_000, 30_000)
     assert 250_000_000 <= now_ns() - request.called_at < 30_000_000_000
     assert (request.overlaps, request.reruns_interrupted, request.election) == (True, False, "default")
+    assert request.has_catch_up  # an older guard does not say, so its call may be cron's
 
 
 async def test_late_claim_needs_a_late_nonce_and_gets_the_checked_term(
@@ -104,7 +105,7 @@ async def test_pending_claim_does_not_block_others_and_ends_on_disconnect(path: 
         await eventually(lambda: len(source.wishes) == 1)
         assert (await json_request(path, "/leader", method="GET"))[0] == 200
         assert not task.done()
-        (handler,) = [each for each in asyncio.all_tasks() if "produce_in_context" in repr(each.get_coro())]
+        (handler,) = [each for each in asyncio.all_tasks() if "_send_deferred" in repr(each.get_coro())]
         task.cancel()
         writer.close()
         await eventually(handler.cancelled)

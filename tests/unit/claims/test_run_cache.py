@@ -6,8 +6,8 @@ import pytest
 
 from leader.base.capacity import MAX_JOBS
 from leader.claims.run_cache import MAX_CACHED_RUNS, RunCache
-from leader.claims.runs import MAX_STORED_RUNS, RunRecord, RunState
 from leader.election.rules.events import NS_PER_MS
+from leader.model.runs import MAX_STORED_RUNS, RunRecord, RunState
 
 HOUR_MS = 3_600_000
 

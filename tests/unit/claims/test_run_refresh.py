@@ -10,9 +10,10 @@ from leader.claims.redis_calls import call_jobs
 from leader.claims.run_cache import RunCache
 from leader.claims.run_refresh import JOBS_PER_REQUEST, ChangedRunFetcher, RunCacheRefreshSchedule
 from leader.claims.run_reports import RedisJobRequestWorker
-from leader.claims.runs import JobRunsRedisRequest, ReportRunOutcome, RunRecord, RunState
+from leader.claims.runs import JobRunsRedisRequest, ReportRunOutcome
 from leader.election.rules.calls import LeaseRecordVersion
 from leader.election.rules.quorum import JointQuorum
+from leader.model.runs import RunRecord, RunState
 from leader.redis_client.client import RedisServerClient
 from tests.support.agents import quorum_of
 

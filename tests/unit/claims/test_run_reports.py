@@ -9,15 +9,9 @@ import pytest
 from leader.base.clock import now_ns
 from leader.claims import run_reports as module
 from leader.claims.run_reports import RedisJobReply, RedisJobRequestWorker, RedisRunReportWriter
-from leader.claims.runs import (
-    JobRunsRedisRequest,
-    ReportRunOutcome,
-    RunOperationResult,
-    RunOperationVerdict,
-    RunRecord,
-    RunState,
-)
+from leader.claims.runs import JobRunsRedisRequest, ReportRunOutcome, RunOperationResult, RunOperationVerdict
 from leader.election.rules.quorum import JointQuorum
+from leader.model.runs import RunRecord, RunState
 from tests.support.polling import eventually
 
 HEARTBEAT_NS = 1_000_000

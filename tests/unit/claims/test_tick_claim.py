@@ -5,16 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from leader.claims.gap import default_wait_ms
 from leader.claims.run_cache import MAX_CACHED_RUNS, RunCache
-from leader.claims.runs import (
-    ClaimScheduledRun,
-    ReadRuns,
-    RunOperationResult,
-    RunOperationVerdict,
-    RunRecord,
-    RunState,
-)
+from leader.claims.runs import ClaimScheduledRun, ReadRuns, RunOperationResult, RunOperationVerdict
 from leader.claims.tick_claim import (
     JobClaimClusterState,
     JobClaimDecision,
@@ -25,6 +17,8 @@ from leader.claims.tick_claim import (
 from leader.election.rules.calls import LeaseHolder
 from leader.election.rules.events import NS_PER_MS
 from leader.election.rules.quorum import JointQuorum
+from leader.model.gap import default_wait_ms
+from leader.model.runs import RunRecord, RunState
 
 NAMES = ("1", "2", "3")
 LEASE_MS = 10_000
@@ -51,13 +45,15 @@ class ClaimDriver:
         self.holder = HOLDER if leads else None
         self.answering = frozenset(NAMES)
         self.alive = self.seen_lately = ALL_NODES
+        self.returned: dict[str, int] = {}
         self.cache = RunCache()
         self.claimer = ScheduledRunClaimer(asked, JointQuorum((NAMES,)), LEASE_MS, self.now, self.cache)
 
     def step(self) -> list[PerServerRunOperation]:
         """Return the requests that are due now."""
         return self.claimer.step(
-            JobClaimClusterState(self.holder, self.answering, self.alive, self.seen_lately), self.now
+            JobClaimClusterState(self.holder, self.answering, self.alive, self.seen_lately, self.returned),
+            self.now,
         )
 
     def answer(
@@ -451,12 +447,42 @@ def test_follower_does_not_skip_because_of_the_run_of_a_returning_node(state: Ru
     driver.seen_lately = frozenset("a")
     driver.step()
     driver.answer(NAMES, RunOperationVerdict.SEEN, other_run(before_ms=100_000))
-    driver.seen_lately = ALL_NODES
+    driver.seen_lately, driver.returned = ALL_NODES, {"b": driver.now}
     for wait_ms in (1_000, 19_000):
         assert not driver.is_decided()
         driver.pass_ms(wait_ms)
         driver.answer(NAMES, RunOperationVerdict.SEEN, other_run(state, before_ms=100_000))
     assert driver.claimer.decision is JobClaimDecision.MISSED
+
+
+@pytest.mark.parametrize("leads", [True, False])
+@pytest.mark.parametrize(("absent_s", "wait_ms"), [(-101, 20_000), (-1, 0)])
+def test_no_overlap_call_is_skipped_at_once_without_a_doubt_or_a_wait(
+    absent_s: int, wait_ms: int, *, leads: bool
+) -> None:
+    """A run that began after its node had returned is really running."""
+    driver = ClaimDriver(claim_request(overlaps=False, wait_ms=wait_ms), leads=leads)
+    driver.returned = {"b": absent_s * 1000 * NS_PER_MS}
+    driver.step()
+    driver.answer(NAMES, RunOperationVerdict.SEEN, other_run(before_ms=100_000))
+    assert driver.claimer.decision is JobClaimDecision.OVERLAPS
+
+
+@pytest.mark.parametrize(
+    ("duration_ms", "decision"), [(103_000, JobClaimDecision.OVERLAPS), (90_000, JobClaimDecision.MISSED)]
+)
+def test_follower_skips_if_the_awaited_run_ended_after_its_call(
+    duration_ms: int, decision: JobClaimDecision
+) -> None:
+    """Only the follower has restarted, so the leader has skipped the tick without waiting."""
+    driver, run = ClaimDriver(claim_request(overlaps=False), leads=False), other_run(before_ms=100_000)
+    driver.returned = {"b": -1}
+    driver.step()
+    driver.answer(NAMES, RunOperationVerdict.SEEN, run)
+    driver.pass_ms(20_000 - 1)
+    driver.answer(NAMES, RunOperationVerdict.SEEN, replace(run, state=RunState.DONE, duration_ms=duration_ms))
+    driver.pass_ms(1)
+    assert driver.claimer.decision is decision
 
 
 def test_interrupted_run_is_claimed_again_only_if_reruns_are_allowed() -> None:

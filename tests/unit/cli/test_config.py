@@ -52,7 +52,7 @@ def test_generated_config_passes_check_once_servers_are_listed(file: Path) -> No
     fill_in(file)
     said = run("check", "--config", str(file))
     assert f"{file}: good: cluster main" in said
-    assert "3 instances, majority 2, lease 10s, elections default" in said
+    assert "3 Redis servers, majority 2, lease 10s, elections default" in said
     assert "note:" not in said
 
 
@@ -133,7 +133,7 @@ def test_config_with_bom_or_cr_line_endings_is_accepted(file: Path, change: Call
     run("init", "--config", str(file))
     fill_in(file)
     file.write_bytes(change(file.read_bytes()))
-    assert "3 instances" in run("check", "--config", str(file))
+    assert "3 Redis servers" in run("check", "--config", str(file))
 
 
 @pytest.mark.needs("root")

@@ -1,8 +1,10 @@
 """`leader config set` and `unset` on real files, without an agent. A script takes the place of ssh."""
 
+import errno
 import os
 import shlex
 import struct
+import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -13,11 +15,15 @@ from typer.testing import CliRunner
 
 from leader.cli.config import config as app
 from leader.config.load import load
+from leader.config.show import example
+from leader.election.configuration import compatibility_key
 from leader.election.rules.reload_policy import ActiveQuorumConfig
 from leader.errors import AgentUnreachable, ConfigurationError, LeaderError, Refused, UsageError
 from leader.reconfigure import setting_host
 from leader.reconfigure.setting_host import LocalSettingHost
 from leader.reconfigure.setting_syntax import SettingChange
+from leader.reconfigure.ssh import REMOTE_COMMAND, SSH
+from leader.setup.files import CONFIG_TEMPLATE
 from tests.support.agents import short_directory
 
 NOBODY = 65_534
@@ -35,6 +41,9 @@ FAKE_SSH = """#!/bin/sh
 while [ "$1" != -- ]; do shift; done
 case $2 in
 down) echo "ssh: connect to host down port 22: Connection refused" >&2; exit 255 ;;
+cloud)
+    echo 'Warning: Permanently added cloud to the list of known hosts.' >&2
+    printf 'Please login as the user "ubuntu".\\n\\n'; exit 142 ;;
 old)
     read -r request; echo 'leader-response {{"result": true}}'; read -r request
     echo 'leader: --serve takes requests from `leader quorum --ssh` of the same version only' >&2; exit 2 ;;
@@ -128,6 +137,7 @@ def test_options_of_a_health_check_follow_two_dashes() -> None:
         ("set node.observer true --ssh web2", UsageError, "without --ssh"),
         ("set jobs.keep_output maybe --ssh down", ConfigurationError, "true or false"),
         ("set jobs.users root --ssh down", Refused, "ssh to down failed"),
+        ("set jobs.users root --ssh cloud", Refused, 'login as the user "ubuntu"'),
         ("set jobs.users root --ssh old", Refused, "old runs an older version"),
     ],
 )
@@ -175,6 +185,28 @@ def test_likely_mistake_is_saved_with_a_warning(lines: list[str], warning: str) 
     assert ("saved" in output, warning in output, "SECRET" in output) == (True, True, False)
 
 
+@pytest.mark.parametrize(
+    ("comments", "is_overwritten"),
+    [
+        ("# Ansible managed\n", True),
+        ("# This file is managed by Puppet.\n", True),
+        ("# Generated. DO NOT EDIT.\n", True),
+        ("# BEGIN ANSIBLE MANAGED BLOCK\n[jobs]\nusers = []\n# END ANSIBLE MANAGED BLOCK\n", True),
+        ("[jobs]\n# BEGIN ANSIBLE MANAGED BLOCK\n[api]\n# END ANSIBLE MANAGED BLOCK\n", False),
+        (CONFIG_TEMPLATE.partition("\n")[0], False),
+        ("".join(f"# {line}\n" for line in example().splitlines()), False),
+    ],
+    ids=["ansible", "puppet", "generated", "inside a block", "outside a block", "setup", "init"],
+)
+def test_change_that_a_tool_would_overwrite_gets_a_warning(
+    file: Path, comments: str, *, is_overwritten: bool
+) -> None:
+    """The value is saved anyway."""
+    file.write_text(file.read_text() + comments)
+    assert ("may overwrite this change" in run("set jobs.users root")) == is_overwritten
+    assert load().jobs.users == ("root",)
+
+
 def test_mode_and_symbolic_link_are_kept(file: Path) -> None:
     """The link's target is replaced."""
     target = file.rename(file.with_name("target"))
@@ -183,6 +215,53 @@ def test_mode_and_symbolic_link_are_kept(file: Path) -> None:
     run("set jobs.users root")
     assert file.is_symlink()
     assert (target.stat().st_mode & 0o777, "root" in target.read_text()) == (0o640, True)
+
+
+def test_draft_beside_the_file_is_kept(file: Path) -> None:
+    """The temporary file has another name."""
+    drafts = [file.with_suffix(".new"), file.with_suffix(".toml.new")]
+    for draft in drafts:
+        draft.write_text("draft")
+    run("set jobs.users root")
+    assert [draft.read_text() for draft in drafts] == ["draft", "draft"]
+
+
+def test_failed_write_leaves_no_temporary_file(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """It could contain a secret."""
+
+    def fail(_file: object) -> None:
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    monkeypatch.setattr(os, "fsync", fail)
+    assert_refused(file, "set jobs.users root", Refused, "No space left")
+
+
+@pytest.mark.needs("root", "unshare")
+def test_bind_mounted_file_is_refused(file: Path) -> None:
+    """A container often gets its file in this way."""
+    before = {path: path.read_bytes() for path in file.parent.iterdir()}
+    script = 'mount --bind "$0" "$0" && exec "$1" -m leader config set jobs.users root'
+    command = ["unshare", "--mount", "sh", "-c", script, str(file), sys.executable]
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert (result.returncode, "it is a mount point" in result.stderr) == (1, True), result
+    assert {path: path.read_bytes() for path in file.parent.iterdir()} == before
+
+
+@pytest.mark.usefixtures("file")
+def test_one_and_zero_are_booleans() -> None:
+    """They are stored as true and false."""
+    for word, expected in (("1", True), ("0", False)):
+        run(f"set jobs.keep_output {word}")
+        assert load().jobs.keep_output is expected
+
+
+@pytest.mark.usefixtures("file")
+@pytest.mark.parametrize("assignment", ["jobs.keep_output 2", "fitness.rise true", "fitness.rise 5."])
+def test_value_of_another_type_gets_no_advice_about_quotes(assignment: str) -> None:
+    """The user has typed none."""
+    with pytest.raises(ConfigurationError) as raised:
+        run(f"set {assignment}")
+    assert "quotes" not in str(raised.value)
 
 
 def test_access_control_list_is_kept(file: Path) -> None:
@@ -247,6 +326,16 @@ def test_ssh_changes_the_other_node_and_keeps_its_own_settings(file: Path) -> No
     assert load(str(other)).jobs.keep_output
 
 
+@pytest.mark.needs("ssh")
+def test_remote_command_in_ssh_config_is_overridden(tmp_path: Path) -> None:
+    """With -G, the real ssh only evaluates its configuration."""
+    settings = tmp_path / "ssh_config"
+    settings.write_text("RemoteCommand tmux attach\nRequestTTY force\n")
+    command = [SSH[0], "-G", "-F", str(settings), *SSH[1:], "ssh://admin@web2:2222", REMOTE_COMMAND]
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert {"user admin", "port 2222", "requesttty false"} <= set(result.stdout.splitlines()), result
+
+
 def test_add_keeps_the_items_of_each_node(file: Path) -> None:
     """The nodes' lists differ, and the first node has none yet. The command can be repeated."""
     other = file.with_name("web2.toml")
@@ -287,7 +376,7 @@ def test_failed_check_on_another_node_changes_no_node(file: Path, old: str, new:
 
 def simulate_agent(monkeypatch: pytest.MonkeyPatch, file: Path, reload: Callable[[], bool]) -> list[str]:
     """Simulate an agent whose reload calls `reload`. Return a list of the file's text at each SIGHUP."""
-    running = ActiveQuorumConfig("prod", str(file), load().configuration(), usable=True, generations={})
+    running = ActiveQuorumConfig("prod", str(file), compatibility_key(load()), usable=True, generations={})
     texts: list[str] = []
     monkeypatch.setattr(setting_host, "fetch_running_quorum", lambda: running)
     monkeypatch.setattr(setting_host, "reload_and_wait", lambda _lease_ms: reload())

@@ -1,8 +1,10 @@
 """The `help` command and the `--help` option."""
 
+import re
+
 import pytest
 
-from leader.cli.main import main
+from leader.cli.main import COMMANDS, main
 
 
 @pytest.mark.parametrize(
@@ -31,3 +33,16 @@ def test_help_explains_duration_format_only_where_used(
     """The explanation follows the options, which call a duration D."""
     assert main([command, "--help"]) == 0
     assert ("D is a duration, such as 500ms" in capsys.readouterr().out) is says
+
+
+def test_help_begins_with_a_crontab_and_lists_everyday_commands_first(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    """Every command is in exactly one group."""
+    assert main(["--help"]) == 0
+    introduction, _, groups = capsys.readouterr().out.partition("Commands:")
+    assert "* * * leader is-leader && " in introduction
+    assert "SHELL=/usr/bin/leader-once" in introduction
+    names = re.findall(r"^  (\S+)", groups, re.MULTILINE)
+    assert names[:2] == ["status", "jobs"]
+    assert sorted(names) == sorted(COMMANDS)

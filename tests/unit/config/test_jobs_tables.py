@@ -1,7 +1,5 @@
 """A script may append its own [jobs] table to the file of `leader setup`."""
 
-import tomllib
-
 import pytest
 
 from leader.config.jobs_tables import merge_jobs_tables
@@ -21,10 +19,9 @@ def test_duplicate_jobs_tables_are_merged(tmp_path):
 
 
 def test_quorum_change_keeps_both_jobs_tables_and_comments():
-    """The result is plain TOML."""
+    """Neither moves."""
     text = write_step(APPENDED, {**read_step(APPENDED), "lease": "15s"})
-    assert tomllib.loads(text)["jobs"] == {"keep_output": True, "users": ["root"]}
-    assert "# ours" in text
+    assert text == APPENDED.replace("[jobs]\n", 'lease = "15s"\n[jobs]\n') + "\n"
 
 
 @pytest.mark.parametrize("rest", ["[jobs]\nkeep_output = false\n", "on_trouble = ['''\n[jobs]\n''']\n"])

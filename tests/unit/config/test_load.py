@@ -12,6 +12,7 @@ import pytest
 from leader.config.load import from_document, load
 from leader.config.model import Config, JobsConfig
 from leader.config.show import render
+from leader.election.configuration import compatibility_key, quorum_voters
 from leader.election.rules.calls import QuorumCompatibilityKey
 from leader.election.rules.quorum import JointQuorum
 from leader.errors import ConfigurationError
@@ -130,22 +131,24 @@ class TestValuesAndPrecedence:
     def test_compatibility_key_has_generation_fingerprint_and_lease(self) -> None:
         """The values that rule R10 compares come from the file."""
         config = read(lease="1m", generation=7)
-        assert config.configuration() == QuorumCompatibilityKey(7, config.quorum.fingerprint, 60_000, "")
+        assert compatibility_key(config) == QuorumCompatibilityKey(7, config.quorum.fingerprint, 60_000, "")
 
     def test_previous_instances_also_vote_during_quorum_change(self) -> None:
         """A server in both lists is one instance, whatever its old name. Omitted keys are unchanged."""
         five = [*THREE, "redis://10.0.3.11", "redis://10.0.4.11"]
         grown = read(generation=2, instances=five, lease="20s", previous={"instances": THREE, "lease": "10s"})
         names = tuple(instance.name for instance in grown.quorum.all_instances)
-        assert grown.quorum.voters() == JointQuorum((names, names[:3]))
-        assert grown.configuration() == QuorumCompatibilityKey(
+        assert quorum_voters(grown.quorum) == JointQuorum((names, names[:3]))
+        assert compatibility_key(grown) == QuorumCompatibilityKey(
             2, grown.quorum.fingerprint, 20_000, read().quorum.fingerprint, 10_000
         )
-        assert grown.configuration().follows(read().configuration())
-        assert read(generation=3, instances=five, lease="20s").configuration().follows(grown.configuration())
+        assert compatibility_key(grown).follows(compatibility_key(read()))
+        assert compatibility_key(read(generation=3, instances=five, lease="20s")).follows(
+            compatibility_key(grown)
+        )
         assert grown.quorum.changes == ("with 10.0.3.11:6379/0, with 10.0.4.11:6379/0, lease 10s to 20s")
         longer = read(generation=2, previous={"lease": "5s"}).quorum
-        assert longer.voters().lists[0] == longer.voters().lists[1]
+        assert quorum_voters(longer).lists[0] == quorum_voters(longer).lists[1]
 
     def test_environment_overrides_config_file(self, tmp_path: Path) -> None:
         """This covers all five variables. An empty variable counts as unset."""

@@ -10,11 +10,11 @@ import pytest
 
 from leader.cron.detection import detect_cron
 from leader.cron.dialects import CRONIE, DEBIAN, CronDialect, parse_schedule
+from leader.cron.job_context import cron_environment
 from leader.cron.job_lines import read_job_lines
-from leader.cron.manual_run import cron_environment
 from leader.cron.syntax import parse_crontab
 from leader.cron.time_zones import machine_zone
-from leader.job_history.status import JobStatus
+from leader.model.job_status import JobStatus
 from tests.support.inventories import CrontabTree
 
 DEBIAN_BINARY = {"usr/sbin/cron": "\0this crontab file will be ignored\0"}

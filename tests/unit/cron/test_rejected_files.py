@@ -11,8 +11,8 @@ from leader.cron.dialects import CRONIE, DEBIAN, CronDialect
 from leader.cron.late_users import last_absence_ms, loaded_by_ms
 from leader.cron.scanner import CrontabScanner
 from leader.doctor.crontab import check_text, critical_problems
-from leader.inventory.model import CrontabInventory
-from leader.inventory.schedule import UTC
+from leader.model.inventory import CrontabInventory
+from leader.model.schedule import UTC
 from tests.support.inventories import CrontabTree
 from tests.unit.doctor.crontab_cases import HOST
 

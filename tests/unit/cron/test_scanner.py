@@ -17,10 +17,10 @@ from leader.cron.dialects import BUSYBOX, CRONIE, DEBIAN, CronDialect
 from leader.cron.host import local_host
 from leader.cron.time_zones import machine_zone, named_zone
 from leader.doctor.crontab import critical_problems
-from leader.inventory.model import CrontabInventory, CrontabIssue
-from leader.inventory.schedule import HOUR_MS, UTC
 from leader.inventory.wire import decode_inventory, encode_inventory
 from leader.jobs.line_name import job_name_for_line
+from leader.model.inventory import CrontabInventory, CrontabIssue
+from leader.model.schedule import HOUR_MS, UTC
 from tests.support.inventories import CrontabTree
 
 JOBS, SPOOL = "/etc/cron.d/jobs", "/var/spool/cron/crontabs"
@@ -82,6 +82,20 @@ def test_scanned_line_carries_catch_up_setting(tree: CrontabTree) -> None:
         'LEADER_CATCH_UP=4h\n@daily root c\n@daily root LEADER_CATCH_UP="" d\n'
     )
     assert [line.catch_up_ms for line in scan(tree).lines] == [2 * HOUR_MS, 3 * HOUR_MS, 4 * HOUR_MS, 0]
+
+
+@pytest.mark.parametrize(("gap", "is_surely_due"), [("4m", True), ("5m", False)])
+def test_gap_variable_and_option_have_the_same_effect_on_catch_up(
+    tree: CrontabTree, gap: str, *, is_surely_due: bool
+) -> None:
+    """A run that the gap may suppress is neither missed nor started late."""
+    every = "*/5 * * * * root"
+    tree.write(
+        f"{every} leader once a --catch-up 4m --gap {gap} -- true\n"
+        f"{SHELL}LEADER_CATCH_UP=4m\n{every} LEADER_GAP={gap} b\nLEADER_GAP={gap}\n{every} c\n"
+    )
+    found = [(line.is_predictable, line.can_start_late) for line in scan(tree).lines]
+    assert found == [(is_surely_due, is_surely_due)] * 3
 
 
 def test_refused_lines_are_listed_by_name_and_never_due(tree: CrontabTree) -> None:
@@ -246,3 +260,39 @@ def test_time_zone_lookup_finds_dst_changes_and_rejects_paths(tree: CrontabTree)
     assert [(at / HOUR_MS % 24, offset / HOUR_MS) for at, offset in zone.changes] == [(1, 2), (1, 1)] * 4
     assert named_zone(zone.name) == zone
     assert [named_zone(name) for name in ("/x", ":/x", "a/../../x")] == [None] * 3
+
+
+def command_digests(tree: CrontabTree, crontab: str) -> list[int | None]:
+    """Return the digest of each line's command, as another node decodes it."""
+    tree.write(crontab)
+    return [line.command_digest for line in decode_inventory(encode_inventory(scan(tree))).lines]
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "differs"),
+    [
+        ("3", "30", True),
+        ("%input", "%other", True),
+        ("LEADER_RETRIES=1", "LEADER_RETRIES=2", True),
+        ("@daily root", "\n@hourly\troot  ", False),
+        ("MAILTO=a", "MAILTO=b", False),
+        ("MAILTO=a", f"LEADER_SOCKET={HOST.socket}", False),
+    ],
+)
+@pytest.mark.parametrize("guard", ["LEADER_JOB=clean", "leader once clean --"])
+def test_command_digest_covers_the_command_and_leader_settings(
+    tree: CrontabTree, guard: str, old: str, new: str, *, differs: bool
+) -> None:
+    """The schedule is compared separately, and the agent's socket may differ between nodes."""
+    crontab = f"MAILTO=a\nLEADER_RETRIES=1\n@daily root {guard} purge 3 days %input\n"
+    before, after = (command_digests(tree, SHELL + text) for text in (crontab, crontab.replace(old, new)))
+    assert None not in (*before, *after)
+    assert (len(before), before != after) == (1, differs)
+
+
+def test_only_named_lines_of_permitted_users_have_a_command_digest(tree: CrontabTree) -> None:
+    """Another user must not be able to mark a job as different."""
+    lines = "@daily root leader is-leader && a\n@daily nobody leader once x -- a\n"
+    *others, named = command_digests(tree, f"{lines}{SHELL}@daily root a\n@daily root LEADER_JOB=x a\n")
+    assert others == [None] * 3
+    assert named in range(256)

@@ -7,9 +7,9 @@ import pytest
 from leader.base.clock import SECOND_NS
 from leader.claims.tick_claim import JobClaimRequest
 from leader.cron_failover.detector import CronReadinessDetector, SavedCronObservations
-from leader.cron_failover.readiness import CronReadiness
 from leader.cron_failover.waiting_calls import CallAnnouncement, WaitingCall
-from leader.inventory.model import (
+from leader.model.cron_readiness import CronReadiness
+from leader.model.inventory import (
     CronGuardCommand,
     CrontabInventory,
     CrontabIssue,

@@ -4,7 +4,10 @@ import pytest
 
 from leader.base.clock import SECOND_NS
 from leader.cron_failover.policy import CronHandoverPolicy, CronReadinessObserved
-from leader.cron_failover.readiness import (
+from leader.election.rules.calls import LeaseHolder
+from leader.election.rules.events import CandidateNode
+from leader.election.rules.successors import PreemptionPolicy, SuccessorSelector
+from leader.model.cron_readiness import (
     CronHandoverBlock,
     CronHandoverBlockReason,
     CronReadiness,
@@ -12,9 +15,6 @@ from leader.cron_failover.readiness import (
     describe_cron_faults,
     mentions_cron_fault,
 )
-from leader.election.rules.calls import LeaseHolder
-from leader.election.rules.events import CandidateNode
-from leader.election.rules.successors import PreemptionPolicy, SuccessorSelector
 
 LEASE_NS = 10 * SECOND_NS
 READY, LAST = (

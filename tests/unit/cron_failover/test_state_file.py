@@ -2,12 +2,10 @@
 
 from pathlib import Path
 
-import pytest
-
 from leader.cron_failover.detector import SavedCronObservations
 from leader.cron_failover.external_jobs import ExternalJob
 from leader.cron_failover.policy import SavedCronHandoverState
-from leader.cron_failover.state_file import FILE_NAME, CronFailoverStateFile, SavedCronFailoverState
+from leader.cron_failover.state_file import FILE_NAME, SavedCronFailoverState, open_cron_failover_file
 
 SAVED_STATE = SavedCronFailoverState(
     SavedCronObservations(5, {"timer": ExternalJob(6, 60, ["b"])}), SavedCronHandoverState(7, 8, 9)
@@ -16,15 +14,23 @@ SAVED_STATE = SavedCronFailoverState(
 
 def test_saved_cron_failover_state_is_valid_for_one_boot(tmp_path: Path) -> None:
     """Elections with an empty state are omitted."""
-    CronFailoverStateFile(tmp_path, "boot").save({"default": SAVED_STATE, "other": SavedCronFailoverState()})
-    assert CronFailoverStateFile(tmp_path, "boot").load() == {"default": SAVED_STATE}
-    assert CronFailoverStateFile(tmp_path, "next boot").load() == {}
+    states = {"default": SAVED_STATE, "other": SavedCronFailoverState()}
+    open_cron_failover_file(tmp_path, "boot", lambda: states).flush()
+    assert open_cron_failover_file(tmp_path, "boot", dict).load() == {"default": SAVED_STATE}
+    assert open_cron_failover_file(tmp_path, "next boot", dict).load() == {}
 
 
-@pytest.mark.parametrize(
-    "text", ["", "[]", '{"boot":"b","elections":1}', '{"boot":"b","elections":{"e":{}}}']
-)
-def test_corrupt_cron_failover_state_file_is_ignored(tmp_path: Path, text: str) -> None:
+def test_corrupt_cron_failover_state_file_is_ignored(tmp_path: Path) -> None:
     """The agent must start regardless."""
-    (tmp_path / FILE_NAME).write_text(text)
-    assert CronFailoverStateFile(tmp_path, "b").load() == {}
+    (tmp_path / FILE_NAME).write_text('{"boot":"b","elections":{"e":{}}}')
+    assert open_cron_failover_file(tmp_path, "b", dict).load() is None
+
+
+def test_failed_save_is_retried_although_the_state_is_unchanged(tmp_path: Path) -> None:
+    """Otherwise a restarted agent would forget that its cron hangs."""
+    directory = tmp_path / "missing"
+    file = open_cron_failover_file(directory, "boot", lambda: {"default": SAVED_STATE})
+    file.flush()
+    directory.mkdir()
+    file.flush()
+    assert open_cron_failover_file(directory, "boot", dict).load() == {"default": SAVED_STATE}

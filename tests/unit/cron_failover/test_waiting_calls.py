@@ -9,7 +9,6 @@ from leader.base.clock import MAX_WALL_MS
 from leader.base.sanitize import MAX_NAME_LENGTH
 from leader.claims.tick_claim import JobClaimRequest
 from leader.cron_failover.call_pattern import JobCallPattern
-from leader.cron_failover.readiness import CronHandoverBlockReason, CronReadiness, CronReadinessReport
 from leader.cron_failover.waiting_calls import (
     ANNOUNCE_AFTER_MS,
     ANNOUNCE_UNTIL_MS,
@@ -19,9 +18,11 @@ from leader.cron_failover.waiting_calls import (
     SharedCallRule,
     WaitingCall,
 )
-from leader.cron_failover.wire import decode_calls, decode_readiness, encode_calls, encode_readiness
-from leader.inventory.model import NodeCronSnapshot
-from leader.inventory.schedule import MINUTE_MS
+from leader.cron_failover.wire import decode_calls, encode_calls
+from leader.membership.cron_fields import decode_readiness, encode_readiness
+from leader.model.cron_readiness import CronHandoverBlockReason, CronReadiness, CronReadinessReport
+from leader.model.inventory import NodeCronSnapshot
+from leader.model.schedule import MINUTE_MS
 from leader.redis_client.connection import MAX_MESSAGE_BYTES
 
 

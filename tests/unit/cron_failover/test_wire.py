@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from leader.cron_failover.readiness import CronHandoverBlockReason, CronReadiness, CronReadinessReport
-from leader.cron_failover.wire import decode_readiness, encode_readiness
+from leader.membership.cron_fields import decode_readiness, encode_readiness
+from leader.model.cron_readiness import CronHandoverBlockReason, CronReadiness, CronReadinessReport
 
 
 def test_readiness_encoding_is_compact_for_many_elections() -> None:

@@ -1,41 +1,35 @@
-"""Counting the demo's ticks that ran once, twice or not at all."""
+"""Counting the demo's scheduled runs that started once, twice or not at all."""
 
-from leader.demo.crontab import DemoJobRunLog, DemoRunTotals
+from pathlib import Path
 
+import pytest
 
-def run_log(*lines: str) -> DemoJobRunLog:
-    """Build a run log from these lines."""
-    made = DemoJobRunLog()
-    made.add(lines)
-    return made
+from leader.demo.crontab import IS_LEADER, ONCE, DemoCronScheduler, summarize_ticks
+from leader.tui.demo import DemoGuardRow, DemoTick
 
 
-def test_tick_run_once_counts_as_run() -> None:
-    """The node does not matter."""
-    assert run_log("a 0", "a 1", "b 2").count(range(3)) == DemoRunTotals(
-        ticks=3, runs=3, duplicates=0, missed=0
-    )
+@pytest.mark.parametrize(
+    ("tick", "counts"),
+    [
+        (DemoTick(["a"]), (1, 0, 0, 0)),
+        (DemoTick(["a"], has_active_call=True), (1, 0, 0, 0)),
+        (DemoTick([], has_active_call=True), (0, 1, 0, 0)),
+        (DemoTick([]), (0, 0, 1, 0)),
+        (DemoTick(["a", "b"]), (0, 0, 0, 1)),
+        (DemoTick(["a", "a"]), (0, 0, 0, 1)),
+    ],
+)
+def test_run_counts_as_exactly_one_outcome(tick: DemoTick, counts: tuple[int, int, int, int]) -> None:
+    """It ran once, waits, is lost or ran twice. It waits only while a call can still start it."""
+    assert summarize_ticks(ONCE, [tick]) == DemoGuardRow(ONCE, 1, *counts)
 
 
-def test_tick_run_on_two_nodes_counts_as_duplicate() -> None:
-    """A single duplicate fails the demo."""
-    both = run_log("a 0", "b 0")
-    assert both.count(range(1)).duplicates == 1
-    assert both.nodes(0) == ["a", "b"]
-
-
-def test_tick_run_twice_on_one_node_counts_as_duplicate() -> None:
-    """A duplicate need not involve two nodes."""
-    assert run_log("a 0", "a 0").count(range(1)).duplicates == 1
-
-
-def test_tick_without_run_counts_as_missed() -> None:
-    """Only ticks in the requested range count."""
-    assert run_log("a 5").count(range(4, 7)) == DemoRunTotals(ticks=3, runs=1, duplicates=0, missed=2)
-
-
-def test_runs_are_counted_by_node() -> None:
-    """Lines may be added in several batches."""
-    made = run_log("a 0", "b 1")
-    made.add(["a 2"])
-    assert (made.runs_of("a"), made.runs_of("b"), made.runs_of("c")) == (2, 1, 0)
+def test_runs_are_read_by_guard_from_complete_lines(tmp_path: Path) -> None:
+    """A line that is still being written counts once it is complete."""
+    file = tmp_path / "ticks"
+    scheduler = DemoCronScheduler([], file)
+    file.write_text(f"{ONCE},a,0\n{IS_LEADER},b,0\n{ONCE},b,")
+    assert scheduler.ticks(ONCE, range(2)) == [DemoTick(("a",)), DemoTick(())]
+    file.write_text(file.read_text() + "1\n")
+    assert scheduler.ticks(ONCE, range(2)) == [DemoTick(("a",)), DemoTick(("b",))]
+    assert scheduler.ticks(IS_LEADER, range(2)) == [DemoTick(("b",)), DemoTick(())]

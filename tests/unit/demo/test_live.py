@@ -6,12 +6,10 @@ from contextlib import contextmanager
 import pytest
 
 from leader.demo.chapters import DemoChapter, DemoMeasurement, format_elapsed
-from leader.demo.crontab import DemoRunTotals
 from leader.demo.live import DemoResults, result_rows, run_chapter
 from leader.demo.stage import DemoCheckError, DemoCluster, DemoStoppedError
+from leader.tui.demo import DemoGuardRow
 from tests.support.agents import short_directory
-
-NO_TICKS = DemoRunTotals(ticks=0, runs=0, duplicates=0, missed=0)
 
 
 @contextmanager
@@ -41,7 +39,7 @@ def test_successful_chapter_adds_measurements_to_results() -> None:
     with unstarted_cluster() as (stage, _):
         outcome = DemoResults()
         assert run_chapter(stage, chapter_that_measures(12), outcome)
-        first, *_ = result_rows(outcome, NO_TICKS)
+        first, *_ = result_rows(outcome, [])
     assert (first.label, first.measured, first.allowed, first.passed) == (
         "something",
         "12 ms",
@@ -56,7 +54,7 @@ def test_measurement_over_limit_fails() -> None:
         outcome = DemoResults()
         run_chapter(stage, chapter_that_measures(1001), outcome)
         run_chapter(stage, chapter_that_measures(10), outcome)
-        first, *_ = result_rows(outcome, NO_TICKS)
+        first, *_ = result_rows(outcome, [])
     assert (first.label, first.measured, first.passed) == ("something (longest of 2)", "1.00 s", False)
 
 
@@ -65,7 +63,7 @@ def test_failed_chapter_is_logged_and_fails_demo() -> None:
     with unstarted_cluster() as (stage, messages):
         outcome = DemoResults()
         assert not run_chapter(stage, DemoChapter("the sky", fail_check), outcome)
-        first, *_ = result_rows(outcome, NO_TICKS)
+        first, *_ = result_rows(outcome, [])
     assert messages[0] == "failed: the sky fell"
     assert messages[1] == "the log of node-1 ends: nothing"
     assert (first.label, first.passed) == ("the sky", False)
@@ -73,12 +71,9 @@ def test_failed_chapter_is_logged_and_fails_demo() -> None:
 
 def test_duplicate_run_fails_demo() -> None:
     """A single one is enough."""
-    ticks, doubles, idle = result_rows(
-        DemoResults(), DemoRunTotals(ticks=40, runs=39, duplicates=1, missed=2)
-    )
-    assert (ticks.measured, ticks.passed) == ("40", True)
-    assert (doubles.measured, doubles.allowed, doubles.passed) == ("1", "0", False)
-    assert (idle.measured, idle.passed) == ("2", True)
+    totals = DemoGuardRow("leader-once", due=40, ran_once=37, waiting=0, lost=2, ran_twice=1)
+    (row,) = result_rows(DemoResults(), [totals])
+    assert (row.measured, row.allowed, row.passed) == ("1", "0", False)
 
 
 def test_cancel_waits_interrupts_wait_until() -> None:

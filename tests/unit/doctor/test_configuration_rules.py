@@ -11,6 +11,7 @@ from leader.cli.config import config as config_command
 from leader.cli.doctor import check_configuration
 from leader.config.load import from_document, load
 from leader.doctor.configuration import check_values
+from leader.election.configuration import compatibility_key
 from leader.election.rules.reload_policy import ActiveQuorumConfig
 from leader.errors import ConfigurationError
 
@@ -104,7 +105,7 @@ def test_config_check_fails_only_if_a_reload_would_make_the_node_unhealthy(
     file = tmp_path / "leader.toml"
     file.write_text(BASE + setting)
     running = ActiveQuorumConfig(
-        "c", str(file), load(str(file), {}).configuration(), usable=True, generations={}
+        "c", str(file), compatibility_key(load(str(file), {})), usable=True, generations={}
     )
     monkeypatch.setattr(
         "leader.cli.config.fetch_running_quorum", lambda: None if agent == "absent" else running

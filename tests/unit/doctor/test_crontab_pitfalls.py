@@ -58,13 +58,24 @@ def diagnose(text: str, host: CronHostEnvironment = HOST, name: str = "stdin") -
         (GUARDED + "LEADER_JOB=-v job", "warning job-name"),
         (GUARDED + "LEADER_JOB=a job\n" + EVERY + "leader once a -- job", "warning same-job"),
         (GUARDED + 'echo "report from $(hostname)"', "info every-node"),
-        (GUARDED + "nice sh -c '/usr/sbin/logrotate x'", "critical every-node"),
+        (GUARDED + "nice sh -c '/usr/sbin/logrotate /etc/logrotate.conf'", "critical every-node"),
+        (GUARDED + "cd / && run-parts --report /etc/cron.daily", "critical every-node"),
+        (GUARDED + "run-parts /etc/periodic/15min/", "critical every-node"),
+        (GUARDED + "run-parts /srv/app/cron.daily", "info every-node"),
+        (GUARDED + "logrotate /srv/app/logrotate.conf", "info every-node"),
+        (GUARDED + "/sbin/reboot", "info every-node"),
+        (GUARDED + "sudo certbot renew", "info every-node"),
+        (GUARDED + "LEADER_JOB=a puppet agent --onetime", "info every-node"),
         ("LEADER_OVERLAPP=skip\n" + ONCE + JOB, "warning setting-unknown"),
         (GUARDED + "LEADER_TIMEOUT=4m job", "warning setting-unknown"),
         (GUARDED + "leadr_job=a job", "warning setting-unknown"),
         (GUARDED + "cd /srv && LEADER_MAX_RUN=4m job", "warning setting-ignored"),
         ("LEADER_MAX_RUN=4m\n" + EVERY + "leader once a -- job", "warning setting-ignored"),
         (GUARDED + "LEADER_MAX_RUN=soon job", "critical refused"),
+        (GUARDED + "LEADER_GAP=1m job", "critical gap"),
+        ("LEADER_GAP=1h\n" + ONCE + JOB, "critical gap"),
+        (f"{ONCE}LEADER_GAP=1h\n0 6 * * * job\n30 6 * * * job", "warning same-job"),
+        (EVERY + "LEADER_GAP=12s leader once a -- job", "warning setting-ignored"),
     ],
 )
 def test_crontab_pitfall_is_reported(text: str, expected: str) -> None:
@@ -85,6 +96,7 @@ def test_crontab_pitfall_is_reported(text: str, expected: str) -> None:
         GUARDED + "job source '&> $RANDOM' \"{a,b}\" ${A:-1} {} # &>",
         GUARDED + "echo 'VACUUM' | psql",
         GUARDED + "job | grep -q OK",
+        GUARDED + "LEADER_GAP=12s job",
         EVERY + "leader once a -- job | logger",
         EVERY + "leader is-leader && job | mail team",
         EVERY + MONTH_END + " && leader once a -- job",
@@ -92,6 +104,7 @@ def test_crontab_pitfall_is_reported(text: str, expected: str) -> None:
         GUARDED + "sleep $(shuf -i 1-60 -n 1); job",
         EVERY + "sleep 30; leader once a -- job --random",
         GUARDED + "LEADER_JOB=a /srv/releases/20270101/job",
+        GUARDED + "job reboot && ssh db apt update",
         GUARDED + "echo logrotate is done # apt-get",
         "LEADER_BIN=/usr/bin\nHEADER=1\n" + GUARDED + "LEADER_MAX_RUN=4m $LEADER_BIN/job",
     ],
@@ -156,6 +169,19 @@ def test_daylight_saving_note_depends_on_time_zone(zone: str, schedule: str, *, 
         host = replace(HOST, skipped_minutes=skipped_minutes(1_800_000_017))
     time.tzset()
     assert diagnose(f"{ONCE}{schedule} * * * job", host) == "info summer-time" * is_merged
+
+
+def test_refused_user_gets_one_finding_for_all_lines() -> None:
+    """One command fixes them all. The inventory still names each line."""
+    host, name = replace(HOST, may_claim=lambda _user: False), "/etc/cron.d/jobs"
+    text = ONCE + "".join(
+        f"{EVERY}{user} job {n} >log\n" for n, user in enumerate(["www-data", "root", "www-data"])
+    )
+    assert [finding.what for finding in check_text(name, text, (), host)] == [
+        f"{name}:2: the user www-data may not run jobs under leader once (2 lines)",
+        f"{name}:3: the user root may not run jobs under leader once",
+    ]
+    assert [number for number, _ in critical_problems(load_crontab(name, text, host))] == [2, 3, 4]
 
 
 def test_busybox_is_advised_to_skip_overlaps() -> None:

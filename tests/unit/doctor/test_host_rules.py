@@ -26,6 +26,7 @@ def test_healthy_host_gives_no_findings() -> None:
         (HostDiagnosticData(synchronised=False), "host-unsynchronised", "start chrony or systemd-timesyncd"),
         (HostDiagnosticData(slept_ms=61_000), "host-suspended", "systemctl mask sleep.target"),
         (HostDiagnosticData(missing_watchdog="/dev/watchdog"), "host-watchdog", "modprobe softdog"),
+        (HostDiagnosticData(disabled_units=("leader",)), "host-unit-disabled", "systemctl enable leader"),
         (HostDiagnosticData(file_limit=256), "host-files", "LimitNOFILE=1024"),
         (
             HostDiagnosticData(socket="/s", socket_exists=True, may_use_socket=False),
@@ -115,3 +116,14 @@ def test_report_with_only_notes_says_nothing_is_wrong() -> None:
         == "Nothing is wrong (1 note). Checked: x."
     )
     assert not needs_attention([note])
+
+
+def test_terminal_report_with_a_warning_only_counts_notes_and_checks() -> None:
+    """They would push the verdict off the screen. A pipe gets them as before."""
+    note = DoctorFinding(FindingSeverity.INFO, "host-unsynchronised", "the clock is free", "why", "remedy")
+    found = [note, DoctorFinding(FindingSeverity.WARNING, "host-files", "too few", "why", "remedy")]
+    on_terminal = format_plain(*format_report(found, ["x"], is_terminal=True))
+    assert on_terminal.endswith("Found: 1 warning, 1 note. --verbose shows more.\n")
+    assert note.what not in on_terminal
+    assert note.what in format_plain(*format_report(found, ["x"]))
+    assert note.what in format_plain(*format_report([note], ["x"], is_terminal=True))

@@ -82,7 +82,7 @@ def test_healthy_instances_give_no_findings() -> None:
             "instance-clock-jump",
             "nothing else that sets the clock",
         ),
-        ({"connect_ns": 1200 * NS_PER_MS}, "instance-slow", "the lease to 12s or more"),
+        ({"connect_ns": 12_000 * NS_PER_MS}, "instance-slow", "the lease to 12s or more"),
         ({"heartbeats_ns": (NS_PER_MS, 600 * NS_PER_MS)}, "instance-slow", "the lease to 12s or more"),
         ({"certificate_expiry_ms": NOW_MS + 3 * DAY_MS}, "instance-certificate", "renew it there"),
         ({"server": "Redis 5.0.14"}, "instance-old", "install a later version"),
@@ -115,9 +115,11 @@ def test_same_offset_on_all_servers_is_blamed_on_host_clock() -> None:
 
 
 def test_min_lease_allows_for_connect_or_two_heartbeats() -> None:
-    """It is ten times the longer of the two, since an agent's timeout is a tenth of the lease."""
-    assert min_lease_ms(healthy_probe("r1", connect_ns=30 * NS_PER_MS, heartbeats_ns=(9 * NS_PER_MS,))) == 300
-    assert min_lease_ms(healthy_probe("r1", connect_ns=10 * NS_PER_MS, heartbeats_ns=(9 * NS_PER_MS,))) == 180
+    """Two heartbeats must fit into a tenth of the lease, and connecting into a whole one."""
+    assert (
+        min_lease_ms(healthy_probe("r1", connect_ns=300 * NS_PER_MS, heartbeats_ns=(9 * NS_PER_MS,))) == 300
+    )
+    assert min_lease_ms(healthy_probe("r1", connect_ns=90 * NS_PER_MS, heartbeats_ns=(9 * NS_PER_MS,))) == 180
 
 
 def test_latency_summary_has_no_figures_without_responses() -> None:
@@ -143,4 +145,4 @@ def test_stopped_server_remedy_names_the_service_if_leader_runs_it(*, has_redis_
     problem = RedisProblem(RedisProblemKind.REFUSED, "r1 refuses connections; start its server")
     quorum = replace(quorum_of(healthy_probe("r1", problem=problem)), has_redis_service=has_redis_service)
     (finding,) = check_instances(quorum, NOW_MS)
-    assert ("systemctl start leader-redis" in finding.remedy) == has_redis_service
+    assert ("systemctl enable --now leader-redis" in finding.remedy) == has_redis_service

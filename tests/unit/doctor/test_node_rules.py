@@ -12,7 +12,7 @@ from leader.doctor.nodes import (
     find_misspelt_hosts,
 )
 from leader.election.rules.calls import QuorumCompatibilityKey
-from leader.node.registry_entry import NodeRegistryEntry
+from leader.membership.entry import NodeRegistryEntry
 from tests.unit.doctor.test_instance_rules import NOW_MS, healthy_probe, quorum_of
 
 ENTRY = NodeRegistryEntry(

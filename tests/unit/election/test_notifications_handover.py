@@ -13,7 +13,7 @@ from leader.election.rules.calls import HandoverAnnouncement, QuorumCompatibilit
 from leader.election.rules.events import ElectorEvent, HandoverAnnounced
 from leader.election.wire import decode_announcement
 from leader.election.worker import NodeRegistryReadRotation, RedisElectionWorker, RedisElectionWorkerContext
-from leader.node.registry_client import NodeRegistryClient
+from leader.membership.client import NodeRegistryClient
 from leader.redis_client.client import RedisServerClient
 from leader.redis_client.problems import RedisErrorContext, RedisNoReplyError, explain_timeout
 

@@ -5,6 +5,7 @@ import pytest
 from leader.election.rules.calls import (
     MAX_TERM,
     HandoverAnnouncement,
+    HeartbeatReply,
     LeaseHolder,
     LeaseOperation,
     LeaseRecord,
@@ -22,7 +23,6 @@ from leader.election.rules.calls import (
 )
 from leader.election.wire import (
     REMOVE_REGISTRATION,
-    AcceptedRedisHeartbeatReply,
     RefusedRedisHeartbeatReply,
     decode,
     decode_announcement,
@@ -123,11 +123,11 @@ def test_heartbeat_reply_is_fully_decoded() -> None:
         configuration=["2", "f" * 16, "", "10000", "n2"],
     )
     outcome = decode(raw, [call(ObserveLease())])
-    assert isinstance(outcome, AcceptedRedisHeartbeatReply)
-    assert outcome.reply.configuration == QuorumCompatibilityKey(2, "f" * 16, 10_000)
-    assert outcome.reply.configured_by == "n2"
-    assert outcome.reply.results[0].verdict is LeaseVerdict.OBSERVED
-    assert outcome.reply.results[0].record == LeaseRecord(
+    assert isinstance(outcome, HeartbeatReply)
+    assert outcome.configuration == QuorumCompatibilityKey(2, "f" * 16, 10_000)
+    assert outcome.configured_by == "n2"
+    assert outcome.results[0].verdict is LeaseVerdict.OBSERVED
+    assert outcome.results[0].record == LeaseRecord(
         "run:repl", LeaseRecordVersion(4, "x1"), LeaseState.HELD, 9, HOLDER, 10_000
     )
 

@@ -75,10 +75,10 @@ class FakeRegistrySource:
     def prefetch_commands(self, _instance: RedisServerClient) -> Sequence[tuple[str, ...]]:
         return ()
 
-    async def read(self, instance: RedisServerClient, timeout_ns: int) -> tuple[RawNodeRegistryEntry, ...]:
+    async def read(self, instance: RedisServerClient) -> tuple[RawNodeRegistryEntry, ...]:
         self.reads[instance.name] += 1
         if instance.name != self._readable:
-            raise timeout_error(timeout_ns)
+            raise timeout_error(instance.timeout_ns)
         return ()
 
 

@@ -8,11 +8,11 @@ import pytest
 from leader.base import clock
 from leader.base.scheduling import RedisHeartbeatSchedule
 from leader.config.load import from_document
+from leader.cron.daemon import CronDaemonMonitor, CronDaemonObservation
 from leader.inventory import local_inventory
-from leader.inventory.cron_daemon import CronDaemonMonitor, CronDaemonObservation
-from leader.inventory.model import CrontabInventory, GuardedCrontabLine
 from leader.inventory.scan_client import CrontabScanResult
 from leader.inventory.wire import encode_inventory
+from leader.model.inventory import CrontabInventory, GuardedCrontabLine
 from tests.support.polling import eventually
 
 

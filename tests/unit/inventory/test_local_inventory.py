@@ -8,8 +8,8 @@ import pytest
 from leader.base import clock
 from leader.base.scheduling import RedisHeartbeatSchedule
 from leader.config.load import from_document
+from leader.cron.daemon import CronDaemonMonitor, CronDaemonObservation
 from leader.inventory import local_inventory
-from leader.inventory.cron_daemon import CronDaemonMonitor, CronDaemonObservation
 from leader.inventory.scan_client import scan
 from tests.support.inventories import CrontabTree
 from tests.support.polling import eventually
@@ -45,3 +45,21 @@ async def test_cron_restart_between_two_checks_causes_a_rescan(
     finally:
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
+
+
+async def test_changed_command_is_published_but_does_not_date_the_crontab(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A recent change of the schedules excuses a missed run, but a new command must not."""
+    socket, tree = tmp_path / "leader.sock", CrontabTree(tmp_path)
+    monkeypatch.setenv("LEADER_CRON_ROOT", str(tmp_path))
+    config = from_document({"cluster": "prod", "quorum": {"instances": ["redis://127.0.0.1"]}}, "", node="a")
+    heartbeats = RedisHeartbeatSchedule(clock.now_ns(), clock.SECOND_NS)
+    inventory, statuses = local_inventory.LocalCrontabInventory(config, socket, heartbeats), []
+    for schedule, days in (("@daily", 3), ("@daily", 30), ("@hourly", 30)):
+        tree.write(f"LEADER_SOCKET={socket}\n{schedule} root leader once clean -- purge {days}\n")
+        await inventory._refresh(tmp_path)
+        statuses.append(inventory.current.status)
+    first, new_command, new_schedule = statuses
+    assert first.digest != new_command.digest
+    assert first.changed_ms == new_command.changed_ms < new_schedule.changed_ms

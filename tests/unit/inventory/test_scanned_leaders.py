@@ -2,9 +2,9 @@
 
 from dataclasses import replace
 
-from leader.inventory.model import NodeCronSnapshot
 from leader.inventory.routes import scanned_leaders
-from tests.unit.safeguards.examples import healthy_state
+from leader.model.inventory import NodeCronSnapshot
+from tests.unit.problems.safeguard_examples import healthy_state
 
 
 def test_only_leader_with_complete_scan_is_listed() -> None:

@@ -4,12 +4,12 @@ import random
 
 import pytest
 
-from leader.claims.gap import late_nonce_prefix
-from leader.claims.runs import MAX_STORED_RUNS
 from leader.job_history.daily_totals import MAX_STORED_DAYS, DayTotals, JobDailyTotals
-from leader.job_history.history import JobHistory, JobHistoryEntry
-from leader.job_history.status import DAY_MS, TREND_DAYS, JobDayView
 from leader.job_history.trend_file import decode_totals, encode_totals
+from leader.model.gap import late_nonce_prefix
+from leader.model.job_history import JobHistory, JobHistoryEntry
+from leader.model.job_status import DAY_MS, TREND_DAYS, JobDayView
+from leader.model.runs import MAX_STORED_RUNS
 
 KEY = "report", "default"
 DAY = 20_000

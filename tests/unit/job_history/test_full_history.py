@@ -6,12 +6,13 @@ from random import Random
 import pytest
 
 from leader.base import clock
-from leader.claims.runs import RunRecord, RunState
 from leader.claims.tick_claim import JobClaimRequest
 from leader.job_history import store as store_module
 from leader.job_history.records import HISTORY_SCHEMA
 from leader.job_history.store import JobHistoryStore
+from leader.model.runs import RunRecord, RunState
 from leader.records.table import ReplicatedRecordTable
+from tests.support.fake_job_history import history_in_memory
 
 LIMIT, OLD_LIMIT, MAX_RUNNING = 10, 5, 3
 SCHEMA = replace(HISTORY_SCHEMA, max_records=LIMIT, max_active=MAX_RUNNING)
@@ -24,8 +25,8 @@ def store(monkeypatch: pytest.MonkeyPatch) -> JobHistoryStore:
     monkeypatch.setattr(store_module, "HISTORY_SCHEMA", SCHEMA)
     monkeypatch.setattr(store_module, "MAX_JOBS", LIMIT)
     monkeypatch.setattr(store_module, "OLD_MAX_JOB_HISTORIES", OLD_LIMIT)
-    store = JobHistoryStore()
-    store.is_in_crontab = lambda _key: True
+    store = history_in_memory()
+    store.crontabs.is_in_crontab = lambda _key: True
     return store
 
 
@@ -119,7 +120,7 @@ async def test_first_run_is_recorded_as_missed_unless_scheduled_jobs_are_evicted
     store: JobHistoryStore, jobs: int, *, are_scheduled: bool
 ) -> None:
     """Jobs outside of the crontabs may fill the history without a warning, so they must hide no miss."""
-    store.is_in_crontab = lambda _key: are_scheduled
+    store.crontabs.is_in_crontab = lambda _key: are_scheduled
     run_jobs(store, "job", jobs, RunState.DONE)
     store.record_missed(("new", "default"), clock.wall_ms(), "a")
     assert store.get(("new", "default")).failure.state == RunState.MISSED

@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from leader.claims.gap import MANUAL_NONCE_PREFIX
-from leader.job_history.history import JobHistory, JobHistoryEntry
 from leader.job_history.retry_rules import RetryConditions, retry_denial_reason
-from leader.job_history.status import JobDisableRecord
+from leader.model.gap import MANUAL_NONCE_PREFIX
+from leader.model.job_history import JobHistory, JobHistoryEntry
+from leader.model.job_status import JobDisableRecord
 
 KEY, TERM, TICK_MS = ("backup", "default"), 7, 1_800_000_000_000
 RUN = JobHistoryEntry("own", "running", "a", TERM, TICK_MS, TICK_MS, gap_ms=45_000)

@@ -22,10 +22,9 @@ class BlockingJobsSource(FakeSource):
         self.reads = 0
         self.unblocked = asyncio.Event()
 
-    async def jobs(self, only: str = "") -> tuple[JobView, ...]:
+    async def refresh_runs(self, _only: str = "") -> None:
         self.reads += 1
         await self.unblocked.wait()
-        return await super().jobs(only)
 
 
 async def test_jobs_route_returns_all_jobs_or_one(path: Path) -> None:
@@ -77,9 +76,8 @@ class ReadCountingJobsSource(FakeSource):
         self.reads = 0
         self.job_views = tuple(JobView(f"job-{n}", "default", 0, 0, ()) for n in range(100))
 
-    async def jobs(self, only: str = "") -> tuple[JobView, ...]:
+    async def refresh_runs(self, _only: str = "") -> None:
         self.reads += 1
-        return await super().jobs(only)
 
 
 @pytest.mark.parametrize(

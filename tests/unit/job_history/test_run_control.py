@@ -8,21 +8,21 @@ import pytest
 from leader.base.clock import wall_ms
 from leader.base.event_bus import AgentEvent
 from leader.base.sanitize import MAX_NAME_LENGTH
-from leader.claims.runs import RunRecord, RunState
-from leader.claims.stop_causes import MAX_STOP_CAUSE_CHARS, StopCause
-from leader.job_history.history import MAX_RUNNING_RUNS
 from leader.job_history.run_control import (
     MAX_ATTEMPTS,
     MAX_DETAILED_RUNS,
     RUN_DETAILS_SCHEMA,
     JobRunControl,
 )
-from leader.job_history.run_details import RunDetails
-from leader.job_history.status import JobRunNotes
-from leader.job_history.store import JobHistoryStore
+from leader.model.job_history import MAX_RUNNING_RUNS
+from leader.model.job_status import JobRunNotes
+from leader.model.run_details import RunDetails
+from leader.model.runs import RunRecord, RunState
+from leader.model.stop_causes import MAX_STOP_CAUSE_CHARS, StopCause
 from leader.records.model import SharedRecord
 from leader.records.table import ReplicatedRecordTable
 from leader.server.request_body import MAX_DURATION_MS
+from tests.support.fake_job_history import history_in_memory
 
 KEY = "backup", "default"
 RUN = RunRecord("backup", "first", RunState.RUNNING, "a", "default", 7, wall_ms())
@@ -31,7 +31,7 @@ STOP = {"event": "stop"}
 
 def test_stop_request_from_another_node_reaches_only_named_run() -> None:
     """A run that starts after the request is not affected."""
-    requester, control = JobRunControl(JobHistoryStore()), JobRunControl(JobHistoryStore())
+    requester, control = JobRunControl(history_in_memory()), JobRunControl(history_in_memory())
     named, later = list[AgentEvent](), list[AgentEvent]()
     control.subscribe(RUN, named.append)
     control.subscribe(replace(RUN, nonce="second"), later.append)
@@ -42,7 +42,7 @@ def test_stop_request_from_another_node_reaches_only_named_run() -> None:
 
 def test_guard_that_connects_after_stop_request_gets_it() -> None:
     """This happens after an agent restart."""
-    control, events = JobRunControl(JobHistoryStore()), list[AgentEvent]()
+    control, events = JobRunControl(history_in_memory()), list[AgentEvent]()
     control.request_stop(KEY, [RUN.nonce])
     control.subscribe(RUN, events.append)
     assert events == [STOP]
@@ -50,7 +50,7 @@ def test_guard_that_connects_after_stop_request_gets_it() -> None:
 
 def test_closing_old_connection_keeps_new_subscription() -> None:
     """A guard may reconnect before the agent has noticed the end of its old connection."""
-    control, old, new = JobRunControl(JobHistoryStore()), list[AgentEvent](), list[AgentEvent]()
+    control, old, new = JobRunControl(history_in_memory()), list[AgentEvent](), list[AgentEvent]()
     close_old = control.subscribe(RUN, old.append)
     control.subscribe(RUN, new.append)
     close_old()
@@ -66,7 +66,7 @@ async def test_only_run_stopped_on_request_is_cleared(
     state: RunState, *, is_requested: bool, is_cleared: bool
 ) -> None:
     """A time limit, and a failure of the command itself, still raise their alerts."""
-    history = JobHistoryStore()
+    history = history_in_memory()
     control, ended = JobRunControl(history), replace(RUN, state=state, duration_ms=90_000, code=75)
     history.record(RUN, gap_ms=45_000)
     control.request_stop(KEY, [RUN.nonce if is_requested else "other"])
@@ -78,7 +78,7 @@ async def test_only_run_stopped_on_request_is_cleared(
 
 async def test_details_keep_attempts_and_survivor_and_drop_forgotten_runs() -> None:
     """The details of a run that has left the history are removed at the next change."""
-    history = JobHistoryStore()
+    history = history_in_memory()
     control = JobRunControl(history)
     history.record(RUN, gap_ms=45_000)
     control.record_attempt(KEY, "forgotten", 2)
@@ -89,7 +89,7 @@ async def test_details_keep_attempts_and_survivor_and_drop_forgotten_runs() -> N
 
 def test_stop_cause_is_shared_and_keeps_the_attempts() -> None:
     """The table on another node decodes the same details."""
-    control, table = JobRunControl(JobHistoryStore()), ReplicatedRecordTable(RUN_DETAILS_SCHEMA)
+    control, table = JobRunControl(history_in_memory()), ReplicatedRecordTable(RUN_DETAILS_SCHEMA)
     control.record_attempt(KEY, RUN.nonce, 2)
     control.record_stop_cause(replace(RUN, state=RunState.STOPPED), StopCause.TIME_LIMIT, 3000)
     assert control.run_notes("backup") == JobRunNotes({RUN.nonce: 2}, {RUN.nonce: "time-limit"})
@@ -102,14 +102,14 @@ def test_stop_cause_is_shared_and_keeps_the_attempts() -> None:
 @pytest.mark.parametrize(("state", "cause"), [(RunState.STOPPED, ""), (RunState.FAILED, "time-limit")])
 def test_result_without_stop_cause_stores_no_details(state: RunState, cause: str) -> None:
     """An older guard reports no cause."""
-    control = JobRunControl(JobHistoryStore())
+    control = JobRunControl(history_in_memory())
     control.record_stop_cause(replace(RUN, state=state), cause, 0)
     assert control.details(KEY) == ()
 
 
 def test_full_details_table_evicts_attempts_before_survivor() -> None:
     """An outage can make every job retry, and the stuck run's alert must stay open."""
-    control = JobRunControl(JobHistoryStore())
+    control = JobRunControl(history_in_memory())
     control.record_survivor(KEY, RUN.nonce)
     for number in range(RUN_DETAILS_SCHEMA.max_records):
         control.record_attempt((f"job-{number}", "default"), "retried", 2)
@@ -119,7 +119,7 @@ def test_full_details_table_evicts_attempts_before_survivor() -> None:
 def test_largest_stop_request_and_details_fit_into_their_records() -> None:
     """An oversized value would raise an error."""
     nonces = [str(number).rjust(MAX_NAME_LENGTH, "x") for number in range(MAX_RUNNING_RUNS + 1)]
-    control, table = JobRunControl(JobHistoryStore()), ReplicatedRecordTable(RUN_DETAILS_SCHEMA)
+    control, table = JobRunControl(history_in_memory()), ReplicatedRecordTable(RUN_DETAILS_SCHEMA)
     control.request_stop(KEY, nonces)
     largest = MAX_ATTEMPTS, False, "x" * MAX_STOP_CAUSE_CHARS, MAX_DURATION_MS
     table.put("backup:default", tuple(RunDetails(nonce, *largest) for nonce in nonces[:MAX_DETAILED_RUNS]))

@@ -2,9 +2,9 @@
 
 from leader.base.capacity import MAX_JOBS
 from leader.base.clock import now_ns
-from leader.claims.runs import MAX_STORED_RUNS, RunRecord, RunState
 from leader.election.rules.events import NS_PER_MS
 from leader.job_history.run_counter import COUNTED_STATES, MAX_COUNTED_RUNS, RunOutcomeCounter
+from leader.model.runs import MAX_STORED_RUNS, RunRecord, RunState
 
 
 def run(nonce: str, state: RunState = RunState.RUNNING, *, age_ms: int = 0, job: str = "j") -> RunRecord:

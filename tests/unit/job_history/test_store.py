@@ -1,19 +1,21 @@
 """The store of job histories: its listings, and the containment of faults to one job or record."""
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
 from leader.base import clock
 from leader.base.capacity import MAX_JOBS
-from leader.claims.runs import SKIPPED, RunRecord, RunState
+from leader.base.steps import run_at_once
 from leader.claims.tick_claim import JobClaimRequest
-from leader.job_history.history import JobHistory, JobHistoryEntry
 from leader.job_history.maintenance import JobHistoryMaintainer, JobRunLivenessEvidence
 from leader.job_history.recent_runs import RecentRunDisplay
 from leader.job_history.records import HISTORY_SCHEMA
-from leader.job_history.store import JobHistoryStore
+from leader.model.job_history import JobHistory, JobHistoryEntry
+from leader.model.runs import SKIPPED, RunRecord, RunState
 from leader.records.table import ReplicatedRecordTable
+from tests.support.fake_job_history import history_in_memory
 
 BROKEN, HEALTHY = ("broken", "default"), ("healthy", "default")
 
@@ -42,10 +44,10 @@ def broken_merge(monkeypatch: pytest.MonkeyPatch) -> None:
 
 async def test_store_lists_histories_before_and_after_writing() -> None:
     """Running and failed jobs are protected from eviction."""
-    store = JobHistoryStore()
+    store = history_in_memory()
     for state in (RunState.DONE, RunState.RUNNING, RunState.FAILED):
         store.record(run(state.value, state), gap_ms=0)
-    unwritten = store.histories()
+    unwritten = dict(store.histories())
     assert {job for (job, _), value in unwritten.items() if not value.is_idle} == {"running", "failed"}
     store.write_due()
     assert store.histories() == unwritten
@@ -55,7 +57,7 @@ async def test_store_lists_histories_before_and_after_writing() -> None:
 
 async def test_store_lists_neither_evicted_jobs_nor_records_under_wrong_key() -> None:
     """A server that invents records therefore cannot make the list grow."""
-    store = JobHistoryStore()
+    store = history_in_memory()
     for number in range(MAX_JOBS + 5):
         store.update(history(f"job-{number}"))
     store.write_due()
@@ -68,7 +70,7 @@ async def test_store_lists_neither_evicted_jobs_nor_records_under_wrong_key() ->
 @pytest.mark.usefixtures("broken_merge")
 async def test_fault_in_one_history_does_not_stop_recording_of_others(caplog) -> None:
     """No recording method raises, and the fault is logged once with its traceback."""
-    store = JobHistoryStore()
+    store = history_in_memory()
     for job in ("broken", "healthy"):
         store.observe([run(job, nonce="observed")])
         store.record(run(job, RunState.RUNNING), gap_ms=0)
@@ -85,7 +87,7 @@ async def test_fault_in_one_history_does_not_stop_recording_of_others(caplog) ->
 @pytest.mark.usefixtures("broken_merge")
 async def test_veto_keeps_failing_while_a_start_cannot_be_merged() -> None:
     """Forgetting the start would let the same tick run again."""
-    store = JobHistoryStore()
+    store = history_in_memory()
     store.record(run("broken"), gap_ms=45_000)
     store.write_due()
     request = JobClaimRequest("broken", "second", "a", "default", clock.wall_ms(), 45_000, 0)
@@ -96,7 +98,7 @@ async def test_veto_keeps_failing_while_a_start_cannot_be_merged() -> None:
 
 async def test_history_that_cannot_be_written_stays_in_memory() -> None:
     """Its key is too long for a record. The job after it is still written."""
-    store, job = JobHistoryStore(), "x" * 300
+    store, job = history_in_memory(), "x" * 300
     store.record(run(job), gap_ms=45_000)
     store.record(run("healthy"), gap_ms=45_000)
     store.write_due()
@@ -106,8 +108,8 @@ async def test_history_that_cannot_be_written_stays_in_memory() -> None:
 
 async def test_run_is_recorded_and_written_when_crontab_lookup_fails() -> None:
     """The inventory is not part of the core, so vetoes must not depend on it."""
-    store = JobHistoryStore()
-    store.is_in_crontab = fail
+    store = history_in_memory()
+    store.crontabs.is_in_crontab = fail
     store.record(run("healthy"), gap_ms=45_000)
     store.write_due()
     assert store._table["healthy:default"].last_start.gap_ms == 45_000
@@ -116,14 +118,19 @@ async def test_run_is_recorded_and_written_when_crontab_lookup_fails() -> None:
 @pytest.mark.usefixtures("broken_merge")
 async def test_fault_in_one_history_does_not_stop_upkeep_or_display_of_others() -> None:
     """The healthy job's connected run is marked as running again, and is listed."""
-    store = JobHistoryStore()
+    store = history_in_memory()
     runs = [run(job, RunState.INTERRUPTED) for job in ("broken", "healthy")]
     for record in runs:
         store.record(record, gap_ms=0)
     liveness = JobRunLivenessEvidence({"n"}, {"a"}, {"a"}, lambda _: True)
     JobHistoryMaintainer(store, "a", lambda _: True).maintain(runs, lambda: liveness)
     assert store.get(HEALTHY).running
-    assert [view.job for view in RecentRunDisplay(store, lambda: frozenset("a")).views()] == ["healthy"]
+    assert [
+        view.job
+        for view in run_at_once(
+            RecentRunDisplay(store, SimpleNamespace(alive=lambda: frozenset("a"))).views()
+        )
+    ] == ["healthy"]
 
 
 def test_any_decoder_exception_rejects_only_that_record() -> None:

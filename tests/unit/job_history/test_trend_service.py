@@ -11,10 +11,11 @@ import pytest
 from leader.base.clock import MINUTE_MS, wall_ms
 from leader.job_history import trend_service
 from leader.job_history.daily_totals import JobDailyTotals
-from leader.job_history.history import JOB_EXPIRY_MS, JobHistoryEntry
 from leader.job_history.store import JobHistoryStore
 from leader.job_history.trend_file import JobTrendFile, decode_totals
 from leader.job_history.trend_service import JobTrendService
+from leader.model.job_history import JOB_EXPIRY_MS, JobHistoryEntry
+from tests.support.fake_job_history import history_in_memory
 
 KEY = "report", "default"
 TIMEOUT_S = 30
@@ -36,7 +37,7 @@ def file(tmp_path: Path) -> JobTrendFile:
 @pytest.fixture
 async def store() -> JobHistoryStore:
     """Return a store with one successful run."""
-    store = JobHistoryStore()
+    store = history_in_memory()
     add_runs(store, range(1))
     return store
 
@@ -103,7 +104,7 @@ async def test_unchanged_totals_are_not_saved(store: JobHistoryStore, file: JobT
 async def test_evicted_and_expired_jobs_are_dropped(store: JobHistoryStore, file: JobTrendFile) -> None:
     """A job in a crontab is kept, however old its runs look."""
     file.write({("evicted", "default"): "[[],[],0,0]"}, durably=False)
-    store.is_in_crontab = lambda key: key[0] == "yearly"
+    store.crontabs.is_in_crontab = lambda key: key[0] == "yearly"
     for job in ("expired", "yearly"):
         add_runs(store, range(1), job, age_ms=JOB_EXPIRY_MS)
     async with running(store, file) as service:

@@ -8,6 +8,7 @@ import pytest
 
 from leader.base import clock
 from leader.jobs import crontab_shell
+from leader.jobs.once import parse_gap_and_wait
 
 UNDECIDED = 75
 HOUR_MS = 3_600_000
@@ -18,7 +19,7 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[[str], int]
     """Return a function that runs a crontab line without an agent, and with a short wait time."""
     monkeypatch.setenv("SHELL", "/usr/bin/leader-once")
     monkeypatch.setenv("LEADER_SOCKET", str(tmp_path / "leader.sock"))
-    monkeypatch.setattr(crontab_shell, "WAIT", "1ms")
+    monkeypatch.setattr(crontab_shell, "MAX_WAIT_MS", 1)
     monkeypatch.setattr(crontab_shell, "RATE_LIMIT_DIR", str(tmp_path / "notes-{}"))
     return lambda line: crontab_shell.main(["-c", line])
 
@@ -102,3 +103,15 @@ def test_line_setting_overrides_max_run_of_crontab(monkeypatch: pytest.MonkeyPat
     lines = (b"./a", b"LEADER_MAX_RUN=1s ./a", b'LEADER_MAX_RUN="" ./a')
     limits = [crontab_shell.args_for_line(line, dict(os.environ)).milliseconds("--max-run") for line in lines]
     assert limits == [240_000, 1_000, None]
+
+
+@pytest.mark.parametrize(
+    ("gap", "expected"),
+    [("", (45_000, 30_000)), ("1h", (3_600_000, 30_000)), ("12s", (12_000, 2_000)), ("5s", (5_000, 0))],
+)
+def test_wait_is_shortened_to_fit_the_gap(
+    monkeypatch: pytest.MonkeyPatch, gap: str, expected: tuple[int, int]
+) -> None:
+    """`leader once` refuses a wait after which a run could start twice."""
+    monkeypatch.setenv("SHELL", "/usr/bin/leader-once")
+    assert parse_gap_and_wait(crontab_shell.args_for_line(b"./a", {"LEADER_GAP": gap})) == expected

@@ -5,7 +5,16 @@ import shlex
 import pytest
 
 from leader.cron.resolve import resolve_call, resolve_line
-from leader.jobs.options import CATCH_UP, MAX_RUN, OVERLAP, RETRIES, RETRY_DELAY, JobSetting, retry_delays_ms
+from leader.jobs.options import (
+    CATCH_UP,
+    GAP,
+    MAX_RUN,
+    OVERLAP,
+    RETRIES,
+    RETRY_DELAY,
+    JobSetting,
+    retry_delays_ms,
+)
 
 
 @pytest.fixture(autouse=True)
@@ -30,6 +39,8 @@ def restore_shell_variable(monkeypatch: pytest.MonkeyPatch) -> None:
         (RETRY_DELAY, "0", 0),
         (RETRY_DELAY, "1H", 3_600_000),
         (CATCH_UP, "6h", 21_600_000),
+        (GAP, "12s", 12_000),
+        (GAP, "", 45_000),
     ],
 )
 def test_variable_and_option_accept_same_value(setting: JobSetting, text: str, expected: int) -> None:
@@ -54,6 +65,8 @@ def test_variable_and_option_accept_same_value(setting: JobSetting, text: str, e
         (RETRY_DELAY, "2h"),
         (CATCH_UP, "yes"),
         (CATCH_UP, "5w"),
+        (GAP, "8d"),
+        (GAP, "10"),
     ],
 )
 def test_variable_and_option_refuse_same_value(setting: JobSetting, text: str) -> None:

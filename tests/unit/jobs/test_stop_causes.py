@@ -4,9 +4,9 @@ import pytest
 
 from leader.api import lease_policy
 from leader.api.lease_policy import REASON_TIME_LIMIT, JobStopPolicy
-from leader.claims.stop_causes import StopCause
 from leader.jobs import supervisor
 from leader.jobs.claimed_run import stop_cause
+from leader.model.stop_causes import StopCause
 
 REASONS = {name: text for name, text in (vars(lease_policy) | vars(supervisor)).items() if "REASON_" in name}
 

@@ -1,6 +1,7 @@
-"""Links in the README, the guide and the manual resolve."""
+"""Links in the README, the guide and the manual resolve, and the README's figures match the guide."""
 
 import re
+from collections import Counter
 from pathlib import Path
 
 import pytest
@@ -32,12 +33,22 @@ def test_every_link_resolves(file: Path) -> None:
         assert not anchor or anchor in anchors(destination), target
 
 
-def test_the_readme_links_every_page_of_the_guide() -> None:
-    """Its table has one row for each page."""
-    linked = re.findall(
-        r"^\| \[[^]]+\]\(leader/manual/guide/(\S+)\) \| .+ \|$", README.read_text(), re.MULTILINE
-    )
-    assert sorted(linked) == sorted(page.name for page in GUIDE.iterdir())
+def table_totals(page: Path) -> Counter[tuple[int, str]]:
+    """Add up the runs and each guard's missed and repeated runs, over the tables of faults in a page."""
+    totals: Counter[tuple[int, str]] = Counter()
+    for table in re.findall(r"^\| fault \| runs \|.*\n.*\n((?:\|.*\n)+)", page.read_text(), re.MULTILINE):
+        for row in table.splitlines():
+            _, runs, *guards = row.strip("|").split("|")
+            totals[0, "runs"] += int(runs)
+            for column, cell in enumerate(guards, 1):
+                for count, outcome in re.findall(r"(\d+) (missed|twice)", cell):
+                    totals[column, outcome] += int(count)
+    return totals
+
+
+def test_readme_table_adds_up_to_the_measurements() -> None:
+    """The summary can neither keep an outdated figure nor leave out an unfavourable row."""
+    assert table_totals(README) == table_totals(GUIDE / "measurements.md") != Counter()
 
 
 def test_manual_index_links_every_page() -> None:

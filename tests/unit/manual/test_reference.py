@@ -4,7 +4,7 @@ import re
 
 from leader.cli.main import COMMANDS, overview
 from leader.config.keys import SECTIONS
-from leader.manual.__main__ import render_overview
+from leader.manual.overview import render_overview
 from leader.manual.reference import NAME, reference
 from leader.manual.tree import read_tree
 from tests.support.node import PROJECT

@@ -35,7 +35,7 @@ class FullyPopulatedSource(FakeSource):
     shown: ClusterStatusView = CLUSTER
 
     def view(self) -> ClusterStatusView:
-        return replace(self.shown, jobs=(replace(self.job_views[0], runs=RUNS[:1]),))
+        return replace(self.shown, jobs=())
 
 
 @pytest.fixture
@@ -60,6 +60,7 @@ def test_schemas_match_commands_with_json_option() -> None:
     commands = read_tree().commands
     with_json = {one.name for one in commands for option in one.options if "--json" in option.names}
     assert with_json == SCHEMAS.keys() - {
+        "annotations",
         "features",
         "quorum",
         "uncertain-runs",

@@ -1,5 +1,6 @@
 """The leadership history: reported and observed changes, and their persistence across restarts."""
 
+import asyncio
 from dataclasses import replace
 from pathlib import Path
 
@@ -9,12 +10,14 @@ from leader.base import clock
 from leader.base.snapshot import LeadershipPeriodView
 from leader.election.rules.calls import LeaseHolder
 from leader.election.rules.events import NS_PER_MS
+from leader.membership.entry import PublishedLeadershipEndCause, encode, read_ends
+from leader.membership.reader import MAX_REGISTRATION_CHARS
 from leader.node import history
 from leader.node.history import LeadershipHistory, LeaseRenewalObservation
 from leader.node.history_file import FILE, MAX_READ_BYTES, LeadershipHistoryFile
-from leader.node.registry_entry import PublishedLeadershipEndCause, encode, read_ends
-from leader.node.registry_reader import MAX_REGISTRATION_CHARS
-from tests.unit.node.test_membership_registry import ENTRY
+from tests.support.polling import eventually, until
+from tests.support.slow_disk import BlockedReplace
+from tests.unit.membership.test_registry import ENTRY
 
 SECOND = 1000 * NS_PER_MS
 BLIND = LeaseRenewalObservation(blind=True)
@@ -362,6 +365,23 @@ async def test_unwritable_history_file_logs_once_and_keeps_history_in_memory(
     assert [record.getMessage().partition(" (")[0] for record in caplog.records] == [
         f"the history in {tmp_path}/not/there/{FILE} cannot be saved"
     ]
+
+
+async def test_slow_compaction_does_not_replace_the_lines_written_at_shutdown(
+    history_file: LeadershipHistoryFile, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The last line usually says why this node's leadership ended."""
+    monkeypatch.setattr("leader.node.history_file.replace", disk := BlockedReplace())
+    monkeypatch.setattr("leader.node.history_file.WRITE_DELAY_S", 0)
+    writing = asyncio.create_task(history_file.run())
+    history_file.compact(lambda: [{"line": "compacted"}])
+    await eventually(disk.started.is_set)
+    writing.cancel()
+    history_file.add({"line": "last"})
+    history_file.close()
+    disk.released.set()
+    expected = [{"line": "compacted"}, {"line": "last"}]
+    until(lambda: disk.finished.is_set() and history_file.read() == expected, "both lines are saved")
 
 
 def test_only_the_end_of_a_huge_file_is_read(history_file: LeadershipHistoryFile, tmp_path: Path) -> None:

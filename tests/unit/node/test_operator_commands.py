@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -11,8 +12,8 @@ from leader.agent.features import AgentFeatures
 from leader.base import clock
 from leader.base.event_bus import AgentEventBus
 from leader.base.scheduling import RedisHeartbeatSchedule
-from leader.claims.cluster_callbacks import ClusterStateCallbacks
 from leader.claims.coordinator import JobCoordinator
+from leader.claims.runs import CLAIM_TABLE_LIMIT
 from leader.config.load import load
 from leader.election.driver import ElectionDriver
 from leader.election.eligibility import EligibilityTracker
@@ -24,12 +25,12 @@ from leader.election.rules.resume import LeaseResumeScope
 from leader.election.shutdown import HandoverBlockingJobs, ShutdownSignal
 from leader.election.store import ResumableLeaseStore, TermStore, directory_id
 from leader.errors import Refused
-from leader.job_history.store import JobHistoryStore
+from leader.membership.registry import NodeRegistry
 from leader.node.hooks import LeadershipHookRunner
-from leader.node.membership import NodeRegistry
 from leader.node.operator_commands import OperatorCommandHandler
 from leader.node.pause import NodePause, PauseStore
 from leader.server.peers import PeerCredentials
+from tests.support.fake_job_history import NO_SAVED_STARTS, history_in_memory
 from tests.support.node import Settings
 from tests.support.polling import eventually
 
@@ -64,14 +65,16 @@ class ControlHarness:
             (guards, LeadershipHookRunner({}, {})),
             self.changes,
         )
-        cluster_state = ClusterStateCallbacks(lambda _: None, *4 * (frozenset,))
         jobs = JobCoordinator(
             node="a",
             workers={},
             voters=JointQuorum(()),
             lease_ms=2000,
-            history=JobHistoryStore(),
-            cluster=cluster_state,
+            history=history_in_memory(),
+            cluster=SimpleNamespace(holder=lambda _election: None),
+            table_limit=lambda: CLAIM_TABLE_LIMIT,
+            saved_starts=NO_SAVED_STARTS,
+            hold_miss=lambda _report: False,
             guards=guards,
             event_bus=self.changes,
             heartbeats=RedisHeartbeatSchedule(0, 1),

@@ -5,7 +5,7 @@ from dataclasses import replace
 from leader.election.rules.calls import QuorumCompatibilityKey
 from leader.election.rules.quorum import JointQuorum
 from leader.reconfigure.cluster_state import change_blockers
-from tests.unit.node.test_membership_registry import ENTRY
+from tests.unit.membership.test_registry import ENTRY
 
 WALL_MS = 1_790_000_100_000
 BEFORE, LIST = ("x", "y", "z"), ("x", "v", "w")
@@ -46,7 +46,7 @@ def test_quorum_change_is_blocked_if_peer_has_newer_generation() -> None:
 def test_majority_of_old_list_alone_blocks_next_step() -> None:
     """The first leader after the next step might share no instance with the last leader before it."""
     (message,) = blockers(*"yz", a=2)
-    assert "2 of 5 servers" in message
+    assert "2 of 5 Redis servers" in message
     assert "2 more" in message
 
 

@@ -56,6 +56,34 @@ def test_only_the_value_changes_in_a_file_with_crlf_and_byte_order_mark() -> Non
     assert edit_setting(text, USERS, ["a"]) == text + 'users = ["a"]\r\n'
 
 
+@pytest.mark.parametrize(("usual", "rare"), [("\n", "\r\n"), ("\r\n", "\n")])
+def test_lines_keep_their_own_endings_in_a_mixed_file(usual: str, rare: str) -> None:
+    """An added line gets the more common ending."""
+    text = f"# pasted{rare}[jobs]{usual}keep_output = true{usual}"
+    assert edit_setting(text, USERS, ["a"]) == f'{text}users = ["a"]{usual}'
+
+
+@pytest.mark.parametrize(
+    ("path", "value", "old", "new"),
+    [
+        (("fitness", "interval"), "30s", '"10s"', '"30s"'),
+        (("jobs", "keep_output"), False, "true", "false"),
+        (USERS, ["b"], '["a"]', '["b"]'),
+        (USERS, None, 'users = ["a"]\n', ""),
+        (("jobs", "on_trouble"), ["send"], "true\n", 'true\non_trouble = ["send"]\n'),
+    ],
+)
+def test_appended_jobs_block_stays_between_its_markers(
+    path: tuple[str, ...], value: object, old: str, new: str
+) -> None:
+    """A key is changed in the table that has it, and a new one goes into the first table."""
+    text = (
+        '[jobs]\nkeep_output = true\n\n[fitness]\ninterval = "10s"\n\n'
+        '# BEGIN BLOCK\n[jobs]\nusers = ["a"]\n# END BLOCK\n'
+    )
+    assert edit_setting(text, path, value) == text.replace(old, new)
+
+
 def test_new_key_is_added_above_the_comment_of_the_next_table() -> None:
     """For TOML, that comment is still part of the previous table."""
     start, end = "[jobs]\nkeep_output = true\n", "\n# This machine\n[node]\n"

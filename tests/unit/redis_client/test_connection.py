@@ -86,13 +86,14 @@ async def test_closed_connection_neither_retries_nor_reconnects() -> None:
         assert server.received == b"*1\r\n$4\r\nPING\r\n"
 
 
-async def test_timeout_discards_unsent_data() -> None:
+async def test_abort_discards_unsent_data() -> None:
     """A graceful close would deliver the command late."""
     async with serve(b"") as server, server.connect() as connection:
         transport = connection.transport
         with pytest.raises(TimeoutError):
             async with asyncio.timeout(0):
                 await connection.execute("ECHO", "x" * 16_000_000)
+        connection.abort()
         assert transport.get_write_buffer_size() == 0
 
 

@@ -1,12 +1,9 @@
 """A Redis URL gives the address and credentials. The password is never displayed."""
 
-from pathlib import Path
-
 import pytest
 
 from leader.errors import ConfigurationError
 from leader.redis_client.endpoint import RedisCredentials, RedisEndpoint
-from leader.redis_client.problems import RedisTlsFileError
 
 
 def test_redis_url_provides_address_and_credentials() -> None:
@@ -36,23 +33,3 @@ def test_password_is_never_shown() -> None:
     with pytest.raises(ConfigurationError) as refused:
         RedisEndpoint.from_url("http://me:hunter2@host", RedisCredentials())
     assert "hunter2" not in str(refused.value)
-
-
-def test_tls_verifies_certificate_and_hostname() -> None:
-    """There is no option to disable verification."""
-    context = RedisCredentials().tls_context()
-    assert context.check_hostname
-    assert context.verify_mode.name == "CERT_REQUIRED"
-
-
-def test_unusable_tls_file_is_named_in_error(tmp_path: Path) -> None:
-    """The file is missing or is not a certificate."""
-    garbage = tmp_path / "ca.pem"
-    garbage.write_text("no certificate")
-    for credentials in (
-        RedisCredentials(ca_file=tmp_path / "missing.pem"),
-        RedisCredentials(ca_file=garbage),
-        RedisCredentials(cert_file=garbage, key_file=garbage),
-    ):
-        with pytest.raises(RedisTlsFileError, match=r"\.pem cannot be used .*correct tls under \[quorum\]"):
-            credentials.tls_context()

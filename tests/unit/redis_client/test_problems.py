@@ -62,7 +62,6 @@ def test_every_recorded_redis_error_is_classified_and_explained(kind: str, versi
     """The error code may appear anywhere in the text, because Redis up to 6.2 wraps script errors."""
     problem = explain_error_reply(TCP_CONTEXT, text)
     assert problem.kind == kind, versions
-    assert not problem.votes
     assert is_well_formed_message(problem), problem.message
 
 
@@ -209,3 +208,21 @@ def test_every_error_reply_rule_is_reachable() -> None:
     """No pattern is shadowed by earlier ones: each kind occurs among the sample errors."""
     reached = {row[0] for row in RECORDED_ERRORS} | set(HANDWRITTEN_ERRORS)
     assert {row.kind for row in ERROR_REPLY_RULES} <= reached
+
+
+@pytest.mark.parametrize(
+    ("name", "location"),
+    [("10.0.0.22:7380/0", "10.0.0.22:7380"), ("::1:7380/0", "[::1]:7380"), ("a", "b:7380")],
+)
+def test_address_of_a_dead_server_appears_once(name: str, location: str) -> None:
+    """A default name already has it."""
+    context = RedisErrorContext(name, location, "prod")
+    refusal = explain_failure(context, OSError(errno.ECONNREFUSED, "Connection refused"))
+    for problem in (refusal, explain_timeout(context, "connecting", 1000)):
+        assert problem.message.count(":7380") == 1
+
+
+@pytest.mark.parametrize("phase", ["connecting", "answering"])
+def test_timeout_is_not_answered_with_a_longer_lease(phase: str) -> None:
+    """The link may be dead. Only the doctor measures whether a server is slow."""
+    assert "lease" not in explain_timeout(TCP_CONTEXT, phase, 1000).message

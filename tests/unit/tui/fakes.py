@@ -9,8 +9,8 @@ from typing import Any
 from textual.pilot import Pilot
 
 from leader.base.snapshot import ClusterStatusView, LeadershipHistoryView
-from leader.job_history.status import JobStatusReport
-from leader.safeguards.model import SafeguardReport
+from leader.model.job_status import JobStatusReport, LateRunForecast
+from leader.problems.safeguards import SafeguardReport
 from leader.server.http import json_line
 from leader.tui.top.app import TopApp
 from leader.tui.top.following import AgentOfflineError, AgentRejectedRequestError
@@ -45,6 +45,7 @@ class FakeAgent:
         self.safeguard_report: SafeguardReport | None = None
         self.safeguard_report_if_paused: SafeguardReport | None = None
         self.attempts: dict[str, int] = {}
+        self.forecasts: tuple[LateRunForecast, ...] = ()
         self.leaders: dict[str, str] = {}
         self.calls: list[str] = []
         self.past = LeadershipHistoryView((), ())
@@ -73,6 +74,9 @@ class FakeAgent:
 
     async def run_notes(self, _job: str) -> Mapping[str, Any]:
         return {"attempts": self.attempts}
+
+    async def annotations(self, _job: str = "") -> Mapping[str, Any]:
+        return json.loads(json_line({"forecasts": self.forecasts}))
 
     async def scanned_leaders(self) -> Mapping[str, str]:
         return self.leaders

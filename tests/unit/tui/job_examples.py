@@ -2,14 +2,14 @@
 
 from dataclasses import replace
 
-from leader.alerts.problems import Problem, ProblemReport
-from leader.job_history.status import (
+from leader.model.job_status import (
     JobCrontabLineView,
     JobDisableRecord,
     JobRunSummary,
     JobStatus,
     JobStatusReport,
 )
+from leader.problems.model import Problem, ProblemReport
 
 WALL_MS = 1_795_593_130_000
 """2026-11-25, 07:52:10."""

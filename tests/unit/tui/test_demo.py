@@ -4,11 +4,14 @@ from dataclasses import replace
 
 from rich.console import Console
 
+from leader.demo.live import RECENT_TICKS
 from leader.tui.demo import (
     DemoDisplayFrame,
+    DemoGuardRow,
     DemoNodeRow,
     DemoRedisServerState,
     DemoResultRow,
+    DemoTick,
     render_frame,
     result_table,
 )
@@ -17,10 +20,16 @@ from leader.tui.table import format_plain
 VIEW = DemoDisplayFrame(
     headline="leader demo",
     lease_ms=2000,
-    nodes=[DemoNodeRow("node-1", "candidate", 41, 0, 3), DemoNodeRow("node-2", "holder", 42, 1000, 5)],
+    nodes=[DemoNodeRow("node-1", "candidate", 41, 0), DemoNodeRow("node-2", "holder", 42, 1000)],
     instances=[DemoRedisServerState("a", "up", "node-2"), DemoRedisServerState("b", "killed", "")],
-    recent=[["node-1"], [], ["node-2"], ["node-1", "node-2"]],
-    summary="4 ticks",
+    totals=[DemoGuardRow("leader-once", 4, 2, 1, 0, 1), DemoGuardRow("is-leader &&", 25, 0, 0, 25, 0)],
+    recent={
+        "leader-once": [
+            *map(DemoTick, (["node-1"], ["node-2"], ["node-1", "node-2"])),
+            DemoTick([], has_active_call=True),
+        ],
+        "is-leader &&": [DemoTick([])] * RECENT_TICKS,
+    },
     chapter="one instance killed",
     events=[f"event {number}" for number in range(20)],
 )
@@ -37,19 +46,21 @@ def rendered_lines(view: DemoDisplayFrame = VIEW) -> list[str]:
 def test_demo_shows_leader_with_term_and_remaining_lease() -> None:
     """The lease is shown as a number and as a bar."""
     (line,) = (line for line in rendered_lines() if line.startswith("node-2"))
-    assert line.split() == ["node-2", "leads", "42", "1.0s", "##########", "5"]
+    assert line.split() == ["node-2", "leads", "42", "1.0s", "##########"]
 
 
 def test_demo_shows_node_without_agent_as_down() -> None:
     """Such a node has no role."""
-    down = replace(VIEW, nodes=[DemoNodeRow("node-1", "", 0, 0, 3)])
+    down = replace(VIEW, nodes=[DemoNodeRow("node-1", "", 0, 0)], totals=[])
     (line,) = (line for line in rendered_lines(down) if line.startswith("node-1"))
     assert line.split()[:2] == ["node-1", "down"]
 
 
-def test_demo_shows_one_character_per_tick() -> None:
-    """It is the node's number, a dot for no run, or an exclamation mark for several."""
-    assert "         1.2!" in rendered_lines()
+def test_demo_shows_counts_and_one_character_per_run_for_each_guard() -> None:
+    """It is the node's number, an exclamation mark for several, a tilde while it waits, or x if lost."""
+    rows = [line.split() for line in rendered_lines()]
+    assert ["leader-once", "4", "2", "1", "0", "1", "12!~"] in rows
+    assert ["is-leader", "&&", "25", "0", "0", "25", "0", "x" * RECENT_TICKS] in rows
 
 
 def test_demo_shows_redis_servers_with_state_and_record() -> None:
@@ -58,7 +69,7 @@ def test_demo_shows_redis_servers_with_state_and_record() -> None:
     assert [line.split() for line in rendered_lines()[start : start + 3]] == [
         ["REDIS", "SERVER", "a", "b"],
         ["STATE", "up", "killed"],
-        ["RECORD", "node-2", "-"],
+        ["VOTES", "FOR", "node-2", "-"],
     ]
 
 

@@ -4,8 +4,6 @@ from dataclasses import replace
 
 import pytest
 
-from leader.alerts.problem_rules import report_from_status
-from leader.alerts.problems import ProblemReport
 from leader.base.snapshot import (
     ClusterStatusView,
     ElectionView,
@@ -14,8 +12,9 @@ from leader.base.snapshot import (
     RunView,
     StallOrClockJumpView,
 )
+from leader.problems.problem_rules import report_from_status
 from leader.tui.health import evaluate_health, format_plugin_output
-from leader.tui.verdict import NagiosCheckSeverity
+from leader.tui.verdict import NagiosCheckSeverity, Verdict
 from tests.unit.tui.examples import CLUSTER, DEFAULT, LED, instance
 
 MINUTE_MS = 60_000
@@ -25,18 +24,15 @@ ALL_HEALTHY = replace(
 )
 
 
-HealthInputs = tuple[ClusterStatusView, ProblemReport]
-
-
-def health_inputs(
+def verdict_of(
     view: ClusterStatusView = ALL_HEALTHY,
     elections: tuple[ElectionView, ...] = (DEFAULT,),
     jobs: tuple[JobView, ...] = (),
     incidents: tuple[StallOrClockJumpView, ...] = (),
-) -> HealthInputs:
-    """Return a status and its problems."""
+) -> Verdict:
+    """Return the verdict on a status."""
     view = replace(view, elections=elections)
-    return view, report_from_status(view, jobs, incidents, 1_800_000_000_000)
+    return Verdict(view, report_from_status(view, jobs, incidents, 1_800_000_000_000))
 
 
 def recovered(*jobs: JobView) -> JobView:
@@ -59,7 +55,7 @@ def clock_jump(ms_ago: int) -> StallOrClockJumpView:
 
 def test_standby_is_ok_and_names_leader() -> None:
     """Leading no election is not a fault."""
-    severity, said = evaluate_health(*health_inputs())
+    severity, said = evaluate_health(verdict_of())
     assert severity is NagiosCheckSeverity.OK
     assert said == (
         "LEADER OK - default: web-1 leads; 5 of 5 instances answer; 2 more may fail | "
@@ -69,7 +65,7 @@ def test_standby_is_ok_and_names_leader() -> None:
 
 def test_leader_reports_remaining_lease_in_performance_data() -> None:
     """The value is the shortest lease of all elections that it leads."""
-    severity, said = evaluate_health(*health_inputs(elections=(LED, DEFAULT)))
+    severity, said = evaluate_health(verdict_of(elections=(LED, DEFAULT)))
     assert severity is NagiosCheckSeverity.OK
     assert "default: this node leads" in said
     assert " led=1;;;0;2 " in said
@@ -79,22 +75,22 @@ def test_leader_reports_remaining_lease_in_performance_data() -> None:
 def test_health_line_abbreviates_many_elections() -> None:
     """Only the first few are named."""
     many = tuple(replace(DEFAULT, election=f"e{number}") for number in range(50))
-    assert "e2: web-1 leads; 47 more elections; 5 of 5" in evaluate_health(*health_inputs(elections=many))[1]
+    assert "e2: web-1 leads; 47 more elections; 5 of 5" in evaluate_health(verdict_of(elections=many))[1]
 
 
 @pytest.mark.parametrize(
     ("changed", "said"),
     [
-        (health_inputs(elections=(replace(DEFAULT, leader=""),)), "nobody leads default"),
+        (verdict_of(elections=(replace(DEFAULT, leader=""),)), "nobody leads default"),
         (
-            health_inputs(replace(ALL_HEALTHY, tolerates=-1, verdict="no majority: 2 of 5 instances answer")),
+            verdict_of(replace(ALL_HEALTHY, tolerates=-1, verdict="no majority: 2 of 5 instances answer")),
             "no majority",
         ),
     ],
 )
-def test_no_leader_and_no_majority_are_critical(changed: HealthInputs, said: str) -> None:
+def test_no_leader_and_no_majority_are_critical(changed: Verdict, said: str) -> None:
     """The exit code is 2."""
-    severity, text = evaluate_health(*changed)
+    severity, text = evaluate_health(changed)
     assert (severity, int(severity)) == (NagiosCheckSeverity.CRITICAL, 2)
     assert text.startswith(f"LEADER CRITICAL - {said}")
 
@@ -103,41 +99,39 @@ def test_no_leader_and_no_majority_are_critical(changed: HealthInputs, said: str
     ("changed", "said"),
     [
         (
-            health_inputs(CLUSTER),
+            verdict_of(CLUSTER),
             "instance e does not answer at e:6379: start it, or mend the network between",
         ),
         (
-            health_inputs(replace(ALL_HEALTHY, pause=NodePauseView("kernel", "uid 0", "", None))),
+            verdict_of(replace(ALL_HEALTHY, pause=NodePauseView("kernel", "uid 0", "", None))),
             "this node is paused: kernel",
         ),
         (
-            health_inputs(replace(ALL_HEALTHY, pause=NodePauseView("", "uid 0", "", None))),
+            verdict_of(replace(ALL_HEALTHY, pause=NodePauseView("", "uid 0", "", None))),
             "this node is paused: no reason was given",
         ),
         (
-            health_inputs(replace(ALL_HEALTHY, unfit="the disk is full")),
+            verdict_of(replace(ALL_HEALTHY, unfit="the disk is full")),
             "this node fails its health check: the disk is full",
         ),
         (
-            health_inputs(elections=(replace(DEFAULT, barred="instance a keeps another list"),) * 2),
+            verdict_of(elections=(replace(DEFAULT, barred="instance a keeps another list"),) * 2),
             "web-2 cannot become leader: instance a keeps another list (leader quorum --ssh USER@web-2)",
         ),
         (
-            health_inputs(jobs=(recovered(job("missed", MINUTE_MS)),)),
+            verdict_of(jobs=(recovered(job("missed", MINUTE_MS)),)),
             "job report had 1 missed run in the last hour, 1m ago",
         ),
         (
-            health_inputs(
-                jobs=(recovered(job("interrupted", MINUTE_MS), job("interrupted", 2 * MINUTE_MS)),)
-            ),
+            verdict_of(jobs=(recovered(job("interrupted", MINUTE_MS), job("interrupted", 2 * MINUTE_MS)),)),
             "job report had 2 interrupted runs in the last hour, 1m ago",
         ),
-        (health_inputs(incidents=(clock_jump(MINUTE_MS),)), "the wall clock jumped by 1m30s, 1m ago"),
+        (verdict_of(incidents=(clock_jump(MINUTE_MS),)), "the wall clock jumped by 1m30s, 1m ago"),
     ],
 )
-def test_degraded_state_or_recent_incident_is_warning(changed: HealthInputs, said: str) -> None:
+def test_degraded_state_or_recent_incident_is_warning(changed: Verdict, said: str) -> None:
     """Exit code 1 covers a server down, a paused or unfit node, and events of the last hour."""
-    severity, text = evaluate_health(*changed)
+    severity, text = evaluate_health(changed)
     assert (severity, int(severity)) == (NagiosCheckSeverity.WARNING, 1)
     assert text.split(" | ")[0] == f"LEADER WARNING - {said}"
 
@@ -145,37 +139,34 @@ def test_degraded_state_or_recent_incident_is_warning(changed: HealthInputs, sai
 def test_incidents_older_than_one_hour_are_ignored() -> None:
     """Operators learn to ignore an alarm that they cannot clear."""
     hour_ms = 60 * MINUTE_MS
-    old = health_inputs(
+    old = verdict_of(
         jobs=(recovered(job("missed", hour_ms), job("interrupted", hour_ms)),),
         incidents=(clock_jump(hour_ms),),
     )
-    assert evaluate_health(*old)[0] is NagiosCheckSeverity.OK
+    assert evaluate_health(old)[0] is NagiosCheckSeverity.OK
 
 
 def test_failing_job_is_warning_until_a_run_succeeds() -> None:
     """Its age does not matter. Only the first few jobs are named. Unsent notifications warn too."""
     failed, running = job("failed", 5 * 60 * MINUTE_MS), job("running", MINUTE_MS)
-    assert evaluate_health(*health_inputs(jobs=(failed,)))[0] is NagiosCheckSeverity.OK
+    assert evaluate_health(verdict_of(jobs=(failed,)))[0] is NagiosCheckSeverity.OK
     failed = replace(failed, runs=(*running.runs, *failed.runs), in_trouble=True)
-    severity, said = evaluate_health(
-        *health_inputs(jobs=tuple(replace(failed, job=name) for name in "abcde"))
-    )
+    severity, said = evaluate_health(verdict_of(jobs=tuple(replace(failed, job=name) for name in "abcde")))
     assert severity is NagiosCheckSeverity.WARNING
     assert said.startswith("LEADER WARNING - job a failed on web-1, 5h ago; job b failed")
     assert said.split(" | ")[0].endswith("; 2 more failing")
     assert (
-        "job report is failing"
-        in evaluate_health(*health_inputs(jobs=(replace(running, in_trouble=True),)))[1]
+        "job report is failing" in evaluate_health(verdict_of(jobs=(replace(running, in_trouble=True),)))[1]
     )
     assert (
         "WARNING - messages do"
-        in evaluate_health(*health_inputs(replace(ALL_HEALTHY, untold="messages do not get out")))[1]
+        in evaluate_health(verdict_of(replace(ALL_HEALTHY, untold="messages do not get out")))[1]
     )
 
 
 def test_health_lists_all_problems_most_severe_first() -> None:
     """They all fit on one line."""
-    severity, text = evaluate_health(*health_inputs(CLUSTER, elections=(replace(DEFAULT, leader=""),)))
+    severity, text = evaluate_health(verdict_of(CLUSTER, elections=(replace(DEFAULT, leader=""),)))
     assert severity is NagiosCheckSeverity.CRITICAL
     assert text.startswith("LEADER CRITICAL - nobody leads default; instance e does not answer")
 

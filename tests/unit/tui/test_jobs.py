@@ -5,13 +5,14 @@ from dataclasses import replace
 
 import pytest
 
-from leader.alerts.problems import Problem
 from leader.cli.crontab_commands import read_commands
-from leader.job_history.status import JobRunNotes, JobStatus
+from leader.model.annotations import AnnotationReport
+from leader.model.job_status import JobRunNotes, JobStatus, LateRunForecast
+from leader.problems.model import Problem
 from leader.tui.job_list import LONG_RUN_MS, JobStatusPresenter, summarize_jobs
 from leader.tui.jobs import cluster_warnings, job_details, job_notes, job_table, piped_job_table, run_table
 from leader.tui.terminal import MAX_LAYOUT_ROWS
-from leader.tui.verdict import verdict
+from leader.tui.verdict import Verdict, verdict_sentences
 from tests.unit.tui.examples import HEALTHY
 from tests.unit.tui.job_examples import FAILED, JOBS, LINE, PROBLEMS, SCHEDULED, WALL_MS
 from tests.unit.tui.rendering import render
@@ -101,7 +102,7 @@ def test_job_details_show_last_success(fields, expected) -> None:
 def test_verdict_lists_failing_jobs_before_recovered_ones() -> None:
     """The agent lists them by name."""
     problems = Problem("lost-runs", "a had 1 missed run", job="a"), Problem("failed", "b failed", job="b")
-    _, sentences = verdict(HEALTHY, replace(PROBLEMS, problems=problems))
+    sentences = verdict_sentences(Verdict(HEALTHY, replace(PROBLEMS, problems=problems)))
     assert sentences == ["job b failed", "job a had 1 missed run"]
 
 
@@ -198,12 +199,13 @@ def test_long_and_short_tables_have_the_same_layout(width: int) -> None:
     [
         ({}, "\n 0\t2 * * *  root\tbackup  'a b'\n", "backup  'a b'"),
         ({"file": "/var/spool/cron/root", "schedule": "@daily"}, "#\f\n-@daily root x", "root x"),
+        ({"file": "/var/spool/cron/crontabs/root"}, "#\n#\n#\n0 2 * * * a\n0 2 * * * b\n", "b"),
         ({}, "\nPASSWORD=secret\n", None),
         ({}, "", None),
         ({"nodes": ("web-9",)}, "\n0 2 * * * root other\n", None),
         ({}, None, None),
     ],
-    ids=["system", "user", "edited", "shortened", "other node", "FIFO"],
+    ids=["system", "user", "hidden header", "edited", "shortened", "other node", "FIFO"],
 )
 def test_commands_come_from_the_local_crontab(tmp_path, monkeypatch, changes, text, expected) -> None:
     """A missing file or a line that no longer matches shows nothing."""
@@ -217,3 +219,62 @@ def test_commands_come_from_the_local_crontab(tmp_path, monkeypatch, changes, te
     else:
         file.write_text(text)
     assert read_commands(report).get(line) == expected
+
+
+def piped_row(job: JobStatusPresenter) -> dict[str, str]:
+    """Return the cells of a job's row in the piped table, by column title."""
+    titles, cells = (line.split() for line in render(piped_job_table([job]), width=None).splitlines())
+    return dict(zip(titles, cells, strict=False))
+
+
+@pytest.mark.parametrize(
+    ("outcome", "result"), [("waits", "waiting"), ("starts", "waiting"), ("stays-missed", "missed")]
+)
+def test_missed_run_that_may_start_late_is_listed_as_waiting(outcome: str, result: str) -> None:
+    """The list and the details give the reason. Scripts still get the state of the run."""
+    miss = replace(FAILED, state="missed", code=None)
+    status = JobStatus("backup", failure=miss, recent=("missed",))
+    forecast = LateRunForecast("backup", "default", miss.started_ms, outcome, "web-3 may have started it")
+    problem = Problem(
+        "missed", "backup was missed", "warning", "default", "backup", detail=forecast.describe()
+    )
+    annotations = AnnotationReport(forecasts=(forecast, replace(forecast, election="other", outcome="")))
+    (job,) = summarize_jobs(replace(JOBS, jobs=(status,)), [problem], {}, annotations)
+    assert (job.result().text, piped_row(job)["STATE"]) == (result, "missed")
+    for parts in (job_notes([job]), job_details(job, {})):
+        assert forecast.reason in render(*parts, width=None)
+
+
+@pytest.mark.parametrize(
+    ("changes", "is_listed"),
+    [
+        ({}, True),
+        ({"cleared_ms": FAILED.started_ms - 1}, True),
+        ({"cleared_ms": FAILED.started_ms + FAILED.duration_ms}, True),
+        ({"cleared_ms": WALL_MS, "disabled": JOBS.jobs[1].disabled}, True),
+        ({"cleared_ms": WALL_MS}, False),
+    ],
+    ids=["not-cleared", "cleared-earlier", "stopped", "disabled", "cleared"],
+)
+def test_removed_job_is_listed_last_until_it_is_cleared(changes: dict, *, is_listed: bool) -> None:
+    """A disabled job stays, since it would still be disabled if its line returned."""
+    status = JobStatus("old", removed=True, last_result=FAILED, recent=("failed",), **changes)
+    report = replace(JOBS, jobs=(status, JobStatus("new")))
+    assert [job.status.job for job in summarize_jobs(report)] == (["new", "old"] if is_listed else ["new"])
+    _, job = summarize_jobs(report, with_hidden=True)
+    assert (job.result().text, piped_row(job)["STATE"]) == ("removed", "failed")
+    assert piped_row(job)["NEXT"] == ("disabled" if status.disabled else "removed")
+
+
+@pytest.mark.parametrize(
+    ("other_lines", "expected"),
+    [((), ("refused", "refused", "user-refused", "-")), ((LINE,), ("done", "done", "-", "1h"))],
+)
+def test_job_whose_user_is_no_longer_permitted_is_listed_as_refused(other_lines, expected) -> None:
+    """The problem names only the file's first such line. A job that another line still starts is fine."""
+    problem = Problem("user-refused", "", location=f"{LINE.file}:1")
+    lines, done = (replace(LINE, may_claim=False), *other_lines), replace(FAILED, state="done", code=0)
+    status = replace(SCHEDULED, lines=lines, last_result=done, recent=("done",))
+    (job,) = summarize_jobs(replace(JOBS, jobs=(status,)), [problem])
+    row = piped_row(job)
+    assert (job.result().text, row["STATE"], row["PROBLEM"], row["NEXT"]) == expected

@@ -5,13 +5,14 @@ from dataclasses import replace
 import pytest
 from rich.cells import cell_len
 
-from leader.alerts.problem_rules import report_from_status
 from leader.base.snapshot import JobView, LeadershipHistoryView, RunView, StallOrClockJumpView
+from leader.problems.problem_rules import report_from_status
 from leader.tui.job_list import summarize_jobs
 from leader.tui.top.overview import DashboardOverviewData, fair_shares, render_overview
 from leader.tui.top.past import build_timeline
 from leader.tui.top.rows import progress_bar, sparkline
 from leader.tui.top.widgets import is_utf8
+from leader.tui.verdict import Verdict
 from tests.unit.tui import examples
 from tests.unit.tui.examples import (
     CLUSTER,
@@ -36,7 +37,7 @@ def overview_data(view, past=PAST, offline_message=""):
     problems = report_from_status(view, view.jobs, (), WALL_MS)
     jobs = summarize_jobs(JOBS, problems.problems) if view.jobs else []
     return DashboardOverviewData(
-        view, LeadershipHistoryView(past, ()), jobs, problems, WALL_MS, offline_message
+        view, LeadershipHistoryView(past, ()), jobs, Verdict(view, problems), WALL_MS, offline_message
     )
 
 
@@ -52,9 +53,9 @@ def row(lines, name):
 
 
 def test_overview_header_shows_healthy_cluster() -> None:
-    """It also shows how many servers may fail, the reporting node and the time."""
+    """It also shows the reporting node and the time."""
     first = rendered_lines(ALL_HEALTHY)[0]
-    assert first.startswith(" healthy   5 of 5 instances answer; 2 more may fail ")
+    assert first.startswith("    OK     cluster prod has no problems ")
     assert first.endswith("  prod  web-2  07:52:10")
 
 

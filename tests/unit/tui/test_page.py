@@ -7,12 +7,13 @@ from html.parser import HTMLParser
 
 import pytest
 
-from leader.alerts.problems import Problem
 from leader.base.snapshot import LeadershipHistoryView, NodePauseView, StallOrClockJumpView
-from leader.claims.gap import late_nonce_prefix
-from leader.job_history.status import JobDisableRecord, JobRunNotes, JobRunSummary, JobStatus
-from leader.safeguards.model import Safeguard, SafeguardReason, SafeguardReport
+from leader.model.gap import late_nonce_prefix
+from leader.model.job_status import JobDisableRecord, JobRunNotes, JobRunSummary, JobStatus
+from leader.problems.model import Problem
+from leader.problems.safeguards import Safeguard, SafeguardReason, SafeguardReport
 from leader.tui.health import evaluate_health
+from leader.tui.verdict import Verdict
 from leader.tui.web.assets import POLICY
 from leader.tui.web.chart import MAX_BAR_PX, MAX_BARS, MIN_BAR_PX
 from leader.tui.web.model import WebPageData, WebPageQuery
@@ -161,7 +162,7 @@ def test_overview_starts_with_health_verdict(problems) -> None:
     report = replace(PROBLEMS, problems=problems)
     page = parse_page(replace(DATA, problems=report))
     severity, first = page.texts("title")[0].split()[0], page.find("header")[0].texts("p")[0]
-    assert evaluate_health(HEALTHY, report)[1].startswith(f"LEADER {severity} - {first}")
+    assert evaluate_health(Verdict(HEALTHY, report))[1].startswith(f"LEADER {severity} - {first}")
     assert page.texts("h1")[0].startswith(severity)
 
 

@@ -10,9 +10,12 @@ from pathlib import Path
 
 import pytest
 
+from leader.base.snapshot import ClusterStatusView
+from leader.problems.problem_rules import report_from_status
 from leader.tui.election import election_report
-from leader.tui.status import status_report
+from leader.tui.status_screen import piped_status, terminal_status
 from leader.tui.table import OutputPart
+from leader.tui.verdict import Verdict
 from tests.unit.tui import examples
 from tests.unit.tui.examples import CLUSTER, DEFAULT, PAST
 from tests.unit.tui.rendering import render
@@ -20,28 +23,40 @@ from tests.unit.tui.rendering import render
 SNAPSHOTS = Path(__file__).parent / "snapshots"
 WIDTHS = (60, 80, 160, None)
 LEADING = replace(PAST[0], election="reports", node="web-2")
-PAGES: dict[str, Callable[[], list[OutputPart]]] = {
-    "healthy": lambda: status_report(examples.HEALTHY),
-    "instance-down": lambda: status_report(CLUSTER),
-    "no-majority": lambda: status_report(examples.NO_MAJORITY),
-    "paused": lambda: status_report(examples.PAUSED),
-    "unfit": lambda: status_report(examples.UNFIT),
-    "nobody-leads": lambda: status_report(examples.VACANT),
-    "fifty-elections": lambda: status_report(examples.large(50, 20)),
-    "explained-candidate": lambda: election_report(CLUSTER, DEFAULT, PAST),
-    "explained-leader": lambda: election_report(examples.HEALTHY, examples.HEALTHY.elections[2], [LEADING]),
-    "explained-paused": lambda: election_report(examples.PAUSED, examples.PAUSED.elections[0], PAST),
-    "explained-no-majority": lambda: election_report(examples.NO_MAJORITY, examples.NO_MAJORITY.elections[0]),
+
+
+def status(view: ClusterStatusView, width: int | None) -> list[OutputPart]:
+    """Build `leader status` for a terminal, or for a pipe if there is no width."""
+    verdict = Verdict(view, report_from_status(view, (), (), 0))
+    return (terminal_status if width else piped_status)(verdict, (), None)
+
+
+PAGES: dict[str, Callable[[int | None], list[OutputPart]]] = {
+    "healthy": lambda width: status(examples.HEALTHY, width),
+    "instance-down": lambda width: status(CLUSTER, width),
+    "no-majority": lambda width: status(examples.NO_MAJORITY, width),
+    "paused": lambda width: status(examples.PAUSED, width),
+    "unfit": lambda width: status(examples.UNFIT, width),
+    "nobody-leads": lambda width: status(examples.VACANT, width),
+    "fifty-elections": lambda width: status(examples.large(50, 20), width),
+    "explained-candidate": lambda _width: election_report(CLUSTER, DEFAULT, PAST),
+    "explained-leader": lambda _width: election_report(
+        examples.HEALTHY, examples.HEALTHY.elections[2], [LEADING]
+    ),
+    "explained-paused": lambda _width: election_report(examples.PAUSED, examples.PAUSED.elections[0], PAST),
+    "explained-no-majority": lambda _width: election_report(
+        examples.NO_MAJORITY, examples.NO_MAJORITY.elections[0]
+    ),
 }
 
 
 @pytest.mark.parametrize("name", PAGES)
 def test_status_output_matches_snapshot(name: str) -> None:
     """No line exceeds the width."""
-    path, parts = SNAPSHOTS / f"{name}.txt", PAGES[name]()
+    path = SNAPSHOTS / f"{name}.txt"
     text = ""
     for width in WIDTHS:
-        page = render(*parts, width=width)
+        page = render(*PAGES[name](width), width=width)
         assert width is None or all(len(line) <= width for line in page.splitlines())
         text += f"=== {f'{width} columns' if width else 'piped'}\n\n{page}\n"
     if os.environ.get("LEADER_TEST_REWRITE"):

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from leader.base.snapshot import LeadershipHistoryView
+from leader.model.job_status import LateRunForecast
 from leader.tui.top.app import OFFLINE_MESSAGE
 from tests.support.polling import eventually
 from tests.unit.tui.examples import CLUSTER, DEFAULT, HEALTHY, NO_MAJORITY, PAST, node
@@ -215,6 +216,21 @@ async def test_run_key_runs_selected_job_after_confirmation(monkeypatch: pytest.
     assert agent.calls == ["run send-mails default"]
 
 
+async def test_job_dialog_shows_the_forecast_of_its_own_election() -> None:
+    """A job of the same name in another election has another one."""
+    agent = FakeAgent(HEALTHY)
+    agent.job_report = replace(JOBS, jobs=JOBS.jobs[-1:])
+    agent.forecasts = (
+        LateRunForecast("send-mails", "other", 0, "starts"),
+        LateRunForecast("send-mails", "default", 0, "waits", "no node leads"),
+    )
+    app = top(agent)
+    async with app.run_test(size=(120, 24)) as pilot:
+        await shows(pilot, app, "send-mails")
+        await pilot.press("5", "enter")
+        await shows(pilot, app, "it is waiting to start late, because no node leads")
+
+
 async def test_events_pane_lists_job_failures_of_the_overview() -> None:
     """They come from the job history, because the event stream has only this node's events."""
     app = top(FakeAgent(HEALTHY))
@@ -260,7 +276,7 @@ async def test_top_dims_last_state_while_agent_is_offline_and_recovers() -> None
         agent.go_offline()
         await shows(pilot, app, OFFLINE_MESSAGE, "default ")
         assert app.query_one("#overview").dimmed
-        await eventually(lambda: "healthy" not in screen(app))
+        await eventually(lambda: "nobody leads" not in screen(app))
         await pilot.press("1")
         await shows(pilot, app, OFFLINE_MESSAGE, "default ")
         assert app.query_one("#pane").dimmed

@@ -11,6 +11,26 @@
   ansible.builtin.apt:
     deb: /var/cache/leader.deb
 
+- name: List the keys in the node's configuration
+  ansible.builtin.command:
+    argv: [grep, -oP, '^\s*\K[a-z_.]+(?=\s*=)', /etc/leader/leader.toml]
+  register: leader_current_keys
+  changed_when: false
+  failed_when: false # a new node has no file
+  check_mode: false
+
+- name: Refuse to remove settings that were made on the node
+  ansible.builtin.assert:
+    that: leader_remove_settings | bool or not leader_lost_keys
+    fail_msg: >-
+      The role would remove {{ leader_lost_keys | join(", ") }} from /etc/leader/leader.toml.
+      Add them to the role's variables, or set leader_remove_settings to true.
+    quiet: true
+  vars:
+    leader_key_pattern: '(?m)^\s*([a-z_.]+)\s*='
+    leader_new_keys: "{{ lookup('template', 'leader.toml.j2') | regex_findall(leader_key_pattern) }}"
+    leader_lost_keys: "{{ leader_current_keys.stdout_lines | difference(leader_new_keys) }}"
+
 - name: Keep the password for the agent
   ansible.builtin.copy:
     content: "{{ leader_password }}"
@@ -27,9 +47,10 @@
     src: leader.toml.j2
     dest: /etc/leader/leader.toml
     owner: root
-    group: root
-    mode: "0644"
+    group: leader
+    mode: "{{ '0640' if leader_on_trouble else '0644' }}" # an alert command may contain a secret
     validate: leader config check --config %s
+  diff: "{{ ansible_diff_mode and not leader_on_trouble }}"
   notify: Reload leader
 
 - name: Start the agent

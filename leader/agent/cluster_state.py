@@ -1,0 +1,95 @@
+"""The snapshot of the cluster that `ClusterView.state` returns."""
+
+from functools import cache
+
+from leader.agent.features import AgentFeatures
+from leader.base import clock
+from leader.base.snapshot import ClusterStatusView
+from leader.job_history.service import JobManagementService
+from leader.membership.entry import (
+    ALERTS,
+    ALERTS_V3,
+    CONFIG_REFUSED,
+    CRON_FAILOVER,
+    FAILED_PREFIX,
+    INVENTORY,
+    JOB_CONTROL,
+    LINE_HISTORY,
+    QUORUM_CHANGE,
+    SAFEGUARDS,
+)
+from leader.membership.registry import NodeRegistry
+from leader.model.cluster_state import ClusterState, NodeConditions
+from leader.model.cron_readiness import CronReadiness
+from leader.model.view import ClusterView
+from leader.records.store import SharedRecordStore
+
+NODE_RETURN_TIMEOUT_NS = 5 * clock.MINUTE_NS
+"""How long the alerts of a deregistered node stay open. It allows for a reboot."""
+
+
+def read_cluster_state(  # noqa: PLR0913 - the snapshot covers all components
+    cluster: ClusterView,
+    status: ClusterStatusView,
+    rejection: str,
+    *,
+    registry: NodeRegistry,
+    records: SharedRecordStore,
+    jobs: JobManagementService,
+    features: AgentFeatures,
+) -> ClusterState:
+    """Collect the snapshot. `rejection` is the reason why the Redis servers reject this node, if they do."""
+    disables = ((name.partition(":"), disable) for name, disable in jobs.history.disables.items())
+    return ClusterState(
+        view=status,
+        now_ms=clock.wall_ms(),
+        alive=cluster.alive(),
+        jobs=jobs.history.histories(),
+        incidents=features.leadership_history.call(lambda parts: parts.history.incidents(), ()),
+        leaderships=cache(features.leaderships),
+        inventories=cluster.inventories(),
+        recently_seen=registry.seen_since(clock.now_ns() - NODE_RETURN_TIMEOUT_NS),
+        last_seen_ms_ago=registry.last_seen_ms_ago(clock.now_ns()),
+        disables={(job, election): disable for (job, _, election), disable in disables if disable},
+        removed_jobs=jobs.removed_jobs,
+        run_details=jobs.run_control.find_details,
+        has_output=jobs.has_output,
+        late_run_forecast=cache(features.late_run_forecast),
+        unconfirmed_misses=features.job_history.call(lambda parts: parts.misses.jobs(), []),
+        cron_faults=features.cron_failover.call(lambda cron: cron.readiness.faults(), []),
+        storage_problem=records.problem,
+        limit_warning=jobs.limit_warning(),
+        outdated_nodes=cluster.nodes_without(JOB_CONTROL),
+        nodes_without_line_history=cluster.nodes_without(LINE_HISTORY),
+        conditions=_conditions(status, rejection, registry, features),
+        nodes_without_safeguards=cluster.nodes_without(SAFEGUARDS),
+        nodes_without_v3_alerts=cluster.nodes_without(ALERTS_V3),
+        is_synced=records.has_synced,
+        nodes_unable_to_check=cluster.nodes_with_failed(ALERTS, INVENTORY),
+        is_cron_state_complete=not cluster.nodes_with_failed(INVENTORY, CRON_FAILOVER),
+    )
+
+
+def _conditions(
+    status: ClusterStatusView, rejection: str, registry: NodeRegistry, features: AgentFeatures
+) -> dict[str, NodeConditions]:
+    accepted_generation = None if rejection else status.generation
+    conditions = {
+        node: NodeConditions(
+            entry.rejection(accepted_generation),
+            QUORUM_CHANGE in entry.features,
+            entry.marked(FAILED_PREFIX),
+            entry.contends,
+            CONFIG_REFUSED in entry.features,
+            entry.started_ms,
+            [name for name, cron in (entry.readiness or {}).items() if cron.state is CronReadiness.READY],
+        )
+        for node, (_, entry) in registry.nodes().items()
+    }
+    # This node's own entry may be out of date or missing.
+    conditions[status.node] = conditions.get(status.node, NodeConditions())._replace(
+        rejection=rejection,
+        is_changing_quorum=bool(status.changes),
+        failed_features=tuple(features.failed()),
+    )
+    return conditions

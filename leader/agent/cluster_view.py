@@ -1,0 +1,105 @@
+"""The one implementation of `ClusterView` and `ClaimClusterView`, whose methods are documented there."""
+
+from collections.abc import Callable, Mapping
+
+from leader.agent.features import AgentFeatures
+from leader.base import clock
+from leader.config.model import Config
+from leader.election.rules.calls import LeaseHolder, LeaseRecordVersion, LeaseState
+from leader.election.rules.elector import Elector
+from leader.election.rules.events import NS_PER_MS
+from leader.election.worker_group import RedisWorkerGroup
+from leader.membership.entry import FAILED_PREFIX
+from leader.membership.registry import NodeRegistry
+from leader.model.cluster_state import ClusterState
+from leader.model.cron_readiness import CronHandoverBlock
+from leader.model.inventory import NodeCronSnapshot
+
+MAX_SILENCE_LEASES, MIN_SILENCE_NS = 3, 8_000_000_000
+"""How long a job may still be running on a silent node: a crashed agent is usually restarted."""
+
+
+class AgentClusterView:
+    """Answers queries about the cluster from the agent's components, at the time of each call."""
+
+    def __init__(
+        self,
+        config: Config,
+        electors: Mapping[str, Elector],
+        servers: RedisWorkerGroup,
+        registry: NodeRegistry,
+        features: AgentFeatures,
+        read_state: Callable[[], ClusterState],
+    ) -> None:
+        self._node = config.node.name
+        self._lease_ns = config.quorum.held_lease_ms * NS_PER_MS
+        self._electors = electors
+        self._servers = servers
+        self._registry = registry
+        self._features = features
+        self._read_state = read_state
+
+    # The election.
+
+    def holder(self, election: str) -> LeaseHolder | None:
+        elector = self._electors.get(election)
+        leads = elector is not None and elector.leads(clock.now_ns())
+        return elector.tenure.holder if leads and elector and elector.tenure else None
+
+    def leading_term(self, election: str) -> int:
+        holder = self.holder(election)
+        return holder.term if holder else 0
+
+    def responding(self) -> frozenset[str]:
+        return self._servers.responding()
+
+    def recreated_records(self) -> frozenset[tuple[str, LeaseRecordVersion]]:
+        return frozenset(
+            (tracker.name, tracker.record.version)
+            for elector in self._electors.values()
+            for tracker in elector.election_state.trackers.values()
+            if tracker.record is not None and tracker.record.state is LeaseState.FRESH
+        )
+
+    # The nodes.
+
+    def alive(self) -> frozenset[str]:
+        now = clock.now_ns()
+        seen = {node for node, (at, _) in self._registry.nodes().items() if now - at < self._lease_ns}
+        return frozenset(seen | {self._node})
+
+    def recently_seen(self) -> frozenset[str]:
+        silence_ns = max(MAX_SILENCE_LEASES * self._lease_ns, MIN_SILENCE_NS)
+        return self._registry.seen_since(clock.now_ns() - silence_ns) | {self._node}
+
+    def version_of(self, node: str) -> str:
+        _, entry = self._registry.nodes().get(node, (0, None))
+        return entry.version if entry else ""
+
+    def nodes_with(self, feature: str) -> set[str]:
+        nodes = self._registry.nodes().items()
+        # This node's own entry may be out of date, or from before its upgrade.
+        return {node for node, (_, entry) in nodes if feature in entry.features} - {self._node}
+
+    def nodes_without(self, feature: str) -> set[str]:
+        return self._registry.nodes().keys() - self.nodes_with(feature) - {self._node}
+
+    def nodes_with_failed(self, *features: str) -> set[str]:
+        nodes = {node for feature in features for node in self.nodes_with(FAILED_PREFIX + feature)}
+        if any(feature in self._features.failed() for feature in features):
+            nodes.add(self._node)
+        return nodes & self.alive()
+
+    # The features.
+
+    def inventories(self) -> Mapping[str, NodeCronSnapshot]:
+        return self._features.inventories()
+
+    def known_inventories(self) -> Mapping[str, NodeCronSnapshot] | None:
+        return self._features.known_inventories()
+
+    def handover_block(self, election: str) -> CronHandoverBlock | None:
+        return self._features.cron_failover.call(lambda cron: cron.readiness.handover_block(election), None)
+
+    def state(self) -> ClusterState:
+        return self._read_state()

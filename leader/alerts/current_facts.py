@@ -1,0 +1,85 @@
+"""The facts that a notification gets when it is sent, which may be long after its alert was stored."""
+
+from collections.abc import Container, Sequence
+from dataclasses import replace
+
+from leader.alerts.notification_policy import Notification
+from leader.alerts.resolution import find_resolution
+from leader.base.steps import Steps
+from leader.model.cluster_state import ClusterState
+from leader.model.job_status import LateRunForecast
+from leader.problems.model import FAILURE_KINDS, Problem, ProblemKind
+from leader.problems.outages import INTERRUPTED, find_outage
+
+
+def with_current_facts(
+    state: ClusterState, notifications: Sequence[Notification], detected: Container[tuple[str, ...]]
+) -> Steps[list[Notification]]:
+    """Add each notification's outage, its current forecast, and the end of its job's failure.
+
+    `detected` has the keys of the current problems.
+    """
+    updated, outage_times = [], {}
+    for index, notification in enumerate(notifications):
+        problem = notification.alert.problem
+        updated.append(notification)
+        with state.isolate_job((problem.job, problem.election)):
+            if problem.kind in FAILURE_KINDS and problem.key not in detected:
+                updated[index] = _with_resolution(state, notification)
+            updated[index] = _with_current_forecast(state, updated[index])
+            if at_ms := _possible_outage_ms(state, notification):
+                outage_times[index] = at_ms
+        yield
+    if not outage_times:
+        return updated
+    # The search visits every job, so it is made only for the latest time.
+    latest = max(outage_times, key=outage_times.__getitem__)
+    election = updated[latest].alert.problem.election or state.view.elections[0].election
+    outage = yield from find_outage(state, election, outage_times[latest])
+    if outage is None:
+        return updated
+    interrupted = set(outage.jobs.get(INTERRUPTED, ()))
+    for index, notification in enumerate(updated):
+        problem = notification.alert.problem
+        was_interrupted = problem.kind == ProblemKind.INTERRUPTED and notification.reports_problem
+        if outage.covers(outage_times.get(index, 0)) or (was_interrupted and problem.job in interrupted):
+            updated[index] = notification._replace(outage=outage)
+    return updated
+
+
+def forecast_of(state: ClusterState, problem: Problem) -> LateRunForecast | None:
+    """Return whether the run of a problem will start late, if it is a miss that may be caught up."""
+    if problem.kind != ProblemKind.MISSED:
+        return None
+    forecast = state.late_run_forecast((problem.job, problem.election))
+    # An undelivered alert may be about an earlier miss.
+    return forecast if forecast is not None and forecast.tick_ms <= problem.at_ms else None
+
+
+def _with_current_forecast(state: ClusterState, notification: Notification) -> Notification:
+    alert = notification.alert
+    forecast = None if alert.resolution else forecast_of(state, alert.problem)
+    if forecast is None and not alert.problem.forecast:
+        return notification
+    problem = replace(alert.problem, detail=forecast.describe() if forecast else "")
+    return notification._replace(alert=replace(alert, problem=problem))
+
+
+def _with_resolution(state: ClusterState, notification: Notification) -> Notification:
+    # No alert is resolved in the first minute after an outage, although its job may have succeeded.
+    alert = notification.alert
+    if alert.resolution or not (resolution := find_resolution(state, alert.problem)):
+        return notification
+    return notification._replace(alert=replace(alert, resolution=resolution, resolved_ms=state.now_ms))
+
+
+def _possible_outage_ms(state: ClusterState, notification: Notification) -> int:
+    """Return a time at which an outage would explain the notification, or 0."""
+    alert, problem = notification.alert, notification.alert.problem
+    if problem.kind in (ProblemKind.NO_MAJORITY, ProblemKind.NO_LEADER):
+        return alert.raised_ms if alert.resolution else 0
+    if problem.kind == ProblemKind.LATE_START:
+        job = state.jobs.get((problem.job, problem.election))
+        run = job.find(problem.run) if job else None
+        return run.tick_ms if run else 0
+    return problem.at_ms if problem.kind == ProblemKind.MISSED and notification.reports_problem else 0

@@ -1,0 +1,52 @@
+"""The alerts about jobs that no current problem shows: late starts, and failures that are already over."""
+
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+
+from leader.alerts.notification_policy import Alert
+from leader.alerts.resolution import is_refuted_miss
+from leader.model.cluster_state import ClusterState
+from leader.model.job_history import JobHistory
+from leader.problems.job_problems import failure_problem, late_start_event
+from leader.problems.model import FAILURE_KINDS, Problem, ProblemKind
+
+AlertLookup = Callable[[Problem], Alert | None]
+"""Returns the stored alert with a problem's key."""
+
+
+def late_start_alerts(
+    state: ClusterState, job: JobHistory, find: AlertLookup, since_ms: int
+) -> Iterator[Alert]:
+    """Yield the alerts that a late start changes. Its event replaces the recovery of the miss."""
+    event = late_start_event(state, job)
+    if event is None:
+        return
+    reported = find(event)
+    if reported is None or reported.problem.run != event.run:
+        yield reported.reopened(event, state.now_ms) if reported else Alert(event, state.now_ms)
+    # An earlier failure keeps the alert open until the job succeeds.
+    if job.failure is not None and job.failure.nonce != event.run:
+        return
+    miss = find(replace(event, kind=ProblemKind.MISSED))
+    if miss is not None and not miss.is_closed and is_refuted_miss(state, miss.problem):
+        yield miss.withdrawn(since_ms) if miss.is_unsent else miss.superseded(state.now_ms)
+
+
+def overtaken_failure(
+    state: ClusterState, job: JobHistory, find: AlertLookup, since_ms: int
+) -> Problem | None:
+    """Return the unreported failure of a job that succeeded again before the failure was noticed.
+
+    Such a failure can still be found because a job's history always keeps the last failed run.
+    """
+    if not job.failures or job.failure is not None:
+        return None
+    name, election = job.key
+    run = max(job.failures, key=lambda run: run.ended_ms)
+    alert = find(Problem(run.state, "", election=election, job=name))
+    known_ms = alert.problem.at_ms if alert else since_ms
+    # The alert has the displayed time. After a wrong clock, only positions in the history are comparable.
+    reported = job.find(alert.problem.run) if alert else None
+    if reported is not None and reported.state in FAILURE_KINDS:
+        known_ms = reported.ended_ms
+    return failure_problem(state, job, run) if run.ended_ms > known_ms and not state.is_removed(job) else None

@@ -1,0 +1,125 @@
+"""Setting and ending mutes, and the routes for that.
+
+This is not part of the supervised feature, so it also works while alerts are down on this node.
+"""
+
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+
+from leader.alerts.mute_policy import MUTE_KEY, MuteEntries, MuteEntry, merge_mutes
+from leader.alerts.mute_records import MAX_USER_CHARS, MUTE_SCHEMA
+from leader.base import clock
+from leader.base.event_bus import AgentEventBus
+from leader.base.sanitize import printable
+from leader.errors import Refused
+from leader.membership.entry import MUTES
+from leader.model.job_status import MAX_REASON_CHARS
+from leader.model.mutes import MAX_MUTE_MS, MAX_MUTED_JOBS, Mute, MuteChangeResult
+from leader.model.view import ClusterView
+from leader.records.store import SharedRecordStore
+from leader.server.http import HttpRequest, HttpResponse, deferred, error_response, json_response
+from leader.server.peers import PeerCredentials, user_name
+from leader.server.permissions import ApiPermissions
+from leader.server.request_body import BadRequestError, JsonRequestBody
+from leader.server.router import FeatureRoutes
+
+
+class MuteService:
+    """Changes the cluster's mutes. An empty `job` means the whole cluster."""
+
+    def __init__(self, records: SharedRecordStore, event_bus: AgentEventBus, cluster: ClusterView) -> None:
+        self.table = records.table(MUTE_SCHEMA)
+        self._records = records
+        self._event_bus = event_bus
+        self._cluster = cluster
+
+    def active(self, now_ms: int) -> tuple[Mute, ...]:
+        """Return the mutes that apply now, sorted by job."""
+        return tuple(entry.mute for entry in self._entries() if entry.is_active(now_ms))
+
+    async def mute(self, job: str, for_ms: int, reason: str, peer: PeerCredentials) -> MuteChangeResult:
+        """Mute the alerts from now on, in place of an earlier mute of the same job.
+
+        Raises:
+            Refused: too many jobs are muted, or the records cannot be read from a majority.
+        """
+        await self._records.sync_before_change()
+        now_ms = clock.wall_ms()
+        other_jobs = {entry.mute.job for entry in self._unexpired(now_ms)} - {"", job}
+        if job and len(other_jobs) >= MAX_MUTED_JOBS:
+            raise Refused(
+                f"at most {MAX_MUTED_JOBS} jobs can be muted: end another mute, or mute the whole cluster"
+            )
+        user = printable(user_name(peer.uid))[:MAX_USER_CHARS]
+        version = max([now_ms, *(entry.version + 1 for entry in self._entries() if entry.mute.job == job)])
+        self._store([MuteEntry(Mute(job, now_ms, now_ms + for_ms, reason, user), version)])
+        self._event_bus.publish("alerts-muted", "alerts were muted", job=job, uid=peer.uid, pid=peer.pid)
+        return await self._commit(changed=True)
+
+    async def unmute(self, job: str, peer: PeerCredentials) -> MuteChangeResult:
+        """End a job's mute, or all mutes if `job` is empty.
+
+        Raises:
+            Refused: the records cannot be read from a majority.
+        """
+        await self._records.sync_before_change()
+        now_ms = clock.wall_ms()
+        ended = [entry.cancelled(now_ms) for entry in self._unexpired(now_ms) if job in ("", entry.mute.job)]
+        if ended:
+            self._store(ended)
+            self._event_bus.publish("alerts-unmuted", "a mute was ended", job=job, uid=peer.uid, pid=peer.pid)
+        return await self._commit(changed=bool(ended))
+
+    def _entries(self) -> MuteEntries:
+        return self.table.get(MUTE_KEY, ())
+
+    def _unexpired(self, now_ms: int) -> list[MuteEntry]:
+        """Return the active mutes, and those that a wrong clock has dated ahead."""
+        return [entry for entry in self._entries() if not entry.is_cancelled and entry.mute.until_ms > now_ms]
+
+    def _store(self, entries: Sequence[MuteEntry]) -> None:
+        self.table.put(MUTE_KEY, merge_mutes(self._entries(), entries))
+
+    async def _commit(self, *, changed: bool) -> MuteChangeResult:
+        warning, now_ms = await self._records.commit_change(), clock.wall_ms()
+        return MuteChangeResult(
+            changed, warning, now_ms, self.active(now_ms), tuple(sorted(self._cluster.nodes_without(MUTES)))
+        )
+
+
+MuteAction = Callable[[JsonRequestBody, PeerCredentials], Awaitable[MuteChangeResult]]
+
+
+def register_mute_routes(routes: FeatureRoutes, service: MuteService, permissions: ApiPermissions) -> None:
+    """Register the routes that set and end a mute."""
+
+    async def mute(body: JsonRequestBody, peer: PeerCredentials) -> MuteChangeResult:
+        for_ms = body.number("for_ms", 0, MAX_MUTE_MS)
+        if not for_ms:
+            raise BadRequestError("for_ms must be given, and be more than 0")
+        return await service.mute(_job_of(body), for_ms, body.text("reason", MAX_REASON_CHARS), peer)
+
+    async def unmute(body: JsonRequestBody, peer: PeerCredentials) -> MuteChangeResult:
+        return await service.unmute(_job_of(body), peer)
+
+    def handle(action: MuteAction, request: HttpRequest) -> HttpResponse:
+        denial = permissions.control_denial_reason(request.peer)
+        if request.peer is None or denial:
+            return permissions.deny(request, denial)
+        return deferred(partial(_respond, action, request.body, request.peer))
+
+    routes.post("/v1/mute", partial(handle, mute), reason="needs permission")
+    routes.post("/v1/unmute", partial(handle, unmute), reason="needs permission")
+
+
+def _job_of(body: JsonRequestBody) -> str:
+    return body.name("job", "") if body.has("job") else ""
+
+
+async def _respond(action: MuteAction, body: bytes, peer: PeerCredentials) -> HttpResponse:
+    try:
+        return json_response(200, await action(JsonRequestBody(body), peer))
+    except BadRequestError as error:
+        return error_response(400, str(error))
+    except Refused as error:
+        return error_response(409, str(error))

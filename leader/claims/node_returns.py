@@ -1,0 +1,29 @@
+"""The nodes that have just returned from a restart, a crash or a lost connection.
+
+Such a node registers at once, but needs some seconds to find out which of its runs have ended meanwhile.
+Until it has reported them, a run that is stored as running is no reason to skip the next one.
+"""
+
+from collections.abc import Collection, Mapping
+
+from leader.election.rules.events import Instant
+
+
+class NodeReturnTracker:
+    """Derive the last absence of each live node from periodic samples of the live nodes."""
+
+    def __init__(self, now: Instant, report_timeout_ns: int) -> None:
+        """`report_timeout_ns` is the time within which a returned node has reported its interrupted runs."""
+        self._report_timeout_ns = report_timeout_ns
+        self._sampled_at = now
+        self._absent_at: dict[str, Instant] = {}
+
+    def sample(self, alive: Collection[str], now: Instant, *, has_majority: bool) -> Mapping[str, Instant]:
+        """Record the live nodes. Return those that have just returned, with the time of their absence."""
+        if has_majority:
+            self._absent_at = {node: self._absent_at.get(node, self._sampled_at) for node in alive}
+        else:
+            # No report can be stored, so even a live node counts as absent.
+            self._absent_at = dict.fromkeys(alive, now)
+        self._sampled_at = now
+        return {node: at for node, at in self._absent_at.items() if now - at < self._report_timeout_ns}

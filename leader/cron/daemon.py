@@ -1,0 +1,119 @@
+"""Find and watch this machine's cron daemon.
+
+Only processes of root or this user in this PID namespace count: anyone can name a process `cron`, and a host
+also sees the daemons of its containers.
+"""
+
+import contextlib
+import os
+from collections.abc import Collection, Iterator
+from itertools import pairwise
+
+import psutil
+
+from leader.base import clock
+from leader.base.paths import CRON_SPOOLS
+from leader.model.inventory import CronDaemonObservation
+
+CRON_NAMES = frozenset({"cron", "crond"})
+OTHER_SCHEDULERS = frozenset({"supercronic", "fcron", "go-crond", "yacron", "mcron", "bcron-sched"})
+MAX_PROC_BYTES = 65_536
+TICK_NS = clock.SECOND_NS // os.sysconf("SC_CLK_TCK")
+"""The unit of process start times, which count from the boot. Source: proc(5)."""
+
+
+class CronDaemonMonitor:
+    """Monitor of whether the cron daemon is running. It caches the daemon's PID to keep checks cheap."""
+
+    def __init__(self) -> None:
+        self.daemon: CronDaemonObservation | None = None
+        """The daemon that the last check found."""
+        self._start_time = b""
+
+    def is_running(self) -> bool | None:
+        """Return whether a cron daemon runs now, or None if /proc hides other users' processes."""
+        pid = self.daemon.pid if self.daemon else 0
+        if not pid or _start_time(pid) != self._start_time:
+            pid = next((process.pid for process, _ in _cron_daemons()), 0)
+            self._start_time = _start_time(pid)
+        if not self._start_time:
+            self.daemon = None
+            return False if _read_proc(1, "comm") else None
+        age_ms = max(0, clock.now_ns() - int(self._start_time) * TICK_NS) // clock.MILLISECOND_NS
+        now_ms = clock.wall_ms()
+        self.daemon = CronDaemonObservation(pid, now_ms - age_ms, now_ms)
+        return True
+
+
+def has_unknown_scheduler() -> bool:
+    """Return whether a running scheduler reads crontabs from outside the standard cron directories."""
+    options = (pair for _, command in _cron_daemons() for pair in pairwise(command))
+    directories = {value.rstrip("/") for option, value in options if option == "-c" and value[:1] != "-"}
+    return bool(directories - set(CRON_SPOOLS)) or any(_processes(OTHER_SCHEDULERS))
+
+
+def cron_time_zone() -> str | None:
+    """Return the cron daemon's `TZ` variable, or None if no daemon's environment is readable."""
+    for process, _ in _cron_daemons():
+        with contextlib.suppress(psutil.Error, OSError):
+            return str(process.environ().get("TZ", ""))
+    return None
+
+
+def _cron_daemons() -> Iterator[tuple[psutil.Process, list[str]]]:
+    """Yield each cron daemon and its command line.
+
+    Child processes, which are named CRON or CROND and can outlive the daemon, are skipped.
+    """
+    for process, command in _processes({*CRON_NAMES, "busybox"}):
+        if any(word.rpartition("/")[2] in CRON_NAMES for word in command[:2]):
+            yield process, command
+
+
+def _processes(names: Collection[str]) -> Iterator[tuple[psutil.Process, list[str]]]:
+    """Yield each process whose name is in `names`, with its command line.
+
+    Only processes in this PID namespace count, and they must belong to root or the current user.
+    """
+    try:
+        pids = psutil.pids()
+    except (OSError, IndexError):  # /proc is missing or empty
+        return
+    for pid in pids:
+        if os.fsdecode(_read_proc(pid, "comm")).strip() in names and _shares_pid_namespace(pid):
+            with contextlib.suppress(psutil.Error, OSError):
+                process = psutil.Process(pid)
+                if process.uids().real in (0, os.geteuid()):
+                    yield process, process.cmdline()
+
+
+def _shares_pid_namespace(pid: int) -> bool:
+    """Return whether a process is in the same PID namespace as this one.
+
+    If its namespace cannot be inspected, treat namespaces with the same nesting depth as equal.
+    """
+    try:
+        return os.path.samefile(f"/proc/{pid}/ns/pid", "/proc/self/ns/pid")  # noqa: PTH121 - two strings
+    except OSError:
+        return _namespace_depth(pid) == _namespace_depth("self")
+
+
+def _namespace_depth(pid: int | str) -> int:
+    return len(_read_proc(pid, "status").partition(b"\nNSpid:")[2].partition(b"\n")[0].split())
+
+
+def _start_time(pid: int) -> bytes:
+    """Return a process's start time from /proc, for detecting PID reuse; "" if the process has ended."""
+    fields = _read_proc(pid, "stat").rpartition(b")")[2].split()
+    return fields[19] if fields and fields[0] not in b"ZX" else b""
+
+
+def _read_proc(pid: int | str, name: str) -> bytes:
+    try:
+        descriptor = os.open(f"/proc/{pid}/{name}", os.O_RDONLY)
+        try:
+            return os.read(descriptor, MAX_PROC_BYTES)
+        finally:
+            os.close(descriptor)
+    except OSError:
+        return b""

@@ -1,0 +1,73 @@
+"""Run a crontab line late: with cron's checks before it, and cron's mail after it."""
+
+import contextlib
+import os
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import IO
+
+import psutil
+
+from leader.cron.daemon import CRON_NAMES
+from leader.cron.job_context import JobContext, job_context, uses_pam
+from leader.cron.job_lines import LocalJobCrontabLine, cron_root
+from leader.cron.mail import CronMail, cron_mail
+from leader.cron.manual_run import run_line, split_command
+from leader.cron.pam import check_account
+from leader.errors import Refused
+
+
+def is_started_by_cron() -> bool:
+    """Return whether this process belongs to a crontab line. Cron gives each line a process group."""
+    with contextlib.suppress(psutil.Error, OSError, ValueError):
+        daemon = psutil.Process(psutil.Process(os.getpgrp()).ppid())
+        names = {daemon.name()} if daemon.name() != "busybox" else set(daemon.cmdline()[:2])
+        return not CRON_NAMES.isdisjoint(names) and daemon.uids().real in (0, os.geteuid())
+    return False
+
+
+def run_late_line(local: LocalJobCrontabLine, tick_ms: int, *, inherits_from_cron: bool) -> int:
+    """Run a line for its scheduled time `tick_ms`, and return its exit code.
+
+    Raises:
+        Refused: cron would not run the line, it cannot be started, or its output was lost.
+    """
+    context = job_context(local, is_started_by_cron=inherits_from_cron)
+    # For any other caller, cron has just checked the account.
+    if os.geteuid() == 0 and uses_pam(local, context.account):
+        check_account(cron_root(), local.cron, context.account.pw_name)
+    option = f"--late={tick_ms}"
+    mail = None if os.isatty(1) else cron_mail(local, context, split_command(local, "")[0])
+    if mail is None:
+        return run_line(local, option, context)
+    try:
+        return _run_and_mail(local, option, context, mail)
+    except OSError as error:
+        raise Refused(f"its output cannot be stored for the mail: {error}") from None
+
+
+def _run_and_mail(local: LocalJobCrontabLine, option: str, context: JobContext, mail: CronMail) -> int:
+    with tempfile.TemporaryFile() if mail.command else Path(os.devnull).open("wb") as output:
+        with _redirected_output(output):
+            code = run_line(local, option, context)
+        is_wanted = code != 0 or not local.line.entry.mails_only_failures
+        if is_wanted and os.fstat(output.fileno()).st_size:
+            # A background process may still write, and would move the offset of a shared descriptor.
+            with Path(f"/proc/self/fd/{output.fileno()}").open("rb") as body:
+                mail.send(body, context)
+    return code
+
+
+@contextlib.contextmanager
+def _redirected_output(file: IO[bytes]) -> Iterator[None]:
+    """Send this process's stdout and stderr to a file."""
+    originals = {stream: os.dup(stream) for stream in (1, 2)}
+    try:
+        for stream in originals:
+            os.dup2(file.fileno(), stream)
+        yield
+    finally:
+        for stream, original in originals.items():
+            os.dup2(original, stream)
+            os.close(original)

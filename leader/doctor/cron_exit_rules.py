@@ -1,0 +1,183 @@
+"""Rules for wrappers and final commands that replace the exit code of a failed job with 0."""
+
+import re
+from collections.abc import Iterator
+from itertools import pairwise
+
+from leader.base.shell_parser import (
+    CompoundShellCommand,
+    ShellCommandList,
+    ShellPipeline,
+    SimpleShellCommand,
+    TextEdit,
+)
+from leader.cron.guarded_lines import ParsedShellLine, command_name, program_words, simple_commands
+from leader.cron.parser import ParsedCrontab
+from leader.doctor.cron_problem import WARNING, CrontabProblem
+from leader.doctor.cron_result_rules import HIDDEN_FAILURE, TESTS
+
+CODE = "crontab-exit-code"
+FOLLOW_UP_PROGRAMS = {
+    *("", "echo", "printf", "date", "cat", "tail", "tee", "logger", "systemd-cat"),
+    *("mail", "mailx", "sendmail", "rm", "rmdir", "touch"),
+}
+"""Programs that report on a job or clean up after it. The empty name is that of an assignment."""
+HTTP_CLIENTS = {"curl", "wget"}
+SHELL_SETUP = {"cd", "set", "export", "umask", "sleep", "mkdir", ".", "source", "trap", "ulimit", "wait"}
+EXPLICIT_RESULTS = {"true", ":", "false", "exit", "exec", "return"}
+"""Commands with which a line chooses its exit code on purpose."""
+EXIT_CODE_VARIABLE = re.compile(r"\$\?|\$\{\?\}")
+EXITS_ON_ERROR = re.compile(r"\bset +-[a-z]*e|errexit")
+OR_OPERATOR = re.compile(r"\|\|\s*")
+
+
+def check_cronic(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report jobs under cronic, which prints a failure and exits 0. chronic passes the exit code on."""
+    for line in crontab.guarded:
+        edits = tuple(
+            script.text.replace_range(word.start, word.end, "chronic")
+            for _, root in line.job_scripts
+            for script in root.all_scripts()
+            for command, _ in simple_commands(script.tree)
+            for word in program_words(command, {"cronic"})[:1]
+        )
+        if edits:
+            is_installed = crontab.host.has_program("chronic", crontab.path(line.entry))
+            remedy = "" if is_installed else "install moreutils on every node, and "
+            summary = "cronic hides the exit code of the job"
+            yield CrontabProblem(WARNING, CODE, line.entry.number, summary, HIDDEN_FAILURE, remedy, edits)
+
+
+def check_follow_ups(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
+    """Report jobs whose result is that of a follow-up command, as in `job || echo failed` or `job; rm x`."""
+    for line in crontab.guarded:
+        for _, script in line.job_scripts:
+            for program, operator, edits in _hidden_results(script, script.tree):
+                summary = f"the command after {operator} hides the exit code of {program}"
+                remedy = "" if edits else "keep the exit code, as in: JOB; code=$?; OTHER; exit $code"
+                yield CrontabProblem(WARNING, CODE, line.entry.number, summary, HIDDEN_FAILURE, remedy, edits)
+
+
+def _hidden_results(
+    script: ParsedShellLine, commands: ShellCommandList, *, may_exit: bool = True
+) -> Iterator[tuple[str, str, tuple[TextEdit, ...]]]:
+    """Yield the program, the operator that hides its failure, and a fix, for the last job in `commands`.
+
+    `may_exit` is false if an `exit` at the end of `commands` would skip later commands.
+    """
+    pipelines = commands.pipelines
+    index = _last_job_index(pipelines)
+    job, follow_ups = pipelines[index], pipelines[index + 1 :]
+    if program := _job_program(job):
+        stops_on_error = script.stops_on_error or bool(EXITS_ON_ERROR.search(script.text.text))
+        if hiding := _hiding_pipeline(pipelines[index:], stops_on_error=stops_on_error):
+            edits = _keep_exit_code(script, commands, hiding) if may_exit else ()
+            yield program, hiding.operator.replace("\n", ";"), edits
+            return
+    last = job.parts[-1]
+    if inner := script.nested.get(id(last)):
+        yield from _hidden_results(inner, inner.tree)
+    elif isinstance(last, CompoundShellCommand) and last.kind in ("{", "("):
+        yield from _hidden_results(script, last.lists[0], may_exit=may_exit and not follow_ups)
+    elif isinstance(last, CompoundShellCommand) and last.kind == "if":
+        yield from _hidden_condition(last)
+
+
+def _hidden_condition(command: CompoundShellCommand) -> Iterator[tuple[str, str, tuple[TextEdit, ...]]]:
+    """Yield the job in `if ! job; then echo failed; fi`, whose branches only report on it."""
+    condition, *branches = command.lists
+    job = condition.pipelines[-1]
+    is_reported = all(
+        _is_follow_up(pipeline, follows_job=True) for branch in branches for pipeline in branch.pipelines
+    )
+    if is_reported and (program := _job_program(job)):
+        yield program, "then", ()
+
+
+def _commands(pipeline: ShellPipeline) -> list[SimpleShellCommand]:
+    return [command for command, _ in simple_commands(ShellCommandList([pipeline]))]
+
+
+def _is_test(pipeline: ShellPipeline) -> bool:
+    return any(command_name(command) in TESTS for command in _commands(pipeline)[-1:])
+
+
+def _job_program(pipeline: ShellPipeline) -> str:
+    """Return the first program in a pipeline whose failure would be the job's, or "" if there is none."""
+    names = [command_name(command) for command in _commands(pipeline)]
+    if _is_test(pipeline) or EXPLICIT_RESULTS.intersection(names):
+        return ""
+    return next((name for name in names if name not in FOLLOW_UP_PROGRAMS | SHELL_SETUP | TESTS), "")
+
+
+def _last_job_index(pipelines: list[ShellPipeline]) -> int:
+    """Return the index of the last pipeline that is more than a follow-up."""
+    last, follows_job = 0, False
+    for index, pipeline in enumerate(pipelines):
+        if not _is_follow_up(pipeline, follows_job=follows_job):
+            last = index
+        follows_job = follows_job or _job_program(pipeline) not in ("", *HTTP_CLIENTS)
+    return last
+
+
+def _is_follow_up(pipeline: ShellPipeline, *, follows_job: bool) -> bool:
+    """Return whether a pipeline only tests, reports or cleans up.
+
+    An HTTP request reports to a monitor if it follows another program's job. Otherwise it is the job.
+    """
+    programs = FOLLOW_UP_PROGRAMS | TESTS | (HTTP_CLIENTS if follows_job else set())
+    for command in _commands(pipeline):
+        name = command_name(command)
+        reads_exit_code = any(EXIT_CODE_VARIABLE.search(word.raw) for word in command.words)
+        if name in EXPLICIT_RESULTS or not (name in programs or reads_exit_code):
+            return False
+    return True
+
+
+def _hiding_pipeline(pipelines: list[ShellPipeline], *, stops_on_error: bool) -> ShellPipeline | None:
+    """Return the pipeline whose operator leads from a failure of the first one to a certain exit code 0."""
+    hiding, may_fail, may_succeed = None, True, False
+    for previous, pipeline in pairwise(pipelines):
+        operator, is_test = previous.operator, _is_test(pipeline)
+        # The rule for background jobs reports the first case, and `set -e` ends the line in the second.
+        if operator == "&" or (operator in (";", "\n") and stops_on_error and previous is pipelines[0]):
+            return None
+        if operator == "&&":
+            may_fail = may_fail or (may_succeed and is_test)
+        elif operator != "||" or may_fail:
+            # A test can pass the failure on, as in `rsync … || [ $? = 24 ]`.
+            hiding, may_fail, may_succeed = hiding or previous, is_test, True
+    return None if may_fail else hiding
+
+
+def _keep_exit_code(
+    script: ParsedShellLine, commands: ShellCommandList, hiding: ShellPipeline
+) -> tuple[TextEdit, ...]:
+    """Return edits that keep the commands after `hiding`, but make the line fail if that pipeline fails."""
+    text = script.text
+    split = commands.pipelines.index(hiding) + 1
+    earlier, later = commands.pipelines[:split], commands.pipelines[split:]
+    # In `TEST && job` or `job && TEST`, a false test would become a failure too.
+    if _is_test(hiding) or any(_is_test(other) and other.operator == "&&" for other in earlier):
+        return ()
+    if operator := OR_OPERATOR.match(text.text, hiding.start):
+        if len(later) > 1:
+            return ()  # an exit would skip the other commands
+        first, *piped = later[0].parts
+        if isinstance(first, CompoundShellCommand) and first.kind in ("{", "(") and not piped:
+            return (text.insert_after(first.lists[0].end, "; exit 1"),)
+        return text.replace_range(*operator.span(), "|| { "), text.insert_after(commands.end, "; exit 1; }")
+    # Only the next pipeline gets the job's exit code in $?.
+    start, end = hiding.start, later[0].start or commands.end
+    uses = list(EXIT_CODE_VARIABLE.finditer(text.text, start, end))
+    # Quotes could leave a variable to the outer shell, or keep it from being expanded at all.
+    if script.quote == '"' or (uses and set("'\\") & set(text.text[start:end])):
+        return ()
+    return (
+        text.insert_after(hiding.start + 1, " code=$?;"),
+        *(text.replace_range(*use.span(), "${code}") for use in uses),
+        text.insert_after(commands.end, "; exit $code"),
+    )
+
+
+RULES = (check_cronic, check_follow_ups)

@@ -1,0 +1,40 @@
+"""The facts about a job's crontab lines that its history and its vetoes depend on."""
+
+from leader.model.runs import JobKey
+from leader.model.view import ClusterView
+
+
+class CrontabJobs:
+    """Looks up jobs in the inventories."""
+
+    def __init__(self, node: str, cluster: ClusterView) -> None:
+        self._node = node
+        self._cluster = cluster
+        self._keys: frozenset[JobKey] | None = None
+
+    def on_inventory_change(self) -> None:
+        """Invalidate the cached crontab lines."""
+        self._keys = None
+
+    def is_in_crontab(self, key: JobKey) -> bool:
+        """Return whether the job is in any node's crontab. A cache keeps this from delaying job starts."""
+        if self._keys is None:
+            nodes = self._cluster.inventories().values()
+            inventories = {id(node.inventory): node.inventory for node in nodes}
+            # The problem rules ignore the lines of users who may not run jobs. A job that is started through
+            # sudo from such a line would otherwise count as removed, and its failures would raise no alert.
+            self._keys = frozenset(key for each in inventories.values() if each for key in each.lines_by_job)
+        return key in self._keys
+
+    def may_be_due(self, key: JobKey, after_ms: int, until_ms: int) -> bool:
+        """Return False only if this node's lines certainly had no run due in (`after_ms`, `until_ms`]."""
+        own = self._cluster.inventories().get(self._node)
+        lines = own.job_lines(*key) if own and own.are_lines_reliable else []
+        return not lines or any(
+            not line.is_predictable or any(line.due_times(after_ms, until_ms)) for line in lines
+        )
+
+    def has_line_without_catch_up(self, key: JobKey) -> bool:
+        """Return whether this node's cron calls the job from a line that lacks `LEADER_CATCH_UP`."""
+        own = self._cluster.inventories().get(self._node)
+        return own is not None and any(not line.catch_up_ms for line in own.job_lines(*key))

@@ -1,0 +1,31 @@
+"""The text of `leader --help`: a crontab example, and the commands grouped by task."""
+
+from leader.cli.main import COMMAND_GROUPS
+from leader.manual.tree import CliCommandSpec
+
+INTRODUCTION = """\
+Usage: leader COMMAND [ARGS]...
+
+{summary}
+Every machine has the same crontab, with lines like these:
+
+    * * * * * leader is-leader && /usr/local/bin/refresh-cache
+
+    SHELL=/usr/bin/leader-once
+    0 4 * * * /usr/local/bin/backup
+
+Lines below that SHELL start once even during a failover, and are recorded.
+
+Options:
+  --version   Print the version.
+  -h, --help  Show this message. `leader COMMAND --help` explains a command.
+
+Commands:"""
+
+
+def render_overview(tree: CliCommandSpec) -> dict[str, str]:
+    """Return the file that `leader --help` prints, so that it need not import every command."""
+    lines = [INTRODUCTION.format(summary=tree.summary)]
+    for title, commands in COMMAND_GROUPS.items():
+        lines += "", title, *(f"  {name:<10} {summary}" for name, (_, summary) in commands.items())
+    return {"help.txt": "\n".join(lines) + "\n"}

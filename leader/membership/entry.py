@@ -1,0 +1,258 @@
+"""A node's entry in the registry, and its JSON encoding."""
+
+import json
+import math
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import field, fields
+from itertools import accumulate
+from typing import Any
+
+from leader.base.immutable import immutable
+from leader.base.sanitize import is_valid_name, printable
+from leader.base.snapshot import HostResourceUsage
+from leader.base.validators import require_int
+from leader.election.rules.events import LeaseClaimBlockReason
+from leader.membership.cron_fields import decode_readiness, encode_readiness, read_cron_status
+from leader.model.cron_readiness import CronReadinessReport
+from leader.model.inventory import NodeCronStatus
+
+MAX_REASON_CHARS, MAX_CAUSE_CHARS = 500, 40
+"""Length limits, in characters, for text from other nodes."""
+MAX_ENDS_CHARS, END_OVERHEAD_CHARS = 16_384, 200
+"""Characters for all ended leaderships (half a registration), and for one without its reason."""
+MAX_NUMBER = 2**53
+
+
+@immutable
+class PublishedLeadershipEndCause:
+    """The reason why a node stopped being leader, which that node publishes to the other nodes."""
+
+    election: str
+    term: int
+    cause: str
+    reason: str
+
+
+def trim_ends(ends: Sequence[PublishedLeadershipEndCause]) -> tuple[PublishedLeadershipEndCause, ...]:
+    """Shorten a node's list of reasons for losing leadership, so that it fits in its published status.
+
+    `ends` is ordered oldest first, and the oldest items are dropped. Other nodes ignore an oversized status.
+    """
+    lengths = accumulate(len(json.dumps(end.reason)) + END_OVERHEAD_CHARS for end in reversed(ends))
+    return tuple(ends[len(ends) - sum(length < MAX_ENDS_CHARS for length in lengths) :])
+
+
+def read_ends(values: Iterable[Mapping[str, object]]) -> tuple[PublishedLeadershipEndCause, ...]:
+    """Parse a node's published list of the reasons why it recently stopped being leader.
+
+    Raise KeyError, ValueError or TypeError if an item is malformed.
+    """
+    return tuple(map(_read_end, values))
+
+
+def _read_end(value: Mapping[str, object]) -> PublishedLeadershipEndCause:
+    election, term = str(value["election"]), int(str(value["term"]))
+    if not is_valid_name(election) or not 0 <= term <= MAX_NUMBER:
+        raise ValueError("no leadership")
+    cause, reason = (
+        printable(str(value["cause"]), MAX_CAUSE_CHARS),
+        printable(str(value["reason"]), MAX_REASON_CHARS),
+    )
+    return PublishedLeadershipEndCause(election, term, cause, reason)
+
+
+MAX_PRIORITY = 10_000
+MAX_STRING_CHARS = 100
+MAX_PATH_CHARS = 4096
+
+NOTIFICATIONS = "notifications"
+"""The feature of a node that has `on_trouble` commands."""
+JOB_CONTROL = "job-control"
+LINE_HISTORY = "line-history"
+IS_LEADER_CHECKPOINT = "is-leader-checkpoint"
+JOB_CAPACITY = "job-capacity"
+WAITING_CALLS = "waiting-calls"
+JOB_STOP = "job-stop"
+OWED_LINES = "owed-lines"
+MUTES = "mutes"
+ALERTS_V3 = "alerts-v3"
+"""The feature of a node that detects and sends the problems of `V3_ALERT_KINDS`."""
+FEATURES = (
+    JOB_CONTROL,
+    LINE_HISTORY,
+    IS_LEADER_CHECKPOINT,
+    JOB_CAPACITY,
+    WAITING_CALLS,
+    JOB_STOP,
+    OWED_LINES,
+    MUTES,
+    ALERTS_V3,
+)
+"""The features of this version that other nodes must check for, because older agents lack them."""
+
+SAFEGUARDS = "safeguards"
+"""The feature of a node that publishes the following conditions, and sends alerts about them."""
+QUORUM_CHANGE = "quorum-change"
+"""Marks a node that runs the joint step of a quorum change."""
+CONFIG_REFUSED = "config-refused"
+"""Marks a node whose configuration file a reload would refuse."""
+REJECTED_PREFIX = "rejected:"
+"""Marks the item that gives the `LeaseClaimBlockReason` of a node which may not claim."""
+FAILED_PREFIX = "failed:"
+"""Marks the items of an entry's `features` that name a supervised feature which is down."""
+ALERTS, INVENTORY, CRON_FAILOVER = "alerts", "inventory", "cron_failover"
+"""The supervised features whose failure matters to other nodes."""
+
+
+def published_features(
+    failed: Collection[str],
+    *,
+    has_receivers: bool,
+    rejection: str = "",
+    is_changing_quorum: bool = False,
+    is_config_refused: bool = False,
+) -> tuple[str, ...]:
+    """Return the `features` of a node's entry. `failed` names its supervised features that are down."""
+    # Without NOTIFICATIONS, older nodes also choose another sender.
+    notifies = (NOTIFICATIONS,) if has_receivers and ALERTS not in failed else ()
+    conditions = [FAILED_PREFIX + name for name in failed]
+    if rejection:
+        conditions.append(REJECTED_PREFIX + rejection)
+    if is_changing_quorum:
+        conditions.append(QUORUM_CHANGE)
+    if is_config_refused:
+        conditions.append(CONFIG_REFUSED)
+    return *FEATURES, SAFEGUARDS, *notifies, *conditions
+
+
+@immutable
+class NodeRegistryEntry:
+    """The status that a node publishes in Redis for the other nodes to read.
+
+    Attributes:
+        started_ms: The Unix time at which the agent adopted its configuration version (`generation`).
+        reason: The reason why the node is paused or unhealthy.
+        processes: The ID of the Redis process that the node reaches at each address.
+        ended: The reasons why the node recently stopped being leader.
+        ahead_s: The seconds by which the node's clock is ahead of most Redis servers, if known.
+        leaves: Whether the node is waiting for another node to take over before it restarts.
+    """
+
+    node: str
+    version: str
+    generation: int
+    started_ms: int
+    incarnation: str
+    contends: bool
+    sees_majority: bool
+    paused: bool = False
+    fit: bool = True
+    reason: str = ""
+    vitals: HostResourceUsage | None = None
+    priorities: Mapping[str, int] = field(default_factory=dict)
+    roles: Mapping[str, str] = field(default_factory=dict)
+    processes: Mapping[str, str] = field(default_factory=dict)
+    ended: tuple[PublishedLeadershipEndCause, ...] = ()
+    ahead_s: int | None = None
+    leaves: bool = False
+    readiness: Mapping[str, CronReadinessReport] | None = None
+    """Its cron readiness by election; None for an older agent."""
+    cron: NodeCronStatus | None = None
+    features: tuple[str, ...] = ()
+
+    def marked(self, prefix: str) -> tuple[str, ...]:
+        """Return the items of `features` that have this prefix, without it."""
+        return tuple(item.removeprefix(prefix) for item in self.features if item.startswith(prefix))
+
+    def rejection(self, accepted_generation: int | None) -> str:
+        """Return the `LeaseClaimBlockReason` for which the Redis servers reject the node, or "".
+
+        `accepted_generation` is a generation that they are known to accept, if any.
+        """
+        if published := self.marked(REJECTED_PREFIX):
+            return published[0]
+        # An older agent publishes no rejection, but servers accept only adjacent generations (rule R10).
+        is_distant = accepted_generation is not None and abs(self.generation - accepted_generation) > 1
+        return (
+            LeaseClaimBlockReason.OTHER_CONFIGURATION
+            if is_distant and SAFEGUARDS not in self.features
+            else ""
+        )
+
+
+def encode(entry: NodeRegistryEntry) -> str:
+    """Serialize a node's status as JSON.
+
+    The node name is omitted, because Redis stores the JSON under that name.
+    """
+    values = _shallow_dict(entry)
+    del values["node"]
+    values["readiness"] = encode_readiness(entry.readiness)
+    return json.dumps(values, separators=(",", ":"), default=_shallow_dict)
+
+
+def _shallow_dict(value: Any) -> dict[str, object]:  # noqa: ANN401 - any dataclass
+    return {each.name: getattr(value, each.name) for each in fields(value)}
+
+
+def decode(node: str, text: str) -> NodeRegistryEntry | None:
+    """Parse a node's JSON entry, or return None if this version cannot read it."""
+    try:
+        values = json.loads(text)
+        ahead_s = values.get("ahead_s")
+        return NodeRegistryEntry(
+            node=node,
+            version=_sanitize(values["version"]),
+            generation=require_int(values["generation"], maximum=MAX_NUMBER),
+            started_ms=require_int(values["started_ms"], maximum=MAX_NUMBER),
+            incarnation=_sanitize(values["incarnation"]),
+            contends=bool(values["contends"]),
+            sees_majority=bool(values["sees_majority"]),
+            paused=bool(values.get("paused", False)),
+            fit=bool(values.get("fit", True)),
+            reason=printable(str(values.get("reason", "")), MAX_REASON_CHARS),
+            vitals=_vitals(values.get("vitals")),
+            # A priority outside the configurable range would outrank every correctly configured node.
+            priorities={
+                e: require_int(v, 0, MAX_PRIORITY) for e, v in _elections(values["priorities"]).items()
+            },
+            roles={e: _sanitize(v) for e, v in _elections(values["roles"]).items()},
+            processes={printable(a, MAX_PATH_CHARS): _sanitize(p) for a, p in values["processes"].items()},
+            ended=read_ends(values.get("ended", ())),
+            ahead_s=None if ahead_s is None else require_int(ahead_s, -MAX_NUMBER, MAX_NUMBER),
+            readiness=decode_readiness(values.get("readiness"), values["priorities"]),
+            leaves=bool(values.get("leaves", False)),
+            cron=read_cron_status(values.get("cron")),
+            features=tuple(map(_sanitize, values.get("features", ()))),
+        )
+    except (ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError):
+        return None
+
+
+def _vitals(values: dict[str, Any] | None) -> HostResourceUsage | None:
+    if values is None:
+        return None
+    free = {
+        printable(path, MAX_PATH_CHARS): _require_finite(share)
+        for path, share in values["free_disk_percent"].items()
+    }
+    return HostResourceUsage(
+        _require_finite(values["load_per_cpu"]), _require_finite(values["memory_percent"]), free
+    )
+
+
+def _sanitize(value: object) -> str:
+    return printable(str(value), MAX_STRING_CHARS)
+
+
+def _require_finite(value: float) -> float:
+    """Return `value` as a float. Raise ValueError for NaN and infinity, which JSON cannot represent."""
+    if not math.isfinite(value):
+        raise ValueError("not a finite number")
+    return float(value)
+
+
+def _elections(values: Mapping[str, object]) -> Mapping[str, object]:
+    if not all(map(is_valid_name, values)):
+        raise ValueError("no names of elections")
+    return values

@@ -1,0 +1,143 @@
+"""The nodes of the cluster, as this node has read them from the Redis servers."""
+
+from collections.abc import Iterable, Mapping
+from typing import NamedTuple
+
+from leader.base.snapshot import REJECTED_REASON, NodeView
+from leader.election.rules.calls import RawNodeRegistryEntry
+from leader.election.rules.events import NS_PER_MS, CandidateNode, Instant
+from leader.membership.entry import (
+    NodeRegistryEntry,
+    decode,
+)
+from leader.membership.reader import DAY_MS
+from leader.model.cron_readiness import describe_cron_faults
+
+
+class _DecodedNodeEntry(NamedTuple):
+    """One node's registry entry, cached in raw and parsed form.
+
+    `entry` is None if the text is invalid. `processes` pairs each Redis server's name with the ID of the
+    server process that the node reaches.
+    """
+
+    text: str
+    entry: NodeRegistryEntry | None
+    processes: tuple[tuple[str, str], ...]
+
+
+class NodeRegistry:
+    """The cluster's nodes, merged from all Redis servers by keeping each node's newest entry."""
+
+    def __init__(self, names: Mapping[str, str] | None = None) -> None:
+        """Create an empty registry. `names` maps Redis server addresses to their names on this node."""
+        self._names = names or {}
+        self._registrations: dict[str, dict[str, tuple[Instant, str]]] = {}
+        """The registration time and text of each node, by the server that they were last read from."""
+        self._decoded: dict[str, _DecodedNodeEntry] = {}
+        """Decoded entries by node, cached because they rarely change."""
+        self._nodes: dict[str, tuple[Instant, NodeRegistryEntry]] = {}
+        self._seen_at: dict[str, Instant] = {}
+        """When each node was last seen, including nodes that have left."""
+
+    def update(self, instance: str, registrations: Iterable[RawNodeRegistryEntry], now: Instant) -> None:
+        """Replace the registrations known from one Redis server."""
+        self._registrations[instance] = {r.node: (now - r.age_ms * NS_PER_MS, r.text) for r in registrations}
+        expired_at = now - DAY_MS * NS_PER_MS  # a server that stays down cannot expire its entries itself
+        for by_node in self._registrations.values():
+            for node in [node for node, (at, _) in by_node.items() if at < expired_at]:
+                del by_node[node]
+        self._merge()
+
+    def mark_as_left(self, node: str, left_at: Instant) -> None:
+        """Record a deregistration that this node has just written for another one."""
+        # Deleting the entries would let a server that missed the write bring the node back.
+        for by_node in self._registrations.values():
+            by_node[node] = left_at, ""
+        self._merge()
+
+    def nodes(self) -> Mapping[str, tuple[Instant, NodeRegistryEntry]]:
+        """Return each node's last-seen time and entry, by name."""
+        return self._nodes
+
+    def seen_since(self, moment: Instant) -> frozenset[str]:
+        """Return the nodes seen after the given time, including those that have left since."""
+        return frozenset(node for node, at in self._seen_at.items() if at > moment)
+
+    def last_seen_ms_ago(self, now: Instant) -> dict[str, int]:
+        """Return the time since each node was last seen, including those that have left since."""
+        return {node: max(0, now - at) // NS_PER_MS for node, at in self._seen_at.items()}
+
+    def _merge(self) -> None:
+        """Rebuild the node list from each node's newest registration or deregistration."""
+        newest: dict[str, tuple[Instant, str]] = {}
+        for by_node in self._registrations.values():
+            for node, observation in by_node.items():
+                known = newest.get(node)
+                if known is None or observation[0] > known[0]:
+                    newest[node] = observation
+        self._seen_at = {node: at for node, (at, _) in newest.items()}
+        self._decoded = {node: self._decode(node, text) for node, (_, text) in newest.items() if text}
+        self._nodes = {
+            node: (newest[node][0], read.entry)
+            for node, read in self._decoded.items()
+            if read.entry is not None
+        }
+
+    def _decode(self, node: str, text: str) -> _DecodedNodeEntry:
+        known = self._decoded.get(node)
+        if known is not None and known.text == text:
+            return known
+        entry, names = decode(node, text), self._names
+        at = entry.processes.items() if entry else ()
+        return _DecodedNodeEntry(
+            text, entry, tuple((names[address], process) for address, process in at if address in names)
+        )
+
+    def candidates(self, election: str, this_node: str) -> tuple[CandidateNode, ...]:
+        """Return the other nodes that take part in an election."""
+        return tuple(
+            CandidateNode(
+                node=node,
+                priority=entry.priorities[election],
+                contends=entry.contends,
+                sees_majority=entry.sees_majority,
+                seen_at=seen_at,
+                processes=self._decoded[node].processes,
+                incarnation=entry.incarnation,
+                paused=entry.paused,
+                fit=entry.fit,
+                reason=entry.reason,
+                generation=entry.generation,
+                leaves=entry.leaves,
+                policy_report=entry.readiness[election] if entry.readiness else None,
+            )
+            for node, (seen_at, entry) in self.nodes().items()
+            if node != this_node and election in entry.priorities
+        )
+
+    def views(self, now: Instant, accepted_generation: int | None = None) -> tuple[NodeView, ...]:
+        """Return the nodes for display, sorted by name. The generation reveals rejected older agents."""
+        return tuple(
+            NodeView(
+                name=node,
+                seen_ms_ago=max(0, now - seen_at) // NS_PER_MS,
+                version=entry.version,
+                generation=entry.generation,
+                roles=dict(entry.roles),
+                priority=dict(entry.priorities),
+                paused=entry.paused,
+                fit=entry.fit,
+                reason=_describe_obstacles(entry, accepted_generation),
+                sees_majority=entry.sees_majority,
+                vitals=entry.vitals,
+                ahead_s=entry.ahead_s,
+            )
+            for node, (seen_at, entry) in sorted(self.nodes().items())
+        )
+
+
+def _describe_obstacles(entry: NodeRegistryEntry, accepted_generation: int | None) -> str:
+    rejection = REJECTED_REASON if entry.rejection(accepted_generation) else ""
+    other = entry.reason or describe_cron_faults(entry.node, entry.readiness or {})
+    return "; ".join(filter(None, (rejection, other)))

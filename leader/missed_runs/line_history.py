@@ -1,0 +1,95 @@
+"""The cluster's memory of since when it has had each crontab line.
+
+A node dates a line by its file, so a rewritten file or a new machine makes an old line look new. That would
+hide the runs that were due before, such as those during an outage. The schedule check and the lease check
+therefore also record their lines, and check those runs too.
+"""
+
+from collections.abc import Collection, Mapping, Sequence
+from typing import NamedTuple
+
+from leader.base.capacity import MAX_LINES
+from leader.base.digests import blake2b_digest
+from leader.model.inventory import CronGuardCommand, GuardedCrontabLine, NodeCronSnapshot
+from leader.model.schedule import HOUR_MS, MINUTE_MS
+
+ONCE_GUARDS = CronGuardCommand.ONCE, CronGuardCommand.LEADER_ONCE
+REFRESH_INTERVAL_MS = HOUR_MS
+"""How often an unchanged history is written, to show that it is still maintained."""
+REMOVAL_DELAY_MS = 3 * MINUTE_MS
+"""How long a line may have been gone before a check notices."""
+MAX_ABSENCE_MS = HOUR_MS
+"""How long new machines may take to receive a line, before it counts as removed."""
+MAX_REMEMBERED_LINES = 2 * MAX_LINES
+FINGERPRINT_CHARS = 16
+
+
+class RememberedLine(NamedTuple):
+    """The period in which the cluster has had a line."""
+
+    since_ms: int
+    until_ms: int | None = None
+    """None while the cluster has the line."""
+    checked_ms: int = 0
+    """The checkpoint when the line disappeared. Later runs up to `until_ms` are checked if it returns."""
+
+
+class LineHistory(NamedTuple):
+    """One election's lines by fingerprint, and the time at which they were last written."""
+
+    lines: Mapping[str, RememberedLine]
+    updated_ms: int = 0
+    lines_digest: str = ""
+    """For `is-leader` lines, this replaces the time: they are valid for a checkpoint with this digest."""
+
+
+def common_lines(
+    nodes: Sequence[NodeCronSnapshot], election: str, guards: Collection[CronGuardCommand]
+) -> dict[str, GuardedCrontabLine]:
+    """Return the predictable lines with one of the `guards` that all these nodes have, by fingerprint."""
+    versions = [
+        {
+            _fingerprint(line): line
+            for line in node.lines(election)
+            if line.is_predictable and line.guard in guards
+        }
+        for node in {id(node.inventory): node for node in nodes}.values()
+    ]
+    if not versions:
+        return {}
+    return {key: line for key, line in versions[0].items() if all(key in other for other in versions)}
+
+
+def update_line_history(
+    history: LineHistory, installed_ms: Mapping[str, int], checked_ms: int, now_ms: int
+) -> LineHistory:
+    """Return the next history. `installed_ms` has the nodes' date of each current line, by fingerprint."""
+    lines = {}
+    for fingerprint, date_ms in installed_ms.items():
+        remembered = history.lines.get(fingerprint)
+        lines[fingerprint] = (
+            remembered if remembered and remembered.until_ms is None else RememberedLine(date_ms)
+        )
+    for fingerprint, remembered in history.lines.items():
+        if fingerprint not in lines and len(lines) < MAX_REMEMBERED_LINES:
+            absent = _as_absent(remembered, checked_ms, now_ms)
+            if absent is not None:
+                lines[fingerprint] = absent
+    is_outdated = abs(now_ms - history.updated_ms) >= REFRESH_INTERVAL_MS
+    return LineHistory(lines, now_ms) if lines != history.lines or (lines and is_outdated) else history
+
+
+def _fingerprint(line: GuardedCrontabLine) -> str:
+    # The dates of offset changes are left out, because each scan lists them for a different period.
+    offsets = sorted({line.zone.offset_ms, *(offset for _, offset in line.zone.changes)})
+    text = " ".join((*line.key, line.zone.name, *map(str, offsets)))
+    return blake2b_digest(text.encode(errors="replace"), FINGERPRINT_CHARS // 2).hex()
+
+
+def _as_absent(line: RememberedLine, checked_ms: int, now_ms: int) -> RememberedLine | None:
+    """Return the entry of a line that the cluster lacks now, or None if it can be forgotten."""
+    if line.until_ms is not None:
+        return line if abs(now_ms - line.until_ms) < MAX_ABSENCE_MS else None
+    # The line may have been removed on purpose, so no later run is due, even if it returns.
+    until_ms = now_ms - REMOVAL_DELAY_MS
+    return RememberedLine(line.since_ms, until_ms, checked_ms) if checked_ms < until_ms else None

@@ -1,0 +1,4 @@
+"""Values that several packages share, with their pure rules. Nothing here uses I/O.
+
+Each file has one subject. This one imports nothing, because `leader once` loads it.
+"""

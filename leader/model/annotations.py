@@ -1,0 +1,18 @@
+"""The JSON of `/v1/annotations`: the facts for displays that the closed documents have no fields for."""
+
+from leader.base.immutable import immutable
+from leader.model.job_status import CommandDifference, LateRunForecast
+from leader.model.mutes import Mute
+
+
+@immutable
+class AnnotationReport:
+    """The annotations of the cluster or of one job name. A part is empty while its feature is down.
+
+    `manual/schemas/annotations.json` describes the fields. The default is the report of an older agent.
+    """
+
+    now_ms: int = 0
+    mutes: tuple[Mute, ...] = ()
+    forecasts: tuple[LateRunForecast, ...] = ()
+    command_differences: tuple[CommandDifference, ...] = ()

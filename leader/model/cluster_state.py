@@ -1,0 +1,200 @@
+"""The cluster as one node sees it: the input of the problem rules. Times are Unix milliseconds."""
+
+from collections.abc import Callable, Collection, Container, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from dataclasses import field
+from datetime import datetime
+from functools import cached_property
+from typing import NamedTuple
+
+from leader.base.immutable import immutable
+from leader.base.snapshot import ClusterStatusView, LeadershipPeriodView, StallOrClockJumpView
+from leader.base.steps import Steps
+from leader.model.cron_readiness import NodeCronReadinessFault
+from leader.model.inventory import GuardedCrontabLine, NodeCronSnapshot
+from leader.model.job_history import JobHistory
+from leader.model.job_status import JobDisableRecord, LateRunForecast
+from leader.model.run_details import RunDetails
+from leader.model.runs import JobKey
+
+
+class DeliveryFailure(NamedTuple):
+    """An alert command that fails on one node. It is persisted, so field changes must be compatible."""
+
+    node: str
+    version: str
+    """The node's release. After a downgrade, the node would never withdraw the failure."""
+    receiver: str
+    number: int
+    """The command's position in `on_trouble`, from 1."""
+    error: str
+    oldest_ms: int | None
+    """Since when the oldest undelivered alert has waited; None if other nodes delivered all."""
+
+
+class NodeConditions(NamedTuple):
+    """The facts about a node that its entry in the status lacks."""
+
+    rejection: str = ""
+    """The `LeaseClaimBlockReason` for which the Redis servers reject it, or empty."""
+    is_changing_quorum: bool = False
+    failed_features: tuple[str, ...] = ()
+    contends: bool = True
+    """Whether it would claim a free lease."""
+    is_config_refused: bool = False
+    started_ms: int = 0
+    """When its agent started or reloaded, by its own clock."""
+    cron_ready: Collection[str] = ()
+    """The elections whose jobs its cron is known to be able to start."""
+
+
+class ScanHistory(NamedTuple):
+    """The version with which a node's crontab scan was last complete, and since when it no longer is."""
+
+    version: str
+    incomplete_since_ms: int | None = None
+
+
+@immutable
+class ClusterState:
+    """A snapshot of the cluster's nodes, jobs and crontabs as one node sees them.
+
+    Jobs are read from `jobs`, not from `view.jobs`.
+    """
+
+    view: ClusterStatusView
+    now_ms: int
+    alive: Collection[str]
+    jobs: Mapping[JobKey, JobHistory] = field(default_factory=dict)
+    incidents: Sequence[StallOrClockJumpView] = ()
+    leaderships: Callable[[], Sequence[LeadershipPeriodView]] = tuple
+    """The past leaderships, newest first. They are costly to list and rarely needed."""
+    inventories: Mapping[str, NodeCronSnapshot] = field(default_factory=dict)
+    """The inventories of all registered nodes, alive or not."""
+    recently_seen: Collection[str] = ()
+    """The nodes that were alive a few minutes ago or later, including those that have deregistered."""
+    last_seen_ms_ago: Mapping[str, int] = field(default_factory=dict)
+    """The time since each node was last alive, including those that have deregistered."""
+    disables: Mapping[JobKey, JobDisableRecord] = field(default_factory=dict)
+    removed_jobs: Container[JobKey] = ()
+    """The jobs that were in no crontab when all crontabs were last known."""
+    run_details: Callable[[JobKey, str], RunDetails] = lambda _key, nonce: RunDetails(nonce)
+    """Returns the details that the guard of a job's run has reported, given the run's ID."""
+    has_output: Callable[[JobKey, str], bool] = lambda _key, _nonce: False
+    """Returns whether `leader job logs` has any output of a job's run, given the run's ID."""
+    late_run_forecast: Callable[[JobKey], LateRunForecast | None] = lambda _key: None
+    """Returns whether a job's missed run will start late; None without a miss or a catch-up line."""
+    unconfirmed_misses: Sequence[str] = ()
+    """The names of the jobs that were called on this node, which has seen no start and cannot tell why."""
+    started_ms: int = 0
+    """Since when this node has been observing the cluster."""
+    cron_faults: Sequence[NodeCronReadinessFault] = ()
+    storage_problem: str = ""
+    limit_warning: str = ""
+    outdated_nodes: Collection[str] = ()
+    """The nodes of a release without the problem list."""
+    nodes_without_line_history: Collection[str] = ()
+    """The nodes of a release that does not remember the cluster's lines."""
+    notifiers: Collection[str] = ()
+    """The nodes that have `on_trouble` commands."""
+    delivery_failures: Sequence[DeliveryFailure] = ()
+    """The failing alert commands of the live nodes."""
+    conditions: Mapping[str, NodeConditions] = field(default_factory=dict)
+    scan_histories: Mapping[str, ScanHistory] = field(default_factory=dict)
+    nodes_without_safeguards: Collection[str] = ()
+    """The nodes of a release that neither reports its safeguards nor alerts about `NODE_FAULT_KINDS`."""
+    nodes_without_v3_alerts: Collection[str] = ()
+    """The nodes of a release that does not alert about `V3_ALERT_KINDS`."""
+    is_synced: bool = True
+    """Whether the shared records have been read from a majority since the agent started."""
+    nodes_unable_to_check: Collection[str] = ()
+    """The nodes that cannot look for missed runs, because their alerts or their inventory are down."""
+    is_cron_state_complete: bool = True
+    """False while the inventory or cron failover is down on a live node."""
+    contain_fault: Callable[[str], AbstractContextManager[object]] = nullcontext
+    """Creates a context that logs and suppresses an exception, given a job's name."""
+    faulty_jobs: set[JobKey] = field(default_factory=set)
+    """The jobs whose state is unknown, because a rule failed on their data. `isolate_job` adds them."""
+
+    @contextmanager
+    def isolate_job(self, key: JobKey) -> Iterator[None]:
+        """Keep an exception in a `with` block from affecting other jobs."""
+        with self.contain_fault(key[0]):
+            try:
+                yield
+            except Exception:
+                self.faulty_jobs.add(key)
+                raise
+
+    def for_active_jobs(self, function: Callable[[JobHistory], object]) -> Steps[None]:
+        """Call `function` with each history that has a running or failed run, in the order of job names."""
+        for key in sorted(self.jobs):
+            with self.isolate_job(key):
+                if not self.jobs[key].is_idle:
+                    function(self.jobs[key])
+            yield
+
+    @cached_property
+    def live_inventories(self) -> list[NodeCronSnapshot]:
+        """The crontab scan results of the live nodes, sorted by node name."""
+        return [self.inventories[name] for name in sorted(self.inventories) if name in self.alive]
+
+    @cached_property
+    def live_candidates(self) -> list[str]:
+        """The sorted names of the live nodes that are a candidate in any election."""
+        nodes = self.view.nodes
+        return sorted(node.name for node in nodes if node.name in self.alive and any(node.priority.values()))
+
+    def conditions_of(self, node: str) -> NodeConditions:
+        """Return a node's conditions; those of a healthy node if they are unknown."""
+        return self.conditions.get(node) or NodeConditions()
+
+    @cached_property
+    def are_inventories_known(self) -> bool:
+        """Whether every node's crontab scan is complete and up to date."""
+        return all(node.is_known for node in self.inventories.values())
+
+    @cached_property
+    def has_lines(self) -> bool:
+        """Whether any node has a guarded crontab line."""
+        return any(node.inventory and node.inventory.elections for node in self.inventories.values())
+
+    @cached_property
+    def lines(self) -> Mapping[JobKey, GuardedCrontabLine]:
+        """One crontab line of each job, preferably from a live node."""
+        nodes = sorted(self.inventories.values(), key=lambda node: node.node in self.alive)
+        distinct = {id(node.inventory): node for node in nodes}.values()
+        return {(line.job, line.election): line for node in distinct for line in reversed(node.lines())}
+
+    def is_removed(self, job: JobHistory) -> bool:
+        """Return whether a job no longer exists.
+
+        A cron job is removed once it is known to be in no node's crontab. A job that was started outside cron
+        is removed when its history expires.
+        """
+        if job.key in self.lines:
+            return False
+        if job.was_in_crontab:
+            return self.are_inventories_known or job.key in self.removed_jobs
+        return job.is_expired(self.now_ms)
+
+    def candidates(self, election: str) -> list[NodeCronSnapshot]:
+        """Return the cron jobs and cron status of each live node that is a candidate in `election`."""
+        names = {node.name for node in self.view.nodes if node.priority.get(election)}
+        return [node for node in self.live_inventories if node.node in names]
+
+    def leader_of(self, election: str) -> str:
+        """Return an election's leader, or an empty string."""
+        return next((entry.leader for entry in self.view.elections if entry.election == election), "")
+
+    def leadership_at(self, election: str, at_ms: int) -> LeadershipPeriodView | None:
+        """Return the record of the node that led `election` at Unix time `at_ms`, or None if unknown."""
+        for entry in self.leaderships():
+            if entry.election == election and parse_utc(entry.began) <= at_ms:
+                return entry if not entry.ended or at_ms <= parse_utc(entry.ended) else None
+        return None
+
+
+def parse_utc(text: str) -> int:
+    """Convert an ISO 8601 time to Unix milliseconds."""
+    return int(datetime.fromisoformat(text).timestamp()) * 1000

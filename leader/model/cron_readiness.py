@@ -1,0 +1,158 @@
+"""Cron readiness: whether a node's cron can start an election's jobs, as nodes report it to each other.
+
+`detector.py` determines a node's own state, and `policy.py` acts on it.
+"""
+
+from collections.abc import Mapping
+from enum import StrEnum
+
+from leader.base.immutable import immutable
+
+MAX_DESCRIBED_FAULTS = 3
+MAX_NAMED_JOBS = 3
+MAX_REPORTED_JOBS = MAX_NAMED_JOBS + 1
+"""One more than a message names, to show that the list goes on."""
+CALL_TIMEOUT_MS = 15_000
+"""How long another node's call waits before it is evidence. By default it waits twice as long."""
+
+
+class CronReadiness(StrEnum):
+    """A node's ability to start one election's jobs from cron."""
+
+    READY = "ready"
+    UNKNOWN = "unknown"
+    """There is no evidence either way, or `follow_cron` is off."""
+    NO_LINES = "no-lines"
+    NO_DAEMON = "no-daemon"
+    SILENT = "silent"
+    """Cron did not call a job that this node is known to call together with another node."""
+
+    @property
+    def is_fault(self) -> bool:
+        """Whether the node's cron is known to be unable to start the election's jobs."""
+        return self in _CAUSES
+
+    @property
+    def has_lines(self) -> bool:
+        """Whether the node is known to have a cron job that runs only on this election's leader."""
+        return self not in (CronReadiness.UNKNOWN, CronReadiness.NO_LINES)
+
+    def describe(self, node: str, election: str) -> str:
+        """Return the message for this fault, such as "cron is not running on web1"."""
+        return _CAUSES[self].format(node=node, election=election)
+
+
+_CAUSES = {
+    CronReadiness.NO_LINES: "no crontab on {node} has a job of election {election}",
+    CronReadiness.NO_DAEMON: "cron is not running on {node}",
+    CronReadiness.SILENT: "cron on {node} did not start a due job of election {election}",
+}
+
+
+class CronHandoverBlockReason(StrEnum):
+    """The reason why a leader does not hand over leadership although its cron cannot start jobs."""
+
+    OPERATOR = "operator"
+    HOOKS = "hooks"
+    GUARD = "guard"
+    EXTERNAL_JOBS = "external-jobs"
+    OLDER_NODE = "older-node"
+    RATE_LIMIT = "rate-limit"
+    NO_SUCCESSOR = "no-successor"
+
+
+_BLOCKERS = {
+    CronHandoverBlockReason.OPERATOR: "an operator chose it with `leader step-down --to`",
+    CronHandoverBlockReason.HOOKS: "a hand-over would run the election's hooks",
+    CronHandoverBlockReason.GUARD: "a hand-over would stop work under `leader run` or --stop-on-loss",
+    CronHandoverBlockReason.EXTERNAL_JOBS: (
+        "it runs recurring jobs that are in none of its crontabs and that the successor has never called"
+    ),
+    CronHandoverBlockReason.OLDER_NODE: "another candidate runs an older version of leader",
+    CronHandoverBlockReason.RATE_LIMIT: "leadership already moved for this reason in the last 10 minutes",
+    CronHandoverBlockReason.NO_SUCCESSOR: "no other node is ready to take over the jobs",
+}
+
+
+@immutable
+class CronHandoverBlock:
+    """The reason why a leader would not hand over if its cron failed, and the jobs that cause it."""
+
+    reason: CronHandoverBlockReason
+    jobs: tuple[str, ...] = ()
+    """Sorted job names. Only `EXTERNAL_JOBS` has any."""
+
+    @property
+    def message(self) -> str:
+        """A clause that can follow "web1 still leads because"."""
+        names = ", ".join(self.jobs[:MAX_NAMED_JOBS])
+        more = ", ..." if len(self.jobs) > MAX_NAMED_JOBS else ""
+        return _BLOCKERS[self.reason] + (f" ({names}{more})" if names else "")
+
+
+@immutable
+class CronReadinessReport:
+    """A node's report to the other nodes on whether its cron can start one election's jobs."""
+
+    state: CronReadiness = CronReadiness.UNKNOWN
+    ranks_last: bool = False
+    blocker: CronHandoverBlockReason | None = None
+    """Set only on a leader whose hand-over is overdue."""
+    silent_term: int = 0
+    """The term that this node recently gave up because its cron was silent, or 0."""
+    blocking_jobs: tuple[str, ...] = ()
+    """The first of the jobs that cause `blocker`."""
+
+
+@immutable
+class NodeCronReadinessFault:
+    """The reason why one node's cron cannot start an election's jobs.
+
+    If `blocker` is set, the node leads and cannot hand over, so the jobs do not run.
+    """
+
+    election: str
+    node: str
+    state: CronReadiness
+    blocker: CronHandoverBlockReason | None = None
+    blocking_jobs: tuple[str, ...] = ()
+
+    @property
+    def message(self) -> str:
+        """A sentence that describes the fault and, if the node leads, why it does not hand over."""
+        cause = self.state.describe(self.node, self.election)
+        if self.blocker is None:
+            return cause
+        block = CronHandoverBlock(self.blocker, self.blocking_jobs)
+        return f"{cause}, and {self.node} still leads {self.election} because {block.message}"
+
+
+def cron_faults(node: str, reports: Mapping[str, CronReadinessReport]) -> list[NodeCronReadinessFault]:
+    """Return the faults that keep cron on `node` from starting jobs, at most one per election.
+
+    `reports` maps election names to the cron status that the node published. Elections without cron jobs are
+    ignored.
+    """
+    return [
+        NodeCronReadinessFault(election, node, report.state, report.blocker, report.blocking_jobs)
+        for election, report in reports.items()
+        if report.state.is_fault and (report.state.has_lines or report.ranks_last or report.blocker)
+    ]
+
+
+def describe_cron_faults(node: str, reports: Mapping[str, CronReadinessReport]) -> str:
+    """Summarize in one line why a node's cron cannot start jobs.
+
+    The most urgent faults come first. The result is empty if there are no faults.
+    """
+    faults = sorted(cron_faults(node, reports), key=lambda fault: fault.blocker is None)
+    return "; ".join(list(dict.fromkeys(fault.message for fault in faults))[:MAX_DESCRIBED_FAULTS])
+
+
+def mentions_cron_fault(summary: str, node: str, election: str) -> bool:
+    """Return whether the status text `summary` says that cron on `node` cannot start the election's jobs.
+
+    The text comes from `describe_cron_faults`. It is searched because the status has no field for this.
+    """
+    causes = summary.replace(";", ",").split(", ")
+    return any(state.describe(node, election) in causes for state in _CAUSES)

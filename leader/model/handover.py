@@ -1,0 +1,90 @@
+"""Decide when a planned hand-over may happen without losing or repeating a scheduled run.
+
+`leader is-leader && job` claims nothing, and each node calls it by its own clock. If leadership moves between
+two of those calls, both nodes get a yes or neither does. So a stop, a step-down and a preemption wait while
+such a line is due. `leader once` needs no wait, because its claim survives the hand-over.
+"""
+
+from collections.abc import Iterable, Mapping
+
+from leader.base.immutable import immutable
+from leader.model.inventory import CronGuardCommand, GuardedCrontabLine, NodeCronSnapshot
+from leader.model.schedule import MINUTE_MS
+
+BEFORE_DUE_MS = 3_000
+"""Covers a successor whose clock is 2 s ahead, and the hand-over itself."""
+AFTER_DUE_MS = 10_000
+"""How late a busy machine's cron may call, or 2 s less for a successor whose clock is behind.
+
+The leader confirms a minute at the same time (`missed_runs/lease_check.py`), so a planned hand-over
+leaves no due run unconfirmed.
+"""
+POLL_INTERVAL_S = 0.05
+
+
+@immutable
+class HandoverBlackoutWindow:
+    """The seconds around a cron job's start time during which planned leader changes are postponed.
+
+    It protects jobs guarded by `leader is-leader`, which could otherwise run twice or not at all.
+    """
+
+    line: GuardedCrontabLine
+    start_ms: int
+    end_ms: int
+
+    def contains(self, now_ms: int) -> bool:
+        """Return whether a hand-over at this time must wait."""
+        return self.start_ms <= now_ms < self.end_ms
+
+
+def is_leader_lines(node: NodeCronSnapshot, election: str | None = None) -> list[GuardedCrontabLine]:
+    """Return a node's crontab lines that use `leader is-leader`, for one election or for all.
+
+    Lines of users who are not authorized to run cluster jobs are left out.
+    """
+    return [line for line in node.lines(election) if line.guard == CronGuardCommand.IS_LEADER]
+
+
+def window_minute_ms(now_ms: int) -> int:
+    """Return the next full minute as a Unix time, or the current one during its first few seconds.
+
+    In those seconds cron may still be starting jobs, so leader changes must wait.
+    """
+    return ((now_ms - AFTER_DUE_MS) // MINUTE_MS + 1) * MINUTE_MS
+
+
+def due_windows(node: NodeCronSnapshot, now_ms: int) -> dict[str, HandoverBlackoutWindow]:
+    """Return, by election, the time window in which a leader change could make cron skip a job.
+
+    The window spans a few seconds around the scheduled start of a `leader is-leader` crontab line. Only
+    starts at the next full minute count, or at the current minute if it has just begun.
+
+    The result is empty if cron is not running on `node`, since only a new leader could then start the job.
+    """
+    if node.status.cron_running is False:
+        return {}
+    due_ms = window_minute_ms(now_ms)
+    return {
+        line.election: HandoverBlackoutWindow(line, due_ms - BEFORE_DUE_MS, due_ms + AFTER_DUE_MS)
+        for line in reversed(is_leader_lines(node))
+        if due_ms in line.due_times(due_ms - 1, due_ms)
+    }
+
+
+class DrainingJobRuns:
+    """The `leader once` jobs that must finish before this node hands over its leadership.
+
+    Only jobs that were running when the wait began are included, so that the wait cannot last forever.
+    Jobs that become due during the wait still start on this node, because no other node would run them.
+    """
+
+    def __init__(self, nonces: Iterable[str]) -> None:
+        self._nonces = frozenset(nonces)
+
+    def remaining(self, running: Mapping[str, str]) -> set[str]:
+        """Return the names of the jobs that were running when the hand-over was requested and still are.
+
+        `running` maps the IDs of the currently active runs to their job names.
+        """
+        return {job for nonce, job in running.items() if nonce in self._nonces}

@@ -1,0 +1,276 @@
+"""The status of each job: its history joined with the crontab lines of all nodes.
+
+These classes are the JSON of `/v1/job-status`. Points in time are Unix milliseconds.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import field
+from enum import StrEnum
+from typing import Any, TypeVar
+
+from leader.base.immutable import immutable
+from leader.model.mutes import Mute
+
+DAY_MS = 86_400_000
+TREND_DAYS = 30
+MAX_REASON_CHARS = 200
+
+
+@immutable
+class JobDisableRecord:
+    """An operator's order to skip a job's scheduled runs, until `until_ms` or until it is enabled."""
+
+    since_ms: int
+    until_ms: int | None
+    reason: str
+    user: str
+    node: str
+
+    def applies_at(self, wall_ms: int) -> bool:
+        """Return whether the job is still disabled at the Unix time `wall_ms`."""
+        return self.until_ms is None or wall_ms < self.until_ms
+
+
+@immutable
+class JobRunSummary:
+    """One run of a job, for display. `duration_ms` and the exit `code` are None if it reported no result."""
+
+    id: str
+    state: str
+    node: str
+    term: int
+    started_ms: int
+    duration_ms: int | None
+    code: int | None
+    manual: bool
+
+
+@immutable
+class JobCrontabLineView:
+    """A crontab line that calls a job, and the nodes that have it."""
+
+    file: str
+    number: int
+    user: str
+    guard: str
+    schedule: str
+    time_zone: str
+    may_claim: bool
+    next_run_ms: int | None
+    nodes: tuple[str, ...]
+
+
+@immutable
+class JobStatus:
+    """One job's schedule, results and disabled state; `manual/schemas/job-status.json` describes them."""
+
+    job: str
+    election: str = "default"
+    lines: tuple[JobCrontabLineView, ...] = ()
+    next_run_ms: int | None = None
+    removed: bool = False
+    disabled: JobDisableRecord | None = None
+    failure: JobRunSummary | None = None
+    cleared_ms: int | None = None
+    running: tuple[JobRunSummary, ...] = ()
+    last_result: JobRunSummary | None = None
+    last_call_ms: int | None = None
+    last_success_ms: int | None = None
+    longest_success_ms: int | None = None
+    skips_in_a_row: int = 0
+    skipped_total: int = 0
+    has_output: bool = False
+    recent: tuple[str, ...] = ()
+    runs: tuple[JobRunSummary, ...] = ()
+
+    @property
+    def is_hidden(self) -> bool:
+        """Whether job lists omit the job, because it is removed and was cleared after its last run."""
+        if not self.removed or self.disabled or self.running or self.failure:
+            return False
+        result = self.last_result
+        # `leader job stop` also sets `cleared_ms`, but to the exact end of the run.
+        ended_ms = result.started_ms + (result.duration_ms or 0) if result else 0
+        return (self.cleared_ms or 0) > max(ended_ms, self.last_call_ms or 0)
+
+
+@immutable
+class JobStatusReport:
+    """The status of all jobs as one node sees it, plus any errors in storing job data."""
+
+    node: str
+    now_ms: int
+    jobs: tuple[JobStatus, ...] = ()
+    synced: bool = True
+    outdated_nodes: tuple[str, ...] = ()
+    storage_problem: str = ""
+    limit_warning: str = ""
+
+
+@immutable
+class JobRunNotes:
+    """The JSON of `/v1/job-attempts`, by run ID: the attempts of retried runs, and the causes of stops."""
+
+    attempts: Mapping[str, int] = field(default_factory=dict)
+    stop_causes: Mapping[str, str] = field(default_factory=dict)
+
+
+@immutable
+class JobOutputView:
+    """The end of a failed run's output, with control characters and invalid UTF-8 escaped."""
+
+    job: str
+    election: str
+    run: JobRunSummary
+    is_last_failure: bool
+    truncated: bool
+    text: str
+
+
+@immutable
+class MissedRunStatus:
+    """A missed run that may still start late, and the crontab and user of its line on this node."""
+
+    job: str
+    election: str
+    tick_ms: int
+    file: str
+    user: str
+    obstacle: str
+    """The reason why this node may not start it now, or an empty string."""
+
+
+@immutable
+class CatchUpReport:
+    """The JSON of `/v1/catch-up`."""
+
+    node: str
+    missed_runs: tuple[MissedRunStatus, ...] = ()
+
+
+class LateRunOutcome(StrEnum):
+    """The expected outcome of a missed run whose crontab line has `LEADER_CATCH_UP`."""
+
+    STARTS = "starts"
+    WAITS = "waits"
+    STAYS_MISSED = "stays-missed"
+
+
+FORECAST_TEXTS: dict[str, str] = {
+    LateRunOutcome.STARTS: "it will start late",
+    LateRunOutcome.WAITS: "it is waiting to start late",
+    LateRunOutcome.STAYS_MISSED: "it will not start late",
+}
+
+
+@immutable
+class LateRunForecast:
+    """Whether the missed run that was scheduled for `tick_ms` will start late."""
+
+    job: str
+    election: str
+    tick_ms: int
+    outcome: str
+    """A `LateRunOutcome`, or a value that a newer agent has added."""
+    reason: str = ""
+    """Why the run waits or stays missed: a lower-case clause without a full stop. Empty if it starts."""
+
+    def describe(self) -> str:
+        """Return the forecast as a clause."""
+        outcome = FORECAST_TEXTS.get(self.outcome, "it may start late")
+        return f"{outcome}, because {self.reason}" if self.reason else outcome
+
+
+@immutable
+class CommandDifference:
+    """A named job whose command or `LEADER_*` settings differ between nodes."""
+
+    job: str
+    election: str
+    groups: Sequence[Sequence[str]]
+    """The nodes that agree with each other."""
+    unknown_nodes: tuple[str, ...] = ()
+    """The nodes that have the job, but publish no digest of its command."""
+
+    def describe(self) -> str:
+        """Return the groups as a phrase, such as "(web1, web2) and (web3); unknown on web4"."""
+        groups = " and ".join(f"({', '.join(nodes)})" for nodes in self.groups)
+        return f"{groups}; unknown on {', '.join(self.unknown_nodes)}" if self.unknown_nodes else groups
+
+
+@immutable
+class JobDayView:
+    """A job's runs on the UTC day from `start_ms`. The durations are those of its successful runs."""
+
+    start_ms: int
+    done: int
+    failed: int
+    missed: int
+    mean_ms: int | None
+    max_ms: int | None
+
+
+@immutable
+class JobTrend:
+    """Those of a job's last `TREND_DAYS` days that have runs, oldest first."""
+
+    job: str
+    election: str
+    days: tuple[JobDayView, ...] = ()
+
+
+@immutable
+class JobTrendReport:
+    """The daily totals of the jobs with one name, as this node has counted them."""
+
+    trends: tuple[JobTrend, ...] = ()
+
+
+Model = TypeVar("Model")
+FIELD_MODELS: dict[str, type] = {
+    "trends": JobTrend,
+    "days": JobDayView,
+    "jobs": JobStatus,
+    "lines": JobCrontabLineView,
+    "disabled": JobDisableRecord,
+    "missed_runs": MissedRunStatus,
+    "forecasts": LateRunForecast,
+    "command_differences": CommandDifference,
+    "mutes": Mute,
+    **dict.fromkeys(("failure", "running", "last_result", "run", "runs"), JobRunSummary),
+}
+"""The dataclass of each field that holds objects."""
+
+
+def decode_job_document(model: type[Model], document: Mapping[str, Any]) -> Model:
+    """Convert the agent's JSON response about jobs to an instance of the dataclass `model`.
+
+    Unknown fields are ignored, since a newer agent may add some.
+
+    Raises:
+        ValueError: the response is invalid.
+    """
+    known, values = vars(model)["__dataclass_fields__"], {}
+    try:
+        for name, value in document.items():
+            if name not in known:
+                continue
+            if value and name in FIELD_MODELS:
+                values[name] = _decode_field(FIELD_MODELS[name], value)
+            else:
+                values[name] = tuple(value) if type(value) is list else value
+        return model(**values)
+    except (TypeError, AttributeError) as error:
+        raise ValueError(f"not the jobs of an agent: {error}") from error
+
+
+def _decode_field(model: type, value: Any) -> object:  # noqa: ANN401 - JSON
+    if isinstance(value, list):
+        return tuple([decode_job_document(model, item) for item in value])
+    return decode_job_document(model, value)
+
+
+def escape_output(data: bytes) -> str:
+    """Decode a job's output, escaping everything that is not printable except tabs and line breaks."""
+    text = data.decode(errors="backslashreplace").replace("\r\n", "\n")
+    return "".join(char if char.isprintable() or char in "\n\t" else ascii(char)[1:-1] for char in text)

@@ -1,0 +1,73 @@
+"""A scheduled run of a job, and its states. A job is identified by its name and its election."""
+
+from enum import StrEnum
+
+from leader.base.immutable import immutable
+
+MAX_STORED_RUNS = 10
+"""How many runs of one job an instance keeps."""
+JobKey = tuple[str, str]
+SKIPPED, DISABLED = "skipped", "disabled"
+"""The states of calls that did not start, because the previous run was running or the job was disabled.
+
+They appear only in events and job histories, never in a `RunRecord`.
+"""
+
+
+class RunState(StrEnum):
+    """The state of one scheduled run of a job."""
+
+    RUNNING = "running"
+    DONE = "done"
+    FAILED = "failed"
+    """The command exited with a nonzero code."""
+    STOPPED = "stopped"
+    """The command was stopped; `stop_causes.py` lists the causes."""
+    INTERRUPTED = "interrupted"
+    """The claimant died before reporting a result; the command may not have started."""
+    TAKEN = "taken"
+    """A partly granted claim lost to another run of the same tick; this is not a failure."""
+    MISSED = "missed"
+    """The job was called, but no node claimed the tick."""
+
+    @property
+    def is_start(self) -> bool:
+        """Whether this state counts as a started run when preventing duplicates; only `MISSED` does not."""
+        return self is not RunState.MISSED
+
+    @property
+    def is_end(self) -> bool:
+        """Whether the run has ended with a known result: done, failed or stopped."""
+        return self in FINISHED_STATES
+
+    @property
+    def rank(self) -> int:
+        """The precedence of this state when two reports of the same run disagree.
+
+        From lowest to highest, the order is missed, running, interrupted, and then all other states.
+        """
+        return _RANKS.get(self, 3)
+
+
+FINISHED_STATES = (RunState.DONE, RunState.FAILED, RunState.STOPPED)
+_RANKS = {RunState.MISSED: 0, RunState.RUNNING: 1, RunState.INTERRUPTED: 2}
+
+
+@immutable
+class RunRecord:
+    """One scheduled run of a job, as stored on a Redis server.
+
+    `tick_ms` is the Unix time at which `leader once` was invoked on `node`. `age_ms` is the time since then
+    by the server's clock. `duration_ms` and the exit `code` are 0 until the run ends.
+    """
+
+    job: str
+    nonce: str
+    state: RunState
+    node: str
+    election: str
+    term: int
+    tick_ms: int
+    age_ms: int = 0
+    duration_ms: int = 0
+    code: int = 0

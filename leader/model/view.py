@@ -1,0 +1,66 @@
+"""The interface through which a feature reads the cluster, including the state of other features."""
+
+from collections.abc import Mapping
+from typing import Protocol
+
+from leader.model.cluster_state import ClusterState
+from leader.model.cron_readiness import CronHandoverBlock
+from leader.model.inventory import CronDaemonObservation, NodeCronSnapshot
+
+
+class ClusterView(Protocol):
+    """The cluster as this node sees it now. It is read-only, and uses no I/O.
+
+    While a feature is down, the methods that depend on it report that nothing is known.
+    """
+
+    def leading_term(self, election: str) -> int:
+        """Return the term in which this node leads the election, or 0 if it does not lead."""
+
+    def responding(self) -> frozenset[str]:
+        """Return the names of the Redis servers that respond."""
+
+    def alive(self) -> frozenset[str]:
+        """Return this node, and the registered nodes that were seen within the last lease."""
+
+    def recently_seen(self) -> frozenset[str]:
+        """Return the nodes on which a job may still be running, even if their agent is silent."""
+
+    def version_of(self, node: str) -> str:
+        """Return the release that a node has registered with, or an empty string."""
+
+    def nodes_with(self, feature: str) -> set[str]:
+        """Return the other nodes, alive or not, whose registry entry lists the feature."""
+
+    def nodes_without(self, feature: str) -> set[str]:
+        """Return the other nodes, alive or not, whose release lacks the feature."""
+
+    def nodes_with_failed(self, *features: str) -> set[str]:
+        """Return the live nodes, including this one, on which one of these supervised features is down."""
+
+    def inventories(self) -> Mapping[str, NodeCronSnapshot]:
+        """Return the crontab lines and cron status of each registered node, and of this one."""
+
+    def known_inventories(self) -> Mapping[str, NodeCronSnapshot] | None:
+        """Return `inventories`, or None while this node has not collected them."""
+
+    def handover_block(self, election: str) -> CronHandoverBlock | None:
+        """Return the reason why a failure of this leader's cron would not move the leadership, if any."""
+
+    def state(self) -> ClusterState:
+        """Return a snapshot for the problem rules. The alert service adds the state of its deliveries."""
+
+
+class LocalCron(Protocol):
+    """The local cron and its crontabs, for the features that stop while the inventory is down."""
+
+    @property
+    def current(self) -> NodeCronSnapshot:
+        """The result of the last scan, and the status of cron."""
+
+    @property
+    def cron_daemon(self) -> CronDaemonObservation | None:
+        """The cron daemon at the last check, or None."""
+
+    def check_cron(self) -> bool | None:
+        """Check now whether the cron daemon is running. Return None if that cannot be determined."""

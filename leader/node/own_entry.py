@@ -1,0 +1,157 @@
+"""The entry that this node publishes in the registry."""
+
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import Protocol
+
+from leader import __version__
+from leader.base import clock
+from leader.base.clock import SECOND_NS
+from leader.base.snapshot import HostResourceUsage
+from leader.config.model import Config
+from leader.election.configuration import quorum_voters
+from leader.election.eligibility import EligibilityTracker
+from leader.election.leadership_status import claim_rejection
+from leader.election.rules.elector import Elector
+from leader.election.rules.events import NS_PER_MS, Instant, LeadershipEndCause
+from leader.election.rules.quorum import lower_median
+from leader.election.worker import RedisElectionWorker, responding_workers
+from leader.membership.entry import (
+    NodeRegistryEntry,
+    PublishedLeadershipEndCause,
+    encode,
+    published_features,
+)
+from leader.membership.registry import NodeRegistry
+from leader.model.cron_readiness import CronReadinessReport
+from leader.model.inventory import NodeCronStatus
+from leader.node.health_checker import HealthChecker
+from leader.node.successor_waiter import SuccessorWaiter
+
+ENTRY_CACHE_NS = 20 * NS_PER_MS
+"""How long an encoded entry is reused: a heartbeat goes to all servers at once."""
+
+MIN_VITALS_INTERVAL_S = 60
+CLOCK_JITTER_MS = 100
+
+
+def stable_seconds(offset_ms: int, previous_s: int | None) -> int:
+    """Truncate a clock offset to seconds, ignoring jitter: every node must fetch each changed entry."""
+    low, high = int((offset_ms - CLOCK_JITTER_MS) / 1000), int((offset_ms + CLOCK_JITTER_MS) / 1000)
+    return previous_s if previous_s is not None and low <= previous_s <= high else int(offset_ms / 1000)
+
+
+def vitals_interval_ns(nodes: int) -> int:
+    """Return the interval at which a node publishes its load, memory and disk usage, in nanoseconds.
+
+    The interval grows with the number of `nodes`, because every node reads every update. The whole cluster
+    then publishes at most one update per second on average.
+    """
+    return max(MIN_VITALS_INTERVAL_S, nodes) * SECOND_NS
+
+
+class PublishedFeatureState(Protocol):
+    """The parts of this node's registry entry that come from supervised features."""
+
+    is_config_refused: bool
+
+    def cron_report(self, elector: Elector, now: Instant) -> CronReadinessReport:
+        """Return whether this node's cron can start an election's jobs."""
+
+    def cron_status(self) -> NodeCronStatus:
+        """Return the status of this node's cron and crontabs."""
+
+    def own_ends(self) -> tuple[PublishedLeadershipEndCause, ...]:
+        """Return the reasons why this node recently stopped being leader."""
+
+    def failed(self) -> Collection[str]:
+        """Return the names of the features that are down."""
+
+
+@dataclass(slots=True)
+class NodeRegistryEntryBuilder:
+    """Build this node's registry entry. `addresses` maps Redis server names to addresses."""
+
+    config: Config
+    incarnation: str
+    addresses: Mapping[str, str]
+    electors: Mapping[str, Elector]
+    eligibility: EligibilityTracker
+    health_checker: HealthChecker
+    workers: Mapping[str, RedisElectionWorker]
+    registry: NodeRegistry
+    successor_waiter: SuccessorWaiter
+    features: PublishedFeatureState
+    _started_ms: int = field(default_factory=clock.wall_ms)
+    _last_entry: NodeRegistryEntry | None = None
+    _text: str = ""
+    _built_at: Instant = 0
+    _vitals: HostResourceUsage | None = None
+    _vitals_at: Instant = 0
+
+    def text(self) -> str:
+        """Return the status that this node publishes to the other nodes through Redis, as JSON."""
+        now = clock.now_ns()
+        if not self._text or now - self._built_at > ENTRY_CACHE_NS:
+            entry, self._built_at = self._build(now), now
+            if entry != self._last_entry:
+                self._last_entry, self._text = entry, encode(entry)
+        return self._text
+
+    def _build(self, now: Instant) -> NodeRegistryEntry:
+        responding = responding_workers(self.workers, now)
+        untried = [worker for worker in self.workers.values() if not (worker.problem or worker.replied_at)]
+        forbidden = self.eligibility.reasons
+        return NodeRegistryEntry(
+            node=self.config.node.name,
+            version=__version__,
+            generation=self.config.quorum.generation,
+            started_ms=self._started_ms,
+            incarnation=self.incarnation,
+            contends=all(
+                elector.may_contend(now) and not elector.disk_fails(now)
+                for elector in self.electors.values()
+                if elector.settings.priority > 0
+            ),
+            paused=LeadershipEndCause.PAUSED in forbidden,
+            fit=not self.eligibility.unhealthy_reason,
+            reason=forbidden.get(LeadershipEndCause.PAUSED, self.eligibility.unhealthy_reason),
+            vitals=self._recent_vitals(now),
+            sees_majority=quorum_voters(self.config.quorum).spare_votes(
+                worker.name for worker in (*responding, *untried)
+            )
+            >= 0,
+            priorities={name: elector.settings.priority for name, elector in self.electors.items()},
+            roles={name: str(elector.role(now)) for name, elector in self.electors.items()},
+            processes={self.addresses[worker.name]: worker.process for worker in responding},
+            readiness={
+                name: self.features.cron_report(elector, now) for name, elector in self.electors.items()
+            },
+            ended=self.features.own_ends(),
+            ahead_s=self._ahead_s(),
+            leaves=self.successor_waiter.is_waiting,
+            cron=self.features.cron_status(),
+            features=published_features(
+                self.features.failed(),
+                has_receivers=bool(self.config.jobs.on_trouble),
+                rejection=claim_rejection(self.electors.values(), now),
+                is_changing_quorum=self.config.quorum.previous is not None,
+                is_config_refused=self.features.is_config_refused,
+            ),
+        )
+
+    def _ahead_s(self) -> int | None:
+        ahead_ms = clock_ahead_ms(self.workers.values())
+        previous_s = self._last_entry.ahead_s if self._last_entry else None
+        return None if ahead_ms is None else stable_seconds(ahead_ms, previous_s)
+
+    def _recent_vitals(self, now: Instant) -> HostResourceUsage | None:
+        if self._vitals is None or now - self._vitals_at > vitals_interval_ns(len(self.registry.nodes())):
+            self._vitals, self._vitals_at = self.health_checker.vitals, now
+        return self._vitals
+
+
+def clock_ahead_ms(workers: Iterable[RedisElectionWorker]) -> int | None:
+    """Return how far the local clock is ahead of the Redis servers' median, or None if that is unknown."""
+    clocks = [wall_ms for worker in workers if (wall_ms := worker.instance.wall_ms())]
+    return clock.wall_ms() - lower_median(clocks) if clocks else None

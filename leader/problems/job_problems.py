@@ -1,0 +1,200 @@
+"""The problem rules for jobs: failures, stuck runs and recently lost runs."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from leader.base.durations import format_duration
+from leader.base.snapshot import describe_clock_skew
+from leader.base.steps import Steps
+from leader.election.rules.events import LeadershipEndCause
+from leader.model.cluster_state import ClusterState, parse_utc
+from leader.model.gap import DEFAULT_GAP_MS
+from leader.model.job_history import FAILURE_STATES, JobHistory, JobHistoryEntry
+from leader.model.run_details import RunDetails
+from leader.model.runs import FINISHED_STATES, RunState
+from leader.model.schedule import DAY_MS, HOUR_MS, MINUTE_MS
+from leader.model.stop_causes import StopCause
+from leader.problems.model import Problem, ProblemKind
+
+WARNING_WINDOW_MS = HOUR_MS
+"""How long a missed or interrupted run, a freeze or a clock jump stays a warning."""
+STUCK_SKIPS = 3
+PLANNED_ENDS = (LeadershipEndCause.HANDED_OVER, LeadershipEndCause.PAUSED, LeadershipEndCause.PREEMPTED)
+PLANNED_END_WINDOW_MS = 10_000
+"""How long after its scheduled time cron may still be starting a job."""
+STOP_EXPLANATIONS = {
+    StopCause.HANDOVER: "the node handed its leadership over",
+    StopCause.LEADERSHIP_LOST: "the node lost its leadership",
+    StopCause.LEADERSHIP_UNCONFIRMED: "the node could not confirm its leadership",
+    StopCause.LIBRARY_EXCEPTION: "its code raised LeadershipLost",
+    StopCause.STOP_REQUEST: "an operator ran leader job stop",
+    StopCause.SUPERVISOR_FAILED: "its supervisor process was killed or hung",
+    StopCause.SURVIVOR: "it left a process that could not be killed",
+    StopCause.SYSTEM_ERROR: "a system call of its guard failed",
+}
+
+
+def job_problems(state: ClusterState) -> Steps[list[Problem]]:
+    """Return the problems of all jobs, sorted by job name. A run on a dead node counts as interrupted."""
+    problems: list[Problem] = []
+    # The inner list keeps a job whose rules fail from adding only some of its problems.
+    yield from state.for_active_jobs(lambda job: problems.extend(list(_problems_of_job(state, job))))
+    return problems
+
+
+def _problems_of_job(state: ClusterState, stored: JobHistory) -> Iterator[Problem]:
+    if state.is_removed(stored):
+        return
+    # Without a majority, this node cannot tell whether the others are dead or it is cut off.
+    job = stored.with_lost_runs_interrupted(state.alive) if state.view.tolerates >= 0 else stored
+    if job.failure is not None:
+        yield failure_problem(state, job, job.failure)
+    else:
+        yield from _lost_runs(state, job)
+    yield from _stuck_run(state, job)
+
+
+def failure_problem(state: ClusterState, job: JobHistory, run: JobHistoryEntry) -> Problem:
+    """Build the `Problem` that reports a failed, stopped, interrupted or missed run of a job."""
+    details = state.run_details(job.key, run.nonce)
+    if run.state == RunState.MISSED:
+        outcome = f"was missed{_describe_miss(state, job, run)}{_describe_wrong_clock(state, run)}"
+    elif run.state == RunState.STOPPED:
+        outcome = _describe_stop(run, details)
+    elif run.state == RunState.INTERRUPTED and details.stop_cause == StopCause.UNSAVED_START:
+        outcome = f"was not started on {run.node} because the agent could not save the start to its disk"
+    else:
+        verb = "failed" if run.state == RunState.FAILED else f"was {run.state}"
+        outcome = f"{verb} on {run.node}" + (f" with exit code {run.code}" if run.code else "")
+    results = [other.state for other in job.runs if other.state in (RunState.DONE, *FAILURE_STATES)]
+    failures = len(results) - results.count(RunState.DONE)
+    detail = f"{failures} of its last {len(results)} runs did not succeed" if len(results) > 1 else ""
+    if run.state == RunState.MISSED:  # see `Problem.forecast`
+        forecast = state.late_run_forecast(job.key)
+        detail = forecast.describe() if forecast else ""
+    return replace(_job_problem(state, job, run, ProblemKind(run.state), outcome), detail=detail)
+
+
+def late_start_event(state: ClusterState, job: JobHistory) -> Problem | None:
+    """Return the event that reports the job's latest late start, if there was one within a day."""
+    # An interrupted claim may not have started the command, and has an alert of its own.
+    started = (run for run in job.runs if run.is_late and run.state in (RunState.RUNNING, *FINISHED_STATES))
+    run = next(started, None)
+    if run is None or abs(state.now_ms - run.started_ms) >= DAY_MS:
+        return None
+    delay = format_duration(max(1, round((run.started_ms - run.tick_ms) / MINUTE_MS)) * MINUTE_MS)
+    outcome = f"missed its scheduled run, and started {delay} late on {run.node}"
+    return replace(
+        _job_problem(state, job, run, ProblemKind.LATE_START, outcome), command="", at_ms=run.started_ms
+    )
+
+
+def _describe_stop(run: JobHistoryEntry, details: RunDetails) -> str:
+    """Describe a stopped run with its cause. Its exit code is omitted, because that is leader's own."""
+    if details.stop_cause == StopCause.TIME_LIMIT and details.time_limit_ms:
+        return f"exceeded its {format_duration(details.time_limit_ms)} limit on {run.node}"
+    lasted = format_duration(round(run.duration_ms, -3))  # whole seconds
+    # An older guard or agent reports no cause, and a newer one may report an unknown code.
+    explanation = STOP_EXPLANATIONS.get(details.stop_cause)
+    return f"was stopped on {run.node} after {lasted}" + (f" because {explanation}" if explanation else "")
+
+
+def _describe_miss(state: ClusterState, job: JobHistory, run: JobHistoryEntry) -> str:
+    """Explain a missed run: which node was the leader and why the job did not start, as far as known."""
+    election = job.key[1]
+    # This node's history extends a leadership over the time in which its agent was down.
+    if run.tick_ms < state.started_ms:
+        return ""
+    leadership = state.leadership_at(election, run.tick_ms)
+    if leadership is None:
+        return _describe_missing_leader(state, election, run.tick_ms)
+    leader, causes = leadership.node, []
+    # A planned hand-over that came well after the call is not why the run was missed.
+    window_ms = PLANNED_END_WINDOW_MS if leadership.cause in PLANNED_ENDS else MINUTE_MS
+    if leadership.ended and parse_utc(leadership.ended) - run.tick_ms < window_ms:
+        causes.append(leadership.reason.replace("this node", leader))
+    faults = (fault for fault in state.cron_faults if (fault.node, fault.election) == (leader, election))
+    causes += [fault.state.describe(leader, election) for fault in faults]
+    node = state.inventories.get(leader)
+    is_comparable = node is not None and node.is_known and job.key in state.lines
+    if node and is_comparable and not node.job_lines(*job.key):
+        causes.append(f"no crontab on {leader} has this job")
+    if node and node.status.cron_running is False:
+        causes.append(f"cron is not running on {leader}")
+    return f" while {leader} led" + next((f" ({cause})" for cause in causes if cause), "")
+
+
+def _describe_wrong_clock(state: ClusterState, run: JobHistoryEntry) -> str:
+    """Name a clock that is or was wrong by the gap, since that can make a run look missed; or return ""."""
+    ahead_s = {node.name: node.ahead_s for node in state.view.nodes if node.name in state.alive}
+    causes = [describe_clock_skew(ahead_s, tolerance_s=DEFAULT_GAP_MS // 1000 - 1)]
+    for incident in state.incidents:
+        step_ms = abs(incident.duration_ms)
+        is_recent_step = incident.kind == "clock-jumped" and incident.ms_ago < WARNING_WINDOW_MS
+        is_near = abs(run.tick_ms - parse_utc(incident.at)) <= step_ms + MINUTE_MS
+        if is_recent_step and step_ms >= DEFAULT_GAP_MS and is_near:
+            causes.append(f"on {state.view.node}, {incident.sentence}")
+    # Another node's clock may have been corrected since it recorded the miss.
+    if run.tick_ms - state.now_ms >= DEFAULT_GAP_MS:
+        causes.append(f"the clock of {run.node or 'a node'} dated it in the future")
+    return next((f"; this may be a false alarm: {cause}" for cause in causes if cause), "")
+
+
+def _describe_missing_leader(state: ClusterState, election: str, at_ms: int) -> str:
+    """Say that no node led only if this node observed the whole gap between two leaders."""
+    earlier = (e for e in state.leaderships() if e.election == election and parse_utc(e.began) <= at_ms)
+    previous = next(earlier, None)
+    if previous is not None and previous.gap_ms is not None:
+        return " while no node led"
+    return " while no leader was known" if state.leaderships() else ""
+
+
+def _stuck_run(state: ClusterState, job: JobHistory) -> Iterator[Problem]:
+    # A run that survives its time limit stays running, so no failure would ever report it.
+    for survivor in job.running:
+        if state.run_details(job.key, survivor.nonce).survived_kill and survivor.order_ms > job.cleared_ms:
+            outcome = f"is stuck on {survivor.node}: a process of another user could not be killed"
+            problem = _job_problem(state, job, survivor, ProblemKind.STUCK, outcome)
+            yield replace(problem, at_ms=survivor.started_ms)
+            return
+    if not job.running or job.skips_in_a_row < STUCK_SKIPS:
+        return
+    run = job.running[-1]
+    limit_ms = 2 * job.longest_success_ms if job.last_success else HOUR_MS
+    if state.now_ms - run.started_ms >= limit_ms and run.order_ms > job.cleared_ms:
+        outcome = f"is stuck on {run.node}: {job.skips_in_a_row} runs were skipped since it started"
+        yield replace(_job_problem(state, job, run, ProblemKind.STUCK, outcome), at_ms=run.started_ms)
+
+
+def recent_lost_runs(job: JobHistory, now_ms: int) -> list[JobHistoryEntry]:
+    """Return the missed and interrupted runs that are still a warning, even if the job has recovered."""
+    lost = (run for run in job.failures if run.state in (RunState.MISSED, RunState.INTERRUPTED))
+    return [run for run in lost if abs(now_ms - run.started_ms) < WARNING_WINDOW_MS]
+
+
+def _lost_runs(state: ClusterState, job: JobHistory) -> Iterator[Problem]:
+    recent = recent_lost_runs(job, state.now_ms)
+    for run_state in (RunState.MISSED, RunState.INTERRUPTED):
+        if runs := [run for run in recent if run.state == run_state]:
+            outcome = f"had {len(runs)} {run_state} run{'s' if len(runs) > 1 else ''} in the last hour"
+            yield replace(
+                _job_problem(state, job, runs[0], ProblemKind.LOST_RUNS, outcome), subject=run_state
+            )
+
+
+def _job_problem(
+    state: ClusterState, job: JobHistory, run: JobHistoryEntry, kind: str, outcome: str
+) -> Problem:
+    name, election = job.key
+    line = state.lines.get(job.key)
+    command = "leader job logs" if state.has_output(job.key, run.nonce) else "leader jobs"
+    return Problem(
+        kind,
+        f"{name} {outcome}",
+        election=election,
+        job=name,
+        location=line.location if line else "",
+        command=f"{command} {'-- ' if name.startswith('-') else ''}{name}",
+        run=run.nonce,
+        at_ms=run.wall_end_ms,
+    )

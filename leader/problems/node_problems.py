@@ -1,0 +1,190 @@
+"""The faults of one node that weaken the whole cluster, so that every node lists them and they raise alerts.
+
+The list is short on purpose: each is a fault in any cluster. A safeguard that may be off by choice, such as
+cron failover in an election with hooks, is only displayed (see `leader.safeguards`).
+"""
+
+from collections.abc import Iterator
+
+from leader.base.durations import format_duration
+from leader.election.rules.events import LeaseClaimBlockReason
+from leader.model.cluster_state import ClusterState, DeliveryFailure, ScanHistory
+from leader.model.inventory import CrontabInventory, CrontabIssue, IncompleteScanReason
+from leader.model.schedule import DAY_MS
+from leader.problems.model import MAX_LISTED_NAMES, AlertResolution, Problem, ProblemKind
+
+DOCTOR, TEST_ALERT = "leader doctor", "leader config test-alert"
+TWO_SERVERS = LeaseClaimBlockReason.TWO_SERVERS
+MAX_REFUSED_FILES = 20
+"""More alerts could overflow their table, and an evicted alert would be sent again."""
+SCAN_WARNING_MS = 7 * DAY_MS
+"""After this time an incomplete scan counts as intended, or a deliberate line would warn forever."""
+SCAN_ERRORS: dict[str, str] = {
+    IncompleteScanReason.UNREADABLE: "the agent cannot read {location}",
+    IncompleteScanReason.TOO_LARGE: "the scan reached a size limit at {location}",
+    IncompleteScanReason.MALFORMED: "{location} is malformed",
+    IncompleteScanReason.UNRESOLVED: "the guard at {location} cannot be resolved without running the line",
+    IncompleteScanReason.UNKNOWN_SCHEDULER: "the scheduler is not recognised",
+    IncompleteScanReason.FAILED: "the last scan failed",
+}
+
+
+def node_problems(state: ClusterState) -> Iterator[Problem]:
+    """Yield the problems of `NODE_FAULT_KINDS`."""
+    for rule in (_rejections, _quorum_change, _refused_files, _delivery, _failed_features, _incomplete_scans):
+        yield from rule(state)
+
+
+# A node that the servers reject.
+
+
+def _rejections(state: ClusterState) -> Iterator[Problem]:
+    details = next((entry.barred for entry in state.view.elections if entry.barred), "")
+    for node in sorted(state.alive):
+        if not (rejection := state.conditions_of(node).rejection):
+            continue
+        if node == state.view.node and details:
+            cause = details
+        elif rejection == TWO_SERVERS:
+            cause = "an address leads to different Redis servers there and on another node"
+        else:
+            cause = "the Redis servers reject its [quorum] settings"
+        command, elections = _rejection_command(node, rejection), _elections_of(state, node)
+        # Released programs read this problem's election, so there is one problem for each.
+        for election in elections:
+            role = f"leader of {election}" if len(elections) > 1 else "leader"
+            message = f"{node} cannot become {role}: {cause}"
+            yield Problem(ProblemKind.BARRED, message, election=election, node=node, command=command)
+
+
+def _elections_of(state: ClusterState, node: str) -> list[str]:
+    barred = {entry.election for entry in state.view.elections if entry.barred}
+    if node == state.view.node and barred:
+        return sorted(barred)
+    published = next((view.roles for view in state.view.nodes if view.name == node), ())
+    return sorted(published or (entry.election for entry in state.view.elections))
+
+
+def _rejection_command(node: str, rejection: str) -> str:
+    return DOCTOR if rejection == TWO_SERVERS else f"leader quorum --ssh USER@{node}"
+
+
+def rejection_remedy(node: str, rejection: str) -> str:
+    """Return the command that repairs a rejected node, and where to run it."""
+    place = "there" if rejection == TWO_SERVERS else "on any node"
+    return f"run {place}: {_rejection_command(node, rejection)}"
+
+
+# An unfinished quorum change.
+
+
+def _quorum_change(state: ClusterState) -> Iterator[Problem]:
+    # A rejected node's settings may be left over from a change that ended long ago.
+    nodes = [
+        n for n in state.view.nodes if n.name in state.alive and not state.conditions_of(n.name).rejection
+    ]
+    is_joint = any(state.conditions_of(node.name).is_changing_quorum for node in nodes)
+    if not is_joint and len({node.generation for node in nodes}) <= 1:
+        return
+    # Only a node that has reached the newest step knows the new settings.
+    newest = min(nodes, key=lambda node: (-node.generation, node.name)).name
+    others = [node.name for node in nodes if node.name != newest]
+    options = [f"--ssh USER@{name}" for name in others[:MAX_LISTED_NAMES]]
+    command = " ".join(["leader quorum", *options, *(["..."] if len(others) > len(options) else [])])
+    message = f"a quorum change is unfinished; unless it is still running, continue it on {newest}"
+    # Without an option, `leader quorum` only shows the state. A single node repeats its original command.
+    yield Problem(ProblemKind.QUORUM_CHANGE, message, command=command if others else "")
+
+
+# A configuration file that will fail at the next restart.
+
+
+def _refused_files(state: ClusterState) -> Iterator[Problem]:
+    nodes = [node for node in sorted(state.alive) if state.conditions_of(node).is_config_refused]
+    for node in nodes[:MAX_REFUSED_FILES]:
+        # Problems are public, and the reason may quote the file.
+        message = f"the configuration file on {node} cannot be reloaded, and will fail at the next restart"
+        yield Problem(ProblemKind.CONFIG_REFUSED, message, node=node, command="leader config check")
+
+
+# An alert command that is missing or fails.
+
+
+def _delivery(state: ClusterState) -> Iterator[Problem]:
+    for failure in state.delivery_failures:
+        message, subject = describe_delivery_failure(failure, state.now_ms), str(failure.number)
+        yield Problem(
+            ProblemKind.UNDELIVERED, message, node=failure.node, subject=subject, command=TEST_ALERT
+        )
+    # A report that is derived from an agent's status has only this sentence.
+    if state.view.untold and not state.delivery_failures:
+        yield Problem(ProblemKind.UNDELIVERED, state.view.untold, node=state.view.node, command=TEST_ALERT)
+
+
+def describe_delivery_failure(failure: DeliveryFailure, now_ms: int) -> str:
+    """Name the node, the command's error and the age of the oldest undelivered alert."""
+    if failure.oldest_ms is None:
+        note = f"no alert is waiting; after a repair, run {TEST_ALERT} on {failure.node}"
+    else:
+        age_ms = max(0, now_ms - failure.oldest_ms)
+        note = f"the oldest undelivered alert is {format_duration(age_ms - age_ms % 1000)} old"
+    error = f"on_trouble command {failure.number} {failure.error}"
+    return f"alerts cannot be delivered by {failure.node}: {error} ({note})"
+
+
+# A failed feature of the agent.
+
+
+def _failed_features(state: ClusterState) -> Iterator[Problem]:
+    for node in sorted(state.alive):
+        if features := state.conditions_of(node).failed_features:
+            message = f"features are down on {node}: {', '.join(features)}"
+            yield Problem(ProblemKind.FEATURE_DOWN, message, node=node, command="journalctl -u leader")
+
+
+# A scan that was complete and no longer is.
+
+
+def describe_scan_error(error: CrontabIssue) -> str:
+    """Describe why a scan of the crontabs may have missed lines."""
+    return SCAN_ERRORS.get(error.code, "{code} at {location}").format(
+        code=error.code, location=error.location
+    )
+
+
+def update_scan_history(
+    history: ScanHistory | None, inventory: CrontabInventory | None, version: str, now_ms: int
+) -> ScanHistory | None:
+    """Return a node's scan history after the scan that gave `inventory`. None means never complete."""
+    if inventory is None:
+        return history
+    if inventory.is_complete:
+        return ScanHistory(version)
+    # A new version may understand less of an unchanged crontab, and an upgrade must not cause a warning.
+    if history is not None and history.incomplete_since_ms is None and history.version == version:
+        return ScanHistory(version, now_ms)
+    return history
+
+
+def _incomplete_scans(state: ClusterState) -> Iterator[Problem]:
+    for node in state.live_inventories:
+        history = state.scan_histories.get(node.node)
+        if history is None or history.incomplete_since_ms is None or node.inventory is None:
+            continue
+        is_recent = state.now_ms - history.incomplete_since_ms < SCAN_WARNING_MS
+        if is_recent and node.inventory.scan_errors and node.node in state.live_candidates:
+            cause = describe_scan_error(node.inventory.scan_errors[0])
+            message = f"the crontab scan on {node.node} is no longer complete: {cause}"
+            yield Problem(ProblemKind.SCAN_INCOMPLETE, message, node=node.node, command=DOCTOR)
+
+
+def find_scan_resolution(state: ClusterState, node: str) -> AlertResolution | None:
+    """Return how a live node's incomplete scan stopped being a problem, or None if that is unknown."""
+    snapshot = state.inventories.get(node)
+    if snapshot is None or snapshot.inventory is None:  # as after a restart of its agent
+        return None
+    history = state.scan_histories.get(node)
+    # The history and the inventory travel separately, so either may show the repair first.
+    if snapshot.inventory.is_complete or (history is not None and history.incomplete_since_ms is None):
+        return AlertResolution.RECOVERED
+    return AlertResolution.REMOVED

@@ -1,0 +1,98 @@
+"""The outage behind a missed run: a period without a leader, and the runs that it cost.
+
+It is derived from this node's leadership history and from the job histories, and is used only in messages.
+"""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from leader.base.snapshot import LeadershipPeriodView
+from leader.base.steps import Steps
+from leader.model.cluster_state import ClusterState, parse_utc
+from leader.model.job_history import JobHistory
+from leader.model.job_status import LateRunOutcome
+from leader.model.runs import RunState
+
+MAX_FAILOVER_LEASES = 2
+"""A shorter time without a leader is a failover, not an outage."""
+CALL_DELAY_MS = 5_000
+"""A run that was due this long before the last sign of a leader may have been called after it."""
+MISSED, INTERRUPTED, STARTED_LATE = "missed", "interrupted", "started late"
+FORECAST_LABELS: dict[str, str] = {
+    LateRunOutcome.STARTS: "will start late",
+    LateRunOutcome.WAITS: "waiting to start late",
+}
+LABELS = (MISSED, INTERRUPTED, STARTED_LATE, *FORECAST_LABELS.values())
+
+
+class Outage(NamedTuple):
+    """A period without a leader. It began between `earliest_ms` and `latest_ms`, and ended at `until_ms`."""
+
+    earliest_ms: int
+    latest_ms: int
+    until_ms: int
+    jobs: dict[str, list[str]]
+    """The names of the affected jobs, by item of `LABELS`."""
+
+    def covers(self, at_ms: int) -> bool:
+        """Return whether a run that was due at this time fell into the outage."""
+        return self.overlaps(at_ms, at_ms)
+
+    def overlaps(self, started_ms: int, ended_ms: int) -> bool:
+        """Return whether a run with these times was active during the outage."""
+        return self.earliest_ms - CALL_DELAY_MS <= ended_ms and started_ms < self.until_ms
+
+
+def find_outage(state: ClusterState, election: str, at_ms: int) -> Steps[Outage | None]:
+    """Return the outage of an election that included the time `at_ms`, if there was one and it is over."""
+    periods = [period for period in state.leaderships() if period.election == election]
+    later = [period for period in periods if parse_utc(period.began) > at_ms]
+    if not later or len(later) == len(periods):
+        return None
+    following, previous = later[-1], periods[len(later)]
+    earliest_ms, until_ms = _last_seen_leading_ms(state, previous, at_ms), parse_utc(following.began)
+    # Other nodes may have led while this one was down. Their runs show it.
+    for key in state.jobs:
+        with state.isolate_job(key):
+            runs = state.jobs[key].runs if key[1] == election else ()
+            starts = (run.started_ms for run in runs if run.is_scheduled_start and run.term < following.term)
+            earliest_ms = max((earliest_ms, *starts))
+        yield
+    outage = Outage(earliest_ms, earliest_ms, until_ms, {})
+    if not outage.covers(at_ms) or until_ms - earliest_ms <= MAX_FAILOVER_LEASES * state.view.lease_ms:
+        return None
+    first_loss_ms = at_ms
+    for key in sorted(state.jobs):
+        with state.isolate_job(key):
+            job = state.jobs[key]
+            for label in dict.fromkeys(_labels(state, job, outage)):
+                outage.jobs.setdefault(label, []).append(key[0])
+            misses = (run.tick_ms for run in job.runs if run.state == RunState.MISSED or run.is_late)
+            first_loss_ms = min((first_loss_ms, *filter(outage.covers, misses)))
+        yield
+    # An agent that was down itself knows only that the outage had begun by the first lost run.
+    was_observed = earliest_ms >= state.started_ms
+    return outage if was_observed else outage._replace(latest_ms=max(earliest_ms, first_loss_ms))
+
+
+def _last_seen_leading_ms(state: ClusterState, period: LeadershipPeriodView, at_ms: int) -> int:
+    """Return the last time at which this node knows that a leadership lasted."""
+    ended_ms = parse_utc(period.ended) if period.ended else state.now_ms
+    # The history extends a leadership over the time in which this node's agent was down.
+    has_ended_at_start = abs(ended_ms - state.started_ms) <= MAX_FAILOVER_LEASES * state.view.lease_ms
+    is_extended = at_ms < min(ended_ms, state.started_ms) and (period.gap_ms is None or has_ended_at_start)
+    return parse_utc(period.began) if is_extended else ended_ms
+
+
+def _labels(state: ClusterState, job: JobHistory, outage: Outage) -> Iterator[str]:
+    """Yield an item of `LABELS` for each run of the job that the outage has affected."""
+    for run in job.runs:
+        if run.state == RunState.MISSED and outage.covers(run.tick_ms):
+            yield MISSED
+            forecast = state.late_run_forecast(job.key)
+            if forecast and outage.covers(forecast.tick_ms) and forecast.outcome in FORECAST_LABELS:
+                yield FORECAST_LABELS[forecast.outcome]
+        elif run.is_late and outage.covers(run.tick_ms):
+            yield STARTED_LATE
+        elif run.state == RunState.INTERRUPTED and outage.overlaps(run.started_ms, run.wall_end_ms):
+            yield INTERRUPTED

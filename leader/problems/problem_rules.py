@@ -1,0 +1,251 @@
+"""The rules that turn the cluster's state into its list of problems.
+
+They are stateless: `engine.py` measures how long a problem has lasted.
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+
+from leader.base.snapshot import ClusterStatusView, JobView, RedisServerView, StallOrClockJumpView
+from leader.base.steps import Steps, run_at_once
+from leader.election.rules.events import LeaseClaimBlockReason
+from leader.model.cluster_state import ClusterState, NodeConditions
+from leader.model.inventory import CrontabIssue, NodeCronSnapshot
+from leader.model.job_history import JobHistory, JobHistoryEntry
+from leader.problems.crontab_messages import describe_crontab_finding
+from leader.problems.job_problems import WARNING_WINDOW_MS, job_problems
+from leader.problems.model import (
+    CRITICAL,
+    FAILURE_KINDS,
+    REFUSAL_CODES,
+    Problem,
+    ProblemKind,
+    ProblemReport,
+    list_names,
+)
+from leader.problems.node_problems import DOCTOR, node_problems
+
+MAX_SUBJECT_CHARS = 200
+STATUS = "leader status"
+SHUTDOWN_MS = 120_000
+"""How far apart the agent and the Redis server of one machine may stop. systemd waits 90 s for a unit."""
+
+
+def find_problems(state: ClusterState, of_jobs: Sequence[Problem] | None = None) -> list[Problem]:
+    """Return all current problems, critical ones first.
+
+    The agent passes the result of `job_problems` as `of_jobs`, because it must compute that in slices.
+    """
+    if of_jobs is None:
+        of_jobs = run_at_once(job_problems(state))
+    return [
+        *_leadership(state, of_jobs),
+        *_servers(state),
+        *_this_node(state),
+        *node_problems(state),
+        *of_jobs,
+        *_crontabs(state),
+        *_drift(state),
+        *_storage(state),
+        *_incidents(state),
+    ]
+
+
+def report_from_status(
+    view: ClusterStatusView,
+    jobs: Iterable[JobView],
+    incidents: Sequence[StallOrClockJumpView],
+    now_ms: int,
+    failed_features: Sequence[str] = (),
+) -> ProblemReport:
+    """Derive the problems from an agent's status, if it is too old to list them or its alerts are down."""
+    return run_at_once(report_from_status_in_steps(view, jobs, incidents, now_ms, failed_features))
+
+
+def report_from_status_in_steps(
+    view: ClusterStatusView,
+    jobs: Iterable[JobView],
+    incidents: Sequence[StallOrClockJumpView],
+    now_ms: int,
+    failed_features: Sequence[str],
+) -> Steps[ProblemReport]:
+    """Compute `report_from_status`, for the agent itself."""
+    histories, unexplained = {}, []
+    for job in jobs:
+        times = ((run, now_ms - run.ms_ago) for run in job.runs)
+        runs = (JobHistoryEntry(r.tick, r.state, r.node, r.term, at, at, code=r.code or 0) for r, at in times)
+        history = JobHistory((job.job, job.election), tuple(runs))
+        if job.in_trouble == (history.failure is not None):  # such an agent has its own rule for expiry
+            histories[history.key] = history
+        elif job.in_trouble:
+            message = f"{job.job} is failing"
+            unexplained.append(Problem(ProblemKind.FAILED, message, election=job.election, job=job.job))
+        yield
+    alive = {run.node for history in histories.values() for run in history.running}
+    # The status does not give the reason for a rejection as a value, so the usual one is assumed.
+    is_rejected = any(entry.barred for entry in view.elections)
+    rejection = LeaseClaimBlockReason.OTHER_CONFIGURATION if is_rejected else ""
+    # A quorum change is left out, because the status does not show whether it is still running.
+    own = NodeConditions(rejection, failed_features=tuple(failed_features))
+    state = ClusterState(view, now_ms, {view.node, *alive}, histories, incidents, conditions={view.node: own})
+    of_jobs = yield from job_problems(state)
+    return ProblemReport(view.node, now_ms, (*find_problems(state, of_jobs), *unexplained))
+
+
+def outage_jobs(state: ClusterState, of_jobs: Iterable[Problem]) -> list[str]:
+    """Return the missed or failing jobs during a lost majority, when their own alerts have no sender."""
+    if state.view.tolerates >= 0:
+        return []
+    return [problem.job for problem in of_jobs if problem.kind in FAILURE_KINDS]
+
+
+def _leadership(state: ClusterState, of_jobs: Iterable[Problem]) -> Iterator[Problem]:
+    view = state.view
+    if view.tolerates < 0:
+        jobs = outage_jobs(state, of_jobs)
+        groups = ("this node saw no start of", list(state.unconfirmed_misses)), ("missed or failing", jobs)
+        detail = "; ".join(f"{label}: {list_names(names)}" for label, names in groups if names)
+        yield Problem(
+            ProblemKind.NO_MAJORITY, view.verdict, CRITICAL, node=view.node, detail=detail, command=STATUS
+        )
+    for entry in view.elections:
+        if not entry.leader:
+            name, unknown = entry.election, entry.unknown
+            message = f"who leads {name} is unknown: {unknown}" if unknown else f"nobody leads {name}"
+            yield Problem(ProblemKind.NO_LEADER, message, CRITICAL, name, command=STATUS)
+    for fault in state.cron_faults:
+        if fault.blocker is not None:
+            yield Problem(
+                ProblemKind.LEADER_NOT_READY, fault.message, CRITICAL, fault.election, command=DOCTOR
+            )
+
+
+def _servers(state: ClusterState) -> Iterator[Problem]:
+    for server in state.view.instances:
+        if not server.votes:
+            message = server.problem or f"Redis server {server.name} has not responded within the last lease"
+            if nodes := _nodes_lost_with(state, server):
+                # The advice about the server would not help a machine that is down.
+                lost = f"{list_names(nodes)} {'is' if len(nodes) == 1 else 'are'} down"
+                message = f"{lost}, and {message.partition('; ')[0]} ({_describe_reserves(state)})"
+            yield Problem(ProblemKind.SERVER_DOWN, message, subject=server.name, command=STATUS)
+
+
+def _nodes_lost_with(state: ClusterState, server: RedisServerView) -> list[str]:
+    """Return the nodes that went silent together with a Redis server, which suggests a common machine."""
+    if state.view.tolerates < 0:  # this node may be the one that is cut off
+        return []
+    silent = {node: ms_ago for node, ms_ago in state.last_seen_ms_ago.items() if node not in state.alive}
+    if server.answered_ms_ago is None:  # it was lost before this agent started
+        return sorted(node for node, ms_ago in silent.items() if state.now_ms - ms_ago < state.started_ms)
+    return sorted(
+        node for node, ms_ago in silent.items() if abs(ms_ago - server.answered_ms_ago) < SHUTDOWN_MS
+    )
+
+
+def _describe_reserves(state: ClusterState) -> str:
+    """Describe the remaining redundancy, as in "no spare leader; 2 of 3 Redis servers"."""
+    spares = sum(state.conditions_of(node).contends for node in state.live_candidates) - 1
+    leaders = f"{spares if spares > 0 else 'no'} spare leader{'s' if spares > 1 else ''}"
+    servers = state.view.instances
+    return f"{leaders}; {sum(server.votes for server in servers)} of {len(servers)} Redis servers"
+
+
+def _this_node(state: ClusterState) -> Iterator[Problem]:
+    view = state.view
+    if view.pause is not None:
+        reason = view.pause.reason or "no reason was given"
+        yield Problem(ProblemKind.PAUSED, f"this node is paused: {reason}", node=view.node)
+    if view.unfit:
+        yield Problem(ProblemKind.UNFIT, f"this node fails its health check: {view.unfit}", node=view.node)
+
+
+def _crontabs(state: ClusterState) -> Iterator[Problem]:
+    findings: dict[CrontabIssue, list[str]] = {}
+    refused_jobs: dict[str, set[str]] = {}
+    for node in state.live_inventories:
+        if node.inventory is None or node.inventory.has_failed:
+            continue
+        if node.status.cron_running is False and node.inventory.elections:
+            message = f"cron is not running on {node.node}"
+            yield Problem(ProblemKind.CRON_DOWN, message, node=node.node, command=DOCTOR)
+        for finding in node.inventory.findings:
+            findings.setdefault(finding, []).append(node.node)
+        for line in node.inventory.refused_lines:
+            refused_jobs.setdefault(line.file, set()).add(line.job)
+    reported: set[tuple[str, ...]] = set()
+    for finding, nodes in findings.items():
+        # One problem covers all such lines of a file. But `leader jobs` finds refused jobs by their line.
+        key = (finding.code, finding.location if finding.code in REFUSAL_CODES else finding.file, *nodes)
+        if key in reported:
+            continue
+        reported.add(key)
+        message = describe_crontab_finding(finding.code, list_names(nodes))
+        # All refused lines of a file share one alert, so its message names all their jobs.
+        if finding.code in REFUSAL_CODES and (jobs := refused_jobs.get(finding.file)):
+            message = (
+                f"{list_names(sorted(jobs))} cannot start on {list_names(nodes)}: a crontab line is refused"
+            )
+        yield Problem(
+            ProblemKind.USER_REFUSED if finding.code == "crontab-user-refused" else ProblemKind.CRONTAB,
+            message,
+            subject=f"{finding.code} {finding.file[-MAX_SUBJECT_CHARS:]}",
+            location=finding.location,
+            command=DOCTOR,
+        )
+
+
+def _drift(state: ClusterState) -> Iterator[Problem]:
+    """Yield a problem wherever the candidate nodes differ in their crontab lines or `[jobs]` settings.
+
+    A node with no crontab line at all for an election is not reported: it is just the last choice for leader.
+    """
+    settings: dict[str, set[str]] = {}
+    for election in (entry.election for entry in state.view.elections):
+        candidates = state.candidates(election)
+        for node in candidates:
+            if node.status.settings_digest:
+                settings.setdefault(node.status.settings_digest, set()).add(node.node)
+        nodes = [node for node in candidates if node.is_known and node.has_lines(election)]
+        if message := _describe_drift(nodes, election, state.now_ms):
+            yield Problem(ProblemKind.DRIFT, message, election=election, command="leader jobs")
+    if len(settings) > 1:
+        message = f"the [jobs] settings differ between {_describe_groups(settings.values())}"
+        yield Problem(ProblemKind.DRIFT, message, subject="settings", command="leader config show")
+
+
+def _describe_drift(nodes: Sequence[NodeCronSnapshot], election: str, now_ms: int) -> str:
+    by_inventory: dict[int, list[NodeCronSnapshot]] = {}
+    for node in nodes:
+        by_inventory.setdefault(id(node.inventory), []).append(node)
+    if len(by_inventory) <= 1:
+        return ""
+    zones = list({line.zone for first, *_ in by_inventory.values() for line in first.lines(election)})
+    zone_numbers = {zone: [zone.agrees_with(other, now_ms) for other in zones].index(True) for zone in zones}
+    versions: dict[frozenset[tuple[str, str, int]], list[str]] = {}
+    for same in by_inventory.values():
+        lines = ((line.job, line.schedule.text, zone_numbers[line.zone]) for line in same[0].lines(election))
+        versions.setdefault(frozenset(lines), []).extend(node.node for node in same)
+    if len(versions) == 1:
+        return ""
+    jobs = sorted({line[0] for line in frozenset.union(*versions) - frozenset.intersection(*versions)})
+    without_zones = {frozenset(line[:2] for line in version) for version in versions}
+    subject = "time zones" if len(without_zones) == 1 else "crontabs"
+    return f"the {subject} differ between {_describe_groups(versions.values())} for {list_names(jobs)}"
+
+
+def _describe_groups(groups: Iterable[Iterable[str]]) -> str:
+    return " and ".join(sorted(f"({list_names(sorted(group))})" for group in groups))
+
+
+def _storage(state: ClusterState) -> Iterator[Problem]:
+    if state.storage_problem:
+        yield Problem(ProblemKind.STORAGE, state.storage_problem, node=state.view.node)
+    if state.limit_warning:
+        yield Problem(ProblemKind.JOB_LIMIT, state.limit_warning, command="leader jobs")
+
+
+def _incidents(state: ClusterState) -> Iterator[Problem]:
+    for incident in state.incidents:
+        if incident.ms_ago < WARNING_WINDOW_MS:
+            at_ms = state.now_ms - incident.ms_ago
+            yield Problem(ProblemKind.INCIDENT, incident.sentence, node=state.view.node, at_ms=at_ms)

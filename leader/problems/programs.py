@@ -1,0 +1,64 @@
+"""Find a missing program in an alert command without running it.
+
+A false result would warn on every node, so only programs that the shell is certain to need are checked.
+"""
+
+import os
+import re
+import shutil
+from collections.abc import Iterator
+from pathlib import PurePosixPath
+
+from leader.base.shell_parser import ShellSyntaxError, SimpleShellCommand, parse
+
+DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+"""The search path of a systemd service, and of dash if `PATH` is unset. Source: systemd.exec(5)."""
+ASSIGNMENT = re.compile(r"[A-Za-z_]\w*=")
+PROGRAM_NAME = re.compile(r"[\w.+-]{1,40}", re.ASCII)
+SHELL_BUILTINS = frozenset(
+    re.findall(
+        r"\S+",
+        """
+        . : [ [[ alias bg break builtin cd chdir command continue declare echo eval exec exit export false fc
+        fg function getopts hash jobs kill let local printf pwd read readonly return set shift shopt source
+        test time times trap true type typeset ulimit umask unalias unset wait
+        """,
+    )
+)
+"""The words that dash, BusyBox or bash handle without a program."""
+
+
+def missing_program_error(command: str, search_path: str | None = None) -> str:
+    """Return an error if a shell command needs a program that cannot be executed; otherwise "".
+
+    `search_path` defaults to this process's `PATH`.
+    """
+    if search_path is None:
+        # Without `PATH`, Python would search fewer directories than the shell does.
+        search_path = os.environ.get("PATH", DEFAULT_PATH)
+    for program in _required_programs(command):
+        if shutil.which(program, path=search_path) is None:
+            # Every user of every node can read the error. The word may be a misplaced URL with a token.
+            name = "" if ":" in program else PurePosixPath(program).name
+            return f"lacks the program {name}" if PROGRAM_NAME.fullmatch(name) else "lacks its program"
+    return ""
+
+
+def _required_programs(command: str) -> Iterator[str]:
+    """Yield the literal programs of the first pipeline. Later ones may depend on its result or effects."""
+    try:
+        pipelines = parse(command, is_dash=True).pipelines
+    except ShellSyntaxError:
+        return
+    # With `||`, the command may provide a fallback for a missing program.
+    if not pipelines or any(pipeline.operator == "||" for pipeline in pipelines):
+        return
+    for part in pipelines[0].parts:
+        if not isinstance(part, SimpleShellCommand) or any(w.raw.startswith("PATH=") for w in part.words):
+            continue
+        word = next((word for word in part.words if not ASSIGNMENT.match(word.raw)), None)
+        if word is None or set("$`*?[~{") & set(word.raw) or word.text in SHELL_BUILTINS:
+            continue
+        # A relative path depends on the agent's working directory.
+        if word.text.startswith("/") or "/" not in word.text:
+            yield word.text

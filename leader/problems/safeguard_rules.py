@@ -1,0 +1,350 @@
+"""The rules that turn the cluster's state into the state of each safeguard."""
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import replace
+from itertools import islice
+from typing import NamedTuple
+
+from leader.base.durations import format_duration
+from leader.base.setting_commands import add_job_user_command
+from leader.base.snapshot import FIRST_CHECK_PENDING, NodeView
+from leader.model.cluster_state import ClusterState
+from leader.model.cron_readiness import CronHandoverBlock, CronHandoverBlockReason, CronReadiness
+from leader.model.inventory import CronGuardCommand, CrontabIssue, GuardedCrontabLine
+from leader.model.schedule import EVERY_MINUTE, MINUTE_MS, Schedule
+from leader.problems.model import list_names
+from leader.problems.node_problems import DOCTOR, TEST_ALERT, describe_scan_error, rejection_remedy
+from leader.problems.safeguards import (
+    Safeguard,
+    SafeguardName,
+    SafeguardReason,
+    SafeguardReport,
+    SafeguardState,
+    reason_on,
+)
+
+MAX_SAFE_LEASE_MS = 20_000
+"""After a crash, the followers' calls must still be waiting when the next leader is elected."""
+MAX_REASONS = 50
+STARTUP_MS = 60_000
+"""How long after its start an agent may still be finding out whether its cron works."""
+READ_LOG = "read the agent's log there: journalctl -u leader"
+PREDICTABLE_LINE_REMEDY = "start the line with its guard, on a fixed schedule that is longer than the gap"
+LAUNCHER_REMEDY = "add to root's crontab there: * * * * * leader job catch-up"
+SINGLE_GUARD_REMEDY = "put the whole line under one guard, on a fixed schedule that is longer than the gap"
+SHORT_DELAY_REMEDY = "raise LEADER_CATCH_UP to the longest delay at which the run is still wanted, such as 6h"
+EVERY_MINUTE_REMEDY = "remove LEADER_CATCH_UP from the line, since its next run always comes first"
+NO_SUCCESSOR = CronHandoverBlock(CronHandoverBlockReason.NO_SUCCESSOR)
+HANDOVER_REMEDIES = {
+    CronHandoverBlockReason.OPERATOR: "repair cron on {leader}, or run there: leader step-down {election}",
+    CronHandoverBlockReason.HOOKS: "give the cron jobs an election without hooks",
+    CronHandoverBlockReason.GUARD: "give that work an election of its own",
+    CronHandoverBlockReason.EXTERNAL_JOBS: "schedule those jobs on the other nodes too",
+    CronHandoverBlockReason.OLDER_NODE: "finish the upgrade",
+    CronHandoverBlockReason.RATE_LIMIT: "this ends by itself; for the cause, run: leader history",
+    CronHandoverBlockReason.NO_SUCCESSOR: "start cron and the agent on another node with the same crontab",
+}
+CRON_REMEDIES = {
+    CronReadiness.NO_LINES: "install the crontab there",
+    CronReadiness.NO_DAEMON: "run there: systemctl start cron (or crond, or cronie)",
+    CronReadiness.SILENT: "run there: systemctl restart cron (or crond, or cronie)",
+}
+
+
+class CronFailoverCheck(NamedTuple):
+    """A leader's answer to whether it would hand over if its cron failed now. Only it can know that."""
+
+    term: int
+    follows_cron: bool = True
+    block: CronHandoverBlock | None = None
+
+
+CronFailoverChecks = Mapping[str, CronFailoverCheck]
+"""By election."""
+
+
+def evaluate_safeguards(state: ClusterState, checks: CronFailoverChecks) -> SafeguardReport:
+    """Return the state of all safeguards."""
+    safeguards = (
+        _missed_run_detection(state),
+        _cron_failover(state, checks),
+        _spare_leader(state),
+        crash_survival(state.view.lease_ms),
+        _alert_delivery(state),
+        *_catch_up(state),
+    )
+    return SafeguardReport(state.view.node, state.now_ms, safeguards)
+
+
+def assume_paused(state: ClusterState) -> ClusterState:
+    """Return the state just after a pause of this node, when it has given up its leaderships."""
+    view = state.view
+    nodes = tuple(replace(node, paused=True) if node.name == view.node else node for node in view.nodes)
+    elections = tuple(replace(e, leader="") if e.leader == view.node else e for e in view.elections)
+    return replace(state, view=replace(view, nodes=nodes, elections=elections))
+
+
+def unknown_safeguards(node: str, now_ms: int, feature: str) -> SafeguardReport:
+    """Return the report of a node that cannot evaluate the safeguards, because `feature` is down."""
+    reasons = (_feature_reason([node], feature),)
+    names = (name for name in SafeguardName if name != SafeguardName.CATCH_UP)
+    safeguards = (Safeguard(name, SafeguardState.UNKNOWN, reasons) for name in names)
+    return SafeguardReport(node, now_ms, tuple(safeguards))
+
+
+def without_evidence(report: SafeguardReport) -> SafeguardReport:
+    """Return the report of an agent that has just started, in which every state is unknown."""
+    reasons = (SafeguardReason("the agent has just started or reloaded", (report.node,)),)
+    safeguards = (Safeguard(entry.name, SafeguardState.UNKNOWN, reasons) for entry in report.safeguards)
+    return replace(report, safeguards=tuple(safeguards))
+
+
+def _conclude(
+    name: SafeguardName, faults: Iterable[SafeguardReason], doubts: Iterable[SafeguardReason] = ()
+) -> Safeguard:
+    """Return a safeguard that is off if it has faults, else unknown if there are doubts, else on."""
+    for state, found in ((SafeguardState.OFF, faults), (SafeguardState.UNKNOWN, doubts)):
+        if reasons := tuple(dict.fromkeys(found))[:MAX_REASONS]:
+            return Safeguard(name, state, reasons)
+    return Safeguard(name)
+
+
+def _unused(name: SafeguardName, message: str) -> Safeguard:
+    return Safeguard(name, SafeguardState.UNUSED, (SafeguardReason(message),))
+
+
+def _feature_reason(nodes: list[str], feature: str) -> SafeguardReason:
+    return reason_on(nodes, f"the feature {feature} is down", READ_LOG)
+
+
+def _failed_feature(state: ClusterState, feature: str, among: Collection[str]) -> Iterator[SafeguardReason]:
+    if nodes := [node for node in sorted(among) if feature in state.conditions_of(node).failed_features]:
+        yield _feature_reason(nodes, feature)
+
+
+def _missed_run_detection(state: ClusterState) -> Safeguard:
+    # An observer's crontab starts no run, so none can be missed there.
+    nodes = state.live_candidates
+    scans = {node.node: node.inventory for node in state.live_inventories if node.inventory is not None}
+    nodes_by_error: dict[CrontabIssue, list[str]] = {}
+    for node in nodes:
+        for error in scans[node].scan_errors if node in scans else ():
+            nodes_by_error.setdefault(error, []).append(node)
+    faults = [
+        *_failed_feature(state, "inventory", nodes),
+        *(
+            reason_on(names, describe_scan_error(error), f"run there: {DOCTOR}")
+            for error, names in nodes_by_error.items()
+        ),
+        *islice(_uncovered_lines(state), MAX_REASONS),
+    ]
+    unscanned = [node for node in nodes if node not in scans]
+    doubts = [reason_on(unscanned, "the crontabs have not been scanned")] if unscanned else []
+    if not (faults or doubts or state.lines):
+        return _unused(SafeguardName.MISSED_RUNS, "no crontab has a guarded line")
+    return _conclude(SafeguardName.MISSED_RUNS, faults, doubts)
+
+
+def _uncovered_lines(state: ClusterState) -> Iterator[SafeguardReason]:
+    """Yield a reason for each line that the scan understood, but whose runs are never surely due."""
+    nodes_by_line: dict[GuardedCrontabLine, list[str]] = {}
+    priorities = {node.name: node.priority for node in state.view.nodes}
+    for node in state.live_inventories:
+        priority = priorities.get(node.node, {})
+        for line in node.inventory.lines if node.inventory else ():
+            if priority.get(line.election) and _is_uncovered(line):
+                nodes_by_line.setdefault(line, []).append(node.node)
+    for line, nodes in nodes_by_line.items():
+        if line.may_claim:
+            cause, remedy = "an unpredictable run time", PREDICTABLE_LINE_REMEDY
+        else:
+            cause = f"the unauthorized user {line.user}"
+            remedy = f"if trusted, run on every node: {add_job_user_command(line.user)}"
+        yield reason_on(nodes, f"{line.job} ({line.location}) has {cause}", remedy)
+
+
+def _is_uncovered(line: GuardedCrontabLine) -> bool:
+    # A random schedule has no known minutes either, but unlike `@reboot` it has runs that can be missed.
+    if not line.schedule.minutes and "~" not in line.schedule.text:
+        return False
+    if not line.may_claim:
+        # Anyone may ask for the leader. The other guards refuse such a user, which is a problem of its own.
+        return line.guard == CronGuardCommand.IS_LEADER
+    return not line.is_predictable
+
+
+def _cron_failover(state: ClusterState, checks: CronFailoverChecks) -> Safeguard:
+    used = {election for _, election in (*state.lines, *state.jobs)}
+    elections = [entry for entry in state.view.elections if entry.election in used]
+    if not elections:
+        return _unused(SafeguardName.CRON_FAILOVER, "no job is known")
+    faults, doubts = [], []
+    for entry in elections:
+        election, leader, check = entry.election, entry.leader, checks.get(entry.election)
+        if not leader:
+            doubts.append(SafeguardReason(f"no leader of {election} is known"))
+        elif failed := list(_failed_feature(state, "cron_failover", [leader])):
+            faults += failed
+        elif leader in state.nodes_without_safeguards:
+            doubts.append(SafeguardReason(f"{leader} runs an older version", (leader,), "finish the upgrade"))
+        elif check is None or check.term != entry.term:  # an earlier leader's answer says nothing
+            doubts.append(SafeguardReason(f"{leader} has not reported it for {election} yet", (leader,)))
+        elif not check.follows_cron:
+            remedy = f"run there: leader config unset elections.{election}.follow_cron"
+            faults.append(reason_on([leader], f"{election} has follow_cron = false", remedy))
+        elif check.block == NO_SUCCESSOR and (nodes := _future_successors(state, election, leader)):
+            message = (
+                f"{list_names(nodes)} must stay ready for a while before {leader} would hand over {election}"
+            )
+            doubts.append(SafeguardReason(message, tuple(nodes)))
+        elif check.block is not None:
+            message = f"{leader} would keep leading {election} because {check.block.message}"
+            remedy = HANDOVER_REMEDIES[check.block.reason].format(leader=leader, election=election)
+            faults.append(SafeguardReason(message, (leader,), remedy))
+    return _conclude(SafeguardName.CRON_FAILOVER, faults, doubts)
+
+
+def _future_successors(state: ClusterState, election: str, leader: str) -> list[str]:
+    """Return the candidates that need only time to become a successor.
+
+    A leader trusts a node only after watching it for 30 s, and starts counting anew at a reload of either.
+    """
+    names = []
+    for node in state.view.nodes:
+        if node.name == leader or not node.priority.get(election):
+            continue
+        conditions, snapshot = state.conditions_of(node.name), state.inventories.get(node.name)
+        is_scanning = snapshot is not None and snapshot.status.is_stale
+        is_starting = abs(state.now_ms - conditions.started_ms) < STARTUP_MS
+        is_promising = election in conditions.cron_ready or is_scanning or is_starting
+        if is_promising and (_awaits_health_check(state, node) or not _obstacle(state, node, election)):
+            names.append(node.name)
+    return names
+
+
+def _awaits_health_check(state: ClusterState, node: NodeView) -> bool:
+    return node.reason == FIRST_CHECK_PENDING and node.name in state.alive
+
+
+def _spare_leader(state: ClusterState) -> Safeguard:
+    if state.view.tolerates < 0:  # the other nodes look dead, but this one may only be cut off
+        return _conclude(SafeguardName.SPARE_LEADER, (), [SafeguardReason("this node sees no majority")])
+    faults: list[SafeguardReason] = []
+    doubts: list[SafeguardReason] = []
+    for entry in state.view.elections:
+        election = entry.election
+        others = [n for n in state.view.nodes if n.priority.get(election) and n.name != entry.leader]
+        obstacles = [obstacle for node in others if (obstacle := _obstacle(state, node, election))]
+        # During an election, one of the able nodes is about to become the leader.
+        if len(others) - len(obstacles) >= (1 if entry.leader else 2):
+            continue
+        if unchecked := [node.name for node in others if _awaits_health_check(state, node)]:
+            doubts.append(reason_on(unchecked, "the first health check has not finished"))
+        else:
+            remedy = "add one with: leader setup --join"
+            faults += obstacles or [SafeguardReason(f"{election} has no second candidate", (), remedy)]
+    return _conclude(SafeguardName.SPARE_LEADER, faults, doubts)
+
+
+def _obstacle(state: ClusterState, node: NodeView, election: str) -> SafeguardReason | None:
+    """Return why a candidate could not take over an election's jobs, or None if it could."""
+    name, conditions = node.name, state.conditions_of(node.name)
+    cron = next((f for f in state.cron_faults if (f.node, f.election) == (name, election)), None)
+    if name not in state.alive:
+        message, remedy = f"{name} is down", "run there: systemctl start leader"
+    elif conditions.rejection:
+        message, remedy = f"the Redis servers reject {name}", rejection_remedy(name, conditions.rejection)
+    elif node.paused:
+        message, remedy = f"{name} is paused", "run there: leader resume"
+    elif not node.fit:
+        message, remedy = f"{name} fails its health check", f"run there: {DOCTOR}"
+    elif not node.sees_majority:
+        message, remedy = f"{name} reaches no majority of the Redis servers", f"run there: {DOCTOR}"
+    elif not conditions.contends:
+        message, remedy = f"{name} cannot become leader", "run there: leader status"
+    elif cron is not None:
+        message, remedy = cron.state.describe(name, election), CRON_REMEDIES[cron.state]
+    elif _lacks_crontab(state, name, election):  # without `follow_cron`, a node reports no cron fault
+        message = CronReadiness.NO_LINES.describe(name, election)
+        remedy = CRON_REMEDIES[CronReadiness.NO_LINES]
+    else:
+        return None
+    return SafeguardReason(message, (name,), remedy)
+
+
+def _lacks_crontab(state: ClusterState, name: str, election: str) -> bool:
+    """Return whether a node is known to have no line of an election, although another candidate has one."""
+    has_lines = {node.node: node.has_lines(election) for node in state.candidates(election)}
+    return has_lines.get(name) is False and any(has_lines.values())
+
+
+def crash_survival(lease_ms: int) -> Safeguard:
+    """Return whether a run that is due as its leader crashes still starts, with the default wait."""
+    if lease_ms <= MAX_SAFE_LEASE_MS:
+        return Safeguard(SafeguardName.CRASH_SURVIVAL)
+    limit = format_duration(MAX_SAFE_LEASE_MS)
+    reason = SafeguardReason(
+        f"the lease of {format_duration(lease_ms)} exceeds {limit}, so a leader's crash can lose runs",
+        remedy=f"run: leader quorum --lease {limit} --ssh USER@HOST",
+    )
+    return _conclude(SafeguardName.CRASH_SURVIVAL, [reason])
+
+
+def _alert_delivery(state: ClusterState) -> Safeguard:
+    remedy = f"repair it, then run there: {TEST_ALERT}"
+    faults = [
+        *(
+            reason_on([f.node], f"on_trouble command {f.number} {f.error}", remedy)
+            for f in state.delivery_failures
+        ),
+        *_failed_feature(state, "alerts", state.alive),
+    ]
+    # A node whose alerts are down does not publish whether it has a command.
+    if not faults and set(state.alive).isdisjoint(state.notifiers):
+        remedy = "run on every node: leader config set jobs.on_trouble 'COMMAND'"
+        nodes = sorted(set(state.alive).difference(state.outdated_nodes))  # those do not publish it either
+        faults.append(reason_on(nodes, "on_trouble is not set", remedy))
+    return _conclude(SafeguardName.ALERT_DELIVERY, faults)
+
+
+def _catch_up(state: ClusterState) -> Iterator[Safeguard]:
+    """Yield the state of catching up, unless no line has asked for it."""
+    inventories = (node.inventory for node in state.live_inventories if node.inventory)
+    elections = sorted({election for inventory in inventories for _, election in inventory.catch_up_jobs})
+    if not elections:
+        return
+    candidates, without_launcher = set[str](), set[str]()
+    unstartable: dict[tuple[str, str], list[str]] = {}
+    for election in elections:
+        for node in state.candidates(election):
+            candidates.add(node.node)
+            for line in (line for line in node.lines(election) if line.catch_up_ms):
+                if not line.has_launcher:
+                    without_launcher.add(node.node)
+                if fault := _late_start_fault(line):
+                    unstartable.setdefault(fault, []).append(node.node)
+    faults = list(_failed_feature(state, "catch_up", candidates))
+    if without_launcher:
+        faults.append(reason_on(sorted(without_launcher), "cron runs no launcher", LAUNCHER_REMEDY))
+    if older := sorted(candidates.intersection(state.nodes_without_safeguards)):
+        faults.append(reason_on(older, "an older version runs", "finish the upgrade"))
+    faults += (reason_on(nodes, message, remedy) for (message, remedy), nodes in unstartable.items())
+    yield _conclude(SafeguardName.CATCH_UP, faults)
+
+
+def _late_start_fault(line: GuardedCrontabLine) -> tuple[str, str] | None:
+    """Return the message and the remedy for a line whose `LEADER_CATCH_UP` can never act, or else None."""
+    name = f"{line.job} ({line.location})"
+    # A run starts at least a minute late, and only until the next one is due.
+    if _is_due_every_minute(line.schedule):
+        return f"{name} is due every minute, so it cannot start late", EVERY_MINUTE_REMEDY
+    if line.catch_up_ms <= MINUTE_MS:
+        return f"{name} allows a delay of at most a minute, so it cannot start late", SHORT_DELAY_REMEDY
+    return None if line.can_start_late else (f"{name} cannot start late", SINGLE_GUARD_REMEDY)
+
+
+def _is_due_every_minute(schedule: Schedule) -> bool:
+    every = EVERY_MINUTE
+    days = schedule.days_of_month == every.days_of_month, schedule.days_of_week == every.days_of_week
+    is_daily = schedule.months == every.months and (any(days) if schedule.matches_either_day else all(days))
+    return is_daily and (schedule.minutes, schedule.hours) == (every.minutes, every.hours)

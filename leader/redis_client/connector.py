@@ -1,0 +1,215 @@
+"""Opening and replacing one connection to a Redis server.
+
+Connecting takes several round trips, and with TLS much more CPU time than a request. So it is a task of its
+own, with its own timeout: a request that gives up leaves the attempt running for the next one. A cluster can
+thus reconnect on any link, and under any load, on which its requests succeed.
+
+All times are multiples of the request timeout, which for an agent is a tenth of the lease.
+"""
+
+import asyncio
+from collections.abc import Callable
+from random import SystemRandom
+
+from redis.exceptions import RedisError, ResponseError
+
+from leader.base import clock
+from leader.base.sanitize import printable
+from leader.redis_client.backoff import Backoff
+from leader.redis_client.connection import MAX_REPLY_BYTES, RedisConnection
+from leader.redis_client.endpoint import RedisEndpoint
+from leader.redis_client.resolver import CachingDnsResolver
+
+CONNECT_TIMEOUTS = 10
+"""The time for each step of connecting: one lease. The longest backoff is half of it."""
+SILENCE_TIMEOUTS = UNANSWERED_REQUESTS = 2
+"""The silence and the number of waiting requests after which a replacement is opened.
+
+A leader retries after each timeout, and so still has time to renew over a new connection. A follower sends
+one request per heartbeat, and so causes no handshake during a short stall.
+"""
+CROWDING_FACTOR, MAX_CROWDING_TIMEOUTS = 8, 20
+"""After a slow TLS handshake, other connections wait up to this multiple of its delay, or two leases."""
+
+_MAX_INFO_CHARS, _MAX_VERSION_CHARS = 16_384, 40
+
+
+class RedisConnector:
+    """Provide an open connection on demand, with at most one attempt to connect at a time."""
+
+    def __init__(self, endpoint: RedisEndpoint, client_name: str, timeout_ns: int) -> None:
+        """`timeout_ns` is the request timeout."""
+        self.server = ""
+        """The server's product name and version."""
+        self.unreported_error: RedisError | None = None
+        """The failure of the last attempt, if no request was waiting for it."""
+        self.connect_timeout_s = CONNECT_TIMEOUTS * timeout_ns / clock.SECOND_NS
+        self.silence_listeners: list[Callable[[], None]] = []
+        """Callbacks for when the connection is given up as dead."""
+        self._endpoint = endpoint
+        self._client_name = client_name
+        self._timeout_ns = timeout_ns
+        self._resolver = CachingDnsResolver(endpoint.address.host, endpoint.address.port)
+        self._primary: RedisConnector | None = None
+        self._secondary: RedisConnector | None = None
+        self._connection: RedisConnection | None = None
+        """The open connection, if any."""
+        self._opened_at = 0
+        self._opening: RedisConnection | None = None
+        """The connection of the latest attempt."""
+        self._attempt: asyncio.Task[RedisConnection | Exception] | None = None
+        self._backoff = Backoff(timeout_ns / clock.SECOND_NS, self.connect_timeout_s / 2, SystemRandom())
+        self._retry_at = 0
+        self._crowded_until = 0
+
+    def add_secondary(self) -> "RedisConnector":
+        """Return the connector of a second connection.
+
+        That one opens only after this one, and closes with it, so that both lead to the same server. It is
+        never replaced for its own silence, since the server is also silent during a long upload.
+        """
+        self._secondary = secondary = RedisConnector(self._endpoint, self._client_name, self._timeout_ns)
+        secondary._primary, secondary._resolver = self, self._resolver
+        return secondary
+
+    @property
+    def phase(self) -> str:
+        """The step that the latest connection has reached, for timeout messages."""
+        connection = self._connection or self._opening
+        return connection.phase if connection else "connecting"
+
+    def new_connection(self, max_bytes: int = MAX_REPLY_BYTES) -> RedisConnection:
+        """Return an unopened connection to the server."""
+        return RedisConnection(self._endpoint, self._resolver, self._timeout_ns / clock.SECOND_NS, max_bytes)
+
+    async def connection(self) -> RedisConnection:
+        """Return the open connection, after connecting if necessary. Cancellation does not stop connecting.
+
+        Raises:
+            RedisError: connecting failed.
+            TimeoutError: connecting took too long.
+        """
+        if self._primary is not None:
+            await self._primary.wait_for_spare_capacity()
+        if self._connection is not None and not await self._connection.is_reusable():
+            self.disconnect()
+        if self._connection is None or self._seems_dead(self._connection):
+            return await self._wait_for_attempt()
+        self.unreported_error = None
+        return self._connection
+
+    async def wait_for_spare_capacity(self) -> None:
+        """Connect, and wait until the server can afford the handshake of a less important connection."""
+        await self.connection()
+        await _sleep_until(self._crowded_until)
+
+    def disconnect(self, error: Exception | None = None) -> None:
+        """Close the connection if it is open, and the secondary one. Waiting requests fail with `error`."""
+        if self._connection is not None:
+            self._connection.abort(error)
+            self._connection = None
+            if self._secondary is not None:
+                self._secondary.disconnect(error)
+
+    async def close(self) -> None:
+        """Stop connecting, and close the connection."""
+        connection = self._connection
+        self.disconnect()
+        if self._attempt is not None and self._attempt.cancel():
+            await asyncio.wait([self._attempt])
+        if connection is not None:
+            await connection.wait_for_replies()
+
+    def _seems_dead(self, connection: RedisConnection) -> bool:
+        if self._primary is not None or connection.unanswered_requests < UNANSWERED_REQUESTS:
+            return False
+        silence_ns = connection.silence_ns()
+        # Other agents' handshakes delay the replies on a new connection. Replacing it would add one more
+        # handshake, and so keep the server overloaded.
+        is_new = clock.now_ns() - silence_ns - self._opened_at < CONNECT_TIMEOUTS * self._timeout_ns
+        return silence_ns >= (CONNECT_TIMEOUTS if is_new else SILENCE_TIMEOUTS) * self._timeout_ns
+
+    async def _wait_for_attempt(self) -> RedisConnection:
+        if self._attempt is None or self._attempt.done():
+            self._attempt = asyncio.create_task(self._connect(), name=f"connect {self._endpoint.location}")
+            if self._connection is not None:
+                # If the server was only paused, the silent connection answers first and needs no replacement.
+                self._connection.call_when_answered(self._attempt.cancel)
+        attempt = self._attempt
+        await asyncio.wait([attempt])
+        if attempt.cancelled():
+            if self._connection is None:
+                raise RedisError("closed by this node")
+            return self._connection
+        self.unreported_error = None
+        if isinstance(result := attempt.result(), Exception):
+            raise result
+        return result
+
+    async def _connect(self) -> RedisConnection | Exception:
+        """Make one attempt after any backoff, and return the connection or the failure."""
+        await _sleep_until(self._retry_at)
+        self._opening = connection = self.new_connection()
+        started_at, loop = clock.now_ns(), asyncio.get_running_loop()
+        try:
+            async with asyncio.timeout(self.connect_timeout_s) as timeout:
+                # A server that completes a step is alive. Starting again would only add a handshake.
+                await connection.open(lambda: timeout.reschedule(loop.time() + self.connect_timeout_s))
+                await self._identify(connection)
+        except TimeoutError as error:
+            # Only a server that was reached can be overloaded. Any other must be used as soon as it is back.
+            if connection.phase in {"handshaking", "answering"}:
+                self._retry_at = clock.now_ns() + int(self._backoff.next_delay_s() * clock.SECOND_NS)
+            self.unreported_error = None
+            return error
+        except RedisError as error:
+            self.unreported_error = error
+            return error
+        else:
+            self._use(connection, clock.now_ns() - started_at)
+            return connection
+        finally:
+            if self._connection is not connection:
+                connection.abort()
+
+    def _use(self, connection: RedisConnection, connect_ns: int) -> None:
+        """Switch to a new connection, which took `connect_ns` to open."""
+        if self._connection is not None:
+            self.disconnect(TimeoutError())
+            for listener in self.silence_listeners:
+                listener()
+        self._connection, self._opened_at, self.unreported_error = connection, clock.now_ns(), None
+        self._crowded_until = self._opened_at + self._crowding_ns(connect_ns)
+        self._backoff.reset()
+
+    def _crowding_ns(self, connect_ns: int) -> int:
+        """Return how long other connections should wait, given the time that opening this one took."""
+        if not self._endpoint.tls:
+            return 0
+        # A slow handshake shows that other agents are connecting too. Their heartbeats come first.
+        delay_ns = max(0, connect_ns - self._timeout_ns)
+        limit_ns = min(CROWDING_FACTOR * delay_ns, MAX_CROWDING_TIMEOUTS * self._timeout_ns)
+        return SystemRandom().randint(limit_ns // 4, limit_ns)
+
+    async def _identify(self, connection: RedisConnection) -> None:
+        """Name a new connection, if the ACL allows it, and record the server's version."""
+        _, info = await connection.execute_pipeline(
+            ("CLIENT", "SETNAME", self._client_name), ("INFO", "server")
+        )
+        if isinstance(info, ResponseError):
+            raise info
+        self.server = _server_name(str(info))
+
+
+async def _sleep_until(moment_ns: int) -> None:
+    if (delay_ns := moment_ns - clock.now_ns()) > 0:
+        await asyncio.sleep(delay_ns / clock.SECOND_NS)
+
+
+def _server_name(info: str) -> str:
+    """Extract a name such as `Valkey 9.1.2` from INFO, ignoring Valkey's Redis compatibility version."""
+    fields = dict(line.split(":", 1) for line in info[:_MAX_INFO_CHARS].splitlines() if ":" in line)
+    name, version = "Valkey", fields.get("valkey_version")
+    if version is None:
+        name, version = "Redis", fields.get("redis_version", "")
+    return f"{name} {printable(version, _MAX_VERSION_CHARS)}".rstrip()

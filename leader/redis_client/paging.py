@@ -1,0 +1,28 @@
+"""Page sizes that adapt to the link, so that a transfer never queues much data in front of a heartbeat.
+
+The fastest page so far shows the link's round trip time. Whatever a page takes beyond that is the time for
+its data, which is kept to a small part of the request timeout.
+"""
+
+TARGET_DIVISOR = 8
+"""The data of one page may take the request timeout divided by this."""
+
+
+class AdaptivePageSize:
+    """The size of the next page of one transfer, in any unit. It starts small, and at most doubles."""
+
+    def __init__(self, min_size: int, max_size: int, timeout_ns: int) -> None:
+        """`timeout_ns` is the timeout of the requests that share the link."""
+        self.size = self._min_size = min_size
+        self._max_size = max_size
+        self._target_ns = timeout_ns // TARGET_DIVISOR
+        self._round_trip_ns: int | None = None
+
+    def on_page(self, size: int, elapsed_ns: int) -> None:
+        """Adapt to a page of this size, which took `elapsed_ns` from its request to its reply."""
+        if self._round_trip_ns is None or elapsed_ns < self._round_trip_ns:
+            self._round_trip_ns = elapsed_ns
+        data_ns = max(1, elapsed_ns - self._round_trip_ns)
+        # The actual size counts, not the allowed one: a page that was not full proves nothing about the link.
+        fitting = min(2 * size, size * self._target_ns // data_ns)
+        self.size = max(self._min_size, min(fitting, self._max_size))

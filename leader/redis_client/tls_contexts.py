@@ -1,0 +1,59 @@
+"""The TLS context of the connections. It is built off the event loop, and again only when its files change.
+
+Parsing the system's certificates takes about 60 ms of CPU time, which a busy machine cannot spare for every
+connection.
+"""
+
+import ssl
+import threading
+from functools import partial
+
+from leader.base.files import file_version
+from leader.base.scheduling import run_in_thread
+from leader.config.certificates import TlsFileError, client_context
+from leader.redis_client.endpoint import RedisCredentials
+from leader.redis_client.problems import RedisTlsFileError
+
+_Paths = tuple[str, ...]
+_FileVersions = tuple[tuple[int, ...] | None, ...]
+
+_contexts: dict[_Paths, tuple[_FileVersions, ssl.SSLContext]] = {}
+_building = threading.Lock()
+"""Makes the connections to all servers share one build."""
+
+
+async def get_tls_context(credentials: RedisCredentials) -> ssl.SSLContext:
+    """Return a context for the current content of the TLS files, so that certificates can be rotated.
+
+    Raises:
+        RedisTlsFileError: a file is unreadable or invalid.
+    """
+    files = credentials.ca_file, credentials.cert_file, credentials.key_file, credentials.pinned_file
+    paths = tuple(str(file or "") for file in files)
+    # The versions are read first, so a change during the build causes another one.
+    versions = _file_versions(paths)
+    return _cached(paths, versions) or await run_in_thread(partial(_build, paths, versions))
+
+
+def _file_versions(paths: _Paths) -> _FileVersions:
+    """Return a value that changes with any of these files, and with the system's certificates."""
+    system = ssl.get_default_verify_paths()
+    return tuple(file_version(path) for path in (*paths, system.cafile, system.capath) if path)
+
+
+def _cached(paths: _Paths, versions: _FileVersions) -> ssl.SSLContext | None:
+    cached_versions, context = _contexts.get(paths, (None, None))
+    return context if cached_versions == versions else None
+
+
+def _build(paths: _Paths, versions: _FileVersions) -> ssl.SSLContext:
+    with _building:
+        try:
+            context = _cached(paths, versions) or client_context(*paths)
+        except TlsFileError as error:
+            message = (
+                f"the TLS file {error.path} cannot be used (it {error.rule}); correct tls under [quorum]"
+            )
+            raise RedisTlsFileError(message) from error
+        _contexts[paths] = versions, context
+        return context

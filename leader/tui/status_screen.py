@@ -1,0 +1,143 @@
+"""`leader status` as a whole: a summary that fits one screen on a terminal, and all tables in a pipe."""
+
+from collections.abc import Iterator, Sequence
+
+from leader.base.snapshot import ClusterStatusView, NodeView
+from leader.problems.model import MAX_LISTED_NAMES, ProblemKind, list_names
+from leader.problems.safeguards import SafeguardReport
+from leader.tui.formatting import cell, format_age
+from leader.tui.job_list import JobStatusPresenter
+from leader.tui.jobs import BLANK, job_notes, job_table, piped_job_table
+from leader.tui.safeguards import brief_safeguard_lines, safeguard_lines
+from leader.tui.status import (
+    NodeEligibilityState,
+    cluster_notes,
+    describe_pause,
+    headline,
+    is_observer,
+    node_state,
+    status_report,
+)
+from leader.tui.table import OutputPart, StyledText
+from leader.tui.verdict import MUTE_STYLE, Verdict, describe_problem, verdict_lines
+
+MIN_JOB_ROWS, MAX_JOB_ROWS = 4, 10
+"""The job table shrinks as the list of problems grows, so that the verdict does not scroll away."""
+MAX_NAMED_NODES = 6
+KINDS_IN_PIPED_TABLES = (
+    ProblemKind.NO_MAJORITY,
+    ProblemKind.NO_LEADER,
+    ProblemKind.SERVER_DOWN,
+    ProblemKind.PAUSED,
+    ProblemKind.UNFIT,
+)
+
+
+def terminal_status(
+    verdict: Verdict, jobs: Sequence[JobStatusPresenter], safeguards: SafeguardReport | None
+) -> list[OutputPart]:
+    """Summarize the verdict, leaders, jobs, nodes, Redis servers and safeguards, in that order."""
+    view, footer = verdict.view, headline(verdict.view)._replace(style="dim")
+    if verdict.is_pending:
+        return [*verdict_lines(verdict), footer]
+    cluster: list[OutputPart] = []
+    # Without a majority every other node looks silent, and the verdict already counts the servers.
+    if view.tolerates >= 0:
+        cluster += *_node_lines(view), cell(view.verdict)
+    cluster += cluster_notes(view)
+    if safeguards is not None:
+        cluster += brief_safeguard_lines(safeguards)
+    job_lines = list(_job_lines(verdict, jobs))
+    heading = [*verdict_lines(verdict), *_leader_lines(view)]
+    return [*heading, *((BLANK, *job_lines) if job_lines else ()), BLANK, *cluster, footer]
+
+
+def piped_status(
+    verdict: Verdict, jobs: Sequence[JobStatusPresenter], safeguards: SafeguardReport | None
+) -> list[OutputPart]:
+    """Build the tables that scripts read, and between them the problems that no table shows."""
+    lines = [
+        StyledText(describe_problem(problem, verdict.report.now_ms))
+        for problem in verdict.problems
+        if not problem.job and problem.kind not in KINDS_IN_PIPED_TABLES
+    ]
+    if verdict.is_pending:
+        lines.append(cell(verdict.summary))
+    if verdict.mute:
+        lines.append(cell(verdict.mute, MUTE_STYLE))
+    if safeguards is not None:
+        lines += safeguard_lines(safeguards)
+    return [
+        *status_report(verdict.view),
+        *((BLANK, *lines) if lines else ()),
+        *((BLANK, piped_job_table(jobs)) if jobs else ()),
+    ]
+
+
+def _name(view: ClusterStatusView, node: str) -> str:
+    return f"{node} (this node)" if node == view.node else node
+
+
+def _leader_lines(view: ClusterStatusView) -> Iterator[StyledText]:
+    elections_by_leader: dict[str, list[str]] = {}
+    for entry in view.elections:
+        elections_by_leader.setdefault(entry.leader, []).append(entry.election)
+    elections_by_leader.pop("", None)  # the verdict names these elections
+    leaders = [f"{_name(view, node)} leads {list_names(led)}" for node, led in elections_by_leader.items()]
+    if len(leaders) > MAX_LISTED_NAMES:
+        leaders[MAX_LISTED_NAMES:] = [f"{len(leaders) - MAX_LISTED_NAMES} more leaders"]
+    if leaders:
+        yield cell("; ".join(leaders))
+    vacant = next((entry for entry in view.elections if not entry.leader), None)
+    if vacant is not None and vacant.reason and view.tolerates >= 0:
+        yield cell(f"this node does not lead {vacant.election}: {vacant.reason}")
+
+
+def _job_lines(verdict: Verdict, jobs: Sequence[JobStatusPresenter]) -> Iterator[OutputPart]:
+    """Yield the first jobs, which are the most urgent ones."""
+    if not jobs:
+        return
+    messages = [message.text for message in verdict.messages()]
+    shown = jobs[: max(MIN_JOB_ROWS, MAX_JOB_ROWS - 2 * len(messages))]
+    if len(jobs) == len(shown) + 1:  # the last row is no longer than a line that counts it
+        shown = jobs
+    yield job_table(shown, {})
+    if len(shown) < len(jobs):
+        yield StyledText(f"and {len(jobs) - len(shown)} more: leader jobs", "dim")
+    for note in job_notes(shown):
+        if not any(note.text in message for message in messages):
+            yield note
+
+
+def _node_lines(view: ClusterStatusView) -> Iterator[StyledText]:
+    """Yield one line for all nodes that are ready, and one for each other node."""
+    remarks = {node.name: _describe_node(view, node) for node in view.nodes}
+    ready = [node for node in view.nodes if not remarks[node.name]]
+    if ready:
+        names = [
+            f"{node.name} (observer)" if is_observer(node.roles) else _name(view, node.name) for node in ready
+        ]
+        count = "1 node is" if len(ready) == 1 else f"{len(ready)} nodes are"
+        yield cell(
+            f"{count} ready: {', '.join(names) if len(names) <= MAX_NAMED_NODES else list_names(names)}"
+        )
+    others = list(filter(None, remarks.values()))
+    yield from (cell(remark, "yellow") for remark in others[:MAX_LISTED_NAMES])
+    if len(others) > MAX_LISTED_NAMES:
+        yield StyledText(f"and {len(others) - MAX_LISTED_NAMES} more: leader top", "yellow")
+    if outliers := [f"{node.version} on {node.name}" for node in view.nodes if node.version != view.version]:
+        yield cell(f"other versions: {list_names(outliers)}")
+
+
+def _describe_node(view: ClusterStatusView, node: NodeView) -> str:
+    """Say what keeps a node from leading or from running jobs; return "" if nothing does."""
+    if node.name == view.node and view.pause:
+        return describe_pause(view.node, view.pause)
+    name, state = _name(view, node.name), node_state(node, view.lease_ms)
+    # Everything else that a silent node has published may be out of date.
+    if node.seen_ms_ago >= view.lease_ms:
+        paused = "paused and " if node.paused else ""
+        return f"{name} is {paused}silent: last seen {format_age(node.seen_ms_ago)}"
+    if state is NodeEligibilityState.READY:
+        return node.reason  # a fault of its cron, which names the node
+    return f"{name} is {state}" + (f": {node.reason}" if node.reason else "")

@@ -1,0 +1,197 @@
+"""Daily jobs with `LEADER_CATCH_UP` under real cron, on nodes whose clocks skip to the times that matter."""
+
+import json
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+from leader.alerts.notifications import NOTIFICATION_TIMEOUT_S
+from leader.base.clock import utc_iso
+from tests.support.cron_cluster import MINUTE_S, CronCluster, CronNode, cron_cluster
+from tests.support.job_api import request, status_of
+from tests.support.node import CLUSTER, PROJECT
+from tests.support.polling import until
+from tests.support.receivers import SHORT_DELAYS_SCRIPT
+
+LAUNCHER = (PROJECT / "packaging/cron/leader-catch-up").read_text()
+SHORT_UPDATE_INTERVAL = """
+from leader import __version__
+if not __version__.startswith("0.2."):
+    from leader.catch_up import service
+    service.UPDATE_INTERVAL_NS //= 5
+"""
+LAUNCH = "job", "catch-up", "--timeout=20s"
+"""With an option, the command does not wait for the agent's signal."""
+LEAD_MINUTES = 20
+"""How long after the cluster's start the job backup is due."""
+LATE_START_TIMEOUT_S = 150
+LATE_MESSAGE = "backup missed its scheduled run, and started"
+
+
+def agent_script(*, waits_for_signal: bool = False) -> str:
+    """Return the agent with alert minutes and catch-up updates of two seconds. Cron's minutes are real.
+
+    With `waits_for_signal`, the alert minutes are real too until SIGUSR1.
+    """
+    return SHORT_UPDATE_INTERVAL + SHORT_DELAYS_SCRIPT.format(
+        minute_ms=2000,
+        boot_minutes=10**12,
+        timeout_s=NOTIFICATION_TIMEOUT_S,
+        waits_for_signal=waits_for_signal,
+    )
+
+
+AGENT = agent_script()
+
+
+class DailyJobs:
+    """A cluster whose jobs are all due once, at `minute`."""
+
+    def __init__(self, cluster: CronCluster) -> None:
+        self.cluster = cluster
+        self.minute = cluster.next_minute() + LEAD_MINUTES
+        self.tick_ms = self.minute * MINUTE_S * 1000
+        self.agent = AGENT
+        self.crontab = "SHELL=/usr/bin/leader-once\n"
+        self.add_line("backup", command=f"echo $LEADER_TICK > {cluster.directory}/tick; record backup")
+
+    def add_line(self, job: str, setting: str = "6h", *, command: str = "", minutes_before: int = 0) -> None:
+        """Add a daily line to the crontab that `prepare` installs."""
+        due = time.localtime((self.minute - minutes_before) * MINUTE_S)
+        settings = f"LEADER_JOB={job}" + (f" LEADER_CATCH_UP={setting}" if setting else "")
+        self.crontab += f"{due.tm_min} {due.tm_hour} * * * root {settings}; {command or f'record {job}'}\n"
+
+    def prepare(self, node: CronNode, *, has_launcher: bool = True) -> None:
+        """Install the crontabs and an alert command."""
+        command = f'echo "$LEADER_TEXT" >> {self.cluster.directory}/messages'
+        node.configure(replace(self.cluster.settings, more=f"[jobs]\non_trouble = {json.dumps([command])}"))
+        node.program = sys.executable, "-c", self.agent
+        node.write_crontab(self.crontab)
+        if has_launcher:
+            node.write_crontab(LAUNCHER, "leader-catch-up")
+
+    def start(self, *, has_launchers: bool = True, older: str = "") -> CronNode:
+        """Start all nodes, wait until each has saved what an outage needs, and return the leader.
+
+        `older` names a node of version 0.2. It only observes, since a candidate would prevent late starts.
+        """
+        nodes = self.cluster.nodes
+        for node in nodes.values():
+            self.prepare(node, has_launcher=has_launchers and node.name != older)
+            if node.name == older:
+                node.configure(replace(node.settings, elections={"default": 0}))
+        leader, candidates = self.cluster.start(), len(nodes.keys() - {older})
+        for node in nodes.values():
+            until(partial(has_saved_evidence, node, candidates, older), f"{node} has saved its evidence", 90)
+        epoch_key = f"leader:{CLUSTER}:data-epoch"
+        for index in range(3):
+            until(partial(self.cluster.quorum.execute, index, "HGET", epoch_key, "id"), "a data epoch begins")
+        return leader
+
+    def skip_the_run(self) -> None:
+        """Move the clocks to some minutes after the run was due. The next launchers run in 20 s."""
+        self.cluster.skip_to_minute(20, at_least=self.minute + 4)
+
+    def stop_crons(self) -> None:
+        """Stop cron on every node."""
+        for node in self.cluster.nodes.values():
+            node.stop_cron()
+
+    def start_crons(self) -> None:
+        """Start cron on every node whose agent runs."""
+        for node in self.cluster.nodes.values():
+            if node.runs:
+                node.start_cron()
+
+    def skip_to_the_launchers(self) -> None:
+        """Wait until every node has the miss, and then shorten the wait for cron's next minute."""
+        # Moving the clocks kills the agents, which must not lose a miss that they are still recording.
+        for node in self.cluster.nodes.values():
+            until(lambda node=node: status_of(node, "backup").get("recent") == ["missed"], "the miss", 90)
+        self.skip_the_run()
+
+    def messages(self) -> list[str]:
+        """Return the notified lines about the job backup."""
+        file = self.cluster.directory / "messages"
+        lines = file.read_text().splitlines() if file.exists() else []
+        return [line for line in lines if line.startswith("backup ")]
+
+    def assert_one_late_start(self) -> None:
+        """Wait for the late start, and check its time, its history, its message and that it stays alone."""
+        cluster = self.cluster
+        until(lambda: cluster.runs("backup"), "the late start", LATE_START_TIMEOUT_S)
+        leader = cluster.nodes[cluster.runs("backup")[0].node]
+        until(lambda: status_of(leader, "backup")["recent"] == ["done"], "the run replaces the miss")
+        assert (cluster.directory / "tick").read_text().strip() == utc_iso(self.tick_ms)
+        header, row = leader.run("jobs", "backup").output.splitlines()[-2:]
+        assert dict(zip(header.split(), row.split(), strict=True))["LATE"] != "-"
+        until(lambda: any(LATE_MESSAGE in line for line in self.messages()), "the message", 60)
+        for node in cluster.nodes.values():
+            if node.runs and "PYTHONPATH" not in node.environment:
+                assert node.run(*LAUNCH).code == 0
+        assert len(cluster.runs("backup")) == 1
+        assert [line for line in self.messages() if "was missed" not in line] == self.messages()[-1:]
+
+
+def saved(node: CronNode, pattern: str) -> str:
+    """Return the text of the matching files in the node's state directory."""
+    return "".join(file.read_text() for file in node.state.glob(pattern))
+
+
+def has_saved_evidence(node: CronNode, candidates: int, older: str) -> bool:
+    """Return whether the node has saved the checked time, the age of the lines, and the candidates."""
+    records = saved(node, "records-*.log")
+    # While an older agent runs, no line history is kept.
+    if "schedule-checks/" not in records or not (older or "line-history/" in records):
+        return False
+    has_candidates = saved(node, "starts-*.json").count('["default",') == candidates
+    return node.name == older or (has_candidates and owed_line_count(node) > 0)
+
+
+def owed_line_count(node: CronNode) -> int:
+    """Return the number of lines in the latest record of rule R12 on the node's disk."""
+    # The last line may be incomplete while the agent appends it.
+    *lines, _ = saved(node, "records-*.log").split("\n")
+    texts = [line.split(" ", 2)[2] for line in lines if line.startswith("owed-lines/")]
+    return len(json.loads(texts[-1])["lines"]) if texts else 0
+
+
+def obstacles(node: CronNode) -> dict[str, str]:
+    """Return the reason why each missed run waits, by job."""
+    return {run["job"]: run["obstacle"] for run in request(node, "/v1/catch-up")[1].get("missed_runs", ())}
+
+
+def stamp_of(node: CronNode, job: str) -> Path:
+    """Return the path of the stamp of the node's launcher."""
+    return node.machine.directory / f"lib/leader-catch-up/{job}:default"
+
+
+def holds_majority(node: CronNode) -> bool:
+    """Return whether most servers name the node. After a data loss it briefly leads without them."""
+    votes = node.votes()
+    return 2 * sum((vote["state"], vote["holder"]) == ("held", node.name) for vote in votes) > len(votes)
+
+
+def wait_until_startable(cluster: CronCluster, names: list[str]) -> CronNode:
+    """Return the node that may start all these jobs late."""
+
+    def find() -> CronNode | None:
+        expected = dict.fromkeys(names, "").items()
+        ready = (node for node in cluster.nodes.values() if expected <= obstacles(node).items())
+        return next(filter(holds_majority, ready), None)
+
+    return until(find, f"{names} may start late", 90)
+
+
+@contextmanager
+def daily_cluster(names: str = "abc") -> Iterator[CronCluster]:
+    """Yield booted nodes that are not started yet."""
+    with cron_cluster(names=names, lease="10s") as cluster:
+        yield cluster
+        # Pytest shows this only after a failure.
+        for node in cluster.nodes.values():
+            print(node.log(), node.run("jobs").output, obstacles(node) if node.runs else "")  # noqa: T201

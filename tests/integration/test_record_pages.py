@@ -1,0 +1,84 @@
+"""The pages of shared records and their stamps, on each kind of real server."""
+
+from collections.abc import AsyncIterator, Iterator
+
+import pytest
+
+from leader.demo.local_servers import LocalRedisServers
+from leader.records import redis_calls
+from leader.records.model import SharedRecord, SharedRecordRequest
+from leader.records.redis_calls import call_records, read_record_stamps
+from leader.redis_client.client import RedisServerClient
+from leader.redis_client.connection import MAX_REPLY_BYTES
+from leader.redis_client.problems import RedisNoReplyError
+from tests.integration.instances_on_servers import PROGRAMS, admin, lease_client, servers
+
+
+@pytest.fixture(params=PROGRAMS)
+def server(request: pytest.FixtureRequest) -> Iterator[LocalRedisServers]:
+    """One server of each kind."""
+    with servers(request.param) as quorum:
+        yield quorum
+
+
+@pytest.fixture
+async def instance(server: LocalRedisServers) -> AsyncIterator[RedisServerClient]:
+    """An agent's client."""
+    async with lease_client(server.urls[0]) as client:
+        yield client.instance
+
+
+def store_stamps(server: LocalRedisServers, count: int) -> dict[str, str]:
+    """Store and return stamps with the longest paths."""
+    stamps = {f"notes/{number:0250}": f"{number:027}" for number in range(count)}
+    admin(server, "HSET", "leader:test:record-stamps", *(text for pair in stamps.items() for text in pair))
+    return stamps
+
+
+async def test_stamps_beyond_the_reply_limit_are_read(
+    server: LocalRedisServers, instance: RedisServerClient
+) -> None:
+    """So that limit does not restrict the number of tables."""
+    stamps = store_stamps(server, MAX_REPLY_BYTES // 256)
+    assert await read_record_stamps(instance) == stamps
+
+
+async def test_stamps_are_read_under_the_acl_of_an_earlier_release(
+    server: LocalRedisServers, instance: RedisServerClient
+) -> None:
+    """It lacks HSCAN."""
+    stamps = store_stamps(server, 200)
+    admin(server, "ACL", "SETUSER", "default", "-hscan")
+    assert await read_record_stamps(instance) == stamps
+
+
+async def test_scan_fails_if_its_connection_is_replaced(
+    server: LocalRedisServers, instance: RedisServerClient
+) -> None:
+    """The cursor may be meaningless on the new one, and a partial sync must not count as complete."""
+    store_stamps(server, 500)
+    scan = redis_calls._StampScan(instance)
+    assert not await instance.exchange_bulk(scan.read_page)
+    instance.disconnect()
+    with pytest.raises(RedisNoReplyError):
+        await instance.exchange_bulk(scan.read_page)
+
+
+async def test_scan_of_too_many_stamps_fails(
+    server: LocalRedisServers, instance: RedisServerClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A hostile server must not fill the agent's memory."""
+    monkeypatch.setattr(redis_calls, "MAX_SCANNED_CHARS", 10_000)
+    store_stamps(server, 500)
+    with pytest.raises(RedisNoReplyError, match="too many shared records"):
+        await read_record_stamps(instance)
+
+
+async def test_page_ends_with_the_record_that_fills_it(instance: RedisServerClient) -> None:
+    """A record that exceeds the page size travels alone."""
+    records = [SharedRecord.create(f"notes/{key}", 1, "x" * 100, pinned=False) for key in "abcd"]
+    writes = [SharedRecordRequest("write", record) for record in records]
+    reads = [SharedRecordRequest("read", SharedRecord(record.path, "", "")) for record in records]
+    assert len(await call_records(instance, writes, 250)) == 3
+    assert await call_records(instance, reads, 1) == records[:1]
+    assert await call_records(instance, reads, 1000) == [*records[:3], reads[3].record]

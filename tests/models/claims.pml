@@ -1,0 +1,307 @@
+/* The claims of one scheduled run, on schedule and late: rule R11 of leader/DESIGN.md, with three servers.
+ *
+ * Property: the run starts at most once. The only exception is the one in leader/manual/guide/promises.md:
+ * two scheduled calls may both start it if a server loses its data while they wait.
+ *
+ * Time has two phases. During the wait of the scheduled calls, any node may claim at any server, which
+ * covers all elections and delays. After it, the leader may make late calls, and at most one node leads
+ * (lease.pml). A lost or delayed message is a step that is not taken, or is taken later. The steps are at
+ * the end of this file. Names in backticks refer to the code.
+ */
+
+#include "common.pml"
+
+#ifndef NODES
+#define NODES 3
+#endif
+#if NODES > 3
+#error IS_NO_NODE_IN_DOUBT supports at most three nodes
+#endif
+#define SERVERS 3
+
+/* Rules. Without any one of them, the run starts twice. */
+mtype = {
+  claim_needs_majority,       /* `JobClaimVoteTally.is_won` */
+  server_grants_one_claim,    /* `claim` in jobs.lua */
+  wait_ends_before_late_run,  /* `default_wait_ms`, `CatchUpService._own_obstacle` */
+  old_start_conflicts,        /* `ScheduledRunClaimer._forbids_late_call` */
+  read_start_forbids_claim,   /* `ScheduledRunClaimer._conflicting_start` */
+  own_start_forbids_claim,    /* `RunCache.add_own` */
+  read_runs,                  /* `CatchUpService._check_once`: an epoch counts only if the runs were read */
+  read_epochs_after_runs,     /* `CatchUpService._check_once` */
+  loss_voids_evidence,        /* `read_data_epoch`, `nodes_in_doubt`: neither an old epoch nor its reports count */
+  ask_every_candidate,        /* `nodes_in_doubt` */
+  need_majority_of_epochs,    /* `nodes_in_doubt` */
+  report_shows_start,         /* `StartRecord.with_start` */
+  no_report_while_claiming,   /* `StartRecord.report` */
+  save_before_start,          /* `JobCoordinator.save_start`, `StartRecord.with_jobs` */
+  check_in_term_of_claim,     /* `ScheduledRunClaimer.step` */
+  late_win_needs_leadership   /* `ScheduledRunClaimer._decide` */
+};
+
+/* Goals. Each one is reachable. */
+mtype = {
+  scheduled_start,
+  late_start,
+  late_start_after_failover,    /* the former leader had a grant for its own late call */
+  late_start_after_total_loss,  /* all servers lost their data during the wait */
+  documented_second_start       /* the exception to the property */
+};
+
+#define QUORUM 2
+#define NOBODY 7
+#define STARTED 6  /* the claim of a call that has started the run */
+
+/* Sets of nodes are bit masks. */
+#define NODE_BIT(n) (1 << (n))
+#define ALL_NODES (NODE_BIT(NODES) - 1)
+#define HAS(set, n) ((set) >> (n) & 1)
+
+/* A server vouches for a node if it cannot have lost that node's start. That is so if its data epoch began
+ * before the run was due, or if the node has reported in this epoch that it has not started the run. */
+typedef Server {
+  byte claim = NOBODY;           /* the node whose claim it stores, or STARTED */
+  byte vouches_for = ALL_NODES;
+
+  /* The nodes' knowledge of this server. */
+  byte granted_to;               /* the nodes that count its grant: `JobClaimVoteTally` */
+  bit are_runs_read;             /* by the leader's check */
+  bit is_epoch_read;
+  byte epoch_vouches_for;        /* for the epoch that was read, which may have ended since */
+
+  bit was_lost_in_wait           /* recorded only for a goal */
+}
+
+/* The stages of a node's call. All calls of a node share one nonce until one of them starts the run. That
+ * covers a guard that repeats its request after an agent restart. */
+#define IDLE 0
+#define CLAIMING 1
+#define WON 2
+
+Server servers[SERVERS];
+byte stage[NODES];
+bit is_late_call[NODES];
+bit is_start_saved[NODES];    /* `StartRecordFile` */
+bit has_passed_check[NODES];  /* `JobClaimRequest.checked_term` */
+byte leader = NOBODY;
+bit is_wait_over;
+
+/* The past, for the property and the goals. */
+bit has_started, has_started_late, was_data_lost_in_wait, has_deposed_claimant;
+
+/* Temporary values, which are 0 between steps. */
+byte i, j, node;
+
+/* The number of servers whose set "field" has node n. For a single bit, n is 0. */
+#define COUNT(field, n) (HAS(servers[0].field, n) + HAS(servers[1].field, n) + HAS(servers[2].field, n))
+#define MAY_WAIT (!is_wait_over || !RULE(wait_ends_before_late_run))
+#define IS_FREE(n, s) (servers[s].claim == NOBODY || servers[s].claim == n)
+
+/* Calls and claims. */
+
+/* Begin a scheduled or a late call: `JobCoordinator.claim`, `ClaimRoutes._await_late_decision`. */
+inline begin_call(n, is_late) {
+  printf("node %d begins a call (late: %d)\n", n, is_late);
+  stage[n] = CLAIMING;
+  is_late_call[n] = is_late
+}
+
+/* Only the leader claims: `ScheduledRunClaimer._build_request`. But one server may still name a former
+ * leader, and complete that leader's majority: `is_holder`. */
+#define MAY_CLAIM(n) \
+  (stage[n] == CLAIMING && \
+   (!is_wait_over || leader == n || (!RULE(late_win_needs_leadership) && COUNT(granted_to, n) > 0)))
+#define ACCEPTS(n, s) \
+  (IS_FREE(n, s) || !RULE(server_grants_one_claim) || (!RULE(old_start_conflicts) && is_late_call[n]))
+
+inline discard_grants(n) {
+  for (i : 0 .. SERVERS - 1) { servers[i].granted_to = servers[i].granted_to & ~NODE_BIT(n) }
+}
+
+/* Store a claim and count the grant: `claim` in jobs.lua, `JobClaimVoteTally.on_reply`. A majority wins:
+ * `ScheduledRunClaimer._decide`. The job may start much later, even after the leadership has ended. */
+inline grant(n, s) {
+  printf("server %d grants the claim of node %d\n", s, n);
+  servers[s].claim = n;
+  servers[s].granted_to = servers[s].granted_to | NODE_BIT(n);
+  IF(COUNT(granted_to, n) >= (RULE(claim_needs_majority) -> QUORUM : 1),
+     discard_grants(n); stage[n] = WON; printf("node %d wins its claim\n", n))
+}
+
+/* End a call. Its claims stay on the servers: `JobCoordinator._finish_claim`. */
+inline end_call(n) {
+  printf("the call of node %d ends\n", n);
+  stage[n] = IDLE;
+  is_late_call[n] = false;
+  discard_grants(n)
+}
+
+inline forget_reads() {
+  for (i : 0 .. SERVERS - 1) {
+    servers[i].are_runs_read = false; servers[i].is_epoch_read = false; servers[i].epoch_vouches_for = 0
+  }
+}
+
+/* Sync the start to disk and answer the guard: `StartRecordFile.save_start`, `JobCoordinator._start_run`.
+ * A crash in between could only prevent later starts, so this is one step. */
+inline start(n) {
+  printf("node %d starts the run\n", n);
+  assert(!has_started || (!is_late_call[n] && !has_started_late && was_data_lost_in_wait));
+  REACH(scheduled_start, !is_late_call[n]);
+  REACH(late_start, is_late_call[n]);
+  REACH(late_start_after_failover, is_late_call[n] && has_deposed_claimant && n == 1);
+  REACH(late_start_after_total_loss, is_late_call[n] && COUNT(was_lost_in_wait, 0) == SERVERS);
+  REACH(documented_second_start, has_started);
+  is_start_saved[n] = RULE(save_before_start);
+  has_started = true;
+  has_started_late = has_started_late || is_late_call[n];
+  for (i : 0 .. SERVERS - 1) { IF(servers[i].claim == n, servers[i].claim = STARTED) }
+  /* The cache forbids another claim until the agent restarts, and a restart also ends its checks. */
+  IF(RULE(own_start_forbids_claim) && leader == n, has_passed_check[n] = false; forget_reads());
+  end_call(n)
+}
+
+/* The check before a late claim. */
+
+#define MAY_READ_RUNS(s) \
+  (!servers[s].are_runs_read && (IS_FREE(leader, s) || !RULE(read_start_forbids_claim) || !RULE(old_start_conflicts)))
+
+/* Read a server's runs, and find no start: `JobRunTracker.refresh`. */
+inline read_stored_runs(s) {
+  printf("node %d reads the runs of server %d\n", leader, s);
+  servers[s].are_runs_read = true
+}
+
+#define MAY_READ_EPOCH(s) \
+  (!servers[s].is_epoch_read && (servers[s].are_runs_read || !RULE(read_epochs_after_runs) || !RULE(read_runs)))
+
+/* Read a server's data epoch: `CatchUpService._read_epochs`. */
+inline read_epoch(s) {
+  printf("node %d reads the epoch of server %d\n", leader, s);
+  servers[s].is_epoch_read = true;
+  servers[s].epoch_vouches_for = servers[s].vouches_for
+}
+
+#define VOUCHES(s, n) ((servers[s].are_runs_read || !RULE(read_runs)) && HAS(servers[s].epoch_vouches_for, n))
+#define IS_CLEARED(n) \
+  (n >= NODES || (!RULE(ask_every_candidate) && n != leader) || \
+   VOUCHES(0, n) + VOUCHES(1, n) + VOUCHES(2, n) >= (RULE(need_majority_of_epochs) -> QUORUM : 1))
+#define IS_NO_NODE_IN_DOUBT \
+  (COUNT(are_runs_read, 0) >= QUORUM && IS_CLEARED(0) && IS_CLEARED(1) && IS_CLEARED(2))
+
+/* Allow late claims in this term: `CatchUpService._doubt`, `nodes_in_doubt`. */
+inline pass_check() {
+  printf("node %d has no node in doubt\n", leader);
+  has_passed_check[leader] = true;
+  forget_reads()
+}
+
+/* Report "not started" for all epochs so far: `CatchUpService._publish_report`, `StartRecord.report`.
+ * A missing report can only prevent a start. So each node reports whenever it may, after every step. */
+inline report() {
+  for (node : 0 .. NODES - 1) {
+    if
+    :: (!is_start_saved[node] || !RULE(report_shows_start)) &&
+       (stage[node] == IDLE || !RULE(no_report_while_claiming)) ->
+       for (i : 0 .. SERVERS - 1) {
+         servers[i].vouches_for = servers[i].vouches_for | NODE_BIT(node);
+         IF(servers[i].is_epoch_read, servers[i].epoch_vouches_for = servers[i].epoch_vouches_for | NODE_BIT(node))
+       }
+       skip
+    :: else
+    fi
+  }
+}
+
+/* Elections and faults. */
+
+/* Begin a new term, which the same node may win: `Elector._win`, `ScheduledRunClaimer._restart_claim`. */
+inline elect(n) {
+  if
+  :: leader != NOBODY ->
+     REMEMBER(late_start_after_failover, has_deposed_claimant = leader == 0 && is_late_call[0] && COUNT(granted_to, 0));
+     IF(RULE(check_in_term_of_claim), has_passed_check[leader] = false);
+     IF(stage[leader] == CLAIMING && is_late_call[leader] && RULE(late_win_needs_leadership), end_call(leader));
+     forget_reads()
+  :: else
+  fi;
+  printf("node %d leads in a new term\n", n);
+  IF(stage[n] == CLAIMING && is_late_call[n], end_call(n));
+  leader = n
+}
+
+/* Lose all data, so that a new epoch begins: `read_data_epoch`. */
+inline lose_data(s) {
+  printf("server %d loses its data\n", s);
+  servers[s].claim = NOBODY;
+  IF(RULE(loss_voids_evidence), servers[s].vouches_for = 0);
+  was_data_lost_in_wait = was_data_lost_in_wait || MAY_WAIT;
+  REMEMBER(late_start_after_total_loss, servers[s].was_lost_in_wait = !is_wait_over)
+}
+
+/* Reach the earliest time of a late call: `CatchUpService._own_obstacle`. */
+inline end_wait() {
+  printf("the wait of the scheduled calls ends\n");
+  is_wait_over = true;
+  for (node : 0 .. NODES - 1) { IF(stage[node] == CLAIMING && !MAY_WAIT, end_call(node)) }
+}
+
+/* A reduction: the servers are interchangeable, so their order does not matter. */
+#define SERVER_KEY(s) \
+  (servers[s].claim << 11 | servers[s].vouches_for << 8 | servers[s].granted_to << 5 | \
+   servers[s].epoch_vouches_for << 2 | servers[s].are_runs_read << 1 | servers[s].is_epoch_read)
+#define SWAP_FIELD(field) SWAP(servers[i].field, servers[i + 1].field)
+inline sort_servers() {
+  i = 0;
+  do
+  :: i < SERVERS - 1 && SERVER_KEY(i) > SERVER_KEY(i + 1) ->
+     SWAP_FIELD(claim); SWAP_FIELD(vouches_for); SWAP_FIELD(granted_to); SWAP_FIELD(are_runs_read);
+     SWAP_FIELD(is_epoch_read); SWAP_FIELD(epoch_vouches_for); SWAP_FIELD(was_lost_in_wait);
+     i = 0
+  :: i < SERVERS - 1 && SERVER_KEY(i) <= SERVER_KEY(i + 1) -> i++
+  :: else -> break
+  od
+}
+
+inline finish_step() {
+  report();
+#if SORT_SERVERS
+  sort_servers();
+#endif
+  i = 0; j = 0; node = 0
+}
+
+/* The steps. Each one is atomic, and the search tries them in every order. */
+
+#define STEP(action) d_step { action; finish_step() }
+
+#define NODE (_pid % NODES)
+active [NODES] proctype nodes() {
+  do
+  :: STEP(stage[NODE] == IDLE && MAY_WAIT -> begin_call(NODE, false))
+  :: STEP(stage[NODE] == IDLE && leader == NODE && has_passed_check[NODE] -> begin_call(NODE, true))
+  :: STEP(MAY_CLAIM(NODE) && ACCEPTS(NODE, 0) -> grant(NODE, 0))
+  :: STEP(MAY_CLAIM(NODE) && ACCEPTS(NODE, 1) -> grant(NODE, 1))
+  :: STEP(MAY_CLAIM(NODE) && ACCEPTS(NODE, 2) -> grant(NODE, 2))
+  :: STEP(stage[NODE] == WON -> start(NODE))
+  :: STEP(stage[NODE] != IDLE -> end_call(NODE))  /* a refusal, a timeout, a lost answer or a crash */
+  :: STEP(is_wait_over -> elect(NODE))
+  od
+}
+
+#define SERVER (_pid % SERVERS)
+#define IS_CHECKING (leader != NOBODY && !has_passed_check[leader])
+active [SERVERS] proctype server() {
+  do
+  :: STEP(IS_CHECKING && MAY_READ_RUNS(SERVER) -> read_stored_runs(SERVER))
+  :: STEP(IS_CHECKING && MAY_READ_EPOCH(SERVER) -> read_epoch(SERVER))
+  :: STEP(lose_data(SERVER))
+  od
+}
+
+active proctype cluster() {
+  do
+  :: STEP(!is_wait_over -> end_wait())
+  :: STEP(IS_CHECKING && IS_NO_NODE_IN_DOUBT -> pass_check())
+  od
+}

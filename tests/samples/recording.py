@@ -1,0 +1,58 @@
+"""Helpers for the scenarios that record samples: run released commands, and read what the agents stored."""
+
+import json
+from collections.abc import Callable, Iterable
+from typing import Any
+
+import redis
+
+from tests.support.agents import CLUSTER, Node
+from tests.support.job_api import request
+
+HASHES = (
+    "records",
+    "record-stamps",
+    "inventories",
+    "inventory-index",
+    "nodes",
+    "about",
+    "jobs",
+    "data-epoch",
+)
+
+
+def run(node: Node, expected_code: int, *arguments: str) -> None:
+    """Run a released command and check its exit code."""
+    result = node.run(*arguments)
+    assert result.code == expected_code, (arguments, result)
+
+
+def record_file(node: Node) -> str:
+    """Return the text of a node's file of shared records."""
+    return (node.state / f"records-{CLUSTER}.log").read_text()
+
+
+def read_responses(node: Node, paths: Iterable[str]) -> dict[str, Any]:
+    """Return the agent's responses, by request path."""
+    responses = {}
+    for path in paths:
+        status, responses[path] = request(node, path)
+        assert status == 200, (path, responses[path])
+    return responses
+
+
+def read_consistent_files(
+    node: Node, server: redis.Redis, read_api: Callable[[], dict[str, Any]]
+) -> dict[str, str] | None:
+    """Return the sample files, or None unless the disk, the server and the API show the same records."""
+    before = record_file(node)
+    responses = read_api()
+    hashes = {name: values for name in HASHES if (values := server.hgetall(f"leader:{CLUSTER}:{name}"))}
+    state = {f"state/{file.name}": file.read_text() for file in node.state.iterdir() if file.suffix}
+    stamps = dict(line.split()[:2] for line in before.splitlines())
+    if stamps != hashes["record-stamps"] or record_file(node) != before:
+        return None
+    return state | {
+        "redis.json": json.dumps(hashes, indent=1, sort_keys=True) + "\n",
+        "api.json": json.dumps(responses, indent=1) + "\n",
+    }

@@ -1,0 +1,170 @@
+"""The messages after an outage, and about jobs that have succeeded since they failed."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from itertools import groupby
+
+import pytest
+
+from leader.alerts.messages import AlertMessage, build_message
+from leader.alerts.notification_policy import Alert, Notification
+from leader.base.clock import utc_iso
+from leader.base.snapshot import LeadershipPeriodView
+from leader.base.steps import run_at_once
+from leader.model.gap import late_nonce_prefix
+from leader.model.job_history import JobHistory, JobHistoryEntry
+from leader.model.job_status import LateRunForecast, LateRunOutcome
+from leader.model.runs import JobKey
+from leader.model.schedule import HOUR_MS, MINUTE_MS
+from leader.problems.model import Problem
+from leader.problems.outages import Outage, find_outage
+from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry
+
+NIGHT_MS = START_MS + 8 * MINUTE_MS
+
+
+@pytest.fixture
+def cluster() -> AlertCluster:
+    """Run until 00:07, with a job for every minute and one for 00:08."""
+    cluster = AlertCluster([CronEntry("sync", 1), CronEntry("night", daily_at=8)])
+    cluster.run(4)
+    return cluster
+
+
+def messages(cluster: AlertCluster, minutes: int) -> list[AlertMessage]:
+    """Run for a while, and return the messages that were sent."""
+    cluster.messages.clear()
+    cluster.run(minutes)
+    batches = groupby(cluster.messages, key=lambda item: item[0])
+    return [build_message([notification for _, notification in batch]) for _, batch in batches]
+
+
+def stop_all_machines(cluster: AlertCluster) -> None:
+    """Keep them off during the minute 00:08. The next leader begins at 00:08:55."""
+    cluster.power_off("abc")
+    cluster.run(1)
+    cluster.boot("abc")
+
+
+def test_message_after_a_stop_of_all_machines_is_about_the_outage(cluster: AlertCluster) -> None:
+    """The agents were down, so they know only bounds of its start."""
+    stop_all_machines(cluster)
+    first, *later = messages(cluster, 8)
+    outage = f"outage of 55s to 1m until {utc_iso(NIGHT_MS + 55_000)}"
+    assert first.summary == (
+        f"{outage}; missed: night, sync; succeeded since: sync (start with: leader jobs night)"
+    )
+    assert [outage in line for line in first.text.splitlines()] == [True, True]
+    assert not any("failing" in message.summary for message in later)
+
+
+def test_outage_without_a_recent_sign_of_a_leader_has_only_a_minimum() -> None:
+    """Its upper bound, the time since the last run, would only alarm."""
+    outage = Outage(NIGHT_MS - 20 * HOUR_MS, NIGHT_MS, NIGHT_MS + 15_000, {})
+    notification = Notification(Alert(Problem("missed", "night was missed"), 0), True, False, outage=outage)
+    assert build_message([notification]).summary.startswith("outage of at least 15s until ")
+
+
+def test_outage_message_names_the_run_that_will_start_late(cluster: AlertCluster) -> None:
+    """That run has no alert of its own yet."""
+
+    def forecast(key: JobKey) -> LateRunForecast | None:
+        return LateRunForecast(*key, NIGHT_MS, LateRunOutcome.STARTS) if key[0] == "night" else None
+
+    cluster.overrides["late_run_forecast"] = forecast
+    stop_all_machines(cluster)
+    first = messages(cluster, 6)[0]
+    assert "; missed: night, sync; will start late: night; " in first.summary
+    assert first.text.splitlines()[1:] == ["will start late: night"]
+
+
+def test_end_of_a_lost_majority_is_reported_with_its_duration(cluster: AlertCluster) -> None:
+    """The agents were running, so the duration is exact."""
+    cluster.has_majority = False
+    assert "outage" not in messages(cluster, 3)[0].summary
+    cluster.has_majority = True
+    summaries = [message.summary for message in messages(cluster, 5)]
+    outage = f"outage of 3m until {utc_iso(NIGHT_MS + 175_000)}; missed: night, sync"
+    assert summaries[0].startswith(outage)
+    assert any(summary.startswith(outage) and "resolved: a reports" in summary for summary in summaries)
+
+
+def test_miss_under_a_leader_is_no_outage(cluster: AlertCluster) -> None:
+    """Its cron hung."""
+    cluster.machines["a"].is_cron_hung = True
+    assert messages(cluster, 3)[0].summary.startswith("jobs failing: night, sync")
+
+
+def test_job_that_has_succeeded_since_is_not_called_failing(cluster: AlertCluster) -> None:
+    """The message about its failure was held back, and its recovery has not lasted a minute yet."""
+    cluster.results = {"sync": "failed", "night": "failed"}
+    cluster.run(1)
+    del cluster.results["sync"]
+    (message,) = messages(cluster, 1)
+    assert message.summary.startswith("jobs failing: night; jobs failed, but succeeded since: sync")
+    assert ", and has succeeded since (" in message.text.splitlines()[1]
+
+
+def leadership(term: int, began_s: int, ended_s: int | None, gap_ms: int | None) -> LeadershipPeriodView:
+    """Build a leadership. The times are relative to 00:08."""
+    ended = "" if ended_s is None else utc_iso(NIGHT_MS + ended_s * 1000)
+    return LeadershipPeriodView(
+        "default", term, "a", utc_iso(NIGHT_MS + began_s * 1000), ended, 0, "", "", gap_ms
+    )
+
+
+def run(state: str, tick_s: int, term: int = 1, nonce: str = "") -> JobHistoryEntry:
+    """Build a run. Its time is relative to 00:08."""
+    tick_ms = NIGHT_MS + tick_s * 1000
+    return JobHistoryEntry(nonce or f"run{tick_s}", state, "a", term, tick_ms, tick_ms)
+
+
+@pytest.mark.parametrize(
+    ("ended_s", "gap_ms", "started_s", "runs", "expected_s"),
+    [
+        pytest.param(-10, 40_000, -9000, [], (-10, -10), id="observed"),
+        pytest.param(-10, None, 20, [], (-10, 0), id="stopped as the leader"),
+        pytest.param(20, None, 20, [run("done", -60)], (-60, 0), id="power failure"),
+        pytest.param(20, 10_000, 20, [run("done", -60)], (-60, 0), id="old lease on the servers"),
+        pytest.param(20, None, 20, [run("done", 10, term=3)], (-3600, 0), id="call waited for the leader"),
+        pytest.param(20, None, 20, [run("done", 10, term=2)], None, id="another node led unseen"),
+        pytest.param(29, 1000, 900, [], None, id="led until after the miss"),
+    ],
+)
+def test_outage_bounds_follow_the_evidence(
+    cluster: AlertCluster,
+    ended_s: int,
+    gap_ms: int | None,
+    started_s: int,
+    runs: Sequence[JobHistoryEntry],
+    expected_s: tuple[int, int] | None,
+) -> None:
+    """A run was missed at 00:08, and the next leadership that this node saw began 30 s later."""
+    periods = [leadership(3, 30, None, None), leadership(1, -HOUR_MS // 1000, ended_s, gap_ms)]
+    state = cluster.state("a")
+    state = replace(
+        state,
+        view=replace(state.view, lease_ms=4000),
+        started_ms=NIGHT_MS + started_s * 1000,
+        leaderships=lambda: periods,
+        jobs={("sync", "default"): JobHistory(("sync", "default"), tuple(runs))},
+    )
+    outage = run_at_once(find_outage(state, "default", NIGHT_MS))
+    bounds = outage and tuple((at_ms - NIGHT_MS) // 1000 for at_ms in (outage.earliest_ms, outage.latest_ms))
+    assert bounds == expected_s
+
+
+def test_outage_lists_interrupted_and_late_runs_but_no_earlier_losses(cluster: AlertCluster) -> None:
+    """A failover of one lease is no outage."""
+    runs = {
+        "long": run("interrupted", -60)._replace(duration_ms=20_000),
+        "night": run("done", 0, term=3, nonce=f"{late_nonce_prefix(2 * MINUTE_MS)}x"),
+        "old": run("missed", -600),
+    }
+    jobs = {(name, "default"): JobHistory((name, "default"), (entry,)) for name, entry in runs.items()}
+    periods = [leadership(3, 10, None, None), leadership(1, -3600, -40, 50_000)]
+    state = replace(cluster.state("a"), leaderships=lambda: periods, jobs=jobs)
+    outage = run_at_once(find_outage(state, "default", NIGHT_MS))
+    assert outage.jobs == {"interrupted": ["long"], "started late": ["night"]}
+    periods[1] = leadership(1, -3600, -1, 11_000)
+    assert run_at_once(find_outage(state, "default", NIGHT_MS)) is None

@@ -1,0 +1,79 @@
+"""The facts that `leader job clear` and `leader job logs` report, on an agent that is not connected."""
+
+import os
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+
+from leader.agent.feature_wiring import make_agent
+from leader.agent.runtime_files import AgentDirectories
+from leader.base import clock
+from leader.config.load import from_document
+from leader.job_history.service import JobManagementService
+from leader.model.gap import DEFAULT_GAP_MS
+from leader.model.runs import RunRecord, RunState
+from leader.redis_client.factory import make_instances
+from leader.server.peers import PeerCredentials
+
+KEY = "backup", "default"
+
+
+@pytest.fixture
+async def service(tmp_path: Path) -> AsyncIterator[JobManagementService]:
+    """Provide the service of an agent that keeps job output."""
+    quorum = {"instances": [f"unix://{tmp_path}/redis.sock"]}
+    document = {"cluster": "prod", "quorum": quorum, "jobs": {"keep_output": True}}
+    config = from_document(document, "leader.toml", node="a")
+    directories = AgentDirectories(tmp_path, tmp_path)
+    agent = make_agent(config, directories, tmp_path / "socket", make_instances(config))
+    yield agent.job_service
+    agent.features.close()
+    agent.driver.close()
+
+
+def record(service: JobManagementService, state: str, minutes_ago: int) -> RunRecord:
+    """Add a run of the job to the history, and return it."""
+    tick_ms = clock.wall_ms() - minutes_ago * clock.MINUTE_MS
+    run = RunRecord(KEY[0], f"run-{minutes_ago}", RunState(state), "a", KEY[1], 1, tick_ms)
+    service.history.record(run, DEFAULT_GAP_MS)
+    return run
+
+
+@pytest.mark.parametrize(
+    ("runs", "is_clearable"),
+    [
+        ({"failed": 90}, True),
+        ({"missed": 10, "done": 5}, True),
+        ({"interrupted": 10, "done": 5}, True),
+        ({"missed": 90, "done": 5}, False),
+        ({"failed": 10, "done": 5}, False),
+        ({"running": 10}, False),
+    ],
+)
+async def test_clear_changes_a_failure_or_a_warning_about_lost_runs_once(
+    service: JobManagementService, runs: dict[str, int], *, is_clearable: bool
+) -> None:
+    """The warning lasts for an hour, even if the job has succeeded since."""
+    for state, minutes_ago in runs.items():
+        record(service, state, minutes_ago)
+    assert service.is_clearable(*service.jobs_named(KEY[0])) == is_clearable
+    service.history.update(service.history.get(KEY).with_clear(clock.wall_ms()))
+    assert not service.is_clearable(*service.jobs_named(KEY[0]))
+
+
+async def test_run_with_an_unkillable_process_can_be_cleared(service: JobManagementService) -> None:
+    """It is reported as stuck, although no run was skipped."""
+    service.run_control.record_survivor(KEY, record(service, "running", 10).nonce)
+    assert service.is_clearable(*service.jobs_named(KEY[0]))
+
+
+@pytest.mark.parametrize(("later", "is_last"), [("missed", True), ("failed", False), ("interrupted", False)])
+async def test_only_a_started_run_counts_as_a_later_failure_without_output(
+    service: JobManagementService, later: str, *, is_last: bool
+) -> None:
+    """A missed run has no output that could be lacking."""
+    peer = PeerCredentials(pid=os.getpid(), uid=os.getuid(), gid=os.getgid(), groups=frozenset())
+    service.store_output(record(service, "failed", 10), b"disk full", peer, truncated=False)
+    record(service, later, 5)
+    assert service.output(service.jobs_named(KEY[0]), peer).is_last_failure == is_last

@@ -1,0 +1,133 @@
+"""The node registry, through which nodes exchange their state."""
+
+import tracemalloc
+from dataclasses import replace
+
+import pytest
+
+from leader.election.rules.calls import RawNodeRegistryEntry
+from leader.election.rules.events import NS_PER_MS
+from leader.membership.entry import NodeRegistryEntry, decode, encode
+from leader.membership.registry import NodeRegistry
+from leader.node.own_entry import stable_seconds
+
+SECOND = 1_000 * NS_PER_MS
+MEGABYTE = 2**20
+ENTRY = NodeRegistryEntry(
+    node="b",
+    version="1",
+    generation=3,
+    started_ms=1_790_000_000_000,
+    incarnation="i",
+    contends=True,
+    sees_majority=True,
+    priorities={"default": 50},
+    roles={"default": "candidate"},
+    processes={"10.0.0.1:6379/0": "p1"},
+)
+
+
+def test_registry_entry_survives_encoding() -> None:
+    """Encoding loses nothing."""
+    assert decode("b", encode(ENTRY)) == ENTRY
+
+
+INFINITE_PRIORITY = encode(ENTRY).replace("50", "1e999")
+
+
+@pytest.mark.parametrize("text", ["", "{}", "[1]", '"x"', '{"version": 1}', INFINITE_PRIORITY, "[" * 100_000])
+def test_malformed_registry_entry_is_ignored(text: str) -> None:
+    """An entry in another version's format does no harm."""
+    assert decode("b", text) is None
+
+
+def test_registry_uses_most_recent_entry_of_a_node() -> None:
+    """Several servers store an entry, and the newest one wins."""
+    registry = NodeRegistry()
+    registry.update("one", [RawNodeRegistryEntry("b", 3_000, encode(ENTRY))], 10 * SECOND)
+    registry.update("two", [RawNodeRegistryEntry("b", 1_000, encode(ENTRY))], 10 * SECOND)
+    assert registry.nodes()["b"][0] == 9 * SECOND
+
+
+def test_forgotten_node_returns_only_with_a_newer_entry() -> None:
+    """The server that missed the deregistration may be the next one to be read."""
+    registry = NodeRegistry()
+    for server in ("one", "two"):
+        registry.update(server, [RawNodeRegistryEntry("b", 3_000, encode(ENTRY))], 10 * SECOND)
+    registry.mark_as_left("b", 9 * SECOND)
+    registry.update("one", [RawNodeRegistryEntry("b", 4_000, encode(ENTRY))], 11 * SECOND)
+    assert "b" not in registry.nodes()
+    registry.update("one", [RawNodeRegistryEntry("b", 0, encode(ENTRY))], 12 * SECOND)
+    assert "b" in registry.nodes()
+
+
+def test_candidate_server_processes_are_mapped_to_local_server_names() -> None:
+    """Nodes share a server's address, but each node may give it a different name."""
+    registry = NodeRegistry({"10.0.0.1:6379/0": "one"})
+    registry.update("one", [RawNodeRegistryEntry("b", 0, encode(ENTRY))], SECOND)
+    (candidate,) = registry.candidates("default", "a")
+    assert (candidate.node, candidate.priority, candidate.processes) == ("b", 50, (("one", "p1"),))
+    assert registry.candidates("default", "b") == ()
+    assert registry.candidates("unknown", "a") == ()
+
+
+def test_candidate_includes_reason_why_it_cannot_lead() -> None:
+    """The node that hands over needs it for its error message."""
+    registry = NodeRegistry()
+    entry = replace(ENTRY, contends=False, paused=True, fit=False, reason="kernel")
+    registry.update("one", [RawNodeRegistryEntry("b", 0, encode(entry))], SECOND)
+    (candidate,) = registry.candidates("default", "a")
+    assert (candidate.paused, candidate.fit, candidate.reason) == (True, False, "kernel")
+    assert candidate.incarnation == ENTRY.incarnation
+
+
+def test_node_is_removed_when_server_no_longer_lists_it() -> None:
+    """A clean deregistration takes effect immediately."""
+    registry = NodeRegistry()
+    registry.update("one", [RawNodeRegistryEntry("b", 0, encode(ENTRY))], SECOND)
+    registry.update("one", [], SECOND)
+    assert registry.views(SECOND) == ()
+
+
+def test_deregistration_overrides_older_entries_on_other_servers() -> None:
+    """Servers are read in turn, so an entry read before the deregistration is out of date."""
+    registry = NodeRegistry()
+    registry.update("one", [RawNodeRegistryEntry("b", 0, encode(ENTRY))], SECOND)
+    registry.update("two", [RawNodeRegistryEntry("b", 10, "")], 2 * SECOND)
+    assert registry.views(2 * SECOND) == ()
+    assert registry.candidates("default", "a") == ()
+    registry.update("three", [RawNodeRegistryEntry("b", 0, encode(ENTRY))], 3 * SECOND)
+    assert list(registry.nodes()) == ["b"]
+
+
+def test_identical_registry_entry_is_decoded_only_once() -> None:
+    """All servers return the same entries, three times per lease."""
+    registry = NodeRegistry()
+    registry.update("one", [RawNodeRegistryEntry("b", 3_000, encode(ENTRY))], 10 * SECOND)
+    entry = registry.nodes()["b"][1]
+    registry.update("two", [RawNodeRegistryEntry("b", 1_000, encode(ENTRY))], 10 * SECOND)
+    assert registry.nodes()["b"] == (9 * SECOND, entry)
+    assert registry.nodes()["b"][1] is entry
+
+
+def test_replaced_registry_entries_are_freed() -> None:
+    """A node updates its entry for months, and only the latest one is kept in memory."""
+    registry = NodeRegistry()
+    tracemalloc.start()
+    try:
+        for number in range(1200):
+            text = encode(replace(ENTRY, incarnation=str(number), reason="x" * 2000))
+            registry.update("one", [RawNodeRegistryEntry("b", 0, text)], SECOND)
+        kept_bytes, _ = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert kept_bytes < MEGABYTE
+
+
+@pytest.mark.parametrize(
+    ("offset_ms", "previous_s", "expected"),
+    [(1999, None, 1), (1999, 2, 2), (2001, 1, 1), (-1999, -2, -2), (1800, 2, 1), (-999, 0, 0), (5000, 0, 5)],
+)
+def test_jitter_does_not_change_the_published_clock_offset(offset_ms, previous_s, expected):
+    """A clock that is set to the wrong time zone is off by whole seconds."""
+    assert stable_seconds(offset_ms, previous_s) == expected

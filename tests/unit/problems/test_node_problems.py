@@ -1,0 +1,207 @@
+"""The faults that every node warns about, and their alerts after 10 minutes."""
+
+from dataclasses import replace
+
+import pytest
+
+from leader.alerts.notification_policy import Alert
+from leader.alerts.records import V3_ALERT_SCHEMA, SplitAlertTable
+from leader.alerts.resolution import find_resolution
+from leader.membership.entry import published_features
+from leader.model.cluster_state import DeliveryFailure, NodeConditions, ScanHistory
+from leader.model.inventory import CrontabInventory, NodeCronSnapshot
+from leader.problems.model import NODE_FAULT_KINDS, Problem
+from leader.problems.node_problems import SCAN_WARNING_MS, find_scan_resolution, update_scan_history
+from leader.problems.problem_rules import find_problems, report_from_status
+from tests.simulation.alert_cluster import (
+    START_MS,
+    AlertCluster,
+    CronEntry,
+    MemoryTable,
+    listed_problems,
+)
+from tests.unit.alerts.test_engine import sent
+from tests.unit.doctor.test_node_rules import ENTRY
+from tests.unit.problems.safeguard_examples import (
+    UNRESOLVED,
+    healthy_state,
+    with_node,
+    with_scan_errors,
+    with_view,
+)
+
+FAULTS = {
+    "barred": {"conditions": {"b": NodeConditions(rejection="other-configuration")}},
+    "quorum-change": {"conditions": {"b": NodeConditions(is_changing_quorum=True)}},
+    "undelivered": {"delivery_failures": [DeliveryFailure("b", "", "mail", 2, "exited with 1", START_MS)]},
+    "feature-down": {"conditions": {"b": NodeConditions(failed_features=("metrics",))}},
+    "config-refused": {"conditions": {"b": NodeConditions(is_config_refused=True)}},
+    "scan-incomplete": {"scan_histories": {"b": ScanHistory("1", START_MS)}},
+}
+COMPLETE, INCOMPLETE = CrontabInventory(), CrontabInventory(scan_errors=(UNRESOLVED,))
+
+
+def set_scan_errors(cluster: AlertCluster, *errors: object) -> None:
+    """Set the scan errors of node b."""
+    snapshot = cluster.machines["b"].inventory
+    cluster.machines["b"].inventory = replace(
+        snapshot, inventory=replace(snapshot.inventory, scan_errors=errors)
+    )
+
+
+def cluster_with(kind: str) -> AlertCluster:
+    """Return a cluster whose node b has just got a fault."""
+    cluster = AlertCluster([CronEntry("sync", 1)])
+    cluster.overrides = dict(FAULTS[kind])
+    if kind == "scan-incomplete":
+        set_scan_errors(cluster, UNRESOLVED)
+    return cluster
+
+
+@pytest.mark.parametrize("kind", NODE_FAULT_KINDS)
+def test_fault_is_listed_on_every_node_and_alerts_once_after_ten_minutes(kind: str) -> None:
+    """Its end is reported too. Those that are normal during a change are listed only with their alert."""
+    cluster = cluster_with(kind)
+
+    def listed_kinds() -> list[list[str]]:
+        reports = (listed_problems(m.engine, cluster.state(name), 0) for name, m in cluster.machines.items())
+        return [[problem.kind for problem in report] for report in reports]
+
+    listed = [kind] * (2 if kind == "barred" else 1)  # one for each election
+    at_once = [] if kind in ("quorum-change", "config-refused") else listed
+    assert listed_kinds() == [at_once] * len(cluster.machines)
+    assert sent(cluster, 10) == []
+    assert sent(cluster, 1) == listed
+    assert listed_kinds() == [listed] * len(cluster.machines)
+    assert sent(cluster, 70) == []
+    cluster.overrides = {}
+    set_scan_errors(cluster)
+    assert sent(cluster, 3) == ["recovered"] * len(listed)
+
+
+@pytest.mark.parametrize(
+    ("kind", "older"), [("barred", "nodes_without_safeguards"), ("config-refused", "nodes_without_v3_alerts")]
+)
+def test_alert_is_sent_by_a_current_node_while_an_older_one_leads(kind: str, older: str) -> None:
+    """The older one does not detect the fault."""
+    cluster = cluster_with(kind)
+    cluster.overrides[older] = {"a"}
+    problem, *others = find_problems(cluster.state("a"))
+    cluster.run(1)
+    senders = [
+        name for name, m in cluster.machines.items() if m.engine.is_sender(cluster.state(name), problem)
+    ]
+    assert senders == ["b"]
+    assert sent(cluster, 10) == [kind] * (1 + len(others))
+
+
+def test_alerts_of_node_faults_are_stored_apart() -> None:
+    """A released agent would resolve any alert whose problem it does not detect."""
+    common, node_faults, v3 = MemoryTable(), MemoryTable(), MemoryTable()
+    table, alerts = SplitAlertTable(common, node_faults, v3), {}
+    for kind in ("failed", *NODE_FAULT_KINDS):
+        alerts[kind] = Alert(Problem(kind, ""), 0)
+        table.put(kind, alerts[kind])
+    assert (list(common), list(v3)) == (["failed"], ["config-refused"])
+    assert {kind: table.get(kind) for kind in alerts} == alerts
+    assert list(table.values()) == list(alerts.values())
+
+
+def test_refused_files_of_a_large_cluster_fit_into_their_alert_table() -> None:
+    """Configuration management may put the same file on every node."""
+    conditions = {f"node-{number}": NodeConditions(is_config_refused=True) for number in range(1000)}
+    problems = find_problems(replace(healthy_state(), alive={"a", "b", *conditions}, conditions=conditions))
+    assert 0 < len(problems) <= V3_ALERT_SCHEMA.max_records // 2
+
+
+def test_open_delivery_alert_is_not_rewritten_as_its_age_grows() -> None:
+    """The write could overwrite the delivery of the node that takes over."""
+    cluster = cluster_with("undelivered")
+    cluster.run(12)
+    before = dict(cluster.tables.alerts)
+    cluster.run(5)
+    assert cluster.tables.alerts == before != {}
+
+
+def test_quorum_change_names_the_newest_node_and_the_others() -> None:
+    """Older agents publish only their generation."""
+    (problem,) = find_problems(with_node(healthy_state("abc"), "b", generation=4))
+    assert problem.message.endswith("on b")
+    assert problem.command == "leader quorum --ssh USER@a --ssh USER@c"
+
+
+def test_outdated_generation_of_rejected_or_dead_node_is_no_quorum_change() -> None:
+    """A replaced machine may boot with a file from the middle of an old change."""
+    state = with_node(healthy_state("abc"), "b", generation=1)
+    rejected = replace(
+        state, conditions={"b": NodeConditions("other-configuration", is_changing_quorum=True)}
+    )
+    assert [(problem.kind, problem.election) for problem in find_problems(rejected)] == [
+        ("barred", "default"),
+        ("barred", "reports"),
+    ]
+    assert find_problems(replace(state, alive={"a", "c"})) == []
+
+
+def test_rejection_is_published_or_inferred_from_the_generation() -> None:
+    """An older agent two generations away is rejected; a current one says so itself."""
+    features = published_features((), has_receivers=False, rejection="two-servers")
+    assert replace(ENTRY, features=features).rejection(1) == "two-servers"
+    assert [ENTRY.rejection(accepted) for accepted in (None, 1, 2, 3)] == ["", "", "", "other-configuration"]
+    assert replace(ENTRY, features=published_features((), has_receivers=False)).rejection(3) == ""
+
+
+def test_own_faults_are_derived_from_the_status_while_alerts_are_down() -> None:
+    """`leader health` then has only the status and the list of features."""
+    state = healthy_state()
+    view = with_view(state, changes="lease 10s to 20s").view
+    problems = report_from_status(view, (), (), state.now_ms, ["alerts"]).problems
+    assert [problem.kind for problem in problems] == ["feature-down"]
+
+
+@pytest.mark.parametrize(
+    ("before", "inventory", "after"),
+    [
+        pytest.param(None, INCOMPLETE, None, id="never complete"),
+        pytest.param(None, COMPLETE, ScanHistory("2"), id="first complete scan"),
+        pytest.param(ScanHistory("2"), None, ScanHistory("2"), id="restart"),
+        pytest.param(ScanHistory("2"), INCOMPLETE, ScanHistory("2", 9), id="no longer complete"),
+        pytest.param(ScanHistory("1"), INCOMPLETE, ScanHistory("1"), id="incomplete through an upgrade"),
+        pytest.param(ScanHistory("1", 5), INCOMPLETE, ScanHistory("1", 5), id="incomplete before an upgrade"),
+        pytest.param(ScanHistory("2", 5), COMPLETE, ScanHistory("2"), id="repaired"),
+    ],
+)
+def test_scan_history(
+    before: ScanHistory | None, inventory: CrontabInventory | None, after: ScanHistory
+) -> None:
+    """The node runs version 2 at time 9."""
+    assert update_scan_history(before, inventory, "2", 9) == after
+
+
+def test_incomplete_scan_is_not_reported_as_recovered_after_a_restart_or_a_week() -> None:
+    """It is unknown after the restart, and no longer monitored after the week."""
+    state = with_scan_errors(healthy_state(), "b", UNRESOLVED)
+    state = replace(state, scan_histories={"b": ScanHistory("1", state.now_ms)})
+    (problem,) = find_problems(state)
+    assert "/etc/cron.d/app:7" in problem.message
+    restarted = replace(state, inventories={**state.inventories, "b": NodeCronSnapshot("b")})
+    assert (find_problems(restarted), find_resolution(restarted, problem)) == ([], None)
+    later = replace(state, now_ms=state.now_ms + SCAN_WARNING_MS)
+    assert (find_problems(later), find_resolution(later, problem)) == ([], "removed")
+
+
+def test_scan_is_recovered_if_the_history_arrives_before_the_repaired_inventory() -> None:
+    """Otherwise the alert would end as "no longer monitored"."""
+    state = replace(cluster_with("scan-incomplete").state("a"), scan_histories={"b": ScanHistory("1")})
+    assert find_problems(state) == []
+    assert find_scan_resolution(state, "b") == "recovered"
+
+
+@pytest.mark.parametrize("kind", ["barred", "undelivered", "feature-down", "scan-incomplete"])
+def test_alert_of_deregistered_node_stays_open_while_the_node_may_be_restarting(kind: str) -> None:
+    """It ends as "no longer monitored" only when the node stays away."""
+    state = cluster_with(kind).state("a")
+    problem = find_problems(state)[0]
+    deregistered = replace(state, alive={"a", "c"}, inventories={n: state.inventories[n] for n in "ac"})
+    assert find_resolution(replace(deregistered, recently_seen={"a", "b", "c"}), problem) is None
+    assert find_resolution(replace(deregistered, recently_seen={"a", "c"}), problem) == "removed"

@@ -1,0 +1,140 @@
+"""The safeguards in `leader status`, `doctor`, `top`, the page, `setup` and `config check`."""
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from leader.base.snapshot import REJECTED_REASON, LeadershipHistoryView
+from leader.cli.doctor import format_report
+from leader.cli.main import main
+from leader.cli.setup import print_next_steps
+from leader.config.load import load
+from leader.doctor import needs_attention
+from leader.doctor.safeguards import check_safeguards, check_without_agent
+from leader.model.cluster_state import DeliveryFailure, NodeConditions
+from leader.model.job_status import JobStatusReport
+from leader.problems.configured_safeguards import check_configured_safeguards
+from leader.problems.model import ProblemReport
+from leader.problems.problem_rules import find_problems
+from leader.tui.status import node_state
+from leader.tui.status_screen import terminal_status
+from leader.tui.table import format_plain
+from leader.tui.top.overview import render_overview
+from leader.tui.verdict import Verdict
+from leader.tui.web.model import WebPageData, WebPageQuery
+from leader.tui.web.page import write_page
+from tests.support.polling import eventually
+from tests.unit.problems.safeguard_examples import healthy_state, report_of, with_node, with_view
+from tests.unit.tui.examples import HEALTHY as LARGE_VIEW
+from tests.unit.tui.fakes import FakeAgent, shows, top
+from tests.unit.tui.rendering import render
+from tests.unit.tui.test_overview import overview_data
+
+HEALTHY = healthy_state("abc")
+WEAKENED = replace(with_view(HEALTHY, lease_ms=60_000), notifiers=())
+"""Two safeguards are off by choice."""
+REMEDY = "leader quorum --lease 20s"
+
+
+def words(text: str) -> str:
+    """Undo the wrapping of lines."""
+    return " ".join(text.split())
+
+
+def test_status_with_two_safeguards_off_fits_80x24() -> None:
+    """It counts those that are on, and gives reason and remedy of those that are off."""
+    report = report_of(WEAKENED)
+    text = render(*terminal_status(Verdict(WEAKENED.view, ProblemReport("a", 0)), (), report), width=80)
+    assert len(text.splitlines()) < 24
+    assert "3 safeguards are on" in text
+    assert REMEDY in words(text)
+    assert "on_trouble is not set on a, b, c" in words(text)
+
+
+def test_rejected_node_is_not_shown_as_ready() -> None:
+    """The reason is the only field of the status that can carry the rejection."""
+    node = with_node(HEALTHY, "b", reason=REJECTED_REASON).view.nodes[1]
+    assert node_state(node, 10_000) == "rejected"
+
+
+@pytest.mark.parametrize(("size", "has_remedy"), [((80, 24), False), ((80, 50), True), ((160, 24), True)])
+def test_overview_shows_remedies_if_they_fit_and_otherwise_the_states(
+    size: tuple[int, int], *, has_remedy: bool
+) -> None:
+    """The screen is crowded with jobs, nodes and servers."""
+    data = replace(overview_data(LARGE_VIEW), safeguards=report_of(WEAKENED))
+    lines = ["".join(cell.text for cell in line) for line in render_overview(data, size, 1)]
+    assert len(lines) <= size[1]
+    assert max(map(len, lines)) <= size[0]
+    text = words("\n".join(lines))
+    assert (REMEDY in text) == has_remedy
+    assert has_remedy or ("safeguards off: crash survival, alert delivery" in text and "press g" in text)
+
+
+async def test_top_shows_all_reasons_after_key_g() -> None:
+    """The report comes from the agent."""
+    agent = FakeAgent()
+    agent.safeguard_report = report_of(WEAKENED)
+    app = top(agent)
+    async with app.run_test(size=(80, 24)) as pilot:
+        await eventually(lambda: app.state.safeguards == agent.safeguard_report)
+        await pilot.press("g")
+        await shows(pilot, app, "SAFEGUARD")
+        await shows(pilot, app, "on_trouble is not set on a, b, c")
+
+
+def test_page_lists_the_safeguards_and_stays_ok() -> None:
+    """A safeguard that is off by choice is no problem."""
+    empty = LeadershipHistoryView((), ()), JobStatusReport("a", 0), ProblemReport("a", 0)
+    page = write_page(WebPageData(WEAKENED.view, *empty, report_of(WEAKENED)), WebPageQuery())
+    assert all(
+        text in page for text in ("OK: cluster", "cron failover, spare leader</p>", ">off</td>", REMEDY)
+    )
+
+
+def test_doctor_notes_safeguards_that_are_off_by_choice() -> None:
+    """Its exit code stays 0, but its last line says so."""
+    findings = list(check_safeguards(report_of(WEAKENED).safeguards, find_problems(WEAKENED)))
+    assert not needs_attention(findings)
+    text = format_plain(*format_report(findings, []))
+    assert REMEDY in text
+    assert "but 2 safeguards are off" in text
+
+
+def test_doctor_warns_about_the_faults_that_health_warns_about() -> None:
+    """The rejected node switches no safeguard off, because another spare exists."""
+    failure = DeliveryFailure("c", "", "pager", 1, "lacks the program apprise", None)
+    state = replace(
+        HEALTHY, delivery_failures=[failure], conditions={"b": NodeConditions("other-configuration")}
+    )
+    delivery, rejection, _ = check_safeguards(report_of(state).safeguards, find_problems(state))
+    assert (delivery.severity, "apprise on c" in delivery.what) == ("warning", True)
+    assert (rejection.severity, rejection.remedy) == ("warning", "leader quorum --ssh USER@b")
+
+
+@pytest.mark.parametrize("field", ["storage_problem", "limit_warning"])
+def test_doctor_warns_about_the_job_history(field: str) -> None:
+    """With a full disk, its verdict must not be "Nothing is wrong"."""
+    state = replace(HEALTHY, **{field: "the history is in trouble"})
+    findings = check_safeguards(report_of(state).safeguards, find_problems(state))
+    assert [finding.what for finding in findings if needs_attention([finding])] == [getattr(state, field)]
+
+
+def test_commands_without_an_agent_notice_missing_program_and_long_lease(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """These are `config check`, the end of `setup`, and the doctor."""
+    monkeypatch.setenv("LEADER_SOCKET", str(tmp_path / "socket"))
+    path = tmp_path / "leader.toml"
+    path.write_text(
+        f'cluster = "test"\n[node]\nobserver = true\n[quorum]\ninstances = ["unix://{tmp_path}/redis"]\n'
+        f'lease = "60s"\n[jobs]\non_trouble = ["true", "{tmp_path}/apprise -b text"]\n'
+    )
+    assert main(["config", "check", "--config", str(path)]) == 0
+    config = load(str(path))
+    print_next_steps(config)
+    output = capsys.readouterr().out
+    assert (output.count("command 2 lacks the program apprise"), output.count(REMEDY)) == (2, 2)
+    findings = check_without_agent(check_configured_safeguards(config))
+    assert [finding.severity for finding in findings] == ["info", "warning"]

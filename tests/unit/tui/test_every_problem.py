@@ -1,0 +1,301 @@
+"""Every kind of problem is named by every screen, the metrics and an alert, and all are calm afterwards.
+
+Real rules and alert engines find the problems in a simulated cluster. A new kind needs an entry in `FAULTS`.
+"""
+
+import html
+import json
+import re
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+
+import pytest
+
+from leader.agent.counters import AgentMetricCounters
+from leader.agent.metrics import JobMetricsSnapshot, MetricsSnapshot, register_metrics_route
+from leader.agent.status_routes import register_verdict_route
+from leader.alerts.event_recorder import EventAlertRecorder
+from leader.alerts.messages import build_message
+from leader.base import clock
+from leader.base.snapshot import LeadershipHistoryView, NodePauseView, StallOrClockJumpView
+from leader.cli.doctor import format_report
+from leader.membership.registry import NodeRegistry
+from leader.model.cluster_state import ClusterState, DeliveryFailure, NodeConditions, ScanHistory
+from leader.model.cron_readiness import CronHandoverBlockReason, CronReadiness, NodeCronReadinessFault
+from leader.model.gap import late_nonce_prefix
+from leader.model.inventory import CrontabIssue
+from leader.model.job_history import JobHistoryEntry
+from leader.model.job_status import JobStatusReport
+from leader.model.runs import RunRecord, RunState
+from leader.model.schedule import HOUR_MS, MINUTE_MS
+from leader.problems.model import EVENT_KINDS, ProblemKind, ProblemReport
+from leader.server.http import HttpRequest
+from leader.server.router import Router
+from leader.tui.health import evaluate_health
+from leader.tui.status_screen import KINDS_IN_PIPED_TABLES, piped_status, terminal_status
+from leader.tui.top.overview import DashboardOverviewData, render_overview
+from leader.tui.verdict import PENDING_MESSAGE, Verdict
+from leader.tui.web.model import WebPageData, WebPageQuery
+from leader.tui.web.page import write_page
+from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry, listed_problems
+from tests.unit.api.fake_components import one_step
+from tests.unit.problems.safeguard_examples import UNRESOLVED, with_lines, with_scan_errors, with_view
+from tests.unit.tui.rendering import render
+
+SYNC = CronEntry("sync", 1)
+NO_HISTORY = LeadershipHistoryView((), ())
+SEVERITIES = re.compile(r"\b(OK|WARNING|CRITICAL|UNKNOWN)\b")
+NEVER_ALERTED = {
+    ProblemKind.PAUSED,
+    ProblemKind.UNFIT,
+    ProblemKind.INCIDENT,
+    ProblemKind.LOST_RUNS,
+}
+"""The kinds that may be listed without an alert."""
+
+
+class Cluster(AlertCluster):
+    """Three nodes that run `sync` every minute. `distort` changes the state that they see."""
+
+    distort: Callable[[ClusterState], ClusterState] | None = None
+
+    def state(self, name: str) -> ClusterState:
+        state = super().state(name)
+        return self.distort(state) if self.distort else state
+
+    def repair(self) -> None:
+        """End every fault."""
+        self.distort, self.results, self.has_majority = None, {}, True
+        self.boot("".join(name for name in self.machines if name not in self.alive))
+        self.install("abc", [SYNC])
+        self.finish("sync")
+        for machine in self.machines.values():
+            machine.is_cron_hung = False
+
+    def verdict(self) -> Verdict:
+        """Return the verdict of the leader, node a, as a client decodes it."""
+        state, machine = self.state("a"), self.machines["a"]
+        problems = listed_problems(machine.engine, state, self.now_ms - machine.booted_ms)
+        return transmitted(Verdict(state.view, ProblemReport("a", state.now_ms, problems)))
+
+
+Fault = Callable[[Cluster], object]
+
+
+def seen(distort: Callable[..., ClusterState], *arguments: object, **changes: object) -> Fault:
+    """Return a fault that changes the state as `distort(state, *arguments, **changes)` does."""
+    return lambda cluster: setattr(cluster, "distort", lambda state: distort(state, *arguments, **changes))
+
+
+def condition(**conditions: object) -> Fault:
+    """Return a fault that node b publishes."""
+    return seen(replace, conditions={"b": NodeConditions(**conditions)})
+
+
+def result(state: str) -> Fault:
+    """Return a fault that leaves each run in this state."""
+    return lambda cluster: cluster.results.update(sync=state)
+
+
+def without_leader(state: ClusterState) -> ClusterState:
+    """Make the election vacant."""
+    return with_view(state, elections=(replace(state.view.elections[0], leader=""),))
+
+
+def without_cron(state: ClusterState) -> ClusterState:
+    """Stop cron on node b."""
+    node = state.inventories["b"]
+    stopped = replace(node, status=replace(node.status, cron_running=False))
+    return replace(state, inventories={**state.inventories, "b": stopped})
+
+
+def with_finding(state: ClusterState, code: str) -> ClusterState:
+    """Give the crontab of node b a critical finding."""
+    node = state.inventories["b"]
+    inventory = replace(node.inventory, findings=(CrontabIssue(code, "/etc/cron.d/app", 3),))
+    return replace(state, inventories={**state.inventories, "b": replace(node, inventory=inventory)})
+
+
+def with_broken_scan(state: ClusterState) -> ClusterState:
+    """Make the scan of node b incomplete, which it was not before."""
+    return replace(with_scan_errors(state, "b", UNRESOLVED), scan_histories={"b": ScanHistory("1", START_MS)})
+
+
+def hang_cron(cluster: Cluster) -> None:
+    """Keep every node from calling the job."""
+    for machine in cluster.machines.values():
+        machine.is_cron_hung = True
+
+
+def lose_one_run(cluster: Cluster) -> None:
+    """Interrupt the next run only."""
+    cluster.results["sync"] = "interrupted"
+    cluster.run(1)
+    cluster.results.clear()
+
+
+def report_uncertain_runs(cluster: Cluster) -> None:
+    """Publish the event for `is-leader` jobs that may not have run."""
+    event = {
+        "event": "runs-uncertain",
+        "election": "default",
+        "term": 2,
+        "until": "x",
+        "reason": "it was due",
+    }
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(clock, "wall_ms", lambda: cluster.now_ms)
+        EventAlertRecorder(cluster.tables.alerts, NodeRegistry(), has_receivers=True).on_event(event)
+
+
+def start_late(cluster: Cluster) -> None:
+    """Record a run that has just started two minutes late."""
+    cluster.distort = partial(with_lines, names="abc", catch_up_ms=HOUR_MS)
+    nonce, tick_ms = f"{late_nonce_prefix(2 * MINUTE_MS)}x", cluster.now_ms - 2 * MINUTE_MS
+    run = JobHistoryEntry.from_record(RunRecord("sync", nonce, RunState.DONE, "a", "default", 1, tick_ms))
+    cluster.jobs["sync", "default"] = cluster.jobs["sync", "default"].with_runs([run])
+
+
+BLOCKED_HANDOVER = NodeCronReadinessFault(
+    "default", "a", CronReadiness.NO_DAEMON, CronHandoverBlockReason.HOOKS
+)
+FAULTS: dict[ProblemKind, Fault] = {
+    ProblemKind.NO_MAJORITY: seen(with_view, tolerates=-1, verdict="no majority: 1 of 3 respond"),
+    ProblemKind.NO_LEADER: seen(without_leader),
+    ProblemKind.LEADER_NOT_READY: seen(replace, cron_faults=[BLOCKED_HANDOVER]),
+    ProblemKind.SERVER_DOWN: lambda cluster: cluster.power_off("c"),
+    ProblemKind.PAUSED: seen(with_view, pause=NodePauseView("kernel upgrade", "root", "noon", None)),
+    ProblemKind.UNFIT: seen(with_view, unfit="the disk is full"),
+    ProblemKind.BARRED: condition(rejection="other-configuration"),
+    ProblemKind.UNDELIVERED: seen(
+        replace, delivery_failures=[DeliveryFailure("b", "", "mail", 1, "exited with 1", None)]
+    ),
+    ProblemKind.FAILED: result("failed"),
+    ProblemKind.STOPPED: result("stopped"),
+    ProblemKind.INTERRUPTED: result("interrupted"),
+    ProblemKind.MISSED: hang_cron,
+    ProblemKind.STUCK: result("running"),
+    ProblemKind.LOST_RUNS: lose_one_run,
+    ProblemKind.CRON_DOWN: seen(without_cron),
+    ProblemKind.DRIFT: lambda cluster: cluster.install("b", [CronEntry("sync", 2)]),
+    ProblemKind.CRONTAB: seen(with_finding, "crontab-percent"),
+    ProblemKind.USER_REFUSED: seen(with_finding, "crontab-user-refused"),
+    ProblemKind.STORAGE: seen(replace, storage_problem="the job history cannot be saved"),
+    ProblemKind.JOB_LIMIT: seen(replace, limit_warning="the job history is nearly full"),
+    ProblemKind.INCIDENT: seen(
+        replace, incidents=[StallOrClockJumpView("frozen", "2026-01-31T12:00:00Z", 0, 4000, "it stalled")]
+    ),
+    ProblemKind.UNCERTAIN_RUNS: report_uncertain_runs,
+    ProblemKind.NO_JOBS: lambda cluster: cluster.install("abc", []),
+    ProblemKind.QUORUM_CHANGE: condition(is_changing_quorum=True),
+    ProblemKind.FEATURE_DOWN: condition(failed_features=("metrics",)),
+    ProblemKind.SCAN_INCOMPLETE: seen(with_broken_scan),
+    ProblemKind.LATE_START: start_late,
+    ProblemKind.CONFIG_REFUSED: condition(is_config_refused=True),
+}
+
+
+def transmitted(verdict: Verdict) -> Verdict:
+    """Send a verdict through the agent's route, and decode it."""
+    router = Router(())
+    register_verdict_route(router.feature("status"), lambda: one_step(verdict), lambda: verdict.view, None)
+    return Verdict.from_json(json.loads(router.respond(HttpRequest("GET", "/v1/verdict")).body))
+
+
+def screens(verdict: Verdict) -> dict[str, str]:
+    """Return the text of each screen at 80 columns, without its line breaks."""
+    view, report = verdict.view, verdict.report
+    top = render_overview(DashboardOverviewData(view, NO_HISTORY, (), verdict, report.now_ms), (80, 24), 1)
+    top_text = "\n".join("".join(cell.text for cell in line) for line in top)
+    jobs = JobStatusReport("a", report.now_ms)
+    data = WebPageData(view, NO_HISTORY, jobs, report, is_pending=verdict.is_pending, mute=verdict.mute)
+    header = write_page(data, WebPageQuery()).partition("<header")[2].partition("</header>")[0]
+    texts = {
+        "health": evaluate_health(verdict)[1],
+        "status": render(*terminal_status(verdict, (), None), width=80),
+        "doctor": render(*format_report([], ["the agent"], verdict), width=80),
+        "top": re.sub(r"  prod  a  \d\d:\d\d:\d\d", "", top_text),  # the corner interrupts the first line
+        "page": html.unescape(re.sub("<[^>]*>", " ", header)),
+    }
+    return {name: " ".join(text.split()) for name, text in texts.items()}
+
+
+def severities(verdict: Verdict) -> dict[str, str]:
+    """Return the first severity that each screen shows."""
+    return {name: SEVERITIES.search(text)[0] for name, text in screens(verdict).items()}
+
+
+def kinds_in_metrics(verdict: Verdict) -> set[str]:
+    """Return the kinds for which `leader_problems` is not zero."""
+    router, problems = Router(()), verdict.report.problems
+    register_metrics_route(
+        router.feature("metrics"),
+        lambda: one_step(JobMetricsSnapshot((), (), problems, ())),
+        lambda _of_jobs: MetricsSnapshot(verdict.view, True, AgentMetricCounters(), problems),
+    )
+    text = router.respond(HttpRequest("GET", "/metrics")).body.decode()
+    return set(re.findall(r'^leader_problems\{kind="(.*)"\} [1-9]', text, re.MULTILINE))
+
+
+def assert_calm(cluster: Cluster) -> None:
+    """Check that no view shows a problem."""
+    verdict = cluster.verdict()
+    assert set(severities(verdict).values()) == {"OK"}, screens(verdict)["health"]
+    assert "Nothing is wrong" in screens(verdict)["doctor"]
+    assert kinds_in_metrics(verdict) == set()
+    assert [alert for alert in cluster.tables.alerts.values() if not alert.is_closed] == []
+
+
+def assert_listed(verdict: Verdict, kind: ProblemKind) -> None:
+    """Check that all screens and the metrics name the problem of this kind."""
+    problem = next(problem for problem in verdict.report.problems if problem.kind == kind)
+    texts = screens(verdict)
+    assert [name for name, text in texts.items() if problem.message not in text] == []
+    assert set(severities(verdict).values()) == {problem.severity.upper()}
+    assert "Nothing is wrong" not in texts["doctor"]
+    assert kind in kinds_in_metrics(verdict)
+    if not problem.job and kind not in KINDS_IN_PIPED_TABLES:
+        assert problem.message in render(*piped_status(verdict, (), None), width=None)
+
+
+@pytest.mark.parametrize("kind", ProblemKind)
+def test_problem_is_named_by_every_view_and_leaves_no_trace(kind: ProblemKind) -> None:
+    """Events are only sent. A lost run stays listed for an hour."""
+    cluster = Cluster([SYNC])
+    cluster.run(3)
+    assert_calm(cluster)
+
+    FAULTS[kind](cluster)
+    cluster.run(15)
+    if kind in EVENT_KINDS:
+        assert_calm(cluster)
+    else:
+        assert_listed(cluster.verdict(), kind)
+    if kind not in NEVER_ALERTED:
+        sent = next(entry for _, entry in cluster.messages if entry.alert.problem.kind == kind)
+        assert sent.alert.problem.message in build_message([sent]).text
+
+    cluster.repair()
+    cluster.run(70)
+    assert_calm(cluster)
+
+
+def test_no_screen_names_a_problem_while_the_verdict_is_pending() -> None:
+    """`leader health` must give a result, so it is left out."""
+    cluster = Cluster([SYNC])
+    FAULTS[ProblemKind.NO_LEADER](cluster)
+    texts = screens(transmitted(replace(cluster.verdict(), is_pending=True)))
+    del texts["health"]
+    for text in texts.values():
+        assert (SEVERITIES.search(text)[0], PENDING_MESSAGE in text) == ("UNKNOWN", True)
+        assert "nobody leads" not in text
+        assert "Nothing is wrong" not in text
+
+
+def test_every_screen_shows_a_mute_without_changing_its_severity() -> None:
+    """A forgotten mute must be noticed."""
+    verdict = transmitted(replace(Cluster([SYNC]).verdict(), mute="alerts are muted for 2h"))
+    texts = [*screens(verdict).values(), render(*piped_status(verdict, (), None), width=None)]
+    assert all(verdict.mute in text for text in texts)
+    assert set(severities(verdict).values()) == {"OK"}
