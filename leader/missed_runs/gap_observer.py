@@ -122,18 +122,19 @@ class GapObserver:
         last = self._trackers[election].last
         if last is None:
             return
+        entries = self._registry.nodes()
 
         def state_of(node: str) -> CronReadiness:
-            _, entry = self._registry.nodes().get(node, (0, None))
-            if entry is None or (report := (entry.readiness or {}).get(election)) is None:
-                return CronReadiness.UNKNOWN
-            # After any other hand-over, an operator may have stopped the former leader's cron on purpose.
-            ends = sorted((end.term, end.cause) for end in entry.ended if end.election == election)
-            was_unfit = bool(ends) and ends[-1][1] == LeadershipEndCause.UNFIT
-            return report.state if node == last.node or was_unfit else CronReadiness.UNKNOWN
+            report = (entries[node][1].readiness or {}).get(election) if node in entries else None
+            return CronReadiness.UNKNOWN if report is None else report.state
+
+        def was_unfit(node: str) -> bool:
+            published = entries[node][1].ended if node in entries else ()
+            ends = sorted((end.term, end.cause) for end in published if end.election == election)
+            return bool(ends) and ends[-1][1] == LeadershipEndCause.UNFIT
 
         tracker = self._cron_outages[election]
-        if period := tracker.observe(self._cron.current, last.node, state_of, clock.wall_ms()):
+        if period := tracker.observe(self._cron.current, last.node, state_of, was_unfit, clock.wall_ms()):
             shorter = [item for item in self.pending if (item[0], item[1].term) == (election, period.term)]
             for item in shorter:
                 self.pending.remove(item)

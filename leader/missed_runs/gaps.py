@@ -144,6 +144,8 @@ class _ObservedCronFault:
     state: CronReadiness
     since_ms: int
     seen_ms: int
+    was_seen_leading: bool
+    """Whether the node still led at any observation of the fault."""
 
 
 class LeaderCronOutageTracker:
@@ -163,25 +165,36 @@ class LeaderCronOutageTracker:
         self._previous_led_since_ms, self._led_since_ms = self._led_since_ms, period.until_ms
 
     def observe(
-        self, own: NodeCronSnapshot, leader: str, state_of: Callable[[str], CronReadiness], now_ms: int
+        self,
+        own: NodeCronSnapshot,
+        leader: str,
+        state_of: Callable[[str], CronReadiness],
+        was_unfit: Callable[[str], bool],
+        now_ms: int,
     ) -> LeaderlessPeriod | None:
         """Return the period in which the previous leader's cron was broken, once after a change of leader.
 
-        Call this at every heartbeat. `state_of` returns the cron state that a node has published. That state
-        takes up to one lease period to arrive, so a fault may become known only after the change. `own`
-        holds this node's crontab lines.
+        `state_of` returns the cron state that a node has published, and `was_unfit` whether the node has
+        published that it stepped down as unfit. `own` holds this node's crontab lines.
+
+        Call this at every heartbeat. Each fact takes up to one lease period to arrive, so it may become known
+        only after the change. A fault is dated by its first observation, even if `was_unfit` follows later.
         """
         change, known, self._faults = self._change, self._faults, {}
         for node in {leader, change.previous if change else leader}:
             state, fault = state_of(node), known.get(node)
             if state.is_fault:
                 since_ms = fault.since_ms if fault else self._earliest_failure_ms(own, state, now_ms)
-                self._faults[node] = _ObservedCronFault(state, since_ms, now_ms)
-            elif fault and state is CronReadiness.UNKNOWN:
-                self._faults[node] = fault
+                was_seen_leading = node == leader or (fault is not None and fault.was_seen_leading)
+                self._faults[node] = _ObservedCronFault(state, since_ms, now_ms, was_seen_leading)
+            elif fault and (state is CronReadiness.UNKNOWN or node != leader):
+                self._faults[node] = fault  # a repair after the change does not bring back the lost runs
         if change is None:
             return None
         fault = self._faults.get(change.previous)
+        # After any other hand-over, an operator may have stopped the former leader's cron on purpose.
+        if fault and not (fault.was_seen_leading or was_unfit(change.previous)):
+            fault = None
         if fault and fault.since_ms < change.since_ms <= fault.seen_ms + self._lease_ms:
             self._change = None
             since_ms = max(fault.since_ms, self._previous_led_since_ms)

@@ -4,7 +4,9 @@ from dataclasses import replace
 
 import pytest
 
+from leader.election.leadership_status import sees_majority
 from leader.election.rules.calls import LeaseRecord, LeaseRecordVersion, LeaseVerdict, TakeLease
+from leader.election.rules.events import NS_PER_MS
 from tests.rules.driver import LEASE_MS, Driver, fresh, held, released
 
 
@@ -156,3 +158,15 @@ def test_reply_overtaken_by_notification_does_not_restore_older_record() -> None
         node.notice(name, held(3))
         node.answer(name, released(2))
     assert not node.calls(TakeLease)
+
+
+def test_reply_overtaken_by_notification_still_shows_that_the_server_is_reachable() -> None:
+    """This happens whenever a follower's heartbeat coincides with the leader's renewal."""
+    node = Driver()
+    node.answer_all(held(1))
+    node.wait(LEASE_MS // 3 + 100)
+    for name in ("x", "y"):
+        node.notice(name, held(2))
+        node.answer(name, held(1))
+    node.wait(LEASE_MS // 4)
+    assert sees_majority(node.elector, int(node.now_ms * NS_PER_MS))

@@ -50,6 +50,7 @@ from leader.election.rules.events import (
     TimerFired,
 )
 from leader.election.shutdown import ShutdownPlan, shut_down
+from leader.membership.entry import PublishedLeadershipEndCause
 from leader.model.cron_readiness import CronReadinessReport
 from leader.model.runs import RunRecord
 from tests.simulation import registry
@@ -157,6 +158,7 @@ class Agent:
                     setup.priority,
                     setup.preempt,
                     setup.preempt_delay_ms,
+                    heartbeat_offset_ns=self._heartbeat_offset_ns(),
                 ),
                 self.now,
                 random=Random(self._time.random.getrandbits(64)),
@@ -168,6 +170,9 @@ class Agent:
         for election in self.electors:
             self._carry_out(election, self.member.start(election, self.now))
         self._drain()
+
+    def _heartbeat_offset_ns(self) -> int:
+        return 0
 
     def die(self) -> None:
         """Exit immediately; queued requests may or may not be sent."""
@@ -548,11 +553,15 @@ class Agent:
         """Return the cron readiness to register, or None if this agent does not follow cron."""
         return None
 
+    def own_ends(self) -> tuple[PublishedLeadershipEndCause, ...]:
+        """Return the reasons why this node recently stopped leading, if it publishes them."""
+        return ()
+
     def _registration(self, now: int) -> str:
         lately = [(name, process) for name, (at, process) in self._answered.items() if now - at < LEASE_NS]
         allowed = self.allowed and (self.leaving is None or bool(self.leaving.kept_elections))
-        cron = self.cron_report()
-        said = allowed, self.fit, lately, cron
+        cron, ended = self.cron_report(), self.own_ends()
+        said = allowed, self.fit, lately, cron, ended
         if said != self._said:
             self._said = said
             self._entry = registry.write(
@@ -565,6 +574,7 @@ class Agent:
                     generation=self.setup.configuration.generation,
                     processes=tuple(lately),
                     cron=cron,
+                    ended=ended,
                 )
             )
         return self._entry

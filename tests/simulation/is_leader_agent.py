@@ -20,7 +20,7 @@ from leader.election.rules.calls import PublishedLeaseRecord
 from leader.election.rules.events import NS_PER_MS, LeadershipEnded, LeadershipGained, LeaseClaimFailed
 from leader.election.shutdown import ShutdownPlan
 from leader.inventory.local_inventory import LocalCrontabInventory
-from leader.membership.entry import FEATURES, IS_LEADER_CHECKPOINT
+from leader.membership.entry import FEATURES, IS_LEADER_CHECKPOINT, PublishedLeadershipEndCause
 from leader.missed_runs.records import IS_LEADER_LINES_SCHEMA, LEASE_CHECK_SCHEMA
 from leader.missed_runs.service import PossiblyMissedRunRecorder
 from tests.simulation import registry
@@ -75,9 +75,18 @@ class IsLeaderAgent(CronAgent, JobHistoryAgent):
     def _decode_entry(self, node: str, text: str) -> SimpleNamespace:
         machine = self._hosts[node]
         features = set(FEATURES) - {IS_LEADER_CHECKPOINT} if machine.version == "0.2" else FEATURES
-        entry = SimpleNamespace(priorities={ELECTION: 1}, features=features, roles={}, ended=machine.ended)
-        entry.readiness = {ELECTION: registry.read(text).cron}
+        published = registry.read(text)
+        entry = SimpleNamespace(priorities={ELECTION: 1}, features=features, roles={}, ended=published.ended)
+        entry.readiness = {ELECTION: published.cron}
         return SimpleNamespace(entry=entry)
+
+    def own_ends(self) -> tuple[PublishedLeadershipEndCause, ...]:
+        """Return why this machine's last leadership has ended."""
+        return self.machine.ended
+
+    def _heartbeat_offset_ns(self) -> int:
+        # The recorder then wakes with each heartbeat, just before its reply brings the registry.
+        return self._heartbeats.started_at % self._heartbeats.interval_ns
 
     def _background_work(self) -> Iterator[Coroutine[Any, Any, None]]:
         yield from super()._background_work()

@@ -131,6 +131,29 @@ def broken_promise(story: str) -> str:
     return ""
 
 
+def nodes_without_cause(seed: int, *, hangs: bool) -> list[str]:
+    """Break the leader's cron just before a run, and return the nodes that do not report that cause.
+
+    The seed sets the phases of the nodes' heartbeats, which decide how late the news arrives.
+    """
+    cluster = IsLeaderCluster(seed, (LINE, ONCE_LINE))
+    for machine in cluster.machines:
+        machine.boot()
+        cluster.run_for(cluster.random.uniform(0, 4))
+    cluster.run_for((DUE_MS - cluster.true_ms) / 1000 - cluster.random.uniform(0, 4))
+    broken = cluster.leader()
+    if hangs:
+        broken.is_hung = True
+    else:
+        broken.kill_cron()
+    cluster.run_for(45)
+    return [
+        machine.node.name
+        for machine in cluster.machines
+        if not any("may not have run: cron" in r.message for r in machine.node.agent.recorder.reports())
+    ]
+
+
 CHECKPOINT = "leader/missed_runs/lease_check.py"
 RECORDER = "leader/missed_runs/service.py"
 OBSERVER = "leader/missed_runs/gap_observer.py"

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from leader.election.rules.calls import RawNodeRegistryEntry
 from leader.election.rules.events import NS_PER_MS, CandidateNode, Instant
-from leader.membership.entry import FEATURES
+from leader.membership.entry import FEATURES, PublishedLeadershipEndCause
 from leader.membership.registry import NodeRegistry
 from leader.model.cron_readiness import CronReadiness, CronReadinessReport
 
@@ -23,6 +23,7 @@ class RegistryEntry(NamedTuple):
     generation: int
     processes: tuple[tuple[str, str], ...]
     cron: CronReadinessReport | None = None
+    ended: tuple[PublishedLeadershipEndCause, ...] = ()
 
 
 def write(entry: RegistryEntry) -> str:
@@ -30,18 +31,27 @@ def write(entry: RegistryEntry) -> str:
     pairs = ",".join(f"{name}={process}" for name, process in entry.processes)
     flags = f"{entry.contends:d};{entry.fit:d};{entry.sees_majority:d};{entry.generation}"
     cron = f"{entry.cron.state},{entry.cron.ranks_last:d},{entry.cron.silent_term}" if entry.cron else ""
-    return f"{entry.incarnation};{entry.priority};{flags};{pairs};{cron}"
+    ended = " ".join(f"{end.election},{end.term},{end.cause}" for end in entry.ended)
+    return f"{entry.incarnation};{entry.priority};{flags};{pairs};{cron};{ended}"
 
 
 @lru_cache(maxsize=512)
 def read(text: str) -> RegistryEntry:
     """Parse a registry entry."""
-    incarnation, priority, contends, fit, sees, generation, pairs, cron = text.split(";")
+    incarnation, priority, contends, fit, sees, generation, pairs, cron, ended = text.split(";")
     processes = tuple(
         (name, process) for name, _, process in (pair.partition("=") for pair in pairs.split(","))
     )
     flags = contends == "1", fit == "1", sees == "1"
-    return RegistryEntry(incarnation, int(priority), *flags, int(generation), processes, _read_cron(cron))
+    ends = tuple(map(_read_end, ended.split()))
+    return RegistryEntry(
+        incarnation, int(priority), *flags, int(generation), processes, _read_cron(cron), ends
+    )
+
+
+def _read_end(text: str) -> PublishedLeadershipEndCause:
+    election, term, cause = text.split(",")
+    return PublishedLeadershipEndCause(election, int(term), cause, "")
 
 
 def _read_cron(text: str) -> CronReadinessReport | None:

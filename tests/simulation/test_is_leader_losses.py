@@ -2,12 +2,18 @@
 
 import pytest
 
-from tests.simulation.is_leader_scenarios import IS_LEADER_MUTANTS, ONE_DIGEST, SCENARIOS, broken_promise
+from tests.simulation.is_leader_scenarios import (
+    IS_LEADER_MUTANTS,
+    ONE_DIGEST,
+    SCENARIOS,
+    broken_promise,
+    nodes_without_cause,
+)
 from tests.simulation.is_leader_seeds import MUST_HAPPEN, run_seed
 from tests.simulation.loader import ROOT, load
 from tests.simulation.mutants import Mutant
 
-SEEDS = range(30)
+SEEDS = range(50)
 
 
 @pytest.mark.parametrize("name", SCENARIOS)
@@ -25,6 +31,13 @@ def test_every_mutant_still_matches_the_source() -> None:
 def test_random_faults_break_no_promise(seed: int) -> None:
     """Odd seeds also have a `once` line."""
     assert not run_seed(seed).what
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("hangs", [False, True], ids=["dead cron", "hung cron"])
+def test_every_node_reports_the_cron_fault_at_any_heartbeat_phase(*, hangs: bool) -> None:
+    """In a few seeds, a node learns of a dead cron only after the hand-over."""
+    assert not {seed: nodes for seed in range(60) if (nodes := nodes_without_cause(seed, hangs=hangs))}
 
 
 @pytest.mark.slow

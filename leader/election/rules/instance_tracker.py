@@ -87,6 +87,7 @@ class ServerLeaseTracker:
     requested_at: Instant = -1
     """The send time of the latest request that got a reply."""
     replied_at: Instant | None = None
+    """The receipt of the latest reply, even of one that a notification has overtaken. No rule reads it."""
     round_trip_ns: int = 0
     pending: dict[str, PendingLeaseRequest] = field(default_factory=dict)
 
@@ -109,6 +110,7 @@ class ServerLeaseTracker:
         pending = self.pending.pop(reply.nonce, None)
         if pending is None:
             return None
+        self.replied_at = now
         if self._is_outdated(reply.result.record, pending.sent_at):
             # The reply may still be a vote (R8), but its record must not replace a newer one.
             return pending
@@ -116,7 +118,6 @@ class ServerLeaseTracker:
         self.wall_ms = reply.wall_ms
         self.unresponsive = False
         self.requested_at = pending.sent_at
-        self.replied_at = now
         self.round_trip_ns = now - pending.sent_at
         self._store_record(reply.result.record, now)
         return pending

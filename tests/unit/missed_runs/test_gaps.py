@@ -7,6 +7,7 @@ from leader.model.cron_readiness import CronReadiness
 from leader.model.inventory import CrontabInventory, GuardedCrontabLine, NodeCronSnapshot
 from leader.model.schedule import Schedule
 
+NEVER = 1000
 ONCE_LINE = GuardedCrontabLine("job", schedule=Schedule("1,5 * * * *", 1 << 1 | 1 << 5))
 OWN = NodeCronSnapshot("b", inventory=CrontabInventory((ONCE_LINE,)))
 
@@ -26,12 +27,34 @@ OWN = NodeCronSnapshot("b", inventory=CrontabInventory((ONCE_LINE,)))
 )
 def test_leader_cron_outage_is_reported_once_at_leader_change(states_of_a, starts_s):
     """Node a leads from second 20 to 315. The outage includes the time to detect and publish the fault."""
+    assert outage_starts_s(states_of_a, unfit_known_s=315) == starts_s
+
+
+@pytest.mark.parametrize(
+    ("states_of_a", "unfit_known_s", "starts_s"),
+    [
+        pytest.param({316: "no-daemon"}, 322, [302], id="cause of the hand-over arrives after the fault"),
+        pytest.param({316: "no-daemon", 319: "ready"}, 322, [302], id="repaired before the cause arrives"),
+        pytest.param({310: "no-daemon", 315: "ready"}, 315, [296], id="repaired at the hand-over"),
+        pytest.param({310: "no-daemon"}, NEVER, [296], id="fault before a planned hand-over"),
+        pytest.param({316: "no-daemon"}, NEVER, [], id="cron stopped after a planned hand-over"),
+    ],
+)
+def test_leader_cron_outage_is_dated_by_first_observation(states_of_a, unfit_known_s, starts_s):
+    """A fault that is first seen after the change counts only if the node stepped down as unfit."""
+    assert outage_starts_s(states_of_a, unfit_known_s) == starts_s
+
+
+def outage_starts_s(states_of_a: dict[int, str], unfit_known_s: int) -> list[float]:
+    """Observe every second, and return the start of each reported outage."""
     tracker, periods = LeaderCronOutageTracker("default", 10_000), []
     states = dict.fromkeys("abc", CronReadiness.READY)
     for now_s in range(20, 400):
         if change := {20: "ca", 315: "ab"}.get(now_s):
             tracker.on_leader_change(LeaderlessPeriod(now_s * 1000, now_s * 1000, *change, term=now_s))
         states["a"] = CronReadiness(states_of_a.get(now_s, states["a"]))
-        periods.append(tracker.observe(OWN, "a" if now_s < 315 else "b", states.get, now_s * 1000))
-    outages = [(period.since_ms / 1000, period.until_ms / 1000) for period in periods if period]
-    assert outages == [(start_s, 315) for start_s in starts_s]
+        leader, unfit = "a" if now_s < 315 else "b", {"a"} if now_s >= unfit_known_s else set()
+        if period := tracker.observe(OWN, leader, states.get, unfit.__contains__, now_s * 1000):
+            periods.append(period)
+    assert {period.until_ms for period in periods} <= {315_000}
+    return [period.since_ms / 1000 for period in periods]
