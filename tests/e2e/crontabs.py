@@ -1,6 +1,6 @@
 """A sandbox for Debian's cron daemon, with private crontabs, /run, spool and mail. Needs root.
 
-A mount namespace leaves the host unchanged. The daemon also has its own wall clock, so that tests need not
+Namespaces leave the host unchanged. The daemon also has its own wall clock, so that tests need not
 wait for the host's next full minute.
 """
 
@@ -16,6 +16,7 @@ from shlex import quote
 from leader.base.clock import wall_ms
 from tests.chaos.clocks import WallClock, compiled_shim
 from tests.support.agents import short_directory
+from tests.support.cron import OWN_PID_NAMESPACE
 
 SEARCHABLE = 0o001
 MINUTE_MS = 60_000
@@ -89,7 +90,7 @@ class Machine:
         script = f"{self.mount_script()}exec cron -f -L 0"
         with (self.directory / "log").open("wb") as log:
             self._cron = subprocess.Popen(
-                ["unshare", "--mount", "sh", "-c", script, "sh", str(self.directory)],
+                [*OWN_PID_NAMESPACE, "sh", "-c", script, "sh", str(self.directory)],
                 env={"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", **clock},
                 stdin=subprocess.DEVNULL,
                 stdout=log,

@@ -32,10 +32,14 @@ exec cron -f $2
 """
 """Runs cron on private mounts, with /dev/log bound to the test's socket."""
 
+OWN_PID_NAMESPACE = ("unshare", "--pid", "--fork", "--kill-child", "--mount-proc")
+"""The command prefix of every cron daemon, which also makes its mounts private. Needs root.
+
+Other tests' agents would otherwise see the daemon come and go, and rescan their crontabs each time.
+"""
 BUSYBOX = os.environ.get("LEADER_TEST_BUSYBOX", "busybox")
 """A BusyBox build that includes `crond`. On Debian, that is `busybox-static`."""
-BUSYBOX_CROND = ("unshare", "--pid", "--fork", "--kill-child", BUSYBOX, "crond", "-f")
-"""Needs root. Outside its PID namespace, other tests' agents would see it as an unknown scheduler."""
+BUSYBOX_CROND = (*OWN_PID_NAMESPACE, BUSYBOX, "crond", "-f")
 
 
 def refused_by_debian(files: Mapping[str, bytes], modes: Mapping[str, int], option: str = "") -> set[str]:
@@ -45,7 +49,7 @@ def refused_by_debian(files: Mapping[str, bytes], modes: Mapping[str, int], opti
             file = Path(directory, "cron.d", name)
             file.write_bytes(content)
             file.chmod(modes.get(name, 0o644))
-        daemon = subprocess.Popen(["unshare", "--mount", "sh", "-c", MACHINE, "sh", directory, option])
+        daemon = subprocess.Popen([*OWN_PID_NAMESPACE, "sh", "-c", MACHINE, "sh", directory, option])
         try:
             lines = list(_until_read(log))
         finally:
