@@ -4,6 +4,7 @@ import contextlib
 import signal
 import sys
 import tempfile
+import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from types import FrameType
@@ -160,9 +161,11 @@ def show_live(seconds: float) -> bool:
 
 
 def draw_frames(runner: DemoChapterRunner, seconds: float) -> None:
-    """Redraw the display until the runner stops or `seconds` have passed; 0 means no limit."""
+    """Redraw the display until the runner fails or `seconds` have passed; 0 means no limit."""
     started = clock.now_ns()
     with Live(render_frame(runner.frame()), console=Console(), auto_refresh=False, screen=True) as display:
-        while runner.is_running and not (seconds and elapsed_ms(started) > seconds * SECOND_MS):
-            runner.wait(FRAME_S)
+        while runner.error is None and not (seconds and elapsed_ms(started) > seconds * SECOND_MS):
+            # Do not wait in `Thread.join`: in Python 3.11, Ctrl-C there marks the thread as finished.
+            # The cleanup would then run beside a chapter that still starts processes.
+            time.sleep(FRAME_S)
             display.update(render_frame(runner.frame()), refresh=True)

@@ -112,11 +112,6 @@ class DemoChapterRunner:
         self._events = events
         self._thread = threading.Thread(target=self._run, name="director")
 
-    @property
-    def is_running(self) -> bool:
-        """Whether the background thread is still running."""
-        return self._thread.is_alive()
-
     def __enter__(self) -> Self:
         self._thread.start()
         return self
@@ -126,10 +121,6 @@ class DemoChapterRunner:
     ) -> None:
         self._cluster.cancel_waits()
         self._thread.join()
-
-    def wait(self, seconds: float) -> None:
-        """Wait until the thread exits, for at most `seconds`."""
-        self._thread.join(seconds)
 
     def _run(self) -> None:
         try:

@@ -1,12 +1,16 @@
 """The demo's chapters and result table: a failure is reported, and fails the demo."""
 
+import signal
+import threading
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 import pytest
 
+from leader.cli.demo import draw_frames, exit_on_signal
 from leader.demo.chapters import DemoChapter, DemoMeasurement, format_elapsed
-from leader.demo.live import DemoResults, result_rows, run_chapter
+from leader.demo.live import DemoChapterRunner, DemoEventLog, DemoResults, result_rows, run_chapter
 from leader.demo.stage import DemoCheckError, DemoCluster, DemoStoppedError
 from leader.tui.demo import DemoGuardRow
 from tests.support.agents import short_directory
@@ -82,6 +86,35 @@ def test_cancel_waits_interrupts_wait_until() -> None:
         stage.cancel_waits()
         with pytest.raises(DemoStoppedError):
             stage.wait_until("nothing", lambda: None, 60_000)
+
+
+def test_signal_between_frames_waits_for_current_chapter(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Otherwise the chapter could restart a server during the cleanup."""
+    first_frame, chapter_end = threading.Event(), threading.Event()
+
+    def render(_frame: object) -> str:
+        first_frame.set()
+        return ""
+
+    def signal_during_work(_stage: DemoCluster) -> Sequence[DemoMeasurement]:
+        first_frame.wait()
+        time.sleep(0.2)  # work that cannot be cancelled, before and after the signal
+        signal.pthread_kill(threading.main_thread().ident, signal.SIGTERM)
+        time.sleep(0.2)
+        chapter_end.set()
+        raise DemoStoppedError
+
+    monkeypatch.setattr("leader.demo.live.OPENING", [DemoChapter("work", signal_during_work)])
+    monkeypatch.setattr("leader.cli.demo.render_frame", render)
+    monkeypatch.setattr("leader.cli.demo.FRAME_S", 30)
+    with (
+        unstarted_cluster() as (stage, _),
+        exit_on_signal(),
+        pytest.raises(SystemExit),
+        DemoChapterRunner(stage, DemoEventLog()) as runner,
+    ):
+        draw_frames(runner, seconds=0)
+    assert chapter_end.is_set()
 
 
 def test_wait_until_raises_after_timeout() -> None:
