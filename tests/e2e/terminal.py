@@ -15,6 +15,7 @@ from tests.support.polling import WAIT_TIMEOUT_S, until
 
 SIZE = struct.pack("HHHH", 30, 100, 0, 0)
 INTERRUPT = b"\x03"
+MAX_REPORTED_LINES = 30
 
 
 class Terminal:
@@ -79,8 +80,14 @@ def on_terminal(command: Sequence[str], environment: Mapping[str, str]) -> Itera
         start_new_session=True,
     )
     os.close(theirs)
+    terminal = Terminal(ours, process)
     try:
-        yield Terminal(ours, process)
+        yield terminal
+    except AssertionError as error:
+        # An exit code or a timeout does not name the cause, and a race may not recur.
+        last_lines = terminal.output.splitlines()[-MAX_REPORTED_LINES:]
+        error.add_note("\n".join(["the terminal's output ends:", *map(repr, last_lines)]))
+        raise
     finally:
         process.kill()
         process.wait()
