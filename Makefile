@@ -118,7 +118,7 @@ lock: ## update packaging/lock from pyproject.toml (UPGRADE=1 takes the newest v
 packages-test: $(STAMP) ## the slow package and browser tests; as root
 	@$(PYTEST) -n 6 $(SLOW) tests/packaging tests/e2e/test_browser.py $(addprefix --ignore ,$(DEBIAN13_TESTS))
 
-load-test: $(STAMP) ## the tests that overload the machine, one at a time; as root
+load-test: $(STAMP) ## the tests that overload the machine or need all of it, one at a time; as root
 	@$(PYTEST) -n 0 -m saturating
 
 debian13-test: $(STAMP) ## the package and the container image on Debian 13; as root, after .ci/debian13 and .ci/podman

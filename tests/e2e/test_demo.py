@@ -1,4 +1,8 @@
-"""`leader demo`: its scripted story, its live display, and its cleanup."""
+"""`leader demo`: its scripted story, its live display, and its cleanup.
+
+The tests that need the demo's time limits to hold run alone, since a lack of CPU ends its 2 s lease.
+`nice` cannot protect it on a terminal: with autogrouping (sched(7)), that only counts within a session.
+"""
 
 import os
 import re
@@ -90,7 +94,8 @@ def table_rows(output: str, title: str) -> dict[str, list[str]]:
     return {row[0]: row[1:] for row in (re.split(r"  +", line) for line in lines)}
 
 
-@pytest.mark.timeout(180)
+@pytest.mark.slow
+@pytest.mark.saturating
 def test_piped_demo_completes_all_chapters_and_cleans_up(place: Path) -> None:
     """It measures each recovery time and counts the runs."""
     with demo(place) as process:
@@ -115,10 +120,11 @@ def test_piped_demo_completes_all_chapters_and_cleans_up(place: Path) -> None:
     assert list(place.iterdir()) == []
 
 
+@pytest.mark.slow
+@pytest.mark.saturating
 def test_live_demo_exits_0_on_ctrl_c_and_cleans_up(place: Path) -> None:
     """Ctrl-C is the normal way to end it, so it prints the closing table."""
     with on_terminal(DEMO, environment(place)) as terminal:
-        give_service_priority(terminal.process.pid)  # a check that fails under load would make it exit 1
         terminal.shows("node-1")
         terminal.shows("leads with term")
         terminal.shows("kill -9 of the agent")
