@@ -39,7 +39,7 @@ from tests.integration.instances_on_servers import (
     lease_client,
     servers,
 )
-from tests.support.polling import eventually
+from tests.support.polling import WAIT_TIMEOUT_S, eventually
 
 TIMEOUT_MS = 200
 MAX_OVERRUN_MS = 1000
@@ -242,12 +242,10 @@ async def test_connection_falls_back_to_the_hosts_next_address(monkeypatch: pyte
             assert (await client.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
 
 
-async def test_notification_contains_the_full_lease_record(
-    client: LeaseTestClient, server: LocalRedisServers
-) -> None:
+async def test_notification_contains_the_full_lease_record(client: LeaseTestClient) -> None:
     """It has the state after the write, with the exact term. Observations and refusals publish nothing."""
     received: list[PublishedLeaseRecord] = []
-    async with subscribed(client, server, received):
+    async with subscribed(client, received):
         seen = await client.ask(ObserveLease())
         granted = await client.ask(TakeLease(seen.record.version, holder(MAX_TERM), CONFIGURATION.lease_ms))
         await client.ask(RenewLease(holder(1), CONFIGURATION.lease_ms))
@@ -259,12 +257,10 @@ async def test_notification_contains_the_full_lease_record(
         ]
 
 
-async def test_notifications_are_delayed_until_the_pause_ends(
-    client: LeaseTestClient, server: LocalRedisServers
-) -> None:
+async def test_notifications_are_delayed_until_the_pause_ends(client: LeaseTestClient) -> None:
     """None is lost or delivered early, and a second pause does not extend the first."""
     received: list[PublishedLeaseRecord] = []
-    async with subscribed(client, server, received):
+    async with subscribed(client, received):
         seen = await client.ask(ObserveLease())
         until = clock.now_ns() + 300 * NS_PER_MS
         client.instance.pause_notices(0.3)
@@ -304,7 +300,7 @@ async def test_malformed_notifications_are_ignored(
 ) -> None:
     """Anybody may publish on a channel."""
     received: list[PublishedLeaseRecord] = []
-    async with subscribed(client, server, received):
+    async with subscribed(client, received):
         for payload in ("", "[", "{}", json.dumps(["default"]), json.dumps([1] * 10), "[" * 100_000):
             admin(server, "PUBLISH", "leader:test:0", payload)
         seen = await client.ask(ObserveLease())
@@ -318,7 +314,7 @@ async def test_subscription_is_restored_after_server_restart(
 ) -> None:
     """Later notifications are received."""
     received: list[PublishedLeaseRecord] = []
-    async with subscribed(client, server, received):
+    async with subscribed(client, received):
         server.restart(0, keep_data=False)
         await eventually(lambda: has_subscriber(server))
         with contextlib.suppress(RedisNoReplyError):
@@ -334,7 +330,7 @@ async def test_idle_subscription_is_pinged_and_kept(
     """The connection is not replaced when nothing is published."""
     # A stall of twice this interval closes the connection, so it must outlast scheduling delays.
     monkeypatch.setattr(pubsub, "_KEEPALIVE_S", 0.5)
-    async with subscribed(client, server, []):
+    async with subscribed(client, []):
         before = subscribers(server)
         await eventually(lambda: pings(server) >= 4)
         assert subscribers(server) == before
@@ -348,7 +344,7 @@ async def test_half_open_subscription_is_replaced(
     async with (
         Proxy(server.urls[0]) as proxy,
         lease_client(proxy.own_url) as client,
-        subscribed(client, server, []),
+        subscribed(client, []),
     ):
         before = subscribers(server)
         proxy.lose_connections()
@@ -372,13 +368,15 @@ def has_subscriber(server: LocalRedisServers) -> bool:
 
 
 @contextlib.asynccontextmanager
-async def subscribed(
-    client: LeaseTestClient, server: LocalRedisServers, received: list[PublishedLeaseRecord]
-) -> AsyncIterator[None]:
+async def subscribed(client: LeaseTestClient, received: list[PublishedLeaseRecord]) -> AsyncIterator[None]:
     """Append lease notifications to the list while the block runs."""
-    task = asyncio.create_task(subscribe_to_cluster(client.instance, received.append))
+    confirmed = asyncio.Event()
+    task = asyncio.create_task(
+        subscribe_to_cluster(client.instance, received.append, on_shared_record=lambda _: confirmed.set())
+    )
     try:
-        await eventually(lambda: has_subscriber(server))
+        # The server lists a subscriber before the client has the confirmation and starts its keepalive.
+        await asyncio.wait_for(confirmed.wait(), WAIT_TIMEOUT_S)
         yield
     finally:
         task.cancel()
