@@ -201,12 +201,13 @@ async def test_external_cancellation_propagates_through_leader_block(path: Path)
     """This holds even during a leadership loss, and an enclosing timeout still raises TimeoutError."""
     async with serving(path, long_lease_source()) as served:
         for with_loss in (False, True):
-            begun = asyncio.Event()
-            task = asyncio.create_task(work_until_cancelled(path, begun))
+            begun, cleanup_begun = asyncio.Event(), asyncio.Event()
+            task = asyncio.create_task(work_until_cancelled(path, begun, cleanup_begun))
             await begun.wait()
             if with_loss:
                 served.notify_guards(MUST_END)
-                await eventually(lambda task=task: task.cancelling() > 0)
+                # Two cancellations are delivered as one unless the task runs between them.
+                await eventually(cleanup_begun.is_set)
             task.cancel()
             with pytest.raises(asyncio.CancelledError):
                 await task
@@ -217,7 +218,7 @@ async def test_external_cancellation_propagates_through_leader_block(path: Path)
                 await asyncio.Event().wait()
 
 
-async def work_until_cancelled(path: Path, begun: asyncio.Event) -> None:
+async def work_until_cancelled(path: Path, begun: asyncio.Event, cleanup_begun: asyncio.Event) -> None:
     """Work as leader until cancelled. After a leadership loss, clean up until cancelled again."""
     async with AsyncClient(path).run_while_leader() as lead:
         begun.set()
@@ -225,6 +226,7 @@ async def work_until_cancelled(path: Path, begun: asyncio.Event) -> None:
             await asyncio.Event().wait()
         finally:
             if lead.lost.is_set():
+                cleanup_begun.set()
                 await asyncio.Event().wait()
 
 
