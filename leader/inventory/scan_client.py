@@ -59,7 +59,8 @@ async def scan(root: Path, request: CrontabScanSettings) -> CrontabScanResult:
         finally:
             connection.close()
             with contextlib.suppress(TimeoutError):  # a process stuck in the kernel must not delay a stop
-                await asyncio.wait_for(process.wait(), 1)
+                async with asyncio.timeout(1):  # `wait_for` can lose a cancellation on Python 3.11
+                    await process.wait()
 
 
 async def _start_scanner(root: Path, connection: socket.socket) -> asyncio.subprocess.Process:
