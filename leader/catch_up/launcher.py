@@ -20,7 +20,7 @@ from leader.catch_up.stamps import is_stamped, launcher_lock, take_stamp
 from leader.cron.daemon import cron_time_zone
 from leader.cron.job_lines import LocalJobCrontabLine, cron_root, has_own_launcher, read_guarded_lines
 from leader.cron.late_run import is_started_by_cron, run_late_line
-from leader.cron.scanner import spool_owner
+from leader.cron.ownership import crontab_user
 from leader.cron.time_zones import machine_zone
 from leader.errors import LeaderError, Refused
 from leader.jobs.claimed_run import UNDECIDED
@@ -213,7 +213,7 @@ def _is_left_to_its_user(local: LocalJobCrontabLine) -> bool:
         return False
     # The user's launcher must be able to read the line.
     with suppress(OSError):
-        is_readable = spool_owner(file) or (cron_root() / file.lstrip("/")).stat().st_mode & stat.S_IROTH
+        is_readable = crontab_user(file) or (cron_root() / file.lstrip("/")).stat().st_mode & stat.S_IROTH
         return bool(is_readable) and has_own_launcher(user)
     return False
 

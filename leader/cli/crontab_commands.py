@@ -6,7 +6,8 @@ from functools import cache
 
 from leader.base.paths import CRON_ROOT_VARIABLE, NO_CRON_ROOT
 from leader.cron.detection import detect_cron
-from leader.cron.spool_header import is_spool_file, strip_spool_header
+from leader.cron.ownership import SYSTEM, crontab_owner, crontab_user
+from leader.cron.spool_header import strip_spool_header
 from leader.model.job_status import JobCrontabLineView, JobStatusReport
 
 MAX_CRONTAB_BYTES = 2 * 1024 * 1024
@@ -19,20 +20,20 @@ def read_commands(report: JobStatusReport) -> dict[JobCrontabLineView, str]:
         return {}
     read = cache(_read_lines)
     local = (line for job in report.jobs for line in job.lines if report.node in line.nodes)
-    return {line: command for line in local if (command := _command(line, read(root + line.file)))}
+    return {line: command for line in local if (command := _command(line, read(root, line.file)))}
 
 
-def _read_lines(path: str) -> list[str]:
+def _read_lines(root: str, path: str) -> list[str]:
     """Return a crontab's lines as the agent numbers them, or an empty list if it is unreadable.
 
     The file is opened in non-blocking mode, so that a named pipe cannot hang the command.
     """
     try:
-        with open(path, "rb", opener=lambda name, flags: os.open(name, flags | os.O_NONBLOCK)) as file:
+        with open(root + path, "rb", opener=lambda name, flags: os.open(name, flags | os.O_NONBLOCK)) as file:
             content = file.read(MAX_CRONTAB_BYTES) or b""
     except (OSError, ValueError):
         return []
-    if is_spool_file(path):  # detecting the cron reads its binary, which other files do not need
+    if crontab_user(path):  # detecting the cron reads its binary, which other files do not need
         content = strip_spool_header(path, content, detect_cron())
     return content.decode(errors="replace").split("\n")
 
@@ -47,5 +48,5 @@ def _command(line: JobCrontabLineView, lines: Sequence[str]) -> str:
     words = text.replace("\t", " ").strip().removeprefix("-").split(maxsplit=len(schedule))
     if not words or words[:-1] != schedule:
         return ""
-    has_user = line.file == "/etc/crontab" or line.file.startswith("/etc/cron.d/")
+    has_user = crontab_owner(line.file) is SYSTEM
     return words[-1].partition(" ")[2].lstrip() if has_user else words[-1]

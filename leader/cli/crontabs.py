@@ -28,9 +28,11 @@ from leader.cron.resolve import resolve_call
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.doctor.crontab import check_file
 from leader.errors import UsageError
+from leader.jobs.crontab_shell import current_user
 from leader.jobs.options import parse_duration_option
 
 SHELL_TIMEOUT_S = 5.0
+NOBODY_ID = 65_534
 ERROR_PREFIX = re.compile(r"^.*?: (?:line )?\d+: ")
 """The prefix of a shell's error message: its name and a line number."""
 
@@ -80,13 +82,17 @@ def doctor_host(config: Config | None = None, socket: str = "") -> CronHostEnvir
     path, default_path = choose_client_socket(os.environ, socket), choose_client_socket({})
     pid, uid = listener_credentials(path)
     is_alone = path == default_path or listener_credentials(default_path) == (0, 0)
+
+    def is_permitted(user: str) -> bool:
+        return config is not None and may_claim_jobs(user, config.jobs.users, config.api.group, uid)
+
     return replace(
         local_host(),
         resolve_call=resolve_any_call,
         check_syntax=shell_syntax_error,
-        may_claim=lambda user: (
-            config is None or may_claim_jobs(user, config.jobs.users, config.api.group, uid)
-        ),
+        # Without a configuration, no user is known to be refused, and none is known to be permitted.
+        may_claim=lambda user: config is None or is_permitted(user),
+        is_trusted=lambda user: user in ("root", current_user()) or is_permitted(user),
         socket=path if pid and is_alone else "",
         keeps_output=config is not None and config.jobs.keep_output,
         jobs={},
@@ -99,10 +105,21 @@ def shell_syntax_error(shell: str, line: str) -> str:
     program = shutil.which(shell, path="/usr/bin:/bin")
     if program is None:
         return ""
-    command = [program, "-n", "-c", line]
+    # The shell needs no privileges, and a user who may run jobs must not gain root's through a bug in it.
+    account = NOBODY_ID if os.geteuid() == 0 else None
     try:
         process = subprocess.run(  # noqa: S603 - a system shell that only checks syntax
-            command, stdin=subprocess.DEVNULL, capture_output=True, timeout=SHELL_TIMEOUT_S, check=False
+            [program, "-n"],
+            # Old versions of dash ignore -n, and run the line, if it follows -c.
+            input=line.encode(errors="surrogateescape"),
+            capture_output=True,
+            timeout=SHELL_TIMEOUT_S,
+            check=False,
+            cwd="/",
+            env={},
+            user=account,
+            group=account,
+            extra_groups=None if account is None else (),
         )
     except (OSError, ValueError, subprocess.TimeoutExpired):
         return ""

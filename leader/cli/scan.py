@@ -45,11 +45,13 @@ def main() -> None:
 
 def scan(root: Path, request: CrontabScanSettings) -> str:
     """Find the jobs in the crontabs below `root`, and return the result serialized for the agent."""
+    may_claim = cache(lambda user: may_claim_jobs(user, request.users, request.group, request.agent_uid))
     host = replace(
         local_host(),
         resolve_call=resolve_any_call,
         check_syntax=shell_syntax_error,
-        may_claim=cache(lambda user: may_claim_jobs(user, request.users, request.group, request.agent_uid)),
+        may_claim=may_claim,
+        is_trusted=may_claim,
         socket=request.socket,
         root=root,
     )

@@ -1,4 +1,4 @@
-"""Find, read and decode crontab files, and infer their format and owner from their paths."""
+"""Find, read, decode and parse crontab files."""
 
 import codecs
 import contextlib
@@ -9,10 +9,10 @@ from collections.abc import Collection
 from dataclasses import replace
 from pathlib import Path
 
-from leader.cron.dialects import ANACRON, CronDialect
+from leader.cron.dialects import CronDialect
 from leader.cron.host import DIRECTORIES, FILES, MAX_CRONTAB_BYTES, local_host
+from leader.cron.ownership import SYSTEM, crontab_owner
 from leader.cron.parser import MENTIONS_LEADER, CronHostEnvironment, ParsedCrontab
-from leader.cron.syntax import parse_crontab
 from leader.errors import UsageError
 
 STDIN = "-"
@@ -101,41 +101,24 @@ def load_crontab(
     elections: Collection[str] = (),
     status: os.stat_result | None = None,
 ) -> ParsedCrontab:
-    """Parse `text`, the content of the crontab at the path `name`.
+    """Parse `text`, the content of the installed crontab at the path `name`.
 
-    Whether the crontab has a user column is inferred from its path or its entries. `elections` lists the
-    configured election names, and `status` is the file's `stat` result.
+    `elections` lists the configured election names, and `status` is the file's `stat` result.
+
+    Raises:
+        ValueError: no cron reads a crontab at this path.
     """
-    if name.endswith("anacrontab"):
-        host = replace(host, cron=ANACRON)
-    has_users = _has_users(name, text, host)
-    return ParsedCrontab(
-        name, text, has_users, host, elections, "" if has_users else _owner(name, host), status
-    )
+    owner = crontab_owner(name)
+    if owner is None:
+        raise ValueError("it is in none of cron's directories")
+    # A system crontab may be a link to any user's file, which cron ignores.
+    is_foreign = status is not None and owner is SYSTEM and status.st_uid not in system_uids(host.root)
+    if is_foreign or (owner.user and not host.is_trusted(owner.user)):
+        # This process may be privileged, and a shell's syntax check can have bugs that run the text.
+        host = replace(host, check_syntax=lambda _shell, _line: "")
+    return ParsedCrontab(name, text, owner is SYSTEM, host, elections, owner.user, status)
 
 
-def _has_users(name: str, text: str, host: CronHostEnvironment) -> bool:
-    """Guess whether the crontab has a user column, from its path or else from its entries."""
-    path = Path(name)
-    if path.parent.name == "cron.d" or name == "/etc/crontab":
-        return True
-    if name == "stdin" or _is_spooled(path):
-        return False
-    for entry in parse_crontab(text, host.cron, has_users=True).entries:
-        after = entry.line[entry.start :]
-        is_program = after[:1] == "-" or host.has_program(
-            entry.user, entry.settings.get("PATH", host.cron.path)
-        )
-        if host.is_user(entry.user) and not is_program:
-            return True
-    return False
-
-
-def _is_spooled(path: Path) -> bool:
-    """Return whether the path is in cron's spool directory of per-user crontabs."""
-    return "crontabs" in path.parts or path.parent == Path("/var/spool/cron")
-
-
-def _owner(name: str, host: CronHostEnvironment) -> str:
-    path = Path(name)
-    return path.name if _is_spooled(path) and host.is_user(path.name) else ""
+def system_uids(root: Path) -> set[int]:
+    """Return the users who may own a system crontab below `root`."""
+    return {0, root.stat().st_uid}

@@ -9,8 +9,8 @@ from collections.abc import Mapping, Sequence
 from leader.base.immutable import immutable
 from leader.cron.dialects import DEBIAN
 from leader.cron.job_lines import LocalJobCrontabLine, cron_root
+from leader.cron.ownership import crontab_user
 from leader.cron.pam import login_umask, session_umask
-from leader.cron.scanner import spool_owner
 from leader.cron.service import default_path, pam_environment, service_umask
 from leader.errors import Refused
 from leader.jobs.start import SHELL, original_environment
@@ -97,7 +97,7 @@ def job_context(local: LocalJobCrontabLine, *, is_started_by_cron: bool = False)
 
 def uses_pam(local: LocalJobCrontabLine, account: pwd.struct_passwd) -> bool:
     """Return whether cron applies its PAM configuration to the line."""
-    is_system_line = not spool_owner(local.guard.file)
+    is_system_line = not crontab_user(local.guard.file)
     is_exempt = local.cron.skips_pam_for_root and is_system_line and account.pw_uid == 0
     return bool(local.cron.pam_services) and not is_exempt
 

@@ -11,12 +11,12 @@ import subprocess
 from pathlib import Path
 
 from leader.base.immutable import immutable
-from leader.base.paths import CRON_D, SYSTEM_CRONTAB
 from leader.base.sanitize import printable
 from leader.cron.crontab_file import decode_crontab, load_crontab
 from leader.cron.dialects import CronDialect
 from leader.cron.host import MAX_CRONTAB_BYTES, local_host
 from leader.cron.inventory_lines import UnresolvableCronLineError, inventory_lines
+from leader.cron.ownership import crontab_owner, crontab_user
 from leader.cron.parser import CrontabLine
 from leader.cron.scanner import (
     has_valid_name,
@@ -24,7 +24,6 @@ from leader.cron.scanner import (
     launcher_users,
     malformed_lines,
     spool_directories,
-    spool_owner,
     without_malformed,
 )
 from leader.cron.spool_header import strip_spool_header
@@ -110,13 +109,12 @@ def cron_root() -> Path:
 
 def _read_crontab(name: str, cron: CronDialect) -> bytes:
     root, ignored = cron_root(), Refused(f"cron does not load {name}: see `leader doctor`")
-    is_crontab = name == SYSTEM_CRONTAB or name.rpartition("/")[0] == CRON_D or spool_owner(name)
-    if not is_crontab or not has_valid_name(name, cron):
+    if crontab_owner(name) is None or not has_valid_name(name, cron):
         raise ignored
     try:
         descriptor = os.open(root / name.lstrip("/"), os.O_RDONLY | os.O_NONBLOCK)
     except PermissionError:
-        if spool_owner(name) != current_user() or root != Path("/"):
+        if crontab_user(name) != current_user() or root != Path("/"):
             raise
         # Users cannot enter the spool directory, even for their own crontab.
         return subprocess.run(  # noqa: S603 - a fixed command

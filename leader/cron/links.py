@@ -4,8 +4,8 @@ import os
 import stat
 from pathlib import Path
 
-from leader.base.paths import CRON_D, CRON_SPOOLS, SYSTEM_CRONTAB
 from leader.cron.dialects import CronDialect
+from leader.cron.ownership import SYSTEM, crontab_owner
 
 
 def link_problem(name: str, status: os.stat_result, cron: CronDialect, root: Path) -> str:
@@ -13,10 +13,10 @@ def link_problem(name: str, status: os.stat_result, cron: CronDialect, root: Pat
 
     `status` describes the file itself, after following symbolic links.
     """
-    directory = name.rpartition("/")[0]
-    is_spooled, is_system = directory in CRON_SPOOLS, directory == CRON_D or name == SYSTEM_CRONTAB
-    if not (is_spooled or is_system):
+    owner = crontab_owner(name)
+    if owner is None:
         return ""  # a draft, which is not installed yet
+    is_spooled = owner is not SYSTEM
     if status.st_nlink > 1 and (cron.checks_spool_hard_links if is_spooled else cron.checks_system_links):
         return f"it has {status.st_nlink} hard links"
     try:

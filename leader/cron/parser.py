@@ -8,10 +8,9 @@ import re
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import replace
 from functools import cached_property
-from pathlib import Path, PurePath
+from pathlib import Path
 
 from leader.base.immutable import immutable
-from leader.base.paths import CRON_D, SYSTEM_CRONTAB
 from leader.base.shell_parser import ShellSyntaxError, SourceMappedText, TextEdit, parse
 from leader.cron.dialects import CronDialect
 from leader.cron.guard_coverage import HARMLESS, IncompleteCrontabGuard, find_incomplete_guards
@@ -25,6 +24,7 @@ from leader.cron.guarded_lines import (
     ParsedShellLine,
     parse_script,
 )
+from leader.cron.ownership import SYSTEM, crontab_owner
 from leader.cron.syntax import (
     CronEntry,
     CrontabContents,
@@ -98,6 +98,8 @@ class CronHostEnvironment:
     """Returns a shell's syntax error for a line, or an empty string."""
     may_claim: Callable[[str], bool] = lambda _user: True
     """Whether that user may run jobs under `leader once`."""
+    is_trusted: Callable[[str], bool] = lambda user: user == "root"
+    """Whether `check_syntax` may be given the text of that user's own crontab."""
     keeps_output: bool = False
     """Whether `[jobs] keep_output` is set."""
     socket: str = ""
@@ -268,8 +270,8 @@ class ParsedCrontab:
     @cached_property
     def late_user_entries(self) -> list[CronEntry]:
         """The entries that cron still rejects, because their user did not exist when it read the file."""
-        is_installed = self.name == SYSTEM_CRONTAB or PurePath(self.name).parent == PurePath(CRON_D)
-        if self.file is None or not (is_installed and self.host.cron.caches_unknown_users):
+        is_system = crontab_owner(self.name) is SYSTEM
+        if self.file is None or not (is_system and self.host.cron.caches_unknown_users):
             return []
         users = {entry.user for entry in self.crontab.entries}
         late_users = {user for user in users if self.host.is_late_user(user, self.file)}

@@ -17,11 +17,12 @@ from pathlib import Path, PurePath
 from leader.base.capacity import MAX_LINES
 from leader.base.clock import MILLISECOND_NS
 from leader.base.paths import CRON_D, CRON_SPOOLS, SYSTEM_CRONTAB
-from leader.cron.crontab_file import decode_crontab, load_crontab
+from leader.cron.crontab_file import decode_crontab, load_crontab, system_uids
 from leader.cron.dialects import DEBIAN, CronDialect
 from leader.cron.host import MAX_CRONTAB_BYTES
 from leader.cron.inventory_lines import UnresolvableCronLineError, inventory_lines, refused_lines, to_schedule
 from leader.cron.links import link_problem
+from leader.cron.ownership import crontab_user
 from leader.cron.parser import CronHostEnvironment, ParsedCrontab
 from leader.cron.spool_header import strip_spool_header
 from leader.model.inventory import (
@@ -96,7 +97,7 @@ class CrontabScanner:
         yield from self._list(CRON_D)
         spools = spool_directories(self.host.cron)
         for spool in {os.path.realpath(self._path(spool)): spool for spool in spools}.values():
-            yield from (name for name in self._list(spool) if self.host.is_user(spool_owner(name)))
+            yield from (name for name in self._list(spool) if self.host.is_user(crontab_user(name)))
 
     def _list(self, directory: str) -> list[str]:
         try:
@@ -210,7 +211,7 @@ class CrontabScanner:
             self.errors.append(CrontabIssue(code, name, number))
 
     def _is_privileged(self, name: str) -> bool:
-        return not spool_owner(name) or self.host.may_claim(spool_owner(name))
+        return not crontab_user(name) or self.host.may_claim(crontab_user(name))
 
     def _path(self, name: str) -> Path:
         return self.root / name.lstrip("/")
@@ -221,23 +222,17 @@ def spool_directories(cron: CronDialect) -> Sequence[str]:
     return CRON_SPOOLS[:1] if cron.name == DEBIAN.name else CRON_SPOOLS
 
 
-def spool_owner(name: str) -> str:
-    """Return the user whose personal crontab is at the path `name`, or "" for a system crontab."""
-    directory, _, user = name.rpartition("/")
-    return user if directory in CRON_SPOOLS else ""
-
-
 def has_valid_name(name: str, cron: CronDialect) -> bool:
     """Return whether cron accepts the file's name."""
-    return bool(spool_owner(name) or cron.files.fullmatch(PurePath(name).name))
+    return bool(crontab_user(name) or cron.files.fullmatch(PurePath(name).name))
 
 
 def has_valid_permissions(name: str, status: os.stat_result, cron: CronDialect, root: Path) -> bool:
     """Return whether cron accepts the owner, mode and links of a file below `root`."""
     if link_problem(name, status, cron, root):
         return False
-    owners = {0, root.stat().st_uid}
-    if user := spool_owner(name):
+    owners = system_uids(root)
+    if user := crontab_user(name):
         if cron.name == DEBIAN.name and stat.S_IMODE(status.st_mode) != SPOOL_MODE:
             return False
         if not cron.wraps_ranges:  # BusyBox accepts only root's files

@@ -9,8 +9,8 @@ from leader.base.sanitize import NAME_CHARACTERS
 from leader.base.shell_parser import TextEdit
 from leader.cron.dialects import ANACRON, FIELDS, SYSTEMD, WHITESPACE
 from leader.cron.links import link_problem
+from leader.cron.ownership import SYSTEM, crontab_owner, crontab_user
 from leader.cron.parser import PASTED_CHARACTER, PASTED_CHARACTERS, ParsedCrontab
-from leader.cron.spool_header import is_spool_file
 from leader.cron.syntax import BAD_OPTION, InvalidCrontabLine
 from leader.doctor.cron_problem import CRITICAL, WARNING, CrontabProblem
 
@@ -45,7 +45,7 @@ def check_file_name(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 def check_permissions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report a system crontab that is not owned by root or is writable by others."""
     path, cron = PurePath(crontab.name), crontab.host.cron
-    is_installed = path.parent == PurePath("/etc/cron.d") or path == PurePath("/etc/crontab")
+    is_installed = crontab_owner(crontab.name) is SYSTEM
     if crontab.file is None or not (is_installed or path.parent.name == "cron.d") or not cron.forbidden_mode:
         return
     mode = stat.S_IMODE(crontab.file.st_mode)
@@ -62,7 +62,7 @@ def check_permissions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 def check_spool_permissions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report a user's crontab that was copied into the spool directory with the wrong mode."""
     cron = crontab.host.cron
-    if crontab.file is None or not is_spool_file(crontab.name):
+    if crontab.file is None or not crontab_user(crontab.name):
         return
     mode = stat.S_IMODE(crontab.file.st_mode)
     if cron.spool_mode and mode != cron.spool_mode:

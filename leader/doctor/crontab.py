@@ -3,9 +3,11 @@
 import os
 from collections.abc import Collection, Iterator
 from dataclasses import replace
+from pathlib import Path
 
 from leader.base.shell_parser import TextEdit
 from leader.cron.crontab_file import STDIN, decode_crontab, is_backup, load_crontab, read_crontab
+from leader.cron.ownership import crontab_owner
 from leader.cron.parser import CronHostEnvironment, ParsedCrontab
 from leader.cron.spool_header import strip_spool_header
 from leader.doctor import (
@@ -25,6 +27,7 @@ from leader.doctor import (
 )
 from leader.doctor.cron_encoding import check_encoding
 from leader.doctor.cron_problem import CrontabProblem, apply_edits
+from leader.doctor.crontab_draft import STDIN_NAME, load_draft
 
 RULES = (
     *cron_file_rules.RULES,
@@ -55,9 +58,9 @@ def check_file(path: str, elections: Collection[str], host: CronHostEnvironment)
         UsageError: the file is unreadable or too large.
     """
     content, status = read_crontab(path)
-    content = strip_spool_header(path, content, host.cron)
-    name = "stdin" if path == STDIN else path
-    crontab = load_crontab(name, decode_crontab(content), host, elections, status)
+    name = STDIN_NAME if path == STDIN else _installed_name(path, host.root) or path
+    content = strip_spool_header(name, content, host.cron)
+    crontab = _load(name, decode_crontab(content), host, elections, status)
     return _to_findings(crontab, _problems(crontab, content))
 
 
@@ -72,7 +75,7 @@ def check_text(
 
     `elections` lists the valid election names. `status` supplies the file's owner and mode, if known.
     """
-    crontab = load_crontab(name, text, host, elections, status)
+    crontab = _load(name, text, host, elections, status)
     return _to_findings(crontab, _problems(crontab))
 
 
@@ -89,6 +92,19 @@ def critical_problems(crontab: ParsedCrontab, content: bytes = b"") -> list[tupl
     return sorted(
         (problem.number, problem.code) for problem in problems if problem.severity is FindingSeverity.CRITICAL
     )
+
+
+def _installed_name(path: str, root: Path) -> str:
+    """Return the name under which cron knows the file at `path`, or "" if the file is a draft."""
+    name = "/" + os.path.relpath(path, root)
+    return name if crontab_owner(name) else ""
+
+
+def _load(
+    name: str, text: str, host: CronHostEnvironment, elections: Collection[str], status: os.stat_result | None
+) -> ParsedCrontab:
+    load = load_crontab if crontab_owner(name) else load_draft
+    return load(name, text, host, elections, status)
 
 
 def _problems(

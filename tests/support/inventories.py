@@ -23,7 +23,9 @@ class CrontabTree:
         staged = self.root / "staged"
         staged.write_bytes(text.encode(errors="surrogateescape"))
         staged.chmod(mode)
-        return staged.replace(self.root / name.lstrip("/"))
+        path = self.root / name.lstrip("/")
+        path.parent.mkdir(parents=True, exist_ok=True)
+        return staged.replace(path)
 
 
 def inventory_document(node: Node) -> dict[str, Any]:

@@ -29,7 +29,7 @@ def test_scanner_doctor_and_manual_run_agree_on_line_number(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, cron: CronDialect, number: int
 ) -> None:
     """Only Debian's crontab(1) hides a header. The others show one that it has left."""
-    host, tree = replace(HOST, cron=cron), CrontabTree(tmp_path)
+    host, tree = replace(HOST, cron=cron, root=tmp_path), CrontabTree(tmp_path)
     monkeypatch.setenv("LEADER_CRON_ROOT", str(tmp_path))
     monkeypatch.setattr(job_lines, "local_host", lambda: host)
     line = "@daily leader once a -- true; job"

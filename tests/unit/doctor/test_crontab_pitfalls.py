@@ -228,7 +228,7 @@ def test_spooled_crontab_must_be_private(tmp_path: Path, mode: int, codes: list[
     path.parent.mkdir(parents=True)
     path.write_text(GUARDED + "job >log\n")
     path.chmod(mode)
-    assert [finding.code for finding in check_file(str(path), (), HOST)] == codes
+    assert [finding.code for finding in check_file(str(path), (), replace(HOST, root=tmp_path))] == codes
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from leader.doctor import DoctorFinding, FindingSeverity
 from leader.doctor.crontab import check_text
 from tests.unit.doctor.crontab_cases import HOST, ONCE
 
-SYSTEM, USER = "/etc/cron.d/jobs", "stdin"
+SYSTEM, USER = "/etc/cron.d/jobs", "/var/spool/cron/crontabs/root"
 GUARDED = "leader once report -- job"
 
 

@@ -198,7 +198,7 @@ def test_long_and_short_tables_have_the_same_layout(width: int) -> None:
     ("changes", "text", "expected"),
     [
         ({}, "\n 0\t2 * * *  root\tbackup  'a b'\n", "backup  'a b'"),
-        ({"file": "/var/spool/cron/root", "schedule": "@daily"}, "#\f\n-@daily root x", "root x"),
+        ({"file": "/var/spool/cron/root", "schedule": "@daily"}, "\f\n-@daily root x", "root x"),
         ({"file": "/var/spool/cron/crontabs/root"}, "#\n#\n#\n0 2 * * * a\n0 2 * * * b\n", "b"),
         ({}, "\nPASSWORD=secret\n", None),
         ({}, "", None),

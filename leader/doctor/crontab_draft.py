@@ -1,0 +1,47 @@
+"""Parse a crontab that is not installed yet, whose format must therefore be guessed.
+
+Only the doctor's advice rests on the guess. Nothing is ever started from a draft.
+"""
+
+import os
+from collections.abc import Collection
+from dataclasses import replace
+from pathlib import PurePath
+
+from leader.cron.dialects import ANACRON
+from leader.cron.parser import CronHostEnvironment, ParsedCrontab
+from leader.cron.syntax import parse_crontab
+
+STDIN_NAME = "stdin"
+
+
+def load_draft(
+    name: str,
+    text: str,
+    host: CronHostEnvironment,
+    elections: Collection[str] = (),
+    status: os.stat_result | None = None,
+) -> ParsedCrontab:
+    """Parse `text`, the content of the file `name`, which is in none of cron's directories."""
+    path = PurePath(name)
+    if name.endswith("anacrontab"):
+        host = replace(host, cron=ANACRON)
+    if path.parent.name == "cron.d":
+        has_users, user = True, ""
+    elif "crontabs" in path.parts:
+        has_users, user = False, path.name if host.is_user(path.name) else ""
+    else:
+        has_users, user = name != STDIN_NAME and _names_users(text, host), ""
+    return ParsedCrontab(name, text, has_users, host, elections, user, status)
+
+
+def _names_users(text: str, host: CronHostEnvironment) -> bool:
+    """Return whether some entry has a user, and no program of that name, after its schedule."""
+    for entry in parse_crontab(text, host.cron, has_users=True).entries:
+        after = entry.line[entry.start :]
+        is_program = after[:1] == "-" or host.has_program(
+            entry.user, entry.settings.get("PATH", host.cron.path)
+        )
+        if host.is_user(entry.user) and not is_program:
+            return True
+    return False
