@@ -14,7 +14,13 @@ import pytest
 from tests.e2e.installed import install
 from tests.support.node import PROJECT
 
-VERSIONS = {"7558f05": "0.1.0", "c08ba84": "0.1.0", "f38bcfb": "0.2.0", "d89e9ed2": "0.3.0"}
+VERSIONS = {
+    "7558f05": "0.1.0",
+    "c08ba84": "0.1.0",
+    "f38bcfb": "0.2.0",
+    "d89e9ed2": "0.3.0",
+    "4214a6f6": "0.4.0",
+}
 """The version number of each released commit, oldest first."""
 RELEASES = tuple(VERSIONS)
 RELEASES_WITH_SETUP = RELEASES[RELEASES.index("c08ba84") :]
@@ -23,6 +29,8 @@ RELEASES_WITH_RECORDS = RELEASES[RELEASES.index("f38bcfb") :]
 """The releases that have shared records, inventories and cron failover."""
 RELEASES_WITH_CATCH_UP = RELEASES[RELEASES.index("d89e9ed2") :]
 """The releases that have late runs, retries, stop requests, trends and safeguards."""
+RELEASES_WITH_MUTES = RELEASES[RELEASES.index("4214a6f6") :]
+"""The releases that have mutes, owed lines, dated `is-leader` lines, command digests and `alerts-v3`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,13 @@ import pytest
 
 from leader import __version__
 from leader.api.run_reporting import JobRunLivenessConnection
-from tests.e2e.released import RELEASES_WITH_CATCH_UP, RELEASES_WITH_RECORDS, Release, install_release
+from tests.e2e.released import (
+    RELEASES_WITH_CATCH_UP,
+    RELEASES_WITH_MUTES,
+    RELEASES_WITH_RECORDS,
+    Release,
+    install_release,
+)
 from tests.integration.long_leases import seed_released_lease
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.example_jobs import install_crontab
@@ -230,6 +236,7 @@ def test_job_documents_match_the_released_schemas(cluster: Cluster, release: Rel
     create_records(node)
     run_job(node, "pay", 3)
     later = ("features", "safeguards") if commit in RELEASES_WITH_CATCH_UP else ()
+    later += ("annotations",) if commit in RELEASES_WITH_MUTES else ()
     for name in ("job-status", "inventory", "problems", "uncertain-runs", *later):
         release.check_schema(request(node, f"/v1/{name}")[1], name)
     release.check_schema(request(node, "/v1/job-status/backup")[1], "job-status")

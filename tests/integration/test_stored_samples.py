@@ -17,7 +17,7 @@ from leader.catch_up.data_epochs import read_data_epoch
 from leader.catch_up.evidence import DataEpoch
 from leader.model.schedule import YEAR_MS
 from tests.chaos.clocks import WallClock, compiled_shim
-from tests.e2e.released import RELEASES_WITH_CATCH_UP, RELEASES_WITH_RECORDS
+from tests.e2e.released import RELEASES_WITH_CATCH_UP, RELEASES_WITH_MUTES, RELEASES_WITH_RECORDS
 from tests.integration.instances_on_servers import TIMEOUT_NS, lease_client
 from tests.samples.stored import OUTAGE, SAMPLES, read_json, without_new_keys
 from tests.support.agents import CLUSTER, Cluster, Node, Settings, quorum_of, short_directory
@@ -159,7 +159,7 @@ def test_old_records_still_apply(cluster: Cluster, server: redis.Redis, commit: 
 
 @each_outage
 def test_agent_opens_the_state_directory_of_an_outage(cluster: Cluster, commit: str) -> None:
-    """It shows the late, retried and stopped runs and their trends, and confirms the saved miss."""
+    """It shows the late, retried and stopped runs, trends and mutes, and confirms the saved miss."""
     node, responses = start_on_state_directory(cluster, commit), read_json(commit, "api.json")
     until(lambda: status_of(node, "report")["recent"] == ["missed"] * 2, "the saved miss is confirmed")
     for job in ("backup", "retried", "limited", "forced", "stopped"):
@@ -167,6 +167,9 @@ def test_agent_opens_the_state_directory_of_an_outage(cluster: Cluster, commit: 
         assert_same(request(node, status)[1]["jobs"], responses[status]["jobs"], *CRONTAB_KEYS)
         for path in (f"/v1/job-attempts/{job}", f"/v1/job-trend/{job}"):
             assert_same(request(node, path)[1], responses[path])
+    if commit.partition("/")[0] in RELEASES_WITH_MUTES:
+        (mute,) = responses["/v1/annotations"]["mutes"]
+        assert_same(request(node, "/v1/annotations")[1]["mutes"], [mute])
 
 
 @each_outage

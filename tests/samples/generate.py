@@ -3,7 +3,7 @@
     python -m tests.samples.generate COMMIT
 
 First add the commit to `VERSIONS` in tests/e2e/released.py. If the release has a new format, extend the
-scenario here or in `outage.py`, and the assertions in tests/unit/test_stored_formats.py and
+scenario here or in `outage.py`, and the assertions in tests/unit/test_stored_formats*.py and
 tests/integration/test_stored_samples.py.
 """
 
@@ -19,6 +19,7 @@ import redis
 
 from tests.e2e.released import (
     RELEASES_WITH_CATCH_UP,
+    RELEASES_WITH_MUTES,
     RELEASES_WITH_RECORDS,
     RELEASES_WITH_SETUP,
     Release,
@@ -95,7 +96,8 @@ def main() -> None:
         if commit in RELEASES_WITH_RECORDS:
             files |= record_cluster(release)
         if commit in RELEASES_WITH_CATCH_UP:
-            files |= {f"{OUTAGE}/{name}": text for name, text in record_outage(release).items()}
+            outage = record_outage(release, has_mutes=commit in RELEASES_WITH_MUTES)
+            files |= {f"{OUTAGE}/{name}": text for name, text in outage.items()}
     for name, text in files.items():
         path = SAMPLES / commit / name
         path.parent.mkdir(parents=True, exist_ok=True)

@@ -37,6 +37,12 @@ SHELL={programs}/leader-once
 """Both daily runs are missed. The launcher starts backup late, and is not called again for report."""
 OBSOLETE_LINE = "10 3 29 2 * root leader once obsolete -- true\n"
 UNRESOLVED_LINE = "15 3 29 2 * root leader once $JOB -- true\n"
+NEWER_CRONTAB = """\
+LEADER_RETRIES=2
+20 3 29 2 * root leader once differing -- echo {node}
+25 3 29 2 * nobody leader once denied -- true
+"""
+"""From version 0.4 on, the first job's commands differ by their digests, and the second raises an alert."""
 COMMANDS = (
     (0, "once", "obsolete", "--", "true"),
     (0, "once", "retried", "--retries", "2", "--retry-delay", "0", "-c", "[ $LEADER_ATTEMPT = 3 ]"),
@@ -54,7 +60,7 @@ API_PATHS = (
 STEP_TIMEOUT_S = 120
 
 
-def record_outage(release: Release) -> dict[str, str]:
+def record_outage(release: Release, *, has_mutes: bool) -> dict[str, str]:
     """Take two released agents through missed runs and faults, and return the stored data of node a."""
     with ExitStack() as stack:
         # Node entries list the servers' addresses, which for Unix sockets would be local paths.
@@ -75,18 +81,22 @@ def record_outage(release: Release) -> dict[str, str]:
             run(b, 0, "step-down", "--force", "--to", "a")
         until(a.leads, "a leads")
         wait_for_records(a, "line-history/", "is-leader-checks/", "schedule-checks/")
-        features = json.loads(server.hget(f"leader:{CLUSTER}:about", "a"))["features"]
-        if "owed-lines" in features:
-            wait_for_records(a, "owed-lines/", "is-leader-lines/")
         run_jobs(a)
-        if "mutes" in features:
-            run(a, 0, "mute", "forced", "--for", "3d", "--reason", "known fault")
+        if has_mutes:
+            wait_for_records(a, "owed-lines/", "is-leader-lines/")
+            mute_alerts(a)
+            for node in (a, b):
+                node.write_crontab(NEWER_CRONTAB.format(node=node.name), "newer")
         for node in (a, b):
             node.remove_crontab("obsolete")
         wait_for_records(a, "removed-jobs/", "cron-failover-checks/")
         miss_runs(cluster, minute)
+        if has_mutes:
+            a.config.write_text(f"no_such_key = 1\n{a.config.read_text()}")
+            wait_for_records(a, '"kind":"config-refused"', '"kind":"user-refused"')
         cause_node_faults(a, b)
-        read_files = partial(read_consistent_files, a, server, partial(read_responses, a, API_PATHS))
+        paths = (*API_PATHS, "/v1/annotations") if has_mutes else API_PATHS
+        read_files = partial(read_consistent_files, a, server, partial(read_responses, a, paths))
         files = until(read_files, "the records stop changing", poll_s=1)
         return files | record_lost_majority(cluster) | {"stamps.json": read_stamps(a)}
 
@@ -106,6 +116,13 @@ def run_jobs(node: CronNode) -> None:
     until(lambda: status_of(node, "stopped")["recent"] == ["running"], "the job runs")
     run(node, 0, "job", "stop", "stopped")
     guard.wait(STEP_TIMEOUT_S)
+
+
+def mute_alerts(node: CronNode) -> None:
+    """Leave a cancelled mute of the cluster and an active mute of one job."""
+    run(node, 0, "mute", "--for", "2h", "--reason", "patch day")
+    run(node, 0, "mute", "--off")
+    run(node, 0, "mute", "forced", "--for", "3d", "--reason", "known fault")
 
 
 def miss_runs(cluster: CronCluster, minute: int) -> None:

@@ -21,6 +21,7 @@ from leader.alerts.records import (
     DELIVERY_FAILURE_SCHEMA,
     NODE_ALERT_SCHEMA,
     SCAN_HISTORY_SCHEMA,
+    V3_ALERT_SCHEMA,
 )
 from leader.alerts.safeguard_service import CRON_FAILOVER_CHECK_SCHEMA
 from leader.base import clock
@@ -47,7 +48,7 @@ from leader.missed_runs.records import (
 )
 from leader.model.cluster_state import ScanHistory
 from leader.model.gap import DEFAULT_GAP_MS, late_delay_ms
-from leader.model.inventory import NodeCronSnapshot
+from leader.model.inventory import CrontabInventory, NodeCronSnapshot
 from leader.model.job_history import JobHistoryEntry
 from leader.model.run_details import RunDetails
 from leader.model.schedule import DAY_MS, HOUR_MS, MINUTE_MS
@@ -92,9 +93,11 @@ SCHEMAS_0_3 = (
 SCHEMAS = {
     "0.2.0": FIRST_SCHEMAS,
     "0.3.0": SCHEMAS_0_3,
-    "0.4.0": (*SCHEMAS_0_3, OWED_LINES_SCHEMA, IS_LEADER_LINES_SCHEMA, MUTE_SCHEMA),
+    "0.4.0": (*SCHEMAS_0_3, OWED_LINES_SCHEMA, IS_LEADER_LINES_SCHEMA, MUTE_SCHEMA, V3_ALERT_SCHEMA),
 }
 """The tables of shared records in each version."""
+OWN_CRON_KEYS = "any_step_ms", "small_steps_ms"
+"""A node publishes these with its cron status, but no version reads them from a node entry."""
 OUTAGES = [f"{commit}/{OUTAGE}" for commit in RELEASES_WITH_CATCH_UP]
 
 
@@ -138,6 +141,12 @@ def read_node_entry(sample: str, node: str) -> node_entry.NodeRegistryEntry:
     entry = node_entry.decode(node, read_json(sample, "redis.json")["about"][node])
     assert entry is not None
     return entry
+
+
+def read_inventory(sample: str, node: str) -> CrontabInventory:
+    """Decode a node's current inventory."""
+    digest = read_node_entry(sample, node).cron.digest
+    return decode_inventory(read_json(sample, "redis.json")["inventories"][digest])
 
 
 def missed_job(commit: str) -> str:
@@ -243,10 +252,10 @@ def test_released_alert_baseline_and_schedule_checks_decode_to_expected_values(c
 
 
 def test_every_inventory_survives_decoding_and_encoding(sample: str) -> None:
-    """An agent deletes an inventory whose digest it cannot confirm."""
+    """An agent deletes an inventory whose digest it cannot confirm. A replaced one stays for a while."""
     hashes = read_json(sample, "redis.json")
     digests = {read_node_entry(sample, node).cron.digest for node in hashes["about"]}
-    assert hashes["inventories"].keys() == hashes["inventory-index"].keys() == digests
+    assert hashes["inventories"].keys() == hashes["inventory-index"].keys() >= digests
     for digest, text in hashes["inventories"].items():
         assert digest_of(text) == digest
         assert_same_json(json.loads(encode_inventory(decode_inventory(text))), json.loads(text))
@@ -254,8 +263,7 @@ def test_every_inventory_survives_decoding_and_encoding(sample: str) -> None:
 
 def test_released_inventory_decodes_to_expected_values(commit: str) -> None:
     """Lines, schedules, time zones and issues are stored by position."""
-    digest = read_node_entry(commit, "c").cron.digest
-    inventory = decode_inventory(read_json(commit, "redis.json")["inventories"][digest])
+    inventory = read_inventory(commit, "c")
     (line,) = inventory.lines
     assert (line.job, line.election, line.guard, line.user) == ("invoices", "default", "once", "nobody")
     assert (line.location, line.may_claim, line.is_predictable) == ("/etc/cron.d/jobs:3", False, True)
@@ -272,7 +280,9 @@ def test_released_inventory_decodes_to_expected_values(commit: str) -> None:
 def test_every_node_entry_survives_decoding_and_encoding(sample: str) -> None:
     """The nodes are leaders, candidates and an observer."""
     for node, text in read_json(sample, "redis.json")["about"].items():
-        assert_same_json(json.loads(node_entry.encode(read_node_entry(sample, node))), json.loads(text))
+        stored = json.loads(text)
+        stored["cron"] = {key: value for key, value in stored["cron"].items() if key not in OWN_CRON_KEYS}
+        assert_same_json(json.loads(node_entry.encode(read_node_entry(sample, node))), stored)
 
 
 def test_released_node_entries_decode_to_expected_values(commit: str) -> None:
@@ -413,12 +423,12 @@ def test_run_details_stop_requests_and_removals_decode_to_expected_values(outage
 
 def test_line_history_and_is_leader_checkpoint_match_the_released_inventory(outage: str) -> None:
     """A changed fingerprint or digest would hide the runs that are missed during an upgrade."""
-    entry = read_node_entry(outage, "a")
-    inventory = decode_inventory(read_json(outage, "redis.json")["inventories"][entry.cron.digest])
+    entry, inventory = read_node_entry(outage, "a"), read_inventory(outage, "a")
     node = NodeCronSnapshot("a", entry.cron, inventory)
     history = read_table(outage, LINE_HISTORY_SCHEMA)["default"]
     present = {key for key, line in history.lines.items() if line.until_ms is None}
-    assert present == {line_history._fingerprint(line) for line in inventory.lines if line.catch_up_ms}
+    assert present == line_history.common_lines([node], "default", line_history.ONCE_GUARDS).keys()
+    assert len(present) >= 2
     (removed,) = (line for line in history.lines.values() if line.until_ms is not None)
     assert removed.since_ms < removed.checked_ms < removed.until_ms < history.updated_ms
     checkpoint = read_table(outage, LEASE_CHECK_SCHEMA)["default"]
@@ -429,8 +439,7 @@ def test_line_history_and_is_leader_checkpoint_match_the_released_inventory(outa
 
 def test_catch_up_settings_refused_lines_and_clock_steps_decode_to_expected_values(outage: str) -> None:
     """They extend the inventory and the node entry of version 0.2."""
-    status = read_node_entry(outage, "a").cron
-    inventory = decode_inventory(read_json(outage, "redis.json")["inventories"][status.digest])
+    status, inventory = read_node_entry(outage, "a").cron, read_inventory(outage, "a")
     late = {
         line.job: line.catch_up_ms for line in inventory.lines if line.can_start_late and line.has_launcher
     }
