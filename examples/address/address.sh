@@ -22,8 +22,14 @@ if [ -z "${LEADER_EVENT-}" ]; then
 fi
 
 # The lock keeps a hook and the service from acting on an outdated check.
-exec 9<"$0"
-flock 9
+lock=${LEADER_RUNTIME_DIR:-/run/leader}/address.lock
+# Any user who can open it could keep the address here, so it is private.
+# Only a hook creates it: root must not write through a link in the agent's directory.
+[ "$LEADER_EVENT" = asked ] || (umask 077 && : >>"$lock")
+if [ -f "$lock" ]; then
+    exec 9<"$lock"
+    flock 9
+fi
 
 here() { [ -n "$(ip -oneline address show dev "$interface" to "${address%/*}")" ]; }
 

@@ -4,15 +4,11 @@ Both operations can be repeated. Arguments and results are JSON values, so that 
 """
 
 import asyncio
-import fcntl
 import os
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from pathlib import Path
-from time import sleep
 from typing import Protocol, TypedDict
 
-from leader.base.clock import MILLISECOND_NS, now_ns
 from leader.base.files import read_limited
 from leader.base.immutable import immutable
 from leader.config.load import DEFAULT_PATH, MAX_FILE_BYTES, from_document, load
@@ -21,6 +17,7 @@ from leader.election.configuration import compatibility_key
 from leader.election.rules.reload_policy import ActiveQuorumConfig
 from leader.errors import AgentUnreachable, ConfigurationError, LeaderError, Refused
 from leader.node.reload_check import check_reload
+from leader.reconfigure.edit_lock import lock_for_edit
 from leader.reconfigure.local_agent import fetch_running_quorum, is_agents_file, reload_agent, reload_and_wait
 from leader.reconfigure.managed_file import find_overwrite_warnings
 from leader.reconfigure.setting_checks import (
@@ -33,9 +30,6 @@ from leader.reconfigure.setting_checks import (
 from leader.reconfigure.setting_edit import edit_setting, parse_document, resolve_value
 from leader.reconfigure.setting_syntax import SettingChange, holds_shell_commands
 from leader.setup.files import replace_file
-
-LOCK_TIMEOUT_MS = 60_000
-LOCK_POLL_INTERVAL_S = 0.1
 
 
 class SettingCheckReport(TypedDict):
@@ -100,7 +94,7 @@ class LocalSettingHost:
 
     def apply_setting(self, change: SettingChange) -> str:
         """Write the setting, reload the agent, and describe the outcome. On an error, restore the file."""
-        with _lock_directory(Path(self._file).resolve().parent):
+        with lock_for_edit(Path(self._file).resolve()):
             # The file is read again, so that an edit made since the check is kept.
             edit = self._check_edit(change)
             outcome = "unchanged" if edit.new_text == edit.old_text else "saved"
@@ -197,28 +191,3 @@ class LocalSettingHost:
             with suppress(LeaderError):
                 reload_agent()
         return f"{self._file} was restored"
-
-
-@contextmanager
-def _lock_directory(directory: Path) -> Iterator[None]:
-    """Keep concurrent commands from losing each other's edits. The file cannot be locked: it is replaced."""
-    deadline = now_ns() + LOCK_TIMEOUT_MS * MILLISECOND_NS
-    descriptor = os.open(directory, os.O_RDONLY)
-    try:
-        while not _try_lock(descriptor):
-            if now_ns() > deadline:
-                raise Refused(f"another process has locked {directory}: run this command again later")
-            sleep(LOCK_POLL_INTERVAL_S)
-        yield
-    finally:
-        os.close(descriptor)
-
-
-def _try_lock(descriptor: int) -> bool:
-    try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return False
-    except OSError:
-        pass  # NFS cannot lock a directory, and each write is atomic anyway
-    return True

@@ -1,5 +1,6 @@
 """The virtual IP example, on separate virtual hosts: the address is on the node that leads."""
 
+import fcntl
 import json
 import subprocess
 import sys
@@ -85,6 +86,8 @@ def network() -> Iterator[Network]:
         for node, host in zip(cluster.nodes.values(), hosts, strict=True):
             node.command_prefix = host.command_prefix
             node.environment = environment_of(node)
+        # Any user can lock the script, and that must not keep the address in place.
+        fcntl.flock(stack.enter_context(HOOK.open()), fcntl.LOCK_EX)
         stack.enter_context(cluster)
         for node in cluster.nodes.values():
             service = [str(HOOK), f"{VIRTUAL}/24", "eth0"]
@@ -103,6 +106,7 @@ def test_virtual_address_follows_leader(network: Network) -> None:
     assert first.run("step-down").code == 0
     cluster.wait_for_leader(other_than=first)
     assert not network.has_the_address(first)
+    assert (first.directory / "address.lock").stat().st_mode & 0o077 == 0
     second = network.wait_for_address(other_than=first)
 
     second.kill()

@@ -1,6 +1,7 @@
 """`leader config set` and `unset` on real files, without an agent. A script takes the place of ssh."""
 
 import errno
+import fcntl
 import os
 import shlex
 import struct
@@ -19,7 +20,7 @@ from leader.config.show import example
 from leader.election.configuration import compatibility_key
 from leader.election.rules.reload_policy import ActiveQuorumConfig
 from leader.errors import AgentUnreachable, ConfigurationError, LeaderError, Refused, UsageError
-from leader.reconfigure import setting_host
+from leader.reconfigure import edit_lock, setting_host
 from leader.reconfigure.setting_host import LocalSettingHost
 from leader.reconfigure.setting_syntax import SettingChange
 from leader.reconfigure.ssh import REMOTE_COMMAND, SSH
@@ -311,6 +312,36 @@ def test_concurrent_commands_keep_each_others_settings(file: Path) -> None:
             )
         )
     assert set(load().elections) == {"default", *names}
+
+
+def test_lock_on_the_directory_or_the_file_does_not_block_a_change(
+    file: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Every user may be able to open and lock these two."""
+    monkeypatch.setattr(edit_lock, "LOCK_TIMEOUT_MS", 0)
+    descriptors = [os.open(path, os.O_RDONLY) for path in (file, file.parent)]
+    try:
+        for descriptor in descriptors:
+            fcntl.flock(descriptor, fcntl.LOCK_EX)
+        run("set jobs.keep_output true")
+    finally:
+        for descriptor in descriptors:
+            os.close(descriptor)
+    assert load().jobs.keep_output
+
+
+def test_edit_lock_is_private_exclusive_and_removed(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """No other user can open it, whatever the umask."""
+    monkeypatch.setattr(edit_lock, "LOCK_TIMEOUT_MS", 0)
+    before = set(file.parent.iterdir())
+    with edit_lock.lock_for_edit(file):
+        (lock,) = set(file.parent.iterdir()) - before
+        assert lock.stat().st_mode & 0o077 == 0
+        assert_refused(file, "set jobs.keep_output true", Refused, "another process has locked")
+    assert set(file.parent.iterdir()) == before
+    lock.touch()  # left by a killed command
+    run("set jobs.keep_output true")
+    assert set(file.parent.iterdir()) == before
 
 
 def test_ssh_changes_the_other_node_and_keeps_its_own_settings(file: Path) -> None:
