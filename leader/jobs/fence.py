@@ -22,6 +22,7 @@ from typing import NoReturn
 from leader.base.durations import format_duration
 from leader.errors import LeaderError, Refused, UsageError, describe_resource_error
 from leader.jobs.options import ParsedArguments, parse_job_arguments
+from leader.jobs.safe_path import SafePathResolver, UntrustedLinkError
 from leader.jobs.start import exec_or_report, open_standard_streams, print_error
 
 MAX_TERM = 2**53 - 1
@@ -70,7 +71,10 @@ class HighestFencingTokenFile:
     """A locked file that stores the highest election term seen, so that outdated leaders can be rejected.
 
     The lock is held until the file descriptor and all of its inherited copies are closed.
+    All writes go through the descriptor of its directory, because another user may redirect `path`.
     """
+
+    descriptor: int
 
     def __init__(self, path: str, timeout_ms: int | None = None) -> None:
         """Open or create the file and lock it, waiting indefinitely if `timeout_ms` is None.
@@ -78,11 +82,10 @@ class HighestFencingTokenFile:
         Raises:
             Refused: the wait timed out, or the file cannot be opened or locked.
         """
-        _check_link(path)
         self.path = os.path.realpath(path)
         try:
             with _timeout(timeout_ms):
-                self.descriptor = self._acquire(wait=timeout_ms != 0)
+                self._acquire(path, wait=timeout_ms != 0)
         except (TimeoutError, BlockingIOError):
             raise Refused(
                 f"another command has locked {self.path} and did not end within "
@@ -140,35 +143,41 @@ class HighestFencingTokenFile:
         os.close(self.descriptor)
         self.descriptor = duplicate
 
-    def _acquire(self, *, wait: bool) -> int:
-        """Open and lock the token file, and return its file descriptor.
+    def close(self) -> None:
+        """Close the file and its directory."""
+        os.close(self.descriptor)
+        os.close(self._directory)
+
+    def _acquire(self, path: str, *, wait: bool) -> None:
+        """Open and lock the token file.
 
         Retry if another process replaces the file before it is locked. If `wait` is false and the file is
         already locked, raise BlockingIOError.
         """
         while True:
-            descriptor = _open(self.path)
+            self._directory, self._name, self.descriptor = _open(path)
             try:
-                fcntl.flock(descriptor, fcntl.LOCK_EX | (0 if wait else fcntl.LOCK_NB))
-                if self._is_at_path(descriptor):
-                    return descriptor
+                fcntl.flock(self.descriptor, fcntl.LOCK_EX | (0 if wait else fcntl.LOCK_NB))
+                self.path = os.path.realpath(path)  # a link in it may have changed during the wait
+                if self._is_at_path():
+                    return
             except (TimeoutError, BlockingIOError):
-                os.close(descriptor)
+                self.close()
                 raise
             except OSError as error:
                 raise Refused(
                     f"{self.path} cannot be locked: {error.strerror}; name a file on a file system with locks"
                 ) from None
-            os.close(descriptor)
+            self.close()
 
-    def _is_at_path(self, descriptor: int) -> bool:
+    def _is_at_path(self) -> bool:
         try:
-            return os.path.samestat(os.fstat(descriptor), os.stat(self.path))
+            return os.path.samestat(os.fstat(self.descriptor), os.stat(self.path))
         except FileNotFoundError:
             return False
 
     def _make_durable(self, term: int | None) -> None:
-        directory = os.open(os.path.dirname(self.path), os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        directory = os.open(".", os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC, dir_fd=self._directory)
         try:
             if term is not None:
                 self._replace(term)
@@ -179,58 +188,45 @@ class HighestFencingTokenFile:
 
     def _replace(self, term: int) -> None:
         """Atomically replace the file with a new one that contains `term`, locking the new file first."""
-        directory, name = os.path.split(self.path)
-        new = os.path.join(directory, f".{name}.fence-new")
+        directory, new = self._directory, f".{self._name}.fence-new"
         with contextlib.suppress(FileNotFoundError):
-            os.unlink(new)  # left by a killed process
-        descriptor = os.open(new, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, MODE)
+            os.unlink(new, dir_fd=directory)  # left by a killed process
+        descriptor = os.open(new, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, MODE, dir_fd=directory)
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
             _copy_permissions(descriptor, os.fstat(self.descriptor))
             _write(descriptor, f"{term}\n".encode())
-            os.rename(new, self.path)
+            os.rename(new, self._name, src_dir_fd=directory, dst_dir_fd=directory)
         except OSError:
             os.close(descriptor)
-            os.unlink(new)
+            os.unlink(new, dir_fd=directory)
             raise
         os.close(self.descriptor)
         self.descriptor = descriptor
 
 
-def _check_link(path: str) -> None:
-    """Reject another user's symlink, which could redirect the write anywhere.
-
-    Raises:
-        Refused: the path is such a symlink.
-    """
-    try:
-        status = os.lstat(path)
-    except OSError:
-        return
-    if stat.S_ISLNK(status.st_mode) and status.st_uid not in (0, os.geteuid()):
-        raise Refused(
-            f"{path} is a symlink owned by another user (uid {status.st_uid}): name the file itself; "
-            "the command was not started"
-        )
-
-
-def _open(path: str) -> int:
-    try:
-        descriptor = os.open(
-            path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NONBLOCK | os.O_NOFOLLOW, MODE
-        )
-    except TimeoutError:
-        raise
-    except OSError as error:
-        if describe_resource_error(error):
-            raise
-        raise Refused(
-            f"{path} cannot be opened: {error.strerror}; {suggest_fix(error)}; the command was not started"
-        ) from None
-    if stat.S_ISREG(os.fstat(descriptor).st_mode):
-        return descriptor
-    os.close(descriptor)
-    raise Refused(f"{path} is not a regular file: use a regular file or a new path")
+def _open(path: str) -> tuple[int, str, int]:
+    """Open or create the token file. Return the directory's descriptor, the name and the descriptor."""
+    flags = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NONBLOCK | os.O_NOFOLLOW
+    with contextlib.ExitStack() as on_error:
+        try:
+            directory, name = SafePathResolver().open_parent(path)
+            on_error.callback(os.close, directory)
+            descriptor = os.open(name, flags, MODE, dir_fd=directory)
+            on_error.callback(os.close, descriptor)
+        except UntrustedLinkError as error:
+            raise Refused(f"in {path}, {error}: name the file itself; the command was not started") from None
+        except OSError as error:
+            if isinstance(error, TimeoutError) or describe_resource_error(error):
+                raise
+            raise Refused(
+                f"{path} cannot be opened: {error.strerror}; {suggest_fix(error)}; "
+                "the command was not started"
+            ) from None
+        if not stat.S_ISREG(os.fstat(descriptor).st_mode):
+            raise Refused(f"{path} is not a regular file: use a regular file or a new path")
+        on_error.pop_all()
+    return directory, name, descriptor
 
 
 def _write(descriptor: int, text: bytes) -> None:

@@ -2,11 +2,15 @@
 
 import os
 import stat
+import sys
 from collections.abc import Callable
+from contextlib import closing, suppress
+from itertools import count, takewhile
 from pathlib import Path
 
 import pytest
 
+from leader.api.process_lock import ProcessLock
 from leader.base.files import FileLock, check_directory_owner, open_regular_file, replace
 from leader.demo.dev_quorum import locked
 from leader.election.store import TermStore, make_directory
@@ -102,6 +106,81 @@ def test_fence_does_not_follow_another_users_symlink(place: Path, target: Path) 
     HighestFencingTokenFile(str(planted)).admit(7)
     assert (place / "elsewhere").read_text() == "7\n"
     assert is_untouched(target)
+
+
+def plant_link(path: Path, target: Path) -> None:
+    """Replace whatever is at `path` with another user's symlink."""
+    if os.path.lexists(path):
+        path.rename(path.with_name("moved"))
+    path.symlink_to(target)
+    os.lchown(path, NOBODY, NOBODY)
+
+
+@AS_ROOT
+@pytest.mark.parametrize("planted", ["jobs/term", "jobs"])
+def test_fence_is_not_redirected_by_a_link_planted_at_any_moment(tmp_path: Path, planted: str) -> None:
+    """Each round swaps the file or its directory just before another of the fence's system calls."""
+
+    def swap_before_call(number: int) -> bool:
+        place, private, calls = tmp_path / f"place{number}", tmp_path / f"private{number}", count()
+        (place / "jobs").mkdir(parents=True)
+        private.mkdir()
+
+        def on_event(_frame: object, event: str, function: object) -> None:
+            if event == "c_call" and function.__module__ in ("posix", "fcntl") and next(calls) == number:
+                plant_link(place / planted, private / Path(planted).relative_to("jobs"))
+
+        sys.setprofile(on_event)
+        try:
+            with suppress(Refused), closing(HighestFencingTokenFile(str(place / "jobs/term"))) as file:
+                file.admit(5)
+        finally:
+            sys.setprofile(None)
+        assert not list(private.iterdir()), f"redirected at call {number}"
+        return next(calls) > number
+
+    assert len(list(takewhile(swap_before_call, count()))) > 10
+
+
+@AS_ROOT
+def test_fence_refuses_another_users_symlink_behind_its_own(place: Path) -> None:
+    """Every link of a chain is checked."""
+    (place / "term").symlink_to("second")
+    plant_link(place / "second", place / "elsewhere")
+    with pytest.raises(Refused, match="second is a symlink owned by another user"):
+        HighestFencingTokenFile(str(place / "term"))
+    assert not (place / "elsewhere").exists()
+
+
+@AS_ROOT
+def test_fence_follows_another_users_symlink_to_that_users_directory(place: Path) -> None:
+    """A deploy's `current` is such a link, and its owner can write there anyway."""
+    (place / "release").mkdir()
+    os.chown(place / "release", NOBODY, NOBODY)
+    plant_link(place / "current", Path("release"))
+    with closing(HighestFencingTokenFile(str(place / "current/term"))) as file:
+        file.admit(7)
+    assert (place / "release/term").read_text() == "7\n"
+
+
+def test_fence_refuses_a_symlink_loop(place: Path) -> None:
+    """The error is the kernel's."""
+    (place / "term").symlink_to("term")
+    with pytest.raises(Refused, match="Too many levels of symbolic links"):
+        HighestFencingTokenFile(str(place / "term"))
+
+
+def test_lock_files_are_private(place: Path) -> None:
+    """Any user who can open a lock file can hold the lock."""
+    umask = os.umask(0)
+    try:
+        FileLock(place).release()
+        ProcessLock(place / "process")
+        HighestFencingTokenFile(str(place / "term")).close()
+        _use_dev(place / "dev")
+    finally:
+        os.umask(umask)
+    assert [stat.S_IMODE(path.stat().st_mode) for path in place.rglob("*") if path.is_file()] == [0o600] * 4
 
 
 def test_existing_regular_file_can_be_reopened(place: Path) -> None:

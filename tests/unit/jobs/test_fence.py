@@ -446,6 +446,7 @@ def test_fence_imports_no_slow_modules(file: Path) -> None:
         "leader.jobs",
         "leader.jobs.fence",
         "leader.jobs.options",
+        "leader.jobs.safe_path",
         "leader.jobs.start",
         "leader.model",
         "leader.model.gap",

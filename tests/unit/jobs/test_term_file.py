@@ -24,7 +24,7 @@ def admit(path: Path, term: int) -> bool:
     except Refused:
         return False
     finally:
-        os.close(file.descriptor)
+        file.close()
     return True
 
 
