@@ -84,8 +84,8 @@ def client_socket(environ: "Mapping[str, str]", option: str | None = None) -> st
     """Return the socket path at which a client finds the agent.
 
     The order of precedence is `option` (the value of `--socket`), `LEADER_SOCKET`, `LEADER_RUNTIME_DIR`, and
-    `/run/leader/leader.sock`. If that last socket is missing and `XDG_RUNTIME_DIR` is set, the user's own
-    socket is used. `RUNTIME_DIRECTORY` is ignored, because it may belong to another systemd unit.
+    `/run/leader/leader.sock`. If that last socket is missing, the socket in `user_runtime_directory` is used.
+    `RUNTIME_DIRECTORY` is ignored, because it may belong to another systemd unit.
 
     Raises:
         ConfigurationError: the path is too long for a socket.
@@ -102,10 +102,32 @@ def choose_client_socket(environ: "Mapping[str, str]", option: str | None = None
     if directory:
         return f"{directory}/{SOCKET_NAME}"
     system = f"{SYSTEM_RUNTIME_DIR}/{SOCKET_NAME}"
-    own = environ.get("XDG_RUNTIME_DIR")
-    if not own or may_exist(system):
+    if not environ.get("XDG_RUNTIME_DIR") or may_exist(system):
         return system
-    return f"{own}/leader/{SOCKET_NAME}"
+    own = user_runtime_directory(environ)
+    return f"{own}/leader/{SOCKET_NAME}" if own else system
+
+
+def user_runtime_directory(environ: "Mapping[str, str]") -> str:
+    """Return `XDG_RUNTIME_DIR`, or "" if it is unset or another user could put a socket there.
+
+    `su` and `sudo -E` keep the variable of the calling user, who must not answer root's `is-leader`.
+    """
+    directory = environ.get("XDG_RUNTIME_DIR", "")
+    # A missing directory is refused too: another user may own it by the time a client connects.
+    if not directory or not _is_trusted(directory):
+        return ""
+    # In a shared directory such as /tmp, any user can create the agent's subdirectory.
+    agents = f"{directory}/leader"
+    return directory if not os.path.lexists(agents) or _is_trusted(agents) else ""
+
+
+def _is_trusted(path: str) -> bool:
+    """Return whether the path, and its target if it is a symlink, belong to this user or root."""
+    try:
+        return {os.lstat(path.rstrip("/") or "/").st_uid, os.stat(path).st_uid} <= {0, os.geteuid()}
+    except OSError:
+        return False
 
 
 def may_exist(path: str) -> bool:

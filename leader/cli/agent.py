@@ -17,6 +17,7 @@ from leader.base.paths import (
     agent_socket,
     agent_state_directory,
     client_socket,
+    user_runtime_directory,
 )
 from leader.config.load import from_document, load
 from leader.errors import AgentAlreadyRunningError, UsageError
@@ -83,7 +84,9 @@ def run_dev(node: str, socket: str) -> int:
     """
     from leader.demo.dev_quorum import join_dev_quorum  # noqa: PLC0415 - only --dev needs it
 
-    directory = Path(os.environ.get("XDG_RUNTIME_DIR") or tempfile.gettempdir(), f"leader-dev-{os.geteuid()}")
+    directory = Path(
+        user_runtime_directory(os.environ) or tempfile.gettempdir(), f"leader-dev-{os.geteuid()}"
+    )
     os.environ[CRON_ROOT_VARIABLE] = NO_CRON_ROOT
     quorum = join_dev_quorum(directory)
     try:

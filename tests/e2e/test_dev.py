@@ -74,6 +74,25 @@ def test_dev_agents_elect_leader_and_hand_over_on_ctrl_c(
     until(lambda: not list(home.glob("leader-dev-*")), "the servers and their files are gone")
 
 
+@pytest.mark.needs("root", "unshare")
+def test_dev_agent_of_root_avoids_another_users_runtime_directory(environment: dict[str, str]) -> None:
+    """Root has inherited the variable. Its agent uses the system's socket, here in a private /run."""
+    home = Path(environment["HOME"])
+    foreign, script = home / "foreign", home / "start"
+    foreign.mkdir()
+    os.chown(foreign, 65_534, 65_534)
+    script.write_text("mount -t tmpfs none /run && exec leader agent --dev")
+    environment |= {"XDG_RUNTIME_DIR": str(foreign), "TMPDIR": str(home)}
+    with agent(f"unshare -m sh {script}", environment, home / "log") as process:
+        until(lambda: "ask this node" in (home / "log").read_text(), "the agent has started")
+        ask = f"nsenter -m -t {process.pid} leader is-leader"
+        until(lambda: exit_code(ask, environment) == 0, "root's is-leader finds the agent")
+        assert not list(foreign.iterdir())
+        process.send_signal(signal.SIGINT)
+        assert process.wait(WAIT_TIMEOUT_S) == 0
+    until(lambda: not list(home.glob("leader-dev-*")), "the servers and their files are gone")
+
+
 def test_dev_option_with_config_option_exits_2(environment: dict[str, str]) -> None:
     """Otherwise the user would have to guess which of the two applies."""
     done = subprocess.run(

@@ -268,6 +268,30 @@ def test_script_resolves_same_socket_path_as_python(tmp_path: Path, script: Scri
     }
 
 
+@pytest.mark.needs("root", "unshare")
+@needs_shells
+@each_shell
+@pytest.mark.parametrize("foreign", ["directory", "directory/leader", "link", "link/"])
+def test_script_ignores_lease_file_in_another_users_runtime_directory(
+    tmp_path: Path, script: Script, shell: Sequence[str], foreign: str
+) -> None:
+    """The system's agent is stopped, and root has inherited that user's `XDG_RUNTIME_DIR`."""
+    leases = tmp_path / "directory/leader/leader.sock.leases"
+    leases.mkdir(parents=True)
+    write(leases, valid_fields())
+    (tmp_path / "link").symlink_to("directory")
+    line = f"mount -t tmpfs none /run && exec {' '.join(shell)} {script.path} is-leader"
+
+    def exit_code(directory: str) -> int:
+        variables = {"PATH": os.environ["PATH"], "XDG_RUNTIME_DIR": f"{tmp_path}/{directory}"}
+        command = ["unshare", "-m", "sh", "-c", line]
+        return subprocess.run(command, env=variables, timeout=30, check=False).returncode
+
+    assert exit_code("directory") == 0
+    os.lchown(tmp_path / foreign, 65_534, 65_534)
+    assert exit_code(foreign.removesuffix("/leader")) == FALLBACK_EXIT_CODE
+
+
 def in_namespaces(path: Path, unshare: str, change: str) -> list[str]:
     """Return a command prefix that enters new namespaces and runs `change` in them."""
     return ["unshare", *unshare.split(), "sh", "-ec", f'{change}; exec "$@"', str(path)]

@@ -1,5 +1,6 @@
 """The locations of the socket and directories, for an agent and for a client."""
 
+import os
 from pathlib import Path
 
 import pytest
@@ -7,6 +8,7 @@ import pytest
 from leader.base import paths
 from leader.errors import ConfigurationError
 
+NOBODY = 65_534
 EVERYTHING = {
     "LEADER_SOCKET": "/a/s.sock",
     "LEADER_RUNTIME_DIR": "/b",
@@ -47,11 +49,35 @@ def test_client_socket_ignores_systemd_runtime_directory(
     assert paths.client_socket(EVERYTHING, "/x.sock") == "/x.sock"
     assert paths.client_socket(EVERYTHING) == "/a/s.sock"
     assert paths.client_socket(without("LEADER_SOCKET")) == "/b/leader.sock"
-    rest = without("LEADER_SOCKET", "LEADER_RUNTIME_DIR")
-    assert paths.client_socket(rest) == "/e/leader/leader.sock"
+    rest = without("LEADER_SOCKET", "LEADER_RUNTIME_DIR") | {"XDG_RUNTIME_DIR": str(tmp_path)}
+    assert paths.client_socket(rest) == f"{tmp_path}/leader/leader.sock"
     assert paths.client_socket({}) == f"{tmp_path}/leader.sock"
     (tmp_path / "leader.sock").touch()
     assert paths.client_socket(rest) == f"{tmp_path}/leader.sock"
+
+
+@pytest.mark.needs("root")
+@pytest.mark.parametrize("foreign", ["directory", "directory/leader", "link"])
+@pytest.mark.parametrize("ending", ["", "/"])
+def test_client_socket_ignores_another_users_runtime_directory(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, foreign: str, ending: str
+) -> None:
+    """Root inherits the variable through `su`. The commands and the library share this lookup."""
+    monkeypatch.setattr(paths, "SYSTEM_RUNTIME_DIR", str(tmp_path))
+    (tmp_path / "directory/leader").mkdir(parents=True)
+    (tmp_path / "link").symlink_to("directory")
+    environ = {"XDG_RUNTIME_DIR": f"{tmp_path}/link{ending}"}
+    assert paths.client_socket(environ).startswith(f"{tmp_path}/link/")
+    os.lchown(tmp_path / foreign, NOBODY, NOBODY)
+    assert paths.client_socket(environ) == f"{tmp_path}/leader.sock"
+
+
+def test_client_socket_ignores_a_missing_runtime_directory(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It appears when its user logs in, and a client of the library keeps its path."""
+    monkeypatch.setattr(paths, "SYSTEM_RUNTIME_DIR", str(tmp_path))
+    assert paths.client_socket({"XDG_RUNTIME_DIR": f"{tmp_path}/1000"}) == f"{tmp_path}/leader.sock"
 
 
 def test_state_directory_follows_precedence_order() -> None:
