@@ -207,10 +207,15 @@ def parse_response(data: bytes) -> tuple[int, dict[str, str], bytes]:
     head, separator, body = data.partition(b"\r\n\r\n")
     if not separator:
         raise ConnectionResetError
-    first, *lines = head.decode("latin-1").split("\r\n")
+    first, *lines = map(replace_unprintable, head.decode("latin-1").split("\r\n"))
     _, status, *_ = first.split(" ")
     pairs = (line.partition(":") for line in lines)
     return int(status), {name.lower(): value.strip() for name, _, value in pairs}, body
+
+
+def replace_unprintable(line: str) -> str:
+    """Replace a header's control characters, with which the agent's account could control root's terminal."""
+    return line if line.isprintable() else "".join(char if char.isprintable() else "?" for char in line)
 
 
 def evaluate_response(

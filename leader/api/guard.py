@@ -8,6 +8,7 @@ import json
 import socket
 from collections.abc import Callable
 
+from leader.base.sanitize import printable
 from leader.errors import AgentUnreachable
 from leader.fastpath import build_request, connect, parse_response, quote, remaining_timeout_s
 
@@ -57,14 +58,15 @@ def parse_greeting(received: bytes) -> tuple[HandoverGuardGreeting, bytes] | Non
         return None
     event = json.loads(first)
     try:
-        return HandoverGuardGreeting(str(event["cluster"]), str(event["node"]), int(event["lease_ms"])), rest
+        cluster, node = printable(str(event["cluster"])), printable(str(event["node"]))
+        return HandoverGuardGreeting(cluster, node, int(event["lease_ms"])), rest
     except (KeyError, TypeError) as error:
         raise ValueError(event.get("error", error) if isinstance(event, dict) else error) from error
 
 
 def guard_error(path: str, error: Exception) -> AgentUnreachable:
     """Build the error for a failure to register a job with the agent at the socket `path`."""
-    return AgentUnreachable(f"the agent at {path} accepts no job ({error}): see its log")
+    return AgentUnreachable(f"the agent at {path} accepts no job ({printable(str(error))}): see its log")
 
 
 class HandoverGuardConnection:

@@ -9,6 +9,7 @@ import contextlib
 import io
 import json
 import os
+import re
 import socket
 import weakref
 from collections.abc import Iterator, Mapping
@@ -17,6 +18,7 @@ from typing import Any
 
 from leader.base.clock import MILLISECOND_NS, now_ns
 from leader.base.immutable import immutable
+from leader.base.sanitize import escape_control_characters
 from leader.base.snapshot import LeadershipStatus
 from leader.errors import AgentUnreachable, Refused, UnknownElection, UsageError
 from leader.fastpath import (
@@ -33,6 +35,9 @@ READ_BYTES = 65_536
 OK, BAD_REQUEST, FORBIDDEN, NOT_FOUND, CONFLICT = 200, 400, 403, 404, 409
 REQUIRED = {field.name for field in fields(LeadershipStatus) if field.default is MISSING}
 """Fields that every agent sends, including one that has not restarted since an upgrade."""
+
+CONTROL_ESCAPE = re.compile(r"\\(?:[bfr]|u(?:00[0189]|007[fF]|202[a-eA-E]|206|[dD][cC][89]))")
+"""Matches each JSON escape of a character that `escape_control_characters` replaces."""
 
 _parent_only: "weakref.WeakSet[socket.socket | io.FileIO]" = weakref.WeakSet()
 """The library's sockets and lock files, which a forked child must not keep open."""
@@ -207,15 +212,32 @@ def decode_leadership(content: Mapping[str, Any], sent_ns: int, socket_path: str
 
 
 def parse_json_object(body: bytes) -> dict[str, Any]:
-    """Parse a response body as a JSON object.
+    """Parse a response body as a JSON object, and escape the control characters in its strings.
+
+    Root's commands print these strings, and the agent's account must not control root's terminal.
 
     Raises:
         ValueError: the body is not a JSON object.
     """
-    content = json.loads(body)
+    text = body.decode()
+    content = json.loads(text)
     if not isinstance(content, dict):
         raise ValueError("not a JSON object")  # noqa: TRY004 - the same error as for invalid JSON
-    return content
+    if text.isascii() and "\x7f" not in text and not CONTROL_ESCAPE.search(text):
+        return content  # visiting every string would slow down a response with thousands of jobs
+    return _escape_object(content)
+
+
+def _escape_object(content: dict[str, Any]) -> dict[str, Any]:
+    return {escape_control_characters(key): _escape_value(value) for key, value in content.items()}
+
+
+def _escape_value(value: object) -> object:
+    if isinstance(value, str):
+        return escape_control_characters(value)
+    if isinstance(value, list):
+        return list(map(_escape_value, value))
+    return _escape_object(value) if isinstance(value, dict) else value
 
 
 def check_query_response(status: int, content: dict[str, Any], socket_path: str) -> dict[str, Any]:

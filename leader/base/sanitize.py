@@ -35,3 +35,23 @@ def printable(text: str, max_length: int | None = None) -> str:
     if text.isprintable():
         return text
     return "".join(char if is_printable(char) else "?" for char in text)
+
+
+def name_argument(name: str) -> str:
+    """Return a valid name as the last argument of a recommended command, where it is never an option."""
+    return f"-- {name}" if name.startswith("-") else name
+
+
+CONTROL_CODES = (
+    *(code for code in range(0x20) if chr(code) not in "\n\t"),
+    *range(0x7F, 0xA0),
+    *range(0xDC80, 0xDCA0),  # Python can print these surrogates as the bytes 0x80 to 0x9F
+    *range(0x202A, 0x202F),  # these and the next reorder the displayed text
+    *range(0x2066, 0x206A),
+)
+_CONTROL_ESCAPES = {code: ascii(chr(code))[1:-1] for code in CONTROL_CODES}
+
+
+def escape_control_characters(text: str) -> str:
+    """Replace each control character with its backslash escape, except tabs and line breaks."""
+    return text if text.isprintable() else text.translate(_CONTROL_ESCAPES)

@@ -1,0 +1,108 @@
+"""Root's commands against a fake agent, as the agent's account could run one."""
+
+import json
+import re
+import socket
+import subprocess
+import sys
+from collections.abc import Iterator
+from dataclasses import asdict
+from pathlib import Path
+
+import pytest
+
+from leader.api.guard import guard_error, parse_greeting
+from leader.api.transport import parse_json_object
+from leader.base.sanitize import CONTROL_CODES
+from leader.model.job_status import JobRunSummary
+from tests.support.agents import short_directory
+from tests.support.fake_server import fake_unix_server
+from tests.support.polling import WAIT_TIMEOUT_S
+
+ATTACK = "start\x1b]0;title\x07\x1b[2J\r\x08\x7f\x9b31m\udcc2\udc9b\u202eend"
+HEADER_ATTACK = "start\x1b[2J\r\x08\x7f\x9b31mend"
+RUN = asdict(JobRunSummary("r1", "failed", ATTACK, 1, 0, 5, 1, manual=False))
+LEADERSHIP = {"election": "default", "leader": False, "term": 1, "remaining_ms": 0, "cluster": "c"}
+DOCUMENT = {
+    **LEADERSHIP,
+    **dict.fromkeys(("node", "holder", "successor", "warning", "running", "text"), ATTACK),
+    "job": "report",
+    "run": RUN,
+    "truncated": False,
+    "is_last_failure": True,
+}
+"""Has the fields of several responses, because clients ignore the others."""
+
+
+@pytest.fixture
+def path() -> Iterator[Path]:
+    """Provide the path of the agent's socket."""
+    with short_directory() as directory:
+        yield directory / "leader.sock"
+
+
+def output_of(path: Path, command: str, status: int, document: object) -> bytes:
+    """Run a command against an agent that gives one response to every request, and return all it printed."""
+    names = ("Node", "Holder", "Error")
+    headers = "".join(f"Leader-{name}: {HEADER_ATTACK}\r\n" for name in names)
+    response = f"HTTP/1.0 {status} X\r\n{headers}Leader-Remaining-Ms: 0\r\n\r\n{json.dumps(document)}\n"
+
+    def respond(connection: socket.socket) -> None:
+        connection.recv(4096)
+        connection.sendall(response.encode("latin-1"))
+
+    with fake_unix_server(path, respond):
+        done = subprocess.run(
+            [sys.executable, "-Xutf8", "-m", "leader", *command.split()],
+            env={"LEADER_SOCKET": str(path)},
+            capture_output=True,
+            timeout=WAIT_TIMEOUT_S,
+            check=False,
+        )
+    return done.stdout + done.stderr
+
+
+@pytest.mark.parametrize(
+    ("command", "status", "document"),
+    [
+        ("job logs report", 200, DOCUMENT),
+        ("step-down --drain", 200, DOCUMENT | {"holder": "other" + ATTACK}),
+        ("pause", 200, DOCUMENT),
+        ("is-leader --verbose", 503, {}),
+        ("once report -- true", 403, {}),
+    ],
+    ids=lambda value: value if isinstance(value, str) else "",
+)
+def test_command_prints_no_control_character_from_the_agent(
+    path: Path, command: str, status: int, document: object
+) -> None:
+    """The rest of the text is shown."""
+    output = output_of(path, command, status, document)
+    assert re.search(b"start.*end", output)
+    assert b"\x9b" not in output
+    assert output.decode(errors="replace").replace("\n", "").isprintable()
+
+
+def test_job_logs_prints_an_honest_agents_output_unchanged(path: Path) -> None:
+    """The agent has escaped it already, and scripts may parse it."""
+    text = "a\tb\n\\x1b[31m \u00e9\u00a0\U0001f480\n"
+    output = output_of(path, "job logs report", 200, DOCUMENT | {"text": text})
+    assert output.startswith(text.encode())
+
+
+@pytest.mark.parametrize("ensure_ascii", [True, False])
+def test_every_control_character_in_a_response_is_escaped(*, ensure_ascii: bool) -> None:
+    """All commands parse their responses with this function. Keys and nested values count too."""
+    for char in map(chr, CONTROL_CODES):
+        is_surrogate = char >= "\ud800"  # it has no UTF-8 form
+        text = json.dumps({char: [{"a": char}, 1]}, ensure_ascii=ensure_ascii or is_surrogate)
+        escape = ascii(char)[1:-1]
+        assert parse_json_object(text.encode()) == {escape: [{"a": escape}, 1]}
+        assert parse_json_object(f'{{"a": "\\u{ord(char):04X}"}}'.encode()) == {"a": escape}
+
+
+def test_guard_greeting_gives_no_control_character() -> None:
+    """`leader run` prints the node's name and the agent's error."""
+    event = json.dumps({"cluster": ATTACK, "node": ATTACK, "lease_ms": 1000})
+    greeting, _ = parse_greeting(f"HTTP/1.0 200 OK\r\n\r\n{event}\n".encode())
+    assert f"{greeting.cluster}{greeting.node}{guard_error('s', ValueError(ATTACK))}".isprintable()
