@@ -1,6 +1,7 @@
 """The stored formats of alerts, as tables of shared records. Decoders get untrusted data."""
 
 import json
+import re
 from collections.abc import Iterable
 from dataclasses import asdict, replace
 from itertools import chain
@@ -20,6 +21,14 @@ from leader.records.store import SharedRecordStore
 MAX_FIELD_CHARS = 1200
 MAX_ALERT_CHARS = 72_000
 MAX_FAILURES_PER_NODE, MAX_ERROR_CHARS, MAX_FAILURES_CHARS = 10, 300, 50_000
+KNOWN_COMMAND = re.compile(
+    r"journalctl -u leader"
+    r"|leader (?:status|doctor|history|jobs|config (?:check|show|test-alert))"
+    r"|leader (?:jobs|job logs) (?:-- -|(?!-))[\w.-]*"
+    r"|leader quorum(?: --ssh USER@[\w.-]+)+(?: \.\.\.)?",
+    re.ASCII,
+)
+"""The commands that a stored alert may recommend: all that a `Problem` can have."""
 
 
 class SplitAlertTable:
@@ -72,6 +81,9 @@ def _decode_alert(document: dict[str, Any]) -> Alert:
         for receiver, (episode, run, final, at) in list(document["deliveries"].items())[:MAX_DELIVERIES]
     }
     problem = Problem.from_json(document["problem"])
+    if not KNOWN_COMMAND.fullmatch(problem.command):
+        # Anyone with the Redis password can store an alert, and its reader may paste the command as root.
+        problem = replace(problem, command="")
     if problem.run:
         require_name(problem.run)
     if problem.at_ms < 0 or len(json.dumps(asdict(problem))) > MAX_ALERT_CHARS // 2:  # room for deliveries

@@ -14,7 +14,7 @@ from leader.api.job_control import (
 )
 from leader.api.queries import ReadOnlyAgentClient
 from leader.base.clock import wall_ms
-from leader.base.sanitize import MAX_NAME_LENGTH, printable
+from leader.base.sanitize import MAX_NAME_LENGTH, name_argument, printable
 from leader.base.snapshot import ClusterStatusView
 from leader.cli.crontab_commands import read_commands
 from leader.cli.output import show, show_json
@@ -136,4 +136,5 @@ def _details(
         if lines := trend_lines(displayed_days(trends, job.status.election), job.now_ms):
             yield from (BLANK, *lines)
         if job.status.has_output:
-            yield from (BLANK, cell(f"output of the last failure: leader job logs {job.status.job}"))
+            command = f"leader job logs {name_argument(job.status.job)}"
+            yield from (BLANK, cell(f"output of the last failure: {command}"))

@@ -1,6 +1,7 @@
 """Rules for crontab content that cron ignores or misreads."""
 
 import re
+import shlex
 import stat
 from collections.abc import Iterator
 from pathlib import PurePath
@@ -51,12 +52,11 @@ def check_permissions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     mode = stat.S_IMODE(crontab.file.st_mode)
     impact = f"{cron.name} ignores such a system crontab"
     if mode & cron.forbidden_mode:
-        severity, remedy = CRITICAL if is_installed else WARNING, f"chmod 644 {crontab.name}"
+        severity, remedy = CRITICAL if is_installed else WARNING, f"chmod 644 {shlex.quote(crontab.name)}"
         yield CrontabProblem(severity, "crontab-permissions", 0, f"its mode is {mode:o}", impact, remedy)
     elif crontab.file.st_uid != 0 and is_installed:
-        yield CrontabProblem(
-            CRITICAL, "crontab-permissions", 0, "root does not own it", impact, f"chown root {crontab.name}"
-        )
+        remedy = f"chown root {shlex.quote(crontab.name)}"
+        yield CrontabProblem(CRITICAL, "crontab-permissions", 0, "root does not own it", impact, remedy)
 
 
 def check_spool_permissions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
@@ -67,7 +67,8 @@ def check_spool_permissions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     mode = stat.S_IMODE(crontab.file.st_mode)
     if cron.spool_mode and mode != cron.spool_mode:
         impact = f"{cron.name} ignores a user's crontab unless its mode is {cron.spool_mode:o}"
-        remedy = f"install it with crontab(1): crontab -u {PurePath(crontab.name).name} {crontab.name}"
+        command = shlex.join(["crontab", "-u", PurePath(crontab.name).name, crontab.name])
+        remedy = f"install it with crontab(1): {command}"
         yield CrontabProblem(CRITICAL, "crontab-permissions", 0, f"its mode is {mode:o}", impact, remedy)
 
 
@@ -241,7 +242,8 @@ def check_user(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         elif not crontab.host.is_user(entry.user):
             summary, impact = f"this machine has no user {entry.user!r}", crontab.error_impact
             edit = TextEdit(entry.user_at, entry.user_at + len(entry.user), "root")
-            reload = f" and then run touch {crontab.name}" if crontab.host.cron.caches_unknown_users else ""
+            touch = f"touch {shlex.quote(crontab.name)}"
+            reload = f" and then run {touch}" if crontab.host.cron.caches_unknown_users else ""
             remedy = f"add the user{reload}, or "
             yield CrontabProblem(
                 CRITICAL, "crontab-user-unknown", entry.number, summary, impact, remedy, (edit,)
@@ -254,7 +256,7 @@ def check_late_user(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
         summary = f"the user {entry.user!r} was created after cron had read this file"
         # Only a warning: if the user was deleted and created again, cron still runs the file.
         impact = f"unless the user existed before, {crontab.error_impact} until the file changes"
-        remedy = f"touch {crontab.name}"
+        remedy = f"touch {shlex.quote(crontab.name)}"
         yield CrontabProblem(WARNING, "crontab-user-unknown", entry.number, summary, impact, remedy)
 
 

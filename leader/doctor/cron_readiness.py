@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 
+from leader.base.sanitize import name_argument
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.membership.entry import NodeRegistryEntry
 from leader.model.cron_readiness import CronReadiness, cron_faults
@@ -24,7 +25,7 @@ def check_cron_readiness(entries: Iterable[NodeRegistryEntry]) -> Iterator[Docto
                     "leader-cron-not-ready",
                     fault.message,
                     "only the leader starts jobs, so no cron job of this election runs",
-                    f"{remedy}; or run `leader step-down {fault.election}` there",
+                    f"{remedy}; or run `leader step-down {name_argument(fault.election)}` there",
                 )
             else:
                 yield DoctorFinding(

@@ -1,5 +1,6 @@
 """Rules for the cluster's inventories, as returned by `GET /v1/inventory`."""
 
+import shlex
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
@@ -77,7 +78,7 @@ def _incomplete(nodes: str, issue: CrontabIssue, *, uses_cron: bool) -> DoctorFi
         "missed runs of the unlisted lines cause no hand-over and no alert"
         if issue.code in LOCAL_SCAN_ERRORS
         else "missing lines and missed runs there cause no hand-over and no alert",
-        remedy.format(file=issue.file),
+        remedy.format(file=shlex.quote(issue.file)),  # anyone with the Redis password can choose this name
     )
 
 

@@ -19,6 +19,7 @@ from typing import Protocol
 
 from leader.base.clock import MILLISECOND_NS, now_ns
 from leader.base.durations import format_duration
+from leader.base.sanitize import name_argument
 from leader.election.configuration import compatibility_key
 from leader.errors import LeaderError, Refused
 from leader.membership.client import forget_on_server
@@ -149,7 +150,7 @@ class QuorumChangeExecutor:
         for node in sorted(state.generations.keys() - accounted_for):
             raise Refused(
                 f"node {node} is down and would miss the change: start it, or if it is gone for good, "
-                f"add `--forget {node}` or run `leader forget {node}`"
+                f"add `--forget {node}` or run `leader forget {name_argument(node)}`"
             )
         if not state.generations.keys() & set(forget):
             return state

@@ -11,6 +11,7 @@ from leader.base.clock import MILLISECOND_NS, now_ns, wall_ms
 from leader.base.durations import format_duration
 from leader.base.immutable import immutable
 from leader.base.plurals import format_server_share
+from leader.base.sanitize import name_argument
 from leader.config.model import Config
 from leader.election.configuration import compatibility_key, quorum_voters
 from leader.election.heartbeat import HeartbeatSender
@@ -105,7 +106,7 @@ def change_blockers(
         if entry.generation != own.generation:
             found.append(
                 f"node {node} runs generation {entry.generation}{_remedy(entry.generation, own.generation)}, "
-                f"or if it is gone for good, `leader forget {node}`"
+                f"or if it is gone for good, `leader forget {name_argument(node)}`"
             )
     return found or _old_claim_blockers(own, voters, nodes, wall_ms)
 

@@ -59,7 +59,10 @@ class RedisProblemKind(StrEnum):
 
 @immutable
 class RedisErrorMessageRule:
-    """A rule that maps Redis errors matching `pattern` to a problem category and a user-facing message."""
+    """A rule that maps Redis errors matching `pattern` to a problem category and a user-facing message.
+
+    The message may put a group of the pattern into a recommended command, so a group matches only a name.
+    """
 
     kind: RedisProblemKind
     pattern: str
@@ -81,19 +84,19 @@ _A_REPLICA = (
 ERROR_REPLY_RULES: tuple[RedisErrorMessageRule, ...] = (
     RedisErrorMessageRule(
         RedisProblemKind.KEY,
-        r"LEADERKEY wrongtype (?P<key>\S+)",
+        r"LEADERKEY wrongtype (?P<key>[\w.:-]+)",
         "Redis server {name} has another program's data under the key {key}; move that program elsewhere, "
         "then remove it with: DEL {key}",
     ),
     RedisErrorMessageRule(
         RedisProblemKind.KEY,
-        r"LEADERKEY unreadable (?P<key>\S+)",
+        r"LEADERKEY unreadable (?P<key>[\w.:-]+)",
         "Redis server {name} has data under the key {key} that leader did not write; "
         "find out which program did, then remove it with: DEL {key}",
     ),
     RedisErrorMessageRule(
         RedisProblemKind.KEY,
-        r"LEADERKEY newer (?P<key>\S+)",
+        r"LEADERKEY newer (?P<key>[\w.:-]+)",
         "Redis server {name} has a record from a newer version of leader under {key}; upgrade this node",
     ),
     RedisErrorMessageRule(
@@ -103,7 +106,7 @@ ERROR_REPLY_RULES: tuple[RedisErrorMessageRule, ...] = (
     ),
     RedisErrorMessageRule(
         RedisProblemKind.NO_PERMISSION,
-        r"no permissions to run the '(?P<command>[^']+)' command",
+        r"no permissions to run the '(?P<command>[\w|-]+)' command",
         _NOT_ALLOWED + "run {COMMAND}" + _GRANT + "+{command}",
     ),
     RedisErrorMessageRule(

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from leader.base.sanitize import printable
+from leader.base.sanitize import name_argument, printable
 from leader.tui.job_list import summarize_jobs
 from leader.tui.job_trend import displayed_days
 from leader.tui.jobs import crontab_line_details, job_state_lines, run_table
@@ -26,8 +26,7 @@ def job_page(data: WebPageData, query: WebPageQuery) -> Iterator[Html]:
         for line in status.lines:
             yield from (styled("p", detail) for detail in crontab_line_details(line))
         if status.has_output:
-            # A name that starts with a dash would be read as an option.
-            command = f"leader job logs {'-- ' if status.job.startswith('-') else ''}{printable(status.job)}"
+            command = f"leader job logs {name_argument(printable(status.job))}"
             yield element("p", "output of the last failure: ", element("code", command))
         days = displayed_days(data.trends, status.election)
         charts = duration_chart(job, data.run_notes.attempts), trend_chart(days, job.now_ms)

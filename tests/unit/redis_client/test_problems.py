@@ -92,6 +92,19 @@ def test_missing_permission_message_includes_acl_rule(text: str, rule: str) -> N
     assert explain_error_reply(TCP_CONTEXT, text).message.endswith(rule)
 
 
+@pytest.mark.parametrize(
+    "text",
+    [
+        "ERR LEADERKEY wrongtype a;$(reboot)",
+        "ERR LEADERKEY unreadable a;$(reboot)",
+        "NOPERM this user has no permissions to run the 'get nopass $(reboot)' command",
+    ],
+)
+def test_error_reply_puts_only_a_name_into_a_recommended_command(text: str) -> None:
+    """A hostile server chooses the reply."""
+    assert "reboot" not in explain_error_reply(TCP_CONTEXT, text).message
+
+
 def test_foreign_key_message_includes_del_command() -> None:
     """The key's name comes from the script's error."""
     sentence = explain_error_reply(

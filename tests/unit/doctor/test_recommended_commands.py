@@ -1,0 +1,110 @@
+"""An administrator may paste a recommended command into root's shell, so no stored text can alter it."""
+
+import json
+import re
+import shlex
+from dataclasses import asdict
+from pathlib import Path
+
+import pytest
+
+import leader
+from leader.alerts.notification_policy import Alert
+from leader.alerts.records import ALERT_SCHEMA
+from leader.doctor.cron_readiness import check_cron_readiness
+from leader.doctor.crontab import check_file
+from leader.doctor.inventory import check_inventories
+from leader.membership.entry import NodeRegistryEntry
+from leader.model.cron_readiness import CronHandoverBlockReason, CronReadiness, CronReadinessReport
+from leader.model.inventory import CronGuardCommand, IncompleteScanReason
+from leader.problems.model import Problem, ProblemKind
+from tests.unit.doctor.crontab_cases import EVERY, HOST, ONCE
+
+HOSTILE = "/etc/cron.d/a; reboot `reboot` $(reboot) 'b' \"c\" {file}"
+
+
+def recommended_words(line: object = None, error: object = None) -> list[str]:
+    """Return the words of the command that the doctor recommends for a published inventory."""
+    inventory = {"lines": [line] if line else [], "scan_errors": [error] if error else []}
+    document = {"inventories": {"d": inventory}, "nodes": [{"name": "a", "inventory": "d"}]}
+    (finding,) = check_inventories(document)
+    return shlex.split(finding.remedy.partition(": ")[2])
+
+
+def test_published_file_name_is_one_quoted_argument() -> None:
+    """Anyone with the Redis password can publish an inventory."""
+    error = {"code": IncompleteScanReason.MALFORMED, "file": HOSTILE, "number": 1}
+    assert recommended_words(error=error) == ["leader", "doctor", "--crontab", HOSTILE]
+
+
+def test_published_user_name_is_one_quoted_argument() -> None:
+    """The argument is a list of that one user."""
+    line = {
+        "guard": CronGuardCommand.IS_LEADER,
+        "may_claim": False,
+        "user": HOSTILE,
+        "file": "f",
+        "number": 1,
+    }
+    *command, users = recommended_words(line=line)
+    assert (command, json.loads(users)) == (["leader", "config", "set", "jobs.users", "--add"], [HOSTILE])
+
+
+def test_published_election_name_is_not_an_option() -> None:
+    """A valid name may begin with a dash."""
+    report = CronReadinessReport(CronReadiness.NO_DAEMON, True, CronHandoverBlockReason.OPERATOR)
+    entry = NodeRegistryEntry("a", "1", 1, 0, "i", True, True, readiness={"--force": report})
+    (finding,) = check_cron_readiness([entry])
+    assert "`leader step-down -- --force`" in finding.remedy
+
+
+def test_crontab_file_name_is_one_quoted_argument(tmp_path: Path) -> None:
+    """A deploy may have chosen the name."""
+    path = tmp_path / "a; reboot/cron.d/jobs"
+    path.parent.mkdir(parents=True)
+    path.write_text(ONCE + EVERY + "root job >log\n")
+    path.chmod(0o666)
+    (finding,) = check_file(str(path), (), HOST)
+    assert shlex.split(finding.remedy) == ["chmod", "644", str(path)]
+
+
+def stored_command(command: str) -> str:
+    """Return the command of an alert after it was stored and read again."""
+    alert = Alert(Problem(ProblemKind.FAILED, "report failed", command=command), 0)
+    return ALERT_SCHEMA.decode(json.loads(json.dumps(asdict(alert)))).problem.command
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "reboot",
+        "leader doctor; reboot",
+        "leader doctor\nreboot",
+        "leader jobs $(reboot)",
+        "leader jobs --socket",
+        "leader run -- reboot",
+        "leader config set jobs.on_trouble reboot",
+        "leader quorum --ssh USER@a --set evil",
+    ],
+)
+def test_stored_alert_loses_an_unknown_command(command: str) -> None:
+    """The alert is still sent."""
+    assert stored_command(command) == ""
+
+
+def test_stored_alert_keeps_the_command_of_every_problem() -> None:
+    """A rule with a new fixed command fails this test until `KNOWN_COMMAND` has it."""
+    package = Path(leader.__file__).parent
+    source = "".join(
+        path.read_text() for name in ("problems", "alerts") for path in package.glob(f"{name}/*.py")
+    )
+    fixed = set(re.findall(r'\bcommand="([^"]+)"', source))
+    assert "leader history" in fixed
+    others = ["leader status", "leader config test-alert", "leader jobs a.b_c-1", "leader job logs -- -a"]
+    for command in [
+        *fixed,
+        *others,
+        "leader quorum --ssh USER@a",
+        "leader quorum --ssh USER@a --ssh USER@b ...",
+    ]:
+        assert stored_command(command) == command
