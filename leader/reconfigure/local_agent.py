@@ -63,12 +63,20 @@ def reload_agent() -> None:
         with socket.socket(socket.AF_UNIX) as connection:
             connection.settimeout(TIMEOUT_S)
             connection.connect(client_socket(os.environ))
-            pid = read_peer_credentials(connection).pid
-        if not pid:
+            peer = read_peer_credentials(connection)
+        if not peer.pid:
             raise Refused("the agent runs in another container: run this command there")
-        os.kill(pid, signal.SIGHUP)
+        # The socket can outlive its creator, whose process ID may now be that of another user's process.
+        if _effective_uid(peer.pid) != peer.uid:
+            raise Refused("the process that created the agent's socket has exited: restart the agent")
+        os.kill(peer.pid, signal.SIGHUP)
     except OSError as error:
         raise Refused(f"the agent cannot be reloaded ({error.strerror}): run this again as root") from None
+
+
+def _effective_uid(pid: int) -> int:
+    """Return the effective user ID of a process. Source: proc_pid_status(5)."""
+    return int(Path(f"/proc/{pid}/status").read_bytes().partition(b"\nUid:")[2].split()[1])
 
 
 def reload_and_wait(lease_ms: int) -> bool:

@@ -1,14 +1,16 @@
 """Both sides of `POST /v1/reload`, in the cases that a healthy agent and root do not produce."""
 
 import os
+import signal
 import socket
+import subprocess
 from pathlib import Path
 
 import pytest
 
 from leader.agent.reload_route import register_reload_route
 from leader.config.load import from_document
-from leader.errors import AgentUnreachable
+from leader.errors import AgentUnreachable, Refused
 from leader.reconfigure import local_agent
 from leader.server.http import HttpRequest
 from leader.server.peers import PeerCredentials
@@ -45,6 +47,25 @@ def test_older_agent_gets_sighup(path: Path, monkeypatch: pytest.MonkeyPatch) ->
     with fake_unix_server(path, b"HTTP/1.1 404 Not Found\r\n\r\n{}"):
         assert local_agent.reload_and_wait(lease_ms=1000) is False
     assert signals == ["SIGHUP"]
+
+
+@pytest.mark.parametrize(
+    ("uid", "expected"), [(os.geteuid(), signal.SIGHUP), (os.geteuid() + 1, signal.SIGKILL)]
+)
+def test_sighup_reaches_only_a_process_of_the_sockets_user(
+    path: Path, monkeypatch: pytest.MonkeyPatch, uid: int, expected: int
+) -> None:
+    """The agent's account can keep a socket open until another process has the ID of its creator."""
+    with socket.socket(socket.AF_UNIX) as listening, subprocess.Popen(["sleep", "600"]) as process:
+        listening.bind(str(path))
+        listening.listen()
+        peer = PeerCredentials(pid=process.pid, uid=uid, gid=0, groups=frozenset())
+        monkeypatch.setattr(local_agent, "read_peer_credentials", lambda _connection: peer)
+        try:
+            local_agent.reload_agent()
+        except Refused:
+            process.kill()
+    assert process.returncode == -expected
 
 
 def test_agent_that_exits_during_the_reload_is_reported(path: Path) -> None:
