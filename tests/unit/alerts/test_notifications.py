@@ -3,6 +3,7 @@
 import json
 import subprocess
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
@@ -136,3 +137,15 @@ def test_resolved_message_omits_the_advice(kind: str, message: str, expected: st
     assert format_line(Notification(alert, True, False)) == message
     resolved = replace(alert, resolution=AlertResolution.RECOVERED)
     assert format_line(Notification(resolved, False, True)) == f"resolved: {expected}"
+
+
+async def test_stored_alert_reaches_its_command_only_as_data(tmp_path: Path) -> None:
+    """Anyone with the Redis password can write an alert, and an operator chooses a job's name."""
+    marker, received = tmp_path / "marker", tmp_path / "received"
+    attack = f"'; touch {marker}; '\"; touch {marker}; \" $(touch {marker})"
+    forged = Alert(replace(FAILED, message=attack, location=attack), 0)
+    alert = ALERT_SCHEMA.decode(ALERT_SCHEMA.encode(forged))
+    runner = AlertCommandRunner(f'echo "$LEADER_TEXT" $LEADER_SUMMARY >{received}', {})
+    assert await runner.send(build_message([Notification(alert, True, False)])) == ""
+    assert attack in received.read_text()
+    assert not marker.exists()

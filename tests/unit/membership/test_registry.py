@@ -7,7 +7,8 @@ import pytest
 
 from leader.election.rules.calls import RawNodeRegistryEntry
 from leader.election.rules.events import NS_PER_MS
-from leader.membership.entry import NodeRegistryEntry, decode, encode
+from leader.membership.entry import MAX_PATH_CHARS, MAX_PRIORITY, NodeRegistryEntry, decode, encode
+from leader.membership.reader import MAX_NODES, read_index
 from leader.membership.registry import NodeRegistry
 from leader.node.own_entry import stable_seconds
 
@@ -39,6 +40,32 @@ INFINITE_PRIORITY = encode(ENTRY).replace("50", "1e999")
 def test_malformed_registry_entry_is_ignored(text: str) -> None:
     """An entry in another version's format does no harm."""
     assert decode("b", text) is None
+
+
+def test_entry_with_a_priority_above_the_max_is_ignored() -> None:
+    """It would outrank every correctly configured node."""
+    assert decode("b", encode(replace(ENTRY, priorities={"default": MAX_PRIORITY})))
+    assert decode("b", encode(replace(ENTRY, priorities={"default": MAX_PRIORITY + 1}))) is None
+
+
+def test_text_of_an_entry_is_shortened_and_made_printable() -> None:
+    """Every node shows it in its status and its log."""
+    text = "\x1b[2J" * 5000
+    forged = replace(
+        ENTRY, version=text, incarnation=text, reason=text, roles={"default": text}, features=(text,)
+    )
+    entry = decode("b", encode(replace(forged, processes={text: text})))
+    texts = [entry.version, entry.incarnation, entry.reason, *entry.roles.values(), *entry.features]
+    for value in (*texts, *entry.processes, *entry.processes.values()):
+        assert value.isprintable()
+        assert len(value) <= MAX_PATH_CHARS
+
+
+def test_registry_index_has_a_max_size_and_only_valid_names() -> None:
+    """A node's name appears in recommended commands."""
+    names = ["a; reboot", *(f"node{number}" for number in range(MAX_NODES + 1))]
+    index = read_index([field for name in names for field in (name, "1000:digest")], 1000)
+    assert [name for name, _, _ in index.entries] == names[1:-1]
 
 
 def test_registry_uses_most_recent_entry_of_a_node() -> None:
