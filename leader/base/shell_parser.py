@@ -184,8 +184,10 @@ def _segment_end(text: str, offset: int, depth: int) -> int:
         end = text.find("'" if character == "'" else "}", offset + 1) + 1
     elif character == "`":
         end = _offset_after(BACKTICKS, text, offset)
+    elif character == "\\":
+        end = min(offset + 2, len(text))  # at the end of the line, it escapes nothing
     else:
-        return offset + 2 if character == "\\" else max(offset + 1, _offset_after(PLAIN, text, offset))
+        end = max(offset + 1, _offset_after(PLAIN, text, offset))
     if end <= offset:
         raise ShellSyntaxError(f"{character} is not closed")
     return end

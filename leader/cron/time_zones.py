@@ -38,7 +38,12 @@ def machine_zone(root: Path, variable: str | None) -> TimeZone:
 
 def named_zone(name: str) -> TimeZone | None:
     """Return the time zone for a `CRON_TZ` value such as `Europe/Paris`; None if it is not a zone name."""
-    return _expand(name, name) if ZONE_NAME.fullmatch(name) else None
+    if not ZONE_NAME.fullmatch(name):
+        return None
+    zone = _expand(name, name)
+    offsets_ms = zone.offset_ms, *(offset_ms for _, offset_ms in zone.changes)
+    # The C library accepts offsets of more than a day, but no reader of an inventory does.
+    return zone if max(map(abs, offsets_ms)) <= DAY_S * 1000 else None
 
 
 @cache
