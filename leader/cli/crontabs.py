@@ -5,11 +5,12 @@ Each `leader` call is validated by that command's own parser.
 
 import os
 import re
+import resource
 import shutil
 import subprocess
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any
 
 import typer
@@ -17,6 +18,7 @@ import typer
 from leader.base.clock import wall_ms
 from leader.base.paths import choose_client_socket
 from leader.cli.app import build, format_usage_error
+from leader.cli.crontab_files import check_files, read_file, unchecked_finding
 from leader.cli.host_facts import listener_credentials
 from leader.config.model import Config
 from leader.cron.clock_change import skipped_minutes
@@ -25,13 +27,12 @@ from leader.cron.guarded_lines import LeaderCommandArguments
 from leader.cron.host import local_host, may_claim_jobs
 from leader.cron.parser import CronHostEnvironment
 from leader.cron.resolve import resolve_call
-from leader.doctor import DoctorFinding, FindingSeverity
-from leader.doctor.crontab import check_file
+from leader.doctor import DoctorFinding
 from leader.errors import UsageError
 from leader.jobs.crontab_shell import current_user
 from leader.jobs.options import parse_duration_option
 
-SHELL_TIMEOUT_S = 5.0
+SHELL_TIMEOUT_S, MAX_SHELL_CPU_S = 5.0, 1
 NOBODY_ID = 65_534
 ERROR_PREFIX = re.compile(r"^.*?: (?:line )?\d+: ")
 """The prefix of a shell's error message: its name and a line number."""
@@ -49,8 +50,9 @@ def check_crontabs(paths: Iterable[str], config: Config | None, socket: str) -> 
         UsageError: a file cannot be read.
     """
     host = doctor_host(config, socket)
-    elections = tuple(config.elections) if config else ()
-    return [finding for path in paths for finding in check_file(path, elections, host)]
+    return list(
+        check_files([read_file(path, host) for path in paths], config.elections if config else (), host)
+    )
 
 
 def check_installed_crontabs(paths: Iterable[str], config: Config | None, socket: str) -> list[DoctorFinding]:
@@ -60,21 +62,14 @@ def check_installed_crontabs(paths: Iterable[str], config: Config | None, socket
     """
     is_stopped = CronDaemonMonitor().is_running() is False and not has_unknown_scheduler()
     host = replace(doctor_host(config, socket), is_cron_stopped=is_stopped)
-    findings = []
+    files, findings = [], []
     for path in paths:
         try:
-            findings += check_file(path, config.elections if config else (), host)
+            files.append(read_file(path, host))
         except UsageError as error:
-            summary, remedy = (
-                str(error).rpartition(": ")[0],
-                "make it readable, or split it into smaller files",
-            )
-            findings.append(
-                DoctorFinding(
-                    FindingSeverity.WARNING, "crontab-unreadable", summary, "it was not checked", remedy
-                )
-            )
-    return findings
+            remedy = "make it readable, or split it into smaller files"
+            findings.append(unchecked_finding(str(error).rpartition(": ")[0], remedy))
+    return [*findings, *check_files(files, config.elections if config else (), host)]
 
 
 def doctor_host(config: Config | None = None, socket: str = "") -> CronHostEnvironment:
@@ -95,7 +90,6 @@ def doctor_host(config: Config | None = None, socket: str = "") -> CronHostEnvir
         is_trusted=lambda user: user in ("root", current_user()) or is_permitted(user),
         socket=path if pid and is_alone else "",
         keeps_output=config is not None and config.jobs.keep_output,
-        jobs={},
         skipped_minutes=skipped_minutes(wall_ms() // 1000),
     )
 
@@ -120,8 +114,10 @@ def shell_syntax_error(shell: str, line: str) -> str:
             user=account,
             group=account,
             extra_groups=None if account is None else (),
+            # Some lines keep bash busy for hours, and it would outlive a caller that is killed meanwhile.
+            preexec_fn=partial(resource.setrlimit, resource.RLIMIT_CPU, (MAX_SHELL_CPU_S, MAX_SHELL_CPU_S)),
         )
-    except (OSError, ValueError, subprocess.TimeoutExpired):
+    except (OSError, ValueError, subprocess.SubprocessError):
         return ""
     message = process.stderr.decode(errors="replace").partition("\n")[0]
     return ERROR_PREFIX.sub("", message) if process.returncode else ""

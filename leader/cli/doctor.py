@@ -23,6 +23,7 @@ from leader.base.paths import choose_client_socket, may_exist
 from leader.base.plurals import format_count
 from leader.cli.config import as_service_user
 from leader.cli.control import SocketOption, make_client
+from leader.cli.crontab_files import find_crontabs
 from leader.cli.crontabs import check_crontabs, check_installed_crontabs
 from leader.cli.host_facts import collect_agent_facts, collect_host_facts, listener_credentials
 from leader.cli.output import show, show_json
@@ -31,7 +32,6 @@ from leader.config.keys import VARIABLES
 from leader.config.load import configuration_path, load
 from leader.config.model import Config
 from leader.config.rules import SUDO_ADVICE, describe_current_user
-from leader.cron.crontab_file import find_crontabs
 from leader.doctor import DoctorFinding, FindingSeverity, instances, needs_attention, nodes, this_node
 from leader.doctor.configuration import check_values
 from leader.doctor.inventory import check_command_differences, check_inventories

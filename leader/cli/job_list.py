@@ -16,9 +16,9 @@ from leader.api.queries import ReadOnlyAgentClient
 from leader.base.clock import wall_ms
 from leader.base.sanitize import MAX_NAME_LENGTH, name_argument, printable
 from leader.base.snapshot import ClusterStatusView
-from leader.cli.crontab_commands import read_commands
 from leader.cli.output import show, show_json
 from leader.cli.problems import fetch_problems
+from leader.cron.job_lines import read_commands
 from leader.errors import AgentUnreachable, Refused
 from leader.model.job_status import JobRunNotes, JobStatusReport, JobTrend
 from leader.model.mutes import describe_mutes

@@ -9,8 +9,8 @@ from leader.api.job_control import fetch_job_status
 from leader.base.clock import utc_iso
 from leader.base.sanitize import printable
 from leader.base.setting_commands import add_job_user_command
+from leader.cron.execution.manual_run import run_line
 from leader.cron.job_lines import LocalJobCrontabLine, read_job_lines
-from leader.cron.manual_run import run_line
 from leader.errors import LeaderError, Refused, UsageError
 from leader.jobs.claimed_run import UNDECIDED
 from leader.jobs.crontab_shell import current_user
@@ -36,7 +36,7 @@ def run_job(agent: Client, name: str, election: str | None, location: str, *, fo
         LeaderError: the job is unknown or ambiguous, or this user cannot run it on this node.
     """
     report = fetch_job_status(agent, name)
-    job = _select_job(report.jobs, election)
+    job = _select_job(report.jobs, name, election)
     options = [f"--{key}={value}" for key, value in (("election", election), ("line", location)) if value]
     command = shlex.join(["leader", "job", "run", name, *options])
     if not force and (refusal := _cluster_refusal(agent, report, job, command)):
@@ -63,9 +63,9 @@ def print_note(message: str) -> None:
     print(f"leader: {printable(message)}", file=sys.stderr, flush=True)
 
 
-def _select_job(jobs: tuple[JobStatus, ...], election: str | None) -> JobStatus:
-    name = jobs[0].job
-    scheduled = [job for job in jobs if job.lines]
+def _select_job(jobs: tuple[JobStatus, ...], name: str, election: str | None) -> JobStatus:
+    # The agent is less privileged than this command may be, so its response must not select another job.
+    scheduled = [job for job in jobs if job.job == name and job.lines]
     if not scheduled:
         raise Refused(
             f"{name} is in no crontab that the agents can read: "

@@ -8,8 +8,8 @@ Both travel on the socket at standard input, since a drop-in for all services ma
 """
 
 import json
+import math
 import os
-import resource
 import signal
 import sys
 from dataclasses import replace
@@ -23,18 +23,21 @@ from leader.cron.host import local_host, may_claim_jobs
 from leader.cron.scanner import CrontabScanner
 from leader.cron.time_zones import machine_zone
 from leader.doctor.crontab import critical_problems
-from leader.inventory.wire import encode_inventory
-from leader.model.inventory import SCAN_TIMEOUT_S, CrontabIssue, CrontabScanSettings, IncompleteScanReason
+from leader.inventory.wire import MAX_INVENTORY_BYTES, decode_inventory, encode_inventory
+from leader.model.inventory import (
+    SCAN_TIMEOUT_S,
+    CrontabInventory,
+    CrontabIssue,
+    CrontabScanSettings,
+    IncompleteScanReason,
+)
 
 MAX_REQUEST_CHARS = 1_000_000
-MAX_MEMORY_BYTES = 512 * 2**20
 
 
 def main() -> None:
     """Read the agent's request from the socket on standard input, scan the crontabs and send the result."""
     signal.alarm(SCAN_TIMEOUT_S)  # also if the agent is killed meanwhile
-    if resource.getrlimit(resource.RLIMIT_DATA)[0] == resource.RLIM_INFINITY:
-        resource.setrlimit(resource.RLIMIT_DATA, (MAX_MEMORY_BYTES, MAX_MEMORY_BYTES))
     try:
         request = CrontabScanSettings(**json.loads(sys.stdin.readline(MAX_REQUEST_CHARS)))
     except (ValueError, TypeError):
@@ -56,11 +59,17 @@ def scan(root: Path, request: CrontabScanSettings) -> str:
         root=root,
     )
     zone = machine_zone(root, cron_time_zone())
-    scanner = CrontabScanner(root, host, request.elections, zone, critical_problems)
+    scanner = CrontabScanner(root, host, request.elections, zone, critical_problems, size_share)
     if host.cron in (OTHER, SYSTEMD) or has_unknown_scheduler():
         scanner.errors.append(CrontabIssue(IncompleteScanReason.UNKNOWN_SCHEDULER))
     inventory = scanner.scan()
     return f"{scanner.changed_ms}\n{encode_inventory(inventory)}"
+
+
+def size_share(inventory: CrontabInventory) -> float:
+    """Return the part of its size limit that an inventory takes, or infinity if the agent would reject it."""
+    text = encode_inventory(inventory)
+    return len(text) / MAX_INVENTORY_BYTES if decode_inventory(text) else math.inf
 
 
 if __name__ == "__main__":

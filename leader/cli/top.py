@@ -25,7 +25,7 @@ from leader.api.transport import (
 )
 from leader.base.clock import SECOND_NS, now_ns
 from leader.cli.control import SocketOption, TimeoutOption, make_client
-from leader.cli.crontab_commands import read_commands
+from leader.cron.job_lines import read_commands
 from leader.errors import AgentUnreachable, LeaderError, UsageError
 from leader.fastpath import parse_response, quote
 from leader.model.job_status import JobStatusReport

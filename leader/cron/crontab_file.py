@@ -1,79 +1,144 @@
-"""Find, read, decode and parse crontab files."""
+"""List, read, decode and parse installed crontabs.
+
+This is the one reader of the scanner, the launcher and all commands. They may be privileged, and may have a
+file's name from the agent or from Redis. So it opens only regular files in cron's own directories.
+"""
 
 import codecs
 import contextlib
+import errno
 import os
 import re
-import sys
-from collections.abc import Collection
+import stat
+import subprocess
+from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import replace
+from functools import cached_property
 from pathlib import Path
 
+from leader.base.immutable import immutable
+from leader.base.paths import CRON_D, SYSTEM_CRONTAB
+from leader.cron.acceptance import has_valid_name, has_valid_permissions
 from leader.cron.dialects import CronDialect
-from leader.cron.host import DIRECTORIES, FILES, MAX_CRONTAB_BYTES, local_host
-from leader.cron.ownership import SYSTEM, crontab_owner
-from leader.cron.parser import MENTIONS_LEADER, CronHostEnvironment, ParsedCrontab
-from leader.errors import UsageError
+from leader.cron.ownership import SYSTEM, crontab_owner, crontab_user, system_uids
+from leader.cron.parser import CronHostEnvironment, ParsedCrontab
+from leader.cron.spool_header import strip_spool_header
+from leader.jobs.crontab_shell import current_user
 
-STDIN = "-"
+MAX_CRONTAB_BYTES = 2_000_000
+"""About 20,000 lines, twice the limit of Debian's cron."""
+MAX_UNPRIVILEGED_BYTES = 65_536
+CRONTAB_COMMAND = ("/usr/bin/crontab", "-l")
+CRONTAB_TIMEOUT_S = 10
 UTF16_MARKS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 BACKUP_NAME = re.compile(
     r"^[.#]|~$|\.(?:bak|backup|old|orig|save|swp|tmp|off|disabled?|dpkg-\w+|ucf-\w+|rpm\w+)(?:[\d._-]*)$"
 )
 
 
-def find_crontabs(root: Path = Path("/")) -> list[str]:
-    """Return the paths of the readable crontabs that mention `leader`.
+class CrontabTooLargeError(OSError):
+    """A crontab exceeds its size limit at the line `number`."""
 
-    Files in cron.d are included even if cron ignores them because of their names, unless they are backups.
+    def __init__(self, max_bytes: int, number: int) -> None:
+        super().__init__(errno.EFBIG, f"it has more than {max_bytes:,} bytes")
+        self.number = number
+
+
+@immutable
+class CrontabFile:
+    """The content of a crontab as its user sees it, and its `stat` result if that is known."""
+
+    name: str
+    content: bytes
+    status: os.stat_result | None = None
+
+    @cached_property
+    def text(self) -> str:
+        """The decoded content."""
+        return decode_crontab(self.content)
+
+    def is_accepted(self, host: CronHostEnvironment) -> bool:
+        """Return whether cron accepts the file's name, owner, mode and links."""
+        return has_valid_name(self.name, host.cron) and (
+            self.status is None or has_valid_permissions(self.name, self.status, host.cron, host.root)
+        )
+
+
+def list_crontabs(
+    host: CronHostEnvironment, spools: Iterable[str], on_unreadable: Callable[[str], object]
+) -> Iterator[str]:
+    """Yield the names of the system crontabs, and those of existing users in `spools`.
+
+    `on_unreadable` gets each directory that cannot be listed.
     """
-    host = local_host()
-    files = [root / file for file in FILES]
-    for directory in (root / directory for directory in DIRECTORIES):
-        with contextlib.suppress(OSError):
-            entries = sorted(directory.iterdir())
-            if directory.name == "cron.d":
-                files += [file for file in entries if not is_backup(file.name, host.cron)]
-            else:
-                files += [file for file in entries if host.is_user(file.name)]
-    return [str(file) for file in files if _mentions_leader(file)]
+    yield SYSTEM_CRONTAB
+    distinct_spools = {os.path.realpath(host.path(spool)): spool for spool in spools}.values()
+    for directory in (CRON_D, *distinct_spools):
+        try:
+            files = sorted(file.name for file in host.path(directory).iterdir())
+        except (FileNotFoundError, NotADirectoryError):
+            continue
+        except OSError:
+            on_unreadable(directory)
+            continue
+        yield from (f"{directory}/{file}" for file in files if directory == CRON_D or host.is_user(file))
 
 
-def _mentions_leader(path: Path) -> bool:
-    """Return whether a regular file mentions `leader` outside comment lines."""
-    with contextlib.suppress(OSError):
-        if path.is_file():
-            with path.open("rb") as file:
-                lines = decode_crontab(file.read(MAX_CRONTAB_BYTES)).split("\n")
-            return any(MENTIONS_LEADER.search(line) for line in lines if not line.lstrip().startswith("#"))
-    return False
+def is_privileged(name: str, host: CronHostEnvironment) -> bool:
+    """Return whether a crontab is the system's, or that of a user who may run jobs."""
+    user = crontab_user(name)
+    return not user or host.may_claim(user)
+
+
+def read_crontab(name: str, host: CronHostEnvironment) -> CrontabFile:
+    """Read the installed crontab `name` below `host.root`, with this process's permissions.
+
+    Raises:
+        OSError: it is no crontab, is unreadable, or is too large.
+    """
+    if crontab_owner(name) is None or "\0" in name:
+        raise FileNotFoundError(errno.ENOENT, "it is in none of cron's directories")
+    max_bytes = MAX_CRONTAB_BYTES if is_privileged(name, host) else MAX_UNPRIVILEGED_BYTES
+    try:
+        content, status = _read_regular_file(host.path(name), max_bytes + 1)
+    except PermissionError:
+        if crontab_user(name) != current_user() or host.root != Path("/"):
+            raise
+        # Users cannot enter the spool directory, even for their own crontab.
+        return CrontabFile(name, _list_own_crontab())
+    visible = strip_spool_header(name, content, host.cron)
+    if len(content) > max_bytes:
+        raise CrontabTooLargeError(max_bytes, visible.count(b"\n") + 1)
+    return CrontabFile(name, visible, status)
+
+
+def _read_regular_file(path: Path, max_bytes: int) -> tuple[bytes, os.stat_result]:
+    # Opening a device can have effects. The file may also be replaced by a pipe after this first check.
+    if stat.S_ISREG(path.stat().st_mode):
+        with os.fdopen(os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_NOCTTY), "rb") as file:
+            status = os.fstat(file.fileno())
+            if stat.S_ISREG(status.st_mode):
+                return file.read(max_bytes) or b"", status
+    raise FileNotFoundError(errno.ENOENT, "it is not a regular file")
+
+
+def _list_own_crontab() -> bytes:
+    with contextlib.suppress(subprocess.SubprocessError):
+        return subprocess.run(  # noqa: S603 - a fixed command
+            CRONTAB_COMMAND,
+            env={},  # CRONTAB_NOHEADER would shift the line numbers
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            timeout=CRONTAB_TIMEOUT_S,
+            check=True,
+        ).stdout
+    raise PermissionError(errno.EACCES, "`crontab -l` failed")
 
 
 def is_backup(path: str, cron: CronDialect) -> bool:
     """Return whether the file is named like a backup or a disabled crontab, and cron therefore ignores it."""
     name = Path(path).name
     return not cron.files.fullmatch(name) and BACKUP_NAME.search(name) is not None
-
-
-def read_crontab(path: str) -> tuple[bytes, os.stat_result | None]:
-    """Return a crontab's content and its `stat` result, which is None for standard input (`-`).
-
-    Raises:
-        UsageError: the file is unreadable or too large.
-    """
-    try:
-        with sys.stdin.buffer if path == STDIN else Path(path).open("rb") as file:
-            content = file.read(MAX_CRONTAB_BYTES + 1)
-            status = None if path == STDIN else os.fstat(file.fileno())
-    except (OSError, ValueError) as error:
-        reason = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
-        raise UsageError(f"the crontab {path} cannot be read ({reason}): specify a readable file") from None
-    if len(content) > MAX_CRONTAB_BYTES:
-        raise UsageError(
-            f"{path} has more than {MAX_CRONTAB_BYTES // 1_000_000} MB, too large for a crontab: "
-            "specify another file"
-        )
-    return content, status
 
 
 def decode_crontab(content: bytes) -> str:
@@ -117,8 +182,3 @@ def load_crontab(
         # This process may be privileged, and a shell's syntax check can have bugs that run the text.
         host = replace(host, check_syntax=lambda _shell, _line: "")
     return ParsedCrontab(name, text, owner is SYSTEM, host, elections, owner.user, status)
-
-
-def system_uids(root: Path) -> set[int]:
-    """Return the users who may own a system crontab below `root`."""
-    return {0, root.stat().st_uid}

@@ -6,8 +6,8 @@ also sees the daemons of its containers.
 
 import contextlib
 import os
+import re
 from collections.abc import Collection, Iterator
-from itertools import pairwise
 
 import psutil
 
@@ -17,6 +17,8 @@ from leader.model.inventory import CronDaemonObservation
 
 CRON_NAMES = frozenset({"cron", "crond"})
 OTHER_SCHEDULERS = frozenset({"supercronic", "fcron", "go-crond", "yacron", "mcron", "bcron-sched"})
+SPOOL_OPTION = re.compile(r"\0-[bfS]*c\0?([^\0-][^\0]*)")
+"""BusyBox's -c in a command line, also after its flags. cronie's -c has no value."""
 MAX_PROC_BYTES = 65_536
 TICK_NS = clock.SECOND_NS // os.sysconf("SC_CLK_TCK")
 """The unit of process start times, which count from the boot. Source: proc(5)."""
@@ -47,9 +49,18 @@ class CronDaemonMonitor:
 
 def has_unknown_scheduler() -> bool:
     """Return whether a running scheduler reads crontabs from outside the standard cron directories."""
-    options = (pair for _, command in _cron_daemons() for pair in pairwise(command))
-    directories = {value.rstrip("/") for option, value in options if option == "-c" and value[:1] != "-"}
-    return bool(directories - set(CRON_SPOOLS)) or any(_processes(OTHER_SCHEDULERS))
+    directories = {_spool_option(command) for _, command in _cron_daemons()}
+    return bool(directories - {"", *CRON_SPOOLS}) or any(_processes(OTHER_SCHEDULERS))
+
+
+def busybox_spool_option() -> str | None:
+    """Return the directory after the daemon's option -c, "" if it has none, or None if no daemon runs."""
+    return next((_spool_option(command) for _, command in _cron_daemons()), None)
+
+
+def _spool_option(command: list[str]) -> str:
+    directories = ["", *SPOOL_OPTION.findall("\0".join(command))]
+    return directories[-1].rstrip("/")
 
 
 def cron_time_zone() -> str | None:

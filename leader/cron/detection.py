@@ -3,11 +3,13 @@
 It is identified by the contents of its binary, because a distribution may ship any of them.
 """
 
+import os
 import re
 from dataclasses import replace
 from pathlib import Path
 
 from leader.base.files import read_limited
+from leader.base.paths import CRON_SPOOLS
 from leader.cron.dialects import (
     BUSYBOX,
     CRONIE,
@@ -62,10 +64,27 @@ def _identify(root: Path, program: str) -> CronDialect | None:
     if version := BUSYBOX_VERSION.search(content):
         if b"crond" not in content:
             return None
-        return BUSYBOX if (int(version[1]), int(version[2])) >= FIRST_WITH_SHELL else OLD_BUSYBOX
+        has_shell = (int(version[1]), int(version[2])) >= FIRST_WITH_SHELL
+        return _with_compiled_spool(BUSYBOX if has_shell else OLD_BUSYBOX, root, content)
     if b"this crontab file will be ignored" in content:
         return _debian_dialect(root, content)
-    return _cronie_dialect(content) if b"cronie" in content else OTHER
+    return _with_compiled_spool(_cronie_dialect(content), root, content) if b"cronie" in content else OTHER
+
+
+def _with_compiled_spool(dialect: CronDialect, root: Path, binary: bytes) -> CronDialect:
+    """Restrict a dialect to the spool directory that its binary names, if that is a usual one."""
+    compiled = [spool for spool in CRON_SPOOLS if b"\0%s\0" % spool.encode() in binary]
+    # A binary may also name the spool's parent, as its working directory.
+    return replace(dialect, spools=spool_names(root, max(compiled, key=len))) if compiled else dialect
+
+
+def spool_names(root: Path, directory: str) -> tuple[str, ...]:
+    """Return the usual spool directories that lead to `directory`. Alpine links one to another."""
+
+    def resolve(name: str) -> str:
+        return os.path.realpath(root / name.lstrip("/"))
+
+    return tuple(spool for spool in CRON_SPOOLS if resolve(spool) == resolve(directory))
 
 
 def _cronie_dialect(binary: bytes) -> CronDialect:

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from leader.base.files import read_limited
 from leader.base.immutable import immutable
+from leader.base.paths import CRON_SPOOLS
 
 ANY_NAME, NO_NAME = re.compile(r".+", re.DOTALL), re.compile(r"(?!)")
 QUOTED_PRINTABLE = "quoted-printable"
@@ -64,6 +65,10 @@ class CronDialect:
     """Whether a line is started while its previous run is still running."""
     catches_up_summer_time: bool = False
     """Whether fixed-time runs in the hour that summer time skips are all started after the change."""
+    spools: tuple[str, ...] = CRON_SPOOLS
+    """The names of the directory of users' crontabs; all usual ones if it is unknown."""
+    has_spool_option: bool = False
+    """Whether the daemon's option -c replaces that directory."""
     spool_mode: int = 0
     """The permissions that a user's crontab must have; 0 if they are not checked."""
     spool_header_lines: int = 0
@@ -102,6 +107,7 @@ DEBIAN = CronDialect(
     ignores_field_suffix=True,
     escaped_characters="%\\",
     catches_up_summer_time=True,
+    spools=CRON_SPOOLS[:1],
     spool_mode=0o600,
     spool_header_lines=3,
     checks_system_links=True,
@@ -138,6 +144,7 @@ BUSYBOX = CronDialect(
     supports_time_zone=False,
     wraps_ranges=True,
     starts_overlapping_runs=False,
+    has_spool_option=True,
     pam_services=(),
     inherited_variables=ANY_NAME,
 )

@@ -8,23 +8,20 @@ import shutil
 import stat
 import sys
 from collections.abc import Collection
+from dataclasses import replace
 from functools import lru_cache
 from pathlib import Path
 
-from leader.base.paths import CRON_D, CRON_SPOOLS
-from leader.cron.daemon import CronDaemonMonitor
-from leader.cron.detection import detect_cron
+from leader.base.paths import CRON_SPOOLS
+from leader.cron.daemon import CronDaemonMonitor, busybox_spool_option
+from leader.cron.detection import detect_cron, spool_names
+from leader.cron.dialects import CronDialect
 from leader.cron.late_users import last_absence_ms, loaded_by_ms
 from leader.cron.parser import CronHostEnvironment
 from leader.cron.resolve import (
     resolve_call,
     resolve_line,
 )
-
-MAX_CRONTAB_BYTES = 2_000_000
-"""About 20,000 lines, twice the limit of Debian's cron."""
-FILES = ("etc/crontab", "etc/anacrontab")
-DIRECTORIES = tuple(directory.lstrip("/") for directory in (CRON_D, *CRON_SPOOLS))
 
 
 def local_host() -> CronHostEnvironment:
@@ -36,12 +33,22 @@ def local_host() -> CronHostEnvironment:
         _has_program,
         is_user,
         program,
-        detect_cron(),
+        _running_cron(),
         resolve_call,
         resolve_line,
         sh_is_dash=sh_is_dash,
         is_late_user=_is_late_user,
     )
+
+
+def _running_cron() -> CronDialect:
+    cron = detect_cron()
+    if not cron.has_spool_option:
+        return cron
+    option = busybox_spool_option()
+    if option is None:  # no daemon runs, so it is unknown which directory the next one reads
+        return replace(cron, spools=CRON_SPOOLS)
+    return replace(cron, spools=spool_names(Path("/"), option)) if option else cron
 
 
 def _is_late_user(user: str, crontab: os.stat_result) -> bool:

@@ -96,7 +96,7 @@ def refused_lines(
     for guard, job, election in _refused_jobs(line, user, cron):
         if is_valid_name(job) and is_valid_name(election):
             # The schedule keeps only its text, since the line is never due.
-            schedule = Schedule(to_schedule(entry, cron).text, minutes=0)
+            schedule = Schedule(schedule_text(entry), minutes=0)
             yield GuardedCrontabLine(
                 job,
                 election,
@@ -132,9 +132,14 @@ def _refused_jobs(
             yield CronGuardCommand.ONCE, names[0], election
 
 
+def schedule_text(entry: CronEntry) -> str:
+    """Return an entry's schedule as it is displayed."""
+    return " ".join(entry.line[: entry.user_at].split()).removeprefix("-")
+
+
 def to_schedule(entry: CronEntry, cron: CronDialect) -> Schedule:
     """Express an entry's schedule independently of the cron dialect."""
-    text, parsed = " ".join(entry.line[: entry.user_at].split()).removeprefix("-"), entry.schedule
+    text, parsed = schedule_text(entry), entry.schedule
     if parsed is None or parsed.is_random or parsed.is_empty:
         return Schedule(text, minutes=0)
     has_wildcard = any(field.startswith("*") for field in NAMED.get(text, text).split()[:2])

@@ -6,35 +6,25 @@ parsing that file again, so neither stale nor forged data in Redis can select a 
 
 import contextlib
 import os
-import stat
-import subprocess
+from collections.abc import Iterator
+from dataclasses import replace
+from functools import cache
 from pathlib import Path
 
 from leader.base.immutable import immutable
+from leader.base.paths import CRON_ROOT_VARIABLE, NO_CRON_ROOT
 from leader.base.sanitize import printable
-from leader.cron.crontab_file import decode_crontab, load_crontab
+from leader.cron.acceptance import has_valid_name, launcher_users, malformed_lines, without_malformed
+from leader.cron.crontab_file import load_crontab, read_crontab
 from leader.cron.dialects import CronDialect
-from leader.cron.host import MAX_CRONTAB_BYTES, local_host
-from leader.cron.inventory_lines import UnresolvableCronLineError, inventory_lines
-from leader.cron.ownership import crontab_owner, crontab_user
-from leader.cron.parser import CrontabLine
-from leader.cron.scanner import (
-    has_valid_name,
-    has_valid_permissions,
-    launcher_users,
-    malformed_lines,
-    spool_directories,
-    without_malformed,
-)
-from leader.cron.spool_header import strip_spool_header
+from leader.cron.host import local_host
+from leader.cron.inventory_lines import UnresolvableCronLineError, inventory_lines, schedule_text
+from leader.cron.parser import CronHostEnvironment, CrontabLine, ParsedCrontab
+from leader.cron.syntax import CronEntry
 from leader.errors import Refused
-from leader.jobs.crontab_shell import current_user
 from leader.model.inventory import GuardedCrontabLine
-from leader.model.job_status import JobStatus
+from leader.model.job_status import JobCrontabLineView, JobStatus, JobStatusReport
 from leader.model.schedule import UTC, TimeZone
-
-CRONTAB_COMMAND = ("/usr/bin/crontab", "-l")
-CRONTAB_TIMEOUT_S = 10
 
 
 @immutable
@@ -72,63 +62,79 @@ def read_guarded_lines(file: str, zone: TimeZone) -> list[LocalJobCrontabLine]:
     Raises:
         Refused: the file is unreadable, or cron would not load it.
     """
-    host, found = local_host(), []
-    try:
-        content = _read_crontab(file, host.cron)
-        crontab = load_crontab(file, decode_crontab(content), host)
-        lines, malformed = crontab.guarded, set(malformed_lines(crontab, content))
-    except (OSError, ValueError, RecursionError, subprocess.SubprocessError) as error:
-        reason = error.strerror if isinstance(error, OSError) else error
-        raise Refused(f"the crontab {file} cannot be read: {reason}") from None
-    for line in lines:
-        with contextlib.suppress(UnresolvableCronLineError, ValueError):
-            found += [
-                LocalJobCrontabLine(line, guard, socket, host.cron)
-                for socket, parsed in inventory_lines(crontab, line, zone)
-                for guard in without_malformed([parsed], malformed, crontab)
-            ]
+    found = []
+    with _refusing_errors(file):
+        crontab, content = _load(file, _host())
+        malformed = set(malformed_lines(crontab, content))
+        for line in crontab.guarded:
+            with contextlib.suppress(UnresolvableCronLineError, ValueError):
+                found += [
+                    LocalJobCrontabLine(line, guard, socket, crontab.host.cron)
+                    for socket, parsed in inventory_lines(crontab, line, zone)
+                    for guard in without_malformed([parsed], malformed, crontab)
+                ]
     return found
+
+
+def read_commands(report: JobStatusReport) -> dict[JobCrontabLineView, str]:
+    """Return the command of each of this node's reported lines, for display. The agent never serves them.
+
+    A line is left out if its file is unreadable, or no longer has the reported schedule there.
+    """
+    lines = [line for job in report.jobs for line in job.lines if report.node in line.nodes]
+    if not lines or os.environ.get(CRON_ROOT_VARIABLE) == NO_CRON_ROOT:
+        return {}
+    host = _host()
+
+    @cache
+    def read_entries(file: str) -> dict[int, CronEntry]:
+        with contextlib.suppress(Refused), _refusing_errors(file):
+            return {entry.number: entry for entry in _load(file, host)[0].crontab.entries}
+        return {}
+
+    entries = ((line, read_entries(line.file).get(line.number)) for line in lines)
+    return {
+        line: printable(entry.line[entry.start :].replace("\t", " ").strip())
+        for line, entry in entries
+        if entry and schedule_text(entry) == line.schedule
+    }
 
 
 def has_own_launcher(user: str) -> bool:
     """Return whether cron runs `leader job catch-up` every minute from this user's own crontab."""
-    host = local_host()
-    for file in (f"{spool}/{user}" for spool in spool_directories(host.cron)):
-        with contextlib.suppress(Refused, OSError, ValueError, RecursionError, subprocess.SubprocessError):
-            content = _read_crontab(file, host.cron)
-            if user in launcher_users(load_crontab(file, decode_crontab(content), host), content):
+    host = _host()
+    for file in (f"{spool}/{user}" for spool in host.cron.spools):
+        with contextlib.suppress(Refused), _refusing_errors(file):
+            if user in launcher_users(*_load(file, host)):
                 return True
     return False
 
 
 def cron_root() -> Path:
     """Return the file system root for crontab paths: `/`, unless LEADER_CRON_ROOT overrides it."""
-    root = os.environ.get("LEADER_CRON_ROOT", "")
-    return Path("/" if root in ("", "none") else root)
+    root = os.environ.get(CRON_ROOT_VARIABLE, "")
+    return Path("/" if root in ("", NO_CRON_ROOT) else root)
 
 
-def _read_crontab(name: str, cron: CronDialect) -> bytes:
-    root, ignored = cron_root(), Refused(f"cron does not load {name}: see `leader doctor`")
-    if crontab_owner(name) is None or not has_valid_name(name, cron):
-        raise ignored
+def _host() -> CronHostEnvironment:
+    return replace(local_host(), root=cron_root())
+
+
+def _load(name: str, host: CronHostEnvironment) -> tuple[ParsedCrontab, bytes]:
+    """Return a crontab that cron loads, and its content."""
+    file = read_crontab(name, host) if has_valid_name(name, host.cron) else None
+    if file is None or not file.is_accepted(host):
+        raise Refused(f"cron does not load {name}: see `leader doctor`")
+    return load_crontab(name, file.text, host), file.content
+
+
+@contextlib.contextmanager
+def _refusing_errors(file: str) -> Iterator[None]:
+    """Turn any error into `Refused`, so that no crontab keeps the caller from going on to the others."""
     try:
-        descriptor = os.open(root / name.lstrip("/"), os.O_RDONLY | os.O_NONBLOCK)
-    except PermissionError:
-        if crontab_user(name) != current_user() or root != Path("/"):
-            raise
-        # Users cannot enter the spool directory, even for their own crontab.
-        return subprocess.run(  # noqa: S603 - a fixed command
-            CRONTAB_COMMAND,
-            env={},  # CRONTAB_NOHEADER would shift the line numbers
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            timeout=CRONTAB_TIMEOUT_S,
-            check=True,
-        ).stdout
-    with os.fdopen(descriptor, "rb") as file:
-        status = os.fstat(descriptor)
-        if not stat.S_ISREG(status.st_mode) or not has_valid_permissions(name, status, cron, root):
-            raise ignored
-        if status.st_size > MAX_CRONTAB_BYTES:
-            raise Refused(f"the crontab {name} is too large: split it")
-        return strip_spool_header(name, file.read(), cron)
+        yield
+    except Refused:
+        raise
+    except Exception as error:  # noqa: BLE001 - see the docstring
+        reason = error.strerror if isinstance(error, OSError) else "it cannot be parsed"
+        raise Refused(f"the crontab {file} cannot be read: {reason}") from None

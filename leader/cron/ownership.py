@@ -4,6 +4,8 @@ Only a file's location decides, as it does for cron. A guess from the content wo
 after the schedule in their own crontab, and have root's launcher start that line.
 """
 
+from pathlib import Path
+
 from leader.base.immutable import immutable
 from leader.base.paths import CRON_D, CRON_SPOOLS, SYSTEM_CRONTAB
 
@@ -35,3 +37,8 @@ def crontab_user(path: str) -> str:
     """Return the user whose own crontab is at this path, or "" for any other file."""
     owner = crontab_owner(path)
     return owner.user if owner else ""
+
+
+def system_uids(root: Path) -> set[int]:
+    """Return the users who may own a system crontab below `root`."""
+    return {0, root.stat().st_uid}

@@ -114,6 +114,10 @@ class CronHostEnvironment:
     is_late_user: Callable[[str, os.stat_result], bool] = lambda _user, _crontab: False
     """Whether the user was created after the running cron had read a crontab with that `stat` result."""
 
+    def path(self, name: str) -> Path:
+        """Return where this process finds the file that cron knows as `name`."""
+        return self.root / name.lstrip("/")
+
     def is_dash(self, shell: str) -> bool:
         """Return whether the shell with this name is dash."""
         return self.sh_is_dash if shell == "sh" else shell == "dash"

@@ -8,8 +8,8 @@ from pathlib import PurePath
 
 from leader.base.sanitize import NAME_CHARACTERS
 from leader.base.shell_parser import TextEdit
+from leader.cron.acceptance import has_valid_name, link_problem
 from leader.cron.dialects import ANACRON, FIELDS, SYSTEMD, WHITESPACE
-from leader.cron.links import link_problem
 from leader.cron.ownership import SYSTEM, crontab_owner, crontab_user
 from leader.cron.parser import PASTED_CHARACTER, PASTED_CHARACTERS, ParsedCrontab
 from leader.cron.syntax import BAD_OPTION, InvalidCrontabLine
@@ -29,18 +29,21 @@ def check_daemon(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def check_file_name(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report a file in cron.d that cron ignores because of its name."""
+    """Report a crontab that cron ignores because of its name, or because it is in another cron's spool."""
     path, cron = PurePath(crontab.name), crontab.host.cron
-    if path.parent.name == "cron.d" and not cron.files.fullmatch(path.name):
+    impact = "so no job in it ever starts"
+    if crontab_user(crontab.name) and not has_valid_name(crontab.name, cron):
+        summary = f"{cron.name} does not read {path.parent}"
+        remedy = f"install it with crontab(1): {shlex.join(['crontab', '-u', path.name, crontab.name])}"
+        yield CrontabProblem(CRITICAL, "crontab-ignored-name", 0, summary, impact, remedy)
+    elif path.parent.name == "cron.d" and not cron.files.fullmatch(path.name):
         valid_name = "".join(
             character if character in NAME_CHARACTERS - {"."} else "-" for character in path.name
         )
         can_rename = cron.files.fullmatch(valid_name)
         remedy = f"rename it: {path.with_name(valid_name)}" if can_rename else "use the crontab of a user"
         summary = f"{cron.name} reads no file of this name in cron.d"
-        yield CrontabProblem(
-            CRITICAL, "crontab-ignored-name", 0, summary, "so no job in it ever starts", remedy
-        )
+        yield CrontabProblem(CRITICAL, "crontab-ignored-name", 0, summary, impact, remedy)
 
 
 def check_permissions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:

@@ -1,15 +1,13 @@
 """Run all crontab rules, and convert their problems to findings."""
 
-import os
 from collections.abc import Collection, Iterator
 from dataclasses import replace
-from pathlib import Path
 
 from leader.base.shell_parser import TextEdit
-from leader.cron.crontab_file import STDIN, decode_crontab, is_backup, load_crontab, read_crontab
+from leader.cron.crontab_file import CrontabFile, is_backup, load_crontab
+from leader.cron.draft import load_draft
 from leader.cron.ownership import crontab_owner
 from leader.cron.parser import CronHostEnvironment, ParsedCrontab
-from leader.cron.spool_header import strip_spool_header
 from leader.doctor import (
     DoctorFinding,
     FindingSeverity,
@@ -27,7 +25,6 @@ from leader.doctor import (
 )
 from leader.doctor.cron_encoding import check_encoding
 from leader.doctor.cron_problem import CrontabProblem, apply_edits
-from leader.doctor.crontab_draft import STDIN_NAME, load_draft
 
 RULES = (
     *cron_file_rules.RULES,
@@ -49,34 +46,13 @@ SHARED_CAUSE_CODES = {"crontab-user-refused", "crontab-election"}
 """The problems that one change of the configuration fixes for all lines."""
 
 
-def check_file(path: str, elections: Collection[str], host: CronHostEnvironment) -> list[DoctorFinding]:
-    """Check a crontab file, or standard input for `-`.
-
-    Election names are not checked if `elections` is empty.
-
-    Raises:
-        UsageError: the file is unreadable or too large.
-    """
-    content, status = read_crontab(path)
-    name = STDIN_NAME if path == STDIN else _installed_name(path, host.root) or path
-    content = strip_spool_header(name, content, host.cron)
-    crontab = _load(name, decode_crontab(content), host, elections, status)
-    return _to_findings(crontab, _problems(crontab, content))
-
-
-def check_text(
-    name: str,
-    text: str,
-    elections: Collection[str],
-    host: CronHostEnvironment,
-    status: os.stat_result | None = None,
+def check_crontab(
+    file: CrontabFile, elections: Collection[str], host: CronHostEnvironment
 ) -> list[DoctorFinding]:
-    """Run the lint rules on `text`, the content of the crontab file `name`, and return the findings.
-
-    `elections` lists the valid election names. `status` supplies the file's owner and mode, if known.
-    """
-    crontab = _load(name, text, host, elections, status)
-    return _to_findings(crontab, _problems(crontab))
+    """Run all rules on a crontab. Election names are not checked if `elections` is empty."""
+    load = load_crontab if crontab_owner(file.name) else load_draft
+    crontab = load(file.name, file.text, host, elections, file.status)
+    return _to_findings(crontab, _problems(crontab, file.content))
 
 
 def critical_problems(crontab: ParsedCrontab, content: bytes = b"") -> list[tuple[int, str]]:
@@ -92,19 +68,6 @@ def critical_problems(crontab: ParsedCrontab, content: bytes = b"") -> list[tupl
     return sorted(
         (problem.number, problem.code) for problem in problems if problem.severity is FindingSeverity.CRITICAL
     )
-
-
-def _installed_name(path: str, root: Path) -> str:
-    """Return the name under which cron knows the file at `path`, or "" if the file is a draft."""
-    name = "/" + os.path.relpath(path, root)
-    return name if crontab_owner(name) else ""
-
-
-def _load(
-    name: str, text: str, host: CronHostEnvironment, elections: Collection[str], status: os.stat_result | None
-) -> ParsedCrontab:
-    load = load_crontab if crontab_owner(name) else load_draft
-    return load(name, text, host, elections, status)
 
 
 def _problems(

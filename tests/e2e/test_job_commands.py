@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from leader.cron.dialects import DEBIAN
-from leader.cron.job_context import cron_environment
+from leader.cron.execution.job_context import cron_environment
 from leader.cron.job_lines import read_job_lines
 from leader.errors import Refused
 from leader.jobs.crontab_shell import current_user

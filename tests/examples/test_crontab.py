@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 
 from leader.doctor import FindingSeverity
-from leader.doctor.crontab import check_text
 from tests.e2e.crontabs import next_minute
 from tests.e2e.installed import installed
 from tests.examples.example_crontab import GROUP, ONCE_JOBS, PRINTS, ExampleCrontab
 from tests.examples.job_resources import USER, job_resources
 from tests.support.agents import Cluster, Settings, quorum_of, short_directory
+from tests.support.doctor import check_text
 from tests.support.examples import example
 from tests.support.mail import mail_server
 from tests.support.node import Node

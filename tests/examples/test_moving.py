@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from leader.doctor.crontab import check_text
 from tests.examples.as_told import environment_of, shell
 from tests.examples.job_resources import USER
 from tests.support.agents import Cluster, Node, quorum_of
+from tests.support.doctor import check_text
 from tests.support.examples import example
 from tests.support.polling import until
 from tests.unit.doctor.crontab_cases import HOST

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from leader.cli.crontab_files import find_crontabs
 from leader.cli.crontabs import doctor_host
-from leader.cron.crontab_file import find_crontabs
 from leader.cron.dialects import BUSYBOX as BUSYBOXS
 from leader.cron.dialects import (
     DEBIAN,
@@ -21,9 +21,9 @@ from leader.cron.dialects import (
     uses_lsb_names,
 )
 from leader.cron.parser import CronHostEnvironment
-from leader.doctor.crontab import check_file, check_text
 from tests.support.agents import Cluster, Settings, quorum_of, short_directory
 from tests.support.cron import minutes_of_busybox, refused_by_debian
+from tests.support.doctor import check_file, check_text
 from tests.support.node import Node
 
 FIELDS = (

@@ -15,19 +15,19 @@ import pytest
 
 from leader.base.clock import wall_ms
 from leader.cli.crontabs import doctor_host
+from leader.cron.acceptance import link_problem
 from leader.cron.crontab_file import load_crontab
 from leader.cron.detection import detect_cron
-from leader.cron.job_context import cron_environment
+from leader.cron.execution.job_context import cron_environment
+from leader.cron.execution.manual_run import split_command
 from leader.cron.job_lines import read_job_lines
 from leader.cron.late_users import RELOAD_MARGIN_MS, last_absence_ms, loaded_by_ms
-from leader.cron.links import link_problem
-from leader.cron.manual_run import split_command
 from leader.cron.parser import CronHostEnvironment
 from leader.cron.service import read_cron_service
-from leader.doctor.crontab import check_text
 from leader.model.job_status import JobStatus
 from tests.integration.test_doctor_crontabs import VALID_LINE, crontabs
 from tests.packaging.machine import HOST_ROOT, SHARED, Machine, machine
+from tests.support.doctor import check_text
 from tests.support.polling import until
 
 pytestmark = [

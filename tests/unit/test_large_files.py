@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 
 from leader.base.files import read_limited
-from leader.doctor.crontab import check_file
 from leader.election.store import TERMS_FILE, TermStore
 from leader.errors import ConfigurationError, UsageError
 from leader.node.history_file import FILE as HISTORY
 from leader.node.history_file import LeadershipHistoryFile
 from leader.node.pause import FILE as PAUSE
 from leader.node.pause import PauseStore
+from tests.support.doctor import check_file
 from tests.unit.doctor.crontab_cases import HOST
 
 HUGE = 200_000_000
@@ -62,7 +62,7 @@ def test_huge_password_or_tls_file_is_rejected(tmp_path: Path, more: str, told: 
 def test_huge_crontab_is_rejected(tmp_path: Path) -> None:
     """This includes an endless device."""
     for file in (huge(tmp_path / "crontab"), Path("/dev/zero")):
-        with pytest.raises(UsageError, match=r"more than 2 MB.*crontab"):
+        with pytest.raises(UsageError, match=r"too large for a crontab.*more than 2,000,000 bytes"):
             check_file(str(file), ["default"], HOST)
 
 

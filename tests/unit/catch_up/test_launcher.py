@@ -19,11 +19,11 @@ from leader.catch_up.stamps import take_stamp
 from leader.cron import host
 from leader.cron.dialects import BUSYBOX, CRONIE, DEBIAN, CronDialect
 from leader.cron.job_lines import LocalJobCrontabLine
-from leader.doctor.crontab import check_text
 from leader.errors import AgentUnreachable
 from leader.jobs.crontab_shell import current_user
 from leader.model.job_status import MissedRunStatus
 from leader.model.schedule import DAY_MS, HOUR_MS, MINUTE_MS
+from tests.support.doctor import check_text
 from tests.support.inventories import CrontabTree
 from tests.support.node import PROJECT
 from tests.unit.cron.test_scanner import HOST, JOBS, SHELL, SPOOL, scan

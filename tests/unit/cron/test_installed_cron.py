@@ -10,7 +10,7 @@ import pytest
 
 from leader.cron.detection import detect_cron
 from leader.cron.dialects import CRONIE, DEBIAN, CronDialect, parse_schedule
-from leader.cron.job_context import cron_environment
+from leader.cron.execution.job_context import cron_environment
 from leader.cron.job_lines import read_job_lines
 from leader.cron.syntax import parse_crontab
 from leader.cron.time_zones import machine_zone

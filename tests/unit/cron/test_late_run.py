@@ -10,10 +10,10 @@ import pytest
 
 from leader.cron import host
 from leader.cron.dialects import BUSYBOX, CRONIE, DEBIAN, CronDialect
-from leader.cron.job_context import job_context
+from leader.cron.execution.job_context import job_context
+from leader.cron.execution.mail import cron_mail
+from leader.cron.execution.pam import check_account, session_umask
 from leader.cron.job_lines import LocalJobCrontabLine, read_job_lines
-from leader.cron.mail import cron_mail
-from leader.cron.pam import check_account, session_umask
 from leader.errors import Refused
 from leader.jobs.crontab_shell import current_user
 from leader.model.job_status import JobStatus
@@ -24,7 +24,8 @@ from tests.unit.cron.test_scanner import JOBS, SPOOL
 USER = current_user()
 RUN_LINE = """
 import sys
-from leader.cron import dialects, host, job_lines, late_run, manual_run
+from leader.cron import dialects, host, job_lines
+from leader.cron.execution import late_run, manual_run
 from leader.errors import Refused
 from leader.model.job_status import JobStatus
 

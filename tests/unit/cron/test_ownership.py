@@ -16,8 +16,9 @@ from leader.cron import job_lines
 from leader.cron.dialects import BUSYBOX, CRONIE
 from leader.cron.ownership import SYSTEM, CrontabOwner, crontab_owner
 from leader.cron.scanner import CrontabScanner
-from leader.doctor.crontab import check_file, critical_problems
+from leader.doctor.crontab import critical_problems
 from leader.model.schedule import UTC
+from tests.support.doctor import check_file
 from tests.support.inventories import CrontabTree
 from tests.unit.cron.test_scanner import HOST, JOBS, SHELL, SPOOL, scan
 
@@ -102,19 +103,23 @@ def test_syntax_check_never_runs_as_root(public_directory, monkeypatch):
 @pytest.mark.parametrize("reader", ["scanner", "doctor"])
 def test_no_shell_gets_the_text_of_a_user_who_may_not_run_jobs(tmp_path, reader):
     """That includes a system crontab that such a user owns. This doctor has no configuration."""
-    tree, checked = CrontabTree(tmp_path), []
+    tree, checked = CrontabTree(tmp_path), tmp_path / "checked"
     files = [
         tree.write(f"@daily {UNPARSED} # root\n", f"{SPOOL}/root"),
         tree.write(f"@daily {UNPARSED} # guest\n", f"{SPOOL}/nobody"),
         tree.write(f"@daily root {UNPARSED} # guest\n", JOBS),
     ]
     os.chown(files[-1], crontabs.NOBODY_ID, -1)
-    host = replace(
-        crontabs.doctor_host(), root=tmp_path, check_syntax=lambda _shell, line: checked.append(line) or ""
-    )
+
+    def record(_shell, line):
+        with checked.open("a") as file:  # the scanner calls this in a child process
+            file.write(line)
+        return ""
+
+    host = replace(crontabs.doctor_host(), root=tmp_path, check_syntax=record)
     if reader == "scanner":
         CrontabScanner(tmp_path, host, ("default",), UTC, critical_problems).scan()
     else:
         for file in files:
             check_file(str(file), (), host)
-    assert checked == [f"{UNPARSED} # root"]
+    assert checked.read_text() == f"{UNPARSED} # root"

@@ -10,9 +10,10 @@ from leader.base.clock import MILLISECOND_NS
 from leader.cron.dialects import CRONIE, DEBIAN, CronDialect
 from leader.cron.late_users import last_absence_ms, loaded_by_ms
 from leader.cron.scanner import CrontabScanner
-from leader.doctor.crontab import check_text, critical_problems
+from leader.doctor.crontab import critical_problems
 from leader.model.inventory import CrontabInventory
 from leader.model.schedule import UTC
+from tests.support.doctor import check_text
 from tests.support.inventories import CrontabTree
 from tests.unit.doctor.crontab_cases import HOST
 

@@ -12,7 +12,6 @@ import pytest
 
 from leader.base.capacity import MAX_LINES
 from leader.cron import scanner
-from leader.cron.crontab_file import load_crontab
 from leader.cron.dialects import BUSYBOX, CRONIE, DEBIAN, CronDialect
 from leader.cron.host import local_host
 from leader.cron.time_zones import machine_zone, named_zone
@@ -181,25 +180,10 @@ def test_special_files_are_skipped_and_unreadable_ones_reported(tree: CrontabTre
     assert scan(tree).scan_errors == (CrontabIssue("unreadable", "/etc/cron.d/loop"),)
 
 
-def test_exceeding_line_or_cpu_limit_makes_inventory_incomplete(
-    tree: CrontabTree, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """A file that uses up the CPU time does not hide later files."""
+def test_exceeding_line_limit_makes_inventory_incomplete(tree: CrontabTree) -> None:
+    """The error names the first line that is left out."""
     tree.write(SHELL + "".join(f"@daily root j{n}\n" for n in range(MAX_LINES + 1)))
     assert scan(tree).scan_errors == (CrontabIssue("too-large", JOBS, MAX_LINES + 2),)
-
-    def parse_forever(name: str, *arguments: object) -> object:
-        while name == JOBS:
-            pass
-        return load_crontab(name, *arguments)
-
-    # A real file could be parsed within any limit on a fast enough machine.
-    monkeypatch.setattr(scanner, "load_crontab", parse_forever)
-    monkeypatch.setattr(scanner, "MAX_CPU_S", 0.2)
-    tree.write(LINE, "/etc/cron.d/later")
-    inventory = scan(tree)
-    assert inventory.scan_errors == (CrontabIssue("too-large", JOBS),)
-    assert [line.file for line in inventory.lines] == ["/etc/cron.d/later"]
 
 
 def test_lines_below_malformed_setting_are_unpredictable(tree: CrontabTree) -> None:

@@ -10,8 +10,8 @@ from leader.cron import job_lines
 from leader.cron.detection import detect_cron
 from leader.cron.dialects import BUSYBOX, CRONIE, DEBIAN, CronDialect
 from leader.cron.spool_header import strip_spool_header
-from leader.doctor.crontab import check_file
 from leader.model.schedule import UTC
+from tests.support.doctor import check_file
 from tests.support.inventories import CrontabTree
 from tests.unit.cron.test_scanner import HOST, SPOOL, scan
 

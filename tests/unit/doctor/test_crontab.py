@@ -13,8 +13,8 @@ from leader.cli.main import COMMANDS as ALL
 from leader.cron.dialects import CRONIE, DEBIAN, CronDialect
 from leader.cron.guarded_lines import COMMANDS, OTHER_COMMANDS
 from leader.doctor import DoctorFinding, FindingSeverity
-from leader.doctor.crontab import check_file, check_text
 from leader.errors import UsageError
+from tests.support.doctor import check_file, check_text
 from tests.unit.doctor.crontab_cases import BARE, CASES, EVERY, HOST, PROGRAM, Case
 
 RULES_WITHOUT_CORRECTED_LINE = {

@@ -14,7 +14,8 @@ from leader.cron.crontab_file import load_crontab
 from leader.cron.dialects import BUSYBOX
 from leader.cron.parser import CronHostEnvironment
 from leader.cron.resolve import resolve_line
-from leader.doctor.crontab import check_file, check_text, critical_problems
+from leader.doctor.crontab import critical_problems
+from tests.support.doctor import check_file, check_text
 from tests.unit.doctor.crontab_cases import EVERY, HOST, ONCE
 
 BASH = "SHELL=/bin/bash\n"

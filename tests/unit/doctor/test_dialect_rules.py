@@ -9,7 +9,7 @@ from leader.cron.crontab_file import load_crontab
 from leader.cron.dialects import CRONIE, DEBIAN, CronDialect
 from leader.cron.inventory_lines import to_schedule
 from leader.doctor import DoctorFinding, FindingSeverity
-from leader.doctor.crontab import check_text
+from tests.support.doctor import check_text
 from tests.unit.doctor.crontab_cases import HOST, ONCE
 
 SYSTEM, USER = "/etc/cron.d/jobs", "/var/spool/cron/crontabs/root"

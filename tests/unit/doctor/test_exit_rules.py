@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.doctor.crontab import check_text
+from tests.support.doctor import check_text
 from tests.unit.doctor.crontab_cases import HOST, ONCE
 from tests.unit.doctor.test_crontab_pitfalls import diagnose
 

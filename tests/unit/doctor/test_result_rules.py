@@ -2,7 +2,7 @@
 
 import pytest
 
-from leader.doctor.crontab import check_text
+from tests.support.doctor import check_text
 from tests.unit.doctor.crontab_cases import EVERY, HOST
 from tests.unit.doctor.test_crontab_pitfalls import GUARDED, diagnose
 

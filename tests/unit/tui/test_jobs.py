@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from leader.cli.crontab_commands import read_commands
+from leader.cron.job_lines import read_commands
 from leader.model.annotations import AnnotationReport
 from leader.model.job_status import JobRunNotes, JobStatus, LateRunForecast
 from leader.problems.model import Problem
@@ -198,26 +198,39 @@ def test_long_and_short_tables_have_the_same_layout(width: int) -> None:
     ("changes", "text", "expected"),
     [
         ({}, "\n 0\t2 * * *  root\tbackup  'a b'\n", "backup  'a b'"),
-        ({"file": "/var/spool/cron/root", "schedule": "@daily"}, "\f\n-@daily root x", "root x"),
+        ({"file": "/var/spool/cron/crontabs/root", "schedule": "@daily"}, "\n@daily root x\n", "root x"),
+        ({"file": "/etc/shadow"}, "\n0 2 * * * root secret\n", None),
+        ({"file": "/etc/cron.d/../shadow"}, "\n0 2 * * * root secret\n", None),
         ({"file": "/var/spool/cron/crontabs/root"}, "#\n#\n#\n0 2 * * * a\n0 2 * * * b\n", "b"),
         ({}, "\nPASSWORD=secret\n", None),
         ({}, "", None),
         ({"nodes": ("web-9",)}, "\n0 2 * * * root other\n", None),
         ({}, None, None),
     ],
-    ids=["system", "user", "hidden header", "edited", "shortened", "other node", "FIFO"],
+    ids=[
+        "system",
+        "user",
+        "no crontab",
+        "parent directory",
+        "hidden header",
+        "edited",
+        "shortened",
+        "other node",
+        "FIFO",
+    ],
 )
 def test_commands_come_from_the_local_crontab(tmp_path, monkeypatch, changes, text, expected) -> None:
-    """A missing file or a line that no longer matches shows nothing."""
+    """A missing file, a line that no longer matches, and a file that is no crontab show nothing."""
     monkeypatch.setenv("LEADER_CRON_ROOT", str(tmp_path))
     line = replace(LINE, **changes)
     report, file = replace(JOBS, jobs=(JobStatus("job", lines=(line,)),)), tmp_path / line.file[1:]
     assert read_commands(report) == {}
-    file.parent.mkdir(parents=True)
+    file.parent.mkdir(parents=True, exist_ok=True)
     if text is None:
         os.mkfifo(file)
     else:
         file.write_text(text)
+        file.chmod(0o600)
     assert read_commands(report).get(line) == expected
 
 

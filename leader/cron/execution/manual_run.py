@@ -10,7 +10,7 @@ import os
 import signal
 from collections.abc import Iterator
 
-from leader.cron.job_context import JobContext, encode, job_context
+from leader.cron.execution.job_context import JobContext, encode, job_context
 from leader.cron.job_lines import LocalJobCrontabLine
 from leader.cron.parser import PERCENT
 from leader.errors import Refused

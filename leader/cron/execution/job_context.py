@@ -8,9 +8,9 @@ from collections.abc import Mapping, Sequence
 
 from leader.base.immutable import immutable
 from leader.cron.dialects import DEBIAN
+from leader.cron.execution.pam import login_umask, session_umask
 from leader.cron.job_lines import LocalJobCrontabLine, cron_root
 from leader.cron.ownership import crontab_user
-from leader.cron.pam import login_umask, session_umask
 from leader.cron.service import default_path, pam_environment, service_umask
 from leader.errors import Refused
 from leader.jobs.start import SHELL, original_environment

@@ -16,7 +16,7 @@ from typing import IO
 
 from leader.base.immutable import immutable
 from leader.cron.dialects import CRONIE, QUOTED_PRINTABLE
-from leader.cron.job_context import JobContext, encode
+from leader.cron.execution.job_context import JobContext, encode
 from leader.cron.job_lines import LocalJobCrontabLine, cron_root
 from leader.cron.service import read_cron_service
 from leader.errors import Refused

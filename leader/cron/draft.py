@@ -1,18 +1,35 @@
-"""Parse a crontab that is not installed yet, whose format must therefore be guessed.
+"""Read and parse a crontab that is not installed yet, whose format must therefore be guessed.
 
 Only the doctor's advice rests on the guess. Nothing is ever started from a draft.
 """
 
 import os
+import sys
 from collections.abc import Collection
 from dataclasses import replace
-from pathlib import PurePath
+from pathlib import Path, PurePath
 
+from leader.cron.crontab_file import MAX_CRONTAB_BYTES, CrontabFile, CrontabTooLargeError
 from leader.cron.dialects import ANACRON
 from leader.cron.parser import CronHostEnvironment, ParsedCrontab
 from leader.cron.syntax import parse_crontab
 
-STDIN_NAME = "stdin"
+STDIN, STDIN_NAME = "-", "stdin"
+
+
+def read_draft(path: str) -> CrontabFile:
+    """Read a file that the caller has named, which may be a pipe, or standard input for `-`.
+
+    Raises:
+        OSError: it is unreadable or too large.
+    """
+    with sys.stdin.buffer if path == STDIN else Path(path).open("rb") as file:
+        content = file.read(MAX_CRONTAB_BYTES + 1)
+        if len(content) > MAX_CRONTAB_BYTES:
+            raise CrontabTooLargeError(MAX_CRONTAB_BYTES, content.count(b"\n") + 1)
+        if path == STDIN:
+            return CrontabFile(STDIN_NAME, content)
+        return CrontabFile(path, content, os.fstat(file.fileno()))
 
 
 def load_draft(

@@ -10,11 +10,11 @@ from typing import IO
 import psutil
 
 from leader.cron.daemon import CRON_NAMES
-from leader.cron.job_context import JobContext, job_context, uses_pam
+from leader.cron.execution.job_context import JobContext, job_context, uses_pam
+from leader.cron.execution.mail import CronMail, cron_mail
+from leader.cron.execution.manual_run import run_line, split_command
+from leader.cron.execution.pam import check_account
 from leader.cron.job_lines import LocalJobCrontabLine, cron_root
-from leader.cron.mail import CronMail, cron_mail
-from leader.cron.manual_run import run_line, split_command
-from leader.cron.pam import check_account
 from leader.errors import Refused
 
 

@@ -1,0 +1,111 @@
+"""Find and read the crontabs that the doctor checks, and check each one so that it fails alone."""
+
+import os
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+from leader.base.paths import CRON_SPOOLS
+from leader.cron.crontab_file import (
+    CrontabFile,
+    CrontabTooLargeError,
+    is_backup,
+    is_privileged,
+    list_crontabs,
+    read_crontab,
+)
+from leader.cron.draft import STDIN, read_draft
+from leader.cron.host import local_host
+from leader.cron.isolation import IsolatedFailure, map_isolated
+from leader.cron.ownership import crontab_owner, crontab_user
+from leader.cron.parser import MENTIONS_LEADER, CronHostEnvironment, JobIndex
+from leader.doctor import DoctorFinding, FindingSeverity
+from leader.doctor.crontab import check_crontab
+from leader.errors import UsageError
+
+ANACRONTAB = "/etc/anacrontab"
+MAX_CPU_S, TIMEOUT_S = 60.0, 180.0
+MAX_UNPRIVILEGED_CPU_S, UNPRIVILEGED_TIMEOUT_S = 3.0, 15.0
+"""The CPU time is for each crontab, and the timeout for all crontabs of a kind."""
+FAILURE_REASONS = {IsolatedFailure.ERROR: "it cannot be parsed", IsolatedFailure.TIMEOUT: "it takes too long"}
+
+
+def find_crontabs(root: Path = Path("/")) -> list[str]:
+    """Return the paths of the readable crontabs that mention `leader`.
+
+    Files that cron ignores because of their name or directory are included, unless they are backups.
+    """
+    host = replace(local_host(), root=root)
+    system, *others = list_crontabs(host, CRON_SPOOLS, on_unreadable=lambda _directory: None)
+    others = [name for name in others if crontab_user(name) or not is_backup(name, host.cron)]
+    paths = (str(host.path(name)) for name in (system, ANACRONTAB, *others))
+    return [path for path in paths if _may_mention_leader(path, host)]
+
+
+def _may_mention_leader(path: str, host: CronHostEnvironment) -> bool:
+    """Return whether a file mentions `leader` outside comment lines, or is too large to tell."""
+    try:
+        lines = _read(path, host).text.split("\n")
+    except OSError as error:
+        return isinstance(error, CrontabTooLargeError)
+    return any(MENTIONS_LEADER.search(line) for line in lines if not line.lstrip().startswith("#"))
+
+
+def read_file(path: str, host: CronHostEnvironment) -> CrontabFile:
+    """Read an installed crontab, a draft, or standard input for `-`.
+
+    Raises:
+        UsageError: the file is unreadable or too large.
+    """
+    try:
+        return _read(path, host)
+    except CrontabTooLargeError as error:
+        raise UsageError(
+            f"{path} is too large for a crontab ({error.strerror}): specify another file"
+        ) from None
+    except (OSError, ValueError) as error:
+        reason = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
+        raise UsageError(f"the crontab {path} cannot be read ({reason}): specify a readable file") from None
+
+
+def _read(path: str, host: CronHostEnvironment) -> CrontabFile:
+    name = "/" + os.path.relpath(path, host.root) if path and path != STDIN else ""
+    return read_crontab(name, host) if crontab_owner(name) else read_draft(path)
+
+
+def check_files(
+    files: Sequence[CrontabFile], elections: Collection[str], host: CronHostEnvironment
+) -> Iterator[DoctorFinding]:
+    """Check crontabs, each with its own limits. Election names are not checked if `elections` is empty."""
+    jobs: JobIndex = {}
+    privileged = [file for file in files if is_privileged(file.name, host)]
+    others = [file for file in files if not is_privileged(file.name, host)]
+    for group, index, max_cpu_s, timeout_s in (
+        (privileged, jobs, MAX_CPU_S, TIMEOUT_S),
+        # These users start no job, so their lines cannot collide with those of other crontabs.
+        (others, None, MAX_UNPRIVILEGED_CPU_S, UNPRIVILEGED_TIMEOUT_S),
+    ):
+        check = partial(_check, elections=elections, host=replace(host, jobs=index))
+        results = map_isolated(check, group, max_cpu_s=max_cpu_s, timeout_s=timeout_s)
+        for file, result in zip(group, results, strict=True):
+            if isinstance(result, IsolatedFailure):
+                summary = f"{file.name} cannot be checked: {FAILURE_REASONS[result]}"
+                yield unchecked_finding(summary, "move its longest commands into scripts, or split it")
+                continue
+            findings, changed_jobs = result
+            jobs.update(changed_jobs)  # for the child process that continues after a failure
+            yield from findings
+
+
+def unchecked_finding(summary: str, remedy: str) -> DoctorFinding:
+    """Return the warning about a crontab that was not checked."""
+    return DoctorFinding(FindingSeverity.WARNING, "crontab-unreadable", summary, "it was not checked", remedy)
+
+
+def _check(
+    file: CrontabFile, elections: Collection[str], host: CronHostEnvironment
+) -> tuple[list[DoctorFinding], JobIndex]:
+    """Return a crontab's findings, and the entries of `host.jobs` that it has extended."""
+    findings = check_crontab(file, elections, host)
+    return findings, {key: lines for key, lines in (host.jobs or {}).items() if lines[-1][0] == file.name}

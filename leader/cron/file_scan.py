@@ -1,0 +1,127 @@
+"""Scan one crontab for its part of the inventory."""
+
+import os
+from collections.abc import Callable, Collection, Iterable, Sequence
+from dataclasses import replace
+
+from leader.base.clock import MILLISECOND_NS
+from leader.base.immutable import immutable
+from leader.cron.acceptance import has_valid_name, launcher_users, malformed_lines, without_malformed
+from leader.cron.crontab_file import (
+    CrontabFile,
+    CrontabTooLargeError,
+    is_privileged,
+    load_crontab,
+    read_crontab,
+)
+from leader.cron.inventory_lines import UnresolvableCronLineError, inventory_lines, refused_lines
+from leader.cron.parser import CronHostEnvironment, ParsedCrontab
+from leader.model.inventory import MAX_ISSUES, CrontabIssue, GuardedCrontabLine, IncompleteScanReason
+from leader.model.schedule import TimeZone
+
+USER_REFUSED = "crontab-user-refused"
+"""The only finding that is published for the crontab of a user who may not claim jobs."""
+
+CriticalProblemFinder = Callable[[ParsedCrontab, bytes], Iterable[tuple[int, str]]]
+"""Returns the line number and code of the doctor's critical findings."""
+
+
+@immutable
+class CrontabFileScan:
+    """What one crontab adds to the inventory."""
+
+    name: str
+    lines: Sequence[GuardedCrontabLine] = ()
+    refused_lines: Sequence[GuardedCrontabLine] = ()
+    errors: Sequence[CrontabIssue] = ()
+    findings: Sequence[CrontabIssue] = ()
+    launcher_users: Collection[str] = ()
+    changed_ms: int = 0
+    """When the file last changed, if it is privileged and has guarded lines."""
+
+
+@immutable
+class CrontabFileScanner:
+    """A scanner of single crontabs. It lists only jobs that use the agent at `host.socket`."""
+
+    host: CronHostEnvironment
+    elections: Collection[str]
+    zone: TimeZone
+    critical_problems: CriticalProblemFinder
+
+    def scan(self, name: str) -> CrontabFileScan:
+        """Read the crontab `name`, and return its leader-only jobs and problems."""
+        try:
+            return self._scan(read_crontab(name, self.host))
+        except (FileNotFoundError, NotADirectoryError):
+            return CrontabFileScan(name)
+        except CrontabTooLargeError as error:
+            return self.failed_scan(name, IncompleteScanReason.TOO_LARGE, error.number)
+        except OSError:
+            return self.failed_scan(name, IncompleteScanReason.UNREADABLE)
+
+    def failed_scan(self, name: str, code: IncompleteScanReason, number: int = 0) -> CrontabFileScan:
+        """Return the result for a crontab whose lines are unknown."""
+        return CrontabFileScan(name, errors=self._errors(name, code, [number]))
+
+    def _scan(self, file: CrontabFile) -> CrontabFileScan:
+        scan = CrontabFileScan(file.name)
+        if "leader" not in file.text:
+            return scan
+        crontab = load_crontab(file.name, file.text, self.host, self.elections, file.status)
+        is_accepted = file.is_accepted(self.host)
+        if is_accepted:
+            scan = replace(scan, launcher_users=set(launcher_users(crontab, file.content)))
+        lines, unresolved, of_other_agents = self._resolve(crontab)
+        if not crontab.uses_leader or (of_other_agents and not (lines or unresolved)):
+            return scan
+        scan = replace(scan, findings=self._findings(crontab, file.content, of_other_agents))
+        if not is_accepted:
+            return scan
+        malformed = set(malformed_lines(crontab, file.content))
+        errors = [
+            *self._errors(file.name, IncompleteScanReason.MALFORMED, malformed),
+            *self._errors(file.name, IncompleteScanReason.UNRESOLVED, unresolved),
+        ]
+        scan = replace(scan, lines=list(without_malformed(lines, malformed, crontab)), errors=errors)
+        if not is_privileged(file.name, self.host):
+            return scan
+        refused = [each for line in crontab.guarded for each in refused_lines(crontab, line, self.zone)]
+        return replace(scan, refused_lines=refused[:MAX_ISSUES], changed_ms=self._changed_ms(file))
+
+    def _resolve(self, crontab: ParsedCrontab) -> tuple[list[GuardedCrontabLine], list[int], set[int]]:
+        """Group a crontab's leader-only lines by the agent that they connect to.
+
+        Return the lines that use this agent, the line numbers that could not be analyzed, and the line
+        numbers that use another agent on this machine.
+        """
+        lines, unresolved, of_other_agents = [], [], set()
+        own_socket = os.path.realpath(self.host.socket)
+        for line in crontab.guarded:
+            try:
+                for socket, guarded in inventory_lines(crontab, line, self.zone):
+                    if socket == self.host.socket or os.path.realpath(socket) == own_socket:
+                        lines.append(guarded)
+                    elif os.path.lexists(socket):
+                        of_other_agents.add(guarded.number)
+            except (UnresolvableCronLineError, ValueError):
+                if self.host.may_claim(line.entry.user or crontab.owner):
+                    unresolved.append(line.entry.number)
+        return [line for line in lines if line.election in self.elections], unresolved, of_other_agents
+
+    def _findings(self, crontab: ParsedCrontab, content: bytes, skipped: set[int]) -> list[CrontabIssue]:
+        shows_all = is_privileged(crontab.name, self.host)
+        return [
+            CrontabIssue(code, crontab.name, number)
+            for number, code in self.critical_problems(crontab, content)
+            if number not in skipped and (shows_all or code == USER_REFUSED)
+        ][:MAX_ISSUES]
+
+    def _errors(self, name: str, code: IncompleteScanReason, numbers: Collection[int]) -> list[CrontabIssue]:
+        """Return the error at the first of these lines, unless the file cannot hide a job."""
+        is_relevant = numbers and is_privileged(name, self.host) and has_valid_name(name, self.host.cron)
+        return [CrontabIssue(code, name, min(numbers))] if is_relevant else []
+
+    def _changed_ms(self, file: CrontabFile) -> int:
+        link = self.host.path(file.name).lstat()
+        return max(link.st_ctime_ns, (file.status or link).st_ctime_ns) // MILLISECOND_NS
