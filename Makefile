@@ -82,8 +82,8 @@ chaos: $(STAMP) ## real agents and servers under faults (MINUTES=n, SEED=s; CHAN
 peers: $(STAMP) ## compare leader with Redlock under real faults (MINUTES=n for each, SEEDS=a,b); as root
 	@$(BIN)/python -m tests.chaos.compare --minutes $(or $(MINUTES),10) --seeds $(or $(SEEDS),1)
 
-fuzz: $(STAMP) ## fuzz with a million API requests and a million Redis replies (COUNT=n)
-	@$(BIN)/python -m tests.fuzz --count $(or $(COUNT),1000000) --jobs 2
+fuzz: $(STAMP) ## fuzz with a million each of API requests, Redis replies, shell lines and crontabs (COUNT=n; ONLY=crontabs)
+	@$(BIN)/python -m tests.fuzz --count $(or $(COUNT),1000000) --jobs 2 $(if $(ONLY),--only $(ONLY))
 
 compare: $(STAMP) ## leader and Redlock in the same simulated world, fault by fault
 	@$(BIN)/python -m tests.simulation.compare

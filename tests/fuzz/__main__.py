@@ -1,4 +1,4 @@
-"""The request and reply fuzzer: `python -m tests.fuzz --count 1000000 --jobs 2`."""
+"""The fuzzers of requests, replies and crontabs: `python -m tests.fuzz --count 1000000 --jobs 2`."""
 
 import argparse
 import sys
@@ -7,6 +7,7 @@ from collections.abc import Callable
 from concurrent.futures import ProcessPoolExecutor
 
 from leader.base import clock
+from tests.fuzz.crontabs import run_crontabs, run_shell_lines
 from tests.fuzz.runs import run_messages, run_replies, run_requests
 
 CHUNK = 5000
@@ -30,13 +31,18 @@ def main() -> None:
     parser = argparse.ArgumentParser()
     parser.add_argument("--count", type=int, default=1_000_000)
     parser.add_argument("--jobs", type=int, default=2)
+    parser.add_argument("--only", default="", help="run only the fuzzers whose name contains this")
     chosen = parser.parse_args()
     messages = chosen.count // MESSAGES_SHARE
     for name, run, count in (
         ("requests", run_requests, chosen.count),
         ("replies", run_replies, chosen.count - messages),
         ("replies that are published", run_messages, messages),
+        ("shell lines", run_shell_lines, chosen.count),
+        ("crontabs", run_crontabs, chosen.count),
     ):
+        if chosen.only not in name:
+            continue
         began = clock.now_ns()
         account = run_all(run, count, chosen.jobs)
         seconds = (clock.now_ns() - began) / 1e9
