@@ -33,6 +33,7 @@ from leader.alerts.senders import (
 from leader.base.digests import blake2b_digest
 from leader.base.immutable import immutable
 from leader.base.steps import Steps
+from leader.cron.ownership import SYSTEM, crontab_owner
 from leader.model.cluster_state import ClusterState, DeliveryFailure
 from leader.model.inventory import DRIFT_MINUTES
 from leader.model.job_history import UNCALLED_NONCE_PREFIX, JobHistory
@@ -85,7 +86,6 @@ LISTED_AFTER_DELAY = (
 OUTAGE_KINDS = (ProblemKind.NO_MAJORITY, ProblemKind.NO_LEADER)
 LOCAL_KINDS = (ProblemKind.NO_MAJORITY, ProblemKind.STORAGE)
 """Only the affected node sees these, and it sends them without Redis."""
-SYSTEM_CRONTAB_LOCATIONS = ("/etc/crontab:", "/etc/cron.d/")
 MAX_REFUSED_USER_ALERTS = 20
 """Their table is small, and an evicted alert would be sent again."""
 BOOT_MINUTES = 5
@@ -282,7 +282,7 @@ class AlertEngine:
         for problem in find_problems(state, of_jobs):
             if problem.kind == ProblemKind.USER_REFUSED:
                 # Any user can write a crontab of their own, and must not be able to raise alerts with it.
-                if problem.location.startswith(SYSTEM_CRONTAB_LOCATIONS):
+                if crontab_owner(problem.location.rsplit(":", 1)[0]) is SYSTEM:
                     refused_users.append(problem)
             elif problem.kind in ALERT_DELAY_MINUTES and problem.kind not in consequences:
                 yield problem

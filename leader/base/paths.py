@@ -19,9 +19,6 @@ SYSTEM_STATE_DIR = "/var/lib/leader"
 MAX_SOCKET_PATH_BYTES = 107
 """The length limit of a Unix socket path. Source: unix(7), sun_path."""
 
-SYSTEM_CRONTAB, CRON_D = "/etc/crontab", "/etc/cron.d"
-CRON_SPOOLS = ("/var/spool/cron/crontabs", "/var/spool/cron", "/var/spool/cron/tabs", "/etc/crontabs")
-"""The directories of users' crontabs on Debian, Red Hat, SUSE and Alpine."""
 CRON_ROOT_VARIABLE, NO_CRON_ROOT = "LEADER_CRON_ROOT", "none"
 """The variable for the directory below which an agent scans crontabs, and the value that disables scans."""
 

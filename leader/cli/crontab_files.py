@@ -6,7 +6,6 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from leader.base.paths import CRON_SPOOLS
 from leader.cron.crontab_file import (
     CrontabFile,
     CrontabTooLargeError,
@@ -18,7 +17,7 @@ from leader.cron.crontab_file import (
 from leader.cron.draft import STDIN, read_draft
 from leader.cron.host import local_host
 from leader.cron.isolation import IsolatedFailure, map_isolated
-from leader.cron.ownership import crontab_owner, crontab_user
+from leader.cron.ownership import CRON_SPOOLS, crontab_owner, crontab_user
 from leader.cron.parser import MENTIONS_LEADER, CronHostEnvironment, JobIndex
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.doctor.crontab import check_crontab

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from leader.cron.dialects import DEBIAN, CronDialect
 from leader.cron.inventory_lines import to_schedule
-from leader.cron.ownership import SYSTEM, crontab_owner, crontab_user, system_uids
+from leader.cron.ownership import SYSTEM, crontab_owner, crontab_user
 from leader.cron.parser import ParsedCrontab
 from leader.model.inventory import GuardedCrontabLine
 from leader.model.schedule import EVERY_MINUTE
@@ -36,6 +36,11 @@ def has_valid_permissions(name: str, status: os.stat_result, cron: CronDialect, 
             with contextlib.suppress(KeyError):
                 owners.add(pwd.getpwnam(user).pw_uid)
     return status.st_uid in owners and not status.st_mode & cron.forbidden_mode
+
+
+def system_uids(root: Path) -> set[int]:
+    """Return the users who may own a system crontab below `root`."""
+    return {0, root.stat().st_uid}
 
 
 def link_problem(name: str, status: os.stat_result, cron: CronDialect, root: Path) -> str:

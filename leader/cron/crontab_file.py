@@ -17,10 +17,9 @@ from functools import cached_property
 from pathlib import Path
 
 from leader.base.immutable import immutable
-from leader.base.paths import CRON_D, SYSTEM_CRONTAB
-from leader.cron.acceptance import has_valid_name, has_valid_permissions
+from leader.cron.acceptance import has_valid_name, has_valid_permissions, system_uids
 from leader.cron.dialects import CronDialect
-from leader.cron.ownership import SYSTEM, crontab_owner, crontab_user, system_uids
+from leader.cron.ownership import CRON_D, SYSTEM, SYSTEM_CRONTAB, crontab_owner, crontab_user
 from leader.cron.parser import CronHostEnvironment, ParsedCrontab
 from leader.cron.spool_header import strip_spool_header
 from leader.jobs.crontab_shell import current_user

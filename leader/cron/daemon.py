@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterator
 import psutil
 
 from leader.base import clock
-from leader.base.paths import CRON_SPOOLS
+from leader.cron.ownership import CRON_SPOOLS
 from leader.model.inventory import CronDaemonObservation
 
 CRON_NAMES = frozenset({"cron", "crond"})

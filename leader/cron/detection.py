@@ -9,7 +9,6 @@ from dataclasses import replace
 from pathlib import Path
 
 from leader.base.files import read_limited
-from leader.base.paths import CRON_SPOOLS
 from leader.cron.dialects import (
     BUSYBOX,
     CRONIE,
@@ -22,6 +21,7 @@ from leader.cron.dialects import (
     CronDialect,
     uses_lsb_names,
 )
+from leader.cron.ownership import CRON_SPOOLS
 from leader.cron.service import default_path
 
 PROGRAMS = ("usr/sbin/cron", "usr/sbin/crond", "sbin/crond", "usr/bin/crond", "bin/busybox")

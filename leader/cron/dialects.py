@@ -12,7 +12,7 @@ from pathlib import Path
 
 from leader.base.files import read_limited
 from leader.base.immutable import immutable
-from leader.base.paths import CRON_SPOOLS
+from leader.cron.ownership import CRON_SPOOLS
 
 ANY_NAME, NO_NAME = re.compile(r".+", re.DOTALL), re.compile(r"(?!)")
 QUOTED_PRINTABLE = "quoted-printable"

@@ -12,11 +12,11 @@ from dataclasses import replace
 from functools import lru_cache
 from pathlib import Path
 
-from leader.base.paths import CRON_SPOOLS
 from leader.cron.daemon import CronDaemonMonitor, busybox_spool_option
 from leader.cron.detection import detect_cron, spool_names
 from leader.cron.dialects import CronDialect
 from leader.cron.late_users import last_absence_ms, loaded_by_ms
+from leader.cron.ownership import CRON_SPOOLS
 from leader.cron.parser import CronHostEnvironment
 from leader.cron.resolve import (
     resolve_call,

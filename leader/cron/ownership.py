@@ -4,10 +4,11 @@ Only a file's location decides, as it does for cron. A guess from the content wo
 after the schedule in their own crontab, and have root's launcher start that line.
 """
 
-from pathlib import Path
-
 from leader.base.immutable import immutable
-from leader.base.paths import CRON_D, CRON_SPOOLS, SYSTEM_CRONTAB
+
+SYSTEM_CRONTAB, CRON_D = "/etc/crontab", "/etc/cron.d"
+CRON_SPOOLS = ("/var/spool/cron/crontabs", "/var/spool/cron", "/var/spool/cron/tabs", "/etc/crontabs")
+"""The directories of users' crontabs on Debian, Red Hat, SUSE and Alpine."""
 
 
 @immutable
@@ -37,8 +38,3 @@ def crontab_user(path: str) -> str:
     """Return the user whose own crontab is at this path, or "" for any other file."""
     owner = crontab_owner(path)
     return owner.user if owner else ""
-
-
-def system_uids(root: Path) -> set[int]:
-    """Return the users who may own a system crontab below `root`."""
-    return {0, root.stat().st_uid}

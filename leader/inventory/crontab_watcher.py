@@ -6,7 +6,7 @@ from pathlib import Path
 
 from leader.base.files import file_version
 from leader.base.immutable import immutable
-from leader.base.paths import CRON_D, CRON_SPOOLS, SYSTEM_CRONTAB
+from leader.cron.ownership import CRON_D, CRON_SPOOLS, SYSTEM_CRONTAB
 
 FILES = (SYSTEM_CRONTAB, "/etc/localtime", "/etc/passwd", "/etc/group")
 MAX_QUICK_PATHS = 200

@@ -10,11 +10,10 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from leader.base.paths import CRON_SPOOLS
 from leader.cli import crontabs
 from leader.cron import job_lines
 from leader.cron.dialects import BUSYBOX, CRONIE
-from leader.cron.ownership import SYSTEM, CrontabOwner, crontab_owner
+from leader.cron.ownership import CRON_SPOOLS, SYSTEM, CrontabOwner, crontab_owner
 from leader.cron.scanner import CrontabScanner
 from leader.doctor.crontab import critical_problems
 from leader.model.schedule import UTC

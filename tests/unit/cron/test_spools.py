@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from leader.base.paths import CRON_SPOOLS
 from leader.cron import daemon, host, job_lines
 from leader.cron.detection import detect_cron
 from leader.cron.dialects import BUSYBOX
+from leader.cron.ownership import CRON_SPOOLS
 from leader.errors import Refused
 from leader.model.schedule import UTC
 from tests.support.doctor import check_file
