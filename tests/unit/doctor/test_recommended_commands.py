@@ -12,12 +12,12 @@ import leader
 from leader.alerts.notification_policy import Alert
 from leader.alerts.records import ALERT_SCHEMA
 from leader.doctor.cron_readiness import check_cron_readiness
-from leader.doctor.crontab import check_file
 from leader.doctor.inventory import check_inventories
 from leader.membership.entry import NodeRegistryEntry
 from leader.model.cron_readiness import CronHandoverBlockReason, CronReadiness, CronReadinessReport
 from leader.model.inventory import CronGuardCommand, IncompleteScanReason
 from leader.problems.model import Problem, ProblemKind
+from tests.support.doctor import check_file
 from tests.unit.doctor.crontab_cases import EVERY, HOST, ONCE
 
 HOSTILE = "/etc/cron.d/a; reboot `reboot` $(reboot) 'b' \"c\" {file}"
