@@ -1,5 +1,8 @@
 # Functions shared by the Debian and RPM scripts. The build copies them into each script.
+# They run as root. The service account controls /run/leader, /var/lib/leader and its own processes.
 # shellcheck shell=sh
+
+STOP_TIMEOUT_S=60
 
 has_systemd() {
     [ -d /run/systemd/system ]
@@ -28,13 +31,43 @@ create_user() {
         --shell /usr/sbin/nologin --comment "leader election" leader
 }
 
-is_packaged_process() {
-    grep -qs /usr/lib/leader/bin/ "/proc/$1/cmdline"
+# Succeed if the user ID $1 owns the runtime directory, and no other user can write to it.
+owns_runtime_directory() {
+    case $(stat -c '%u %A' /run/leader 2>/dev/null) in
+    "$1 d"????-??-?) ;;
+    *) return 1 ;;
+    esac
+}
+
+# Succeed if the process $1 is a packaged agent, and its user may name it in the lock file.
+is_packaged_agent() {
+    uid=$(sed -n 's/^Uid:[[:space:]]*\([0-9]*\).*/\1/p' "/proc/$1/status" 2>/dev/null) || return 1
+    # Otherwise the lock file's writer could have root signal another user's process.
+    [ "$uid" = "$(id -u leader 2>/dev/null)" ] || owns_runtime_directory "$uid" || return 1
+    grep -qs /usr/lib/leader/bin/ "/proc/$1/cmdline" && grep -qszx agent "/proc/$1/cmdline"
 }
 
 # Print the process ID from the agent's lock file, for machines without systemd.
 agent_pid() {
-    pid=$(cat /run/leader/lock 2>/dev/null) && is_packaged_process "$pid" && echo "$pid"
+    # The file may be a link, a pipe or huge.
+    pid=$(dd if=/run/leader/lock iflag=nofollow,nonblock bs=16 count=1 2>/dev/null) || return 1
+    # /proc has other entries too, and a negative number would signal a process group.
+    case $pid in '' | *[!0-9]*) return 1 ;; esac
+    is_packaged_agent "$pid" && echo "$pid"
+}
+
+# Stop the agent with the process ID $1. One that ignores the signal must not block the removal.
+stop_agent() {
+    kill "$1" 2>/dev/null || return 0
+    polls=$((STOP_TIMEOUT_S * 10))
+    while is_packaged_agent "$1"; do
+        if [ "$polls" = 0 ]; then
+            echo "leader: warning: the agent has not stopped within $STOP_TIMEOUT_S s; to end it, run: kill -KILL $1" >&2
+            return 0
+        fi
+        polls=$((polls - 1))
+        sleep 0.1
+    done
 }
 
 # A running agent re-executes itself from the new files and keeps its leadership.
@@ -45,7 +78,7 @@ reload_agent() {
         control_units reload leader.service ||
             echo "leader: the agent still runs the previous version; fix the errors from 'leader config check', then: systemctl reload leader" >&2
     elif pid=$(agent_pid); then
-        kill -HUP "$pid"
+        kill -HUP "$pid" 2>/dev/null || true # it may have exited meanwhile
     fi
 }
 
@@ -84,8 +117,7 @@ stop_services() {
         systemctl stop 'leader-contend@*.service' || true
         control_units stop leader.service leader-redis.service || true
     elif pid=$(agent_pid); then
-        kill "$pid"
-        while is_packaged_process "$pid"; do sleep 0.1; done
+        stop_agent "$pid"
     fi
 }
 
