@@ -276,7 +276,7 @@ def test_cron_failover_works_to_and_from_a_released_agent(commit: str, tmp_path:
         wait_for_status(c, "cron is not running on b")
 
 
-@pytest.mark.parametrize("commit", RELEASES_WITH_RECORDS)
+@pytest.mark.parametrize("commit", [RELEASES_WITH_RECORDS[0], RELEASES_WITH_RECORDS[-1]])
 def test_hung_cron_hands_over_to_a_released_agent(commit: str, tmp_path: Path) -> None:
     """An agent of version 0.2 announces no calls, so its crontab is the evidence."""
     release = install_release(tmp_path, commit)

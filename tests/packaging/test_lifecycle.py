@@ -133,7 +133,12 @@ def test_upgrade_from_version_0_1_and_back(host: Machine, deb: Path, tmp_path: P
     assert host.do("find /etc/systemd /etc /run /var/lib /usr/lib -maxdepth 3 -name 'leader*'") == ""
 
 
-@pytest.mark.parametrize("commit", RELEASES_WITH_RECORDS)
+@pytest.mark.parametrize(
+    ("package", "commit"),
+    # Both kinds hold the same programs, so one RPM is enough to test its scripts.
+    [*(("deb", commit) for commit in RELEASES_WITH_RECORDS), ("rpm", RELEASES_WITH_RECORDS[-1])],
+    indirect=["package"],
+)
 def test_upgrade_and_downgrade_keep_the_term_and_the_job_records(
     host: Machine, package: Path, commit: str, tmp_path: Path
 ) -> None:
