@@ -123,7 +123,7 @@ def _is_trusted(path: str) -> bool:
     """Return whether the path, and its target if it is a symlink, belong to this user or root."""
     try:
         return {os.lstat(path.rstrip("/") or "/").st_uid, os.stat(path).st_uid} <= {0, os.geteuid()}
-    except OSError:
+    except (OSError, ValueError):  # a crontab's variable may contain NUL
         return False
 
 

@@ -45,7 +45,7 @@ WITH_NAME = "-u"
 def job_name_for_line(user: str, election: str, line: bytes) -> str:
     """Derive a job name: the program name plus a ten-character hash of user, election and line."""
     text = line.strip(WHITESPACE.encode())
-    digest = _sha256(b"\0".join((user.encode("utf-8", "surrogateescape"), election.encode(), text)))
+    digest = _sha256(f"{user}\0{election}\0".encode("utf-8", "surrogateescape") + text)
     number = int.from_bytes(digest, "big") >> (8 * len(digest) - HASH_BITS)
     code = "".join(ALPHABET[number >> shift & 31] for shift in range(HASH_BITS - 5, -1, -5))
     return f"{_slugify(main_program(split_commands(text)))[: MAX_NAME_LENGTH - HASH_LENGTH - 1]}-{code}"

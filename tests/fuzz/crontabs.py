@@ -10,10 +10,12 @@ from random import Random
 from leader.base.shell_parser import ShellSyntaxError, SourceMappedText
 from leader.cron.crontab_file import CrontabFile
 from leader.cron.dialects import BUSYBOX, CRONIE, DEBIAN
+from leader.cron.draft import load_draft
 from leader.cron.file_scan import CrontabFileScanner
 from leader.cron.guarded_lines import parse_script, simple_commands
+from leader.cron.parser import ParsedCrontab
 from leader.cron.resolve import resolve_call
-from leader.doctor.crontab import check_crontab
+from leader.doctor import crontab as doctor
 from leader.inventory.wire import decode_inventory, encode_inventory
 from leader.model.inventory import CrontabInventory
 from leader.model.schedule import UTC
@@ -248,14 +250,19 @@ class MemoryScanner(CrontabFileScanner):
         return 0
 
 
-def check_crontab_file(file: CrontabFile, host) -> str:
-    """Check a crontab as the doctor does, then scan it. Its lines must reach the agent, with their owner."""
-    for finding in check_crontab(file, ("default",), host):
+def run_doctor(crontab: ParsedCrontab, content: bytes) -> tuple[()]:
+    """Run all rules of the doctor, including those that a scan skips. Their findings must be printable."""
+    for finding in doctor._to_findings(crontab, doctor._problems(crontab, content)):
         (finding.what + finding.why + finding.remedy).encode()
+    return ()
+
+
+def check_crontab_file(file: CrontabFile, host) -> str:
+    """Scan and check a crontab. Its lines must reach the agent, with their owner."""
     if file.name == DRAFT:
+        run_doctor(load_draft(file.name, file.text, host, ("default",)), file.content)
         return "draft"
-    # The doctor has just run all the rules that the scanner runs.
-    scan = MemoryScanner(host, ("default", "db"), UTC, lambda *_: ())._scan(file)
+    scan = MemoryScanner(host, ("default", "db"), UTC, run_doctor)._scan(file)
     inventory = CrontabInventory(tuple(scan.lines), refused_lines=tuple(scan.refused_lines))
     assert decode_inventory(encode_inventory(inventory)) is not None
     assert file.name == SYSTEM or {line.user for line in scan.lines} <= {"www-data"}
