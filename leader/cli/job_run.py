@@ -140,7 +140,7 @@ def _select_line(lines: list[LocalJobCrontabLine], location: str) -> LocalJobCro
     if others := {name for guard in guards if guard for name in guard.names} - {first.guard.job}:
         raise UsageError(
             f"the line also runs {', '.join(sorted(others))}: "
-            f"to run all of it, add --line {first.guard.location}"
+            f"to run all of it, add --line {shlex.quote(first.guard.location)}"
         )
     return first
 
