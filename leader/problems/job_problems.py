@@ -63,9 +63,11 @@ def failure_problem(state: ClusterState, job: JobHistory, run: JobHistoryEntry) 
         outcome = _describe_stop(run, details)
     elif run.state == RunState.INTERRUPTED and details.stop_cause == StopCause.UNSAVED_START:
         outcome = f"was not started on {run.node} because the agent could not save the start to its disk"
+    elif run.state == RunState.INTERRUPTED:
+        # A claim precedes its command, and no record shows whether the command followed.
+        outcome = f"was interrupted on {run.node}: it may have run in full, in part or not at all"
     else:
-        verb = "failed" if run.state == RunState.FAILED else f"was {run.state}"
-        outcome = f"{verb} on {run.node}" + (f" with exit code {run.code}" if run.code else "")
+        outcome = f"failed on {run.node}" + (f" with exit code {run.code}" if run.code else "")
     results = [other.state for other in job.runs if other.state in (RunState.DONE, *FAILURE_STATES)]
     failures = len(results) - results.count(RunState.DONE)
     detail = f"{failures} of its last {len(results)} runs did not succeed" if len(results) > 1 else ""
