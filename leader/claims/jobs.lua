@@ -6,18 +6,18 @@
 -- a claim lists every start that the caller has evaluated, and the server refuses it if it stores an unlisted one.
 --
 -- KEYS  [1]  leader:<cluster>:jobs              hash: job -> JSON, a list of the RUN fields below, newest first
---       [2+] leader:<cluster>:election:<name>   the records of the elections that claims name
+--       [2+] leader:<cluster>:election:<name>   the records of the elections that the calls name
 -- ARGV  [1]  format  [2] channel for notices, leader:<cluster>:<db>:jobs
 --       [3]  how many runs of a job are kept
 --       [4]  the maximum number of jobs, and [5] how many remain after an eviction
 --       [6]  the sender's estimate of this server's clock at send time, in milliseconds, or 0 if unknown,
 --            so that a call delayed in a hung server is dated by when it was sent
 --       then fifteen for each call:
---       kind         look | claim | report
+--       kind         look | confirm | claim | report
 --       job          its name
 --       nonce, state, node, election, term, tick_ms, age_ms, duration_ms, code   of the run
 --       gap_ms       a miss this close to a start does not count as missed
---       index, holder   claim: the record's position in KEYS, and the holder that it must name
+--       index, holder   confirm and claim: the record's position in KEYS, and the holder that it must name
 --       judged       claim: the nonces of all starts that do not conflict with it, each between commas
 --       Without any call, the script only enforces the limit on jobs.
 --
@@ -173,7 +173,9 @@ end
 
 local function carry_out(call)
   local runs, verdict = load_runs(call.job), 'seen'
-  if call.kind == 'claim' then
+  if call.kind == 'confirm' then
+    verdict = is_holder(call) and 'holder' or 'not-holder'
+  elseif call.kind == 'claim' then
     verdict = claim(call, runs)
   elseif call.kind == 'report' then
     report(call, runs)

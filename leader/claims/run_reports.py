@@ -104,6 +104,7 @@ class RedisJobRequestWorker:
 
         A write carries its send time on the server's clock, so that its timestamp is right even if a hung
         server processes it late. While the server's time is unknown, writes therefore fail and are not sent.
+        So does `ConfirmHolder`, because the claim could not follow it.
         """
         knows_clock = self._instance.wall_ms() > 0
         sendable = [call for call in calls if knows_clock or isinstance(call.operation, ReadRuns)]

@@ -40,6 +40,14 @@ class ReadRuns:
 
 
 @immutable
+class ConfirmHolder:
+    """The leader's read before a claim: a job's stored runs, and whether the server names this holder."""
+
+    election: str
+    holder: LeaseHolder
+
+
+@immutable
 class ClaimScheduledRun:
     """The Redis operation with which the leader reserves a scheduled run, so that it starts only once.
 
@@ -54,6 +62,11 @@ class ClaimScheduledRun:
     gap_ms: int
     cleared: tuple[str, ...] = ()
 
+    @property
+    def election(self) -> str:
+        """The election whose record must name `holder`."""
+        return self.run.election
+
 
 @immutable
 class ReportRunOutcome:
@@ -66,7 +79,7 @@ class ReportRunOutcome:
     gap_ms: int = 0
 
 
-TickOperation = ReadRuns | ClaimScheduledRun | ReportRunOutcome
+TickOperation = ReadRuns | ConfirmHolder | ClaimScheduledRun | ReportRunOutcome
 
 
 @immutable
@@ -82,6 +95,8 @@ class RunOperationVerdict(StrEnum):
 
     SEEN = "seen"
     """The read or write was performed."""
+    HOLDER = "holder"
+    """The record is held by the holder that asked for a confirmation."""
     GRANTED = "granted"
     """The claim was written: the holder matches and every stored start was cleared."""
     YOURS = "yours"
@@ -89,7 +104,7 @@ class RunOperationVerdict(StrEnum):
     STARTED = "started"
     """The instance stores another call's start that the claim does not list."""
     NOT_HOLDER = "not-holder"
-    """The record is not held by the claiming holder."""
+    """The record is not held by the holder in the request."""
 
 
 @immutable

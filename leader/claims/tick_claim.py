@@ -5,6 +5,11 @@ of grants. An instance refuses a claim that does not list all starts it stores. 
 start called within the gap before or after this call belongs to the same tick. The agent does the I/O. See
 `leader/election/rules/__init__.py` for the safety argument and `runs.py` for the data.
 
+A claim is never withdrawn, so one that reaches only a minority blocks its tick without starting the job. A
+leader's lease can outlast its majority by seconds. So it first reads from every instance, and claims only
+after a majority has shown it as the holder. Until then it has written nothing, and the run stays free for the
+next leader or for a late call.
+
 Two calls are compared by the wall clocks of their nodes. Cron uses the same clocks, so calls of one tick show
 the same time even if the clocks differ. An instance's report of a start's age is ignored: its clock may be
 set between the start and the first read, unnoticed by an agent that was restarted, frozen or partitioned.
@@ -15,7 +20,7 @@ A late call, which catches up a missed run, follows rule R11 in DESIGN.md instea
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from enum import StrEnum
 
 from leader.base.immutable import immutable
@@ -23,13 +28,15 @@ from leader.claims.run_cache import CachedRun, RunCache
 from leader.claims.runs import (
     FOREVER,
     ClaimScheduledRun,
+    ConfirmHolder,
     ReadRuns,
     ReportRunOutcome,
     RunOperationResult,
     RunOperationVerdict,
     TickOperation,
 )
-from leader.election.rules.calls import LeaseHolder, run_id_of
+from leader.claims.vote_tally import JobClaimVoteTally
+from leader.election.rules.calls import LeaseHolder
 from leader.election.rules.events import NS_PER_MS, Instant
 from leader.election.rules.quorum import JointQuorum
 from leader.model.gap import late_delay_ms
@@ -37,55 +44,6 @@ from leader.model.runs import JobKey, RunRecord, RunState
 
 ANY_TIME: Instant = -1
 """An instant before all requests."""
-
-
-@dataclass(slots=True)
-class JobClaimVoteTally:
-    """Count the Redis servers' votes on this node's request to start one scheduled run of a job."""
-
-    nonce: str
-    quorum: JointQuorum
-    _granted: dict[str, str] = field(default_factory=dict)
-    _already_stored: dict[str, str] = field(default_factory=dict)
-
-    def on_reply(self, instance: str, process: str, result: RunOperationResult) -> None:
-        """Record a Redis server's reply, replacing its previous vote."""
-        # Votes carry the server's ID, so that one server under two addresses cannot vote twice.
-        server = run_id_of(process)
-        # A server that has restarted since its last reply may no longer store the claim.
-        self._granted.pop(instance, None)
-        self._already_stored.pop(instance, None)
-        if result.verdict is RunOperationVerdict.GRANTED:
-            self._granted[instance] = server
-        elif self._is_stored(result):
-            self._already_stored[instance] = server
-
-    def _is_stored(self, result: RunOperationResult) -> bool:
-        """Return whether a Redis reply shows that the server already stores this request's run as running."""
-        # Only a running run is a reservation. The same ID may also be stored as missed or interrupted.
-        return result.verdict in (RunOperationVerdict.YOURS, RunOperationVerdict.SEEN) and any(
-            run.nonce == self.nonce and run.state is RunState.RUNNING for run in result.runs
-        )
-
-    def needs_grant(self, instance: str) -> bool:
-        """Return whether the Redis server `instance` has yet to reserve the job run for this request."""
-        return instance not in self._granted and instance not in self._already_stored
-
-    @property
-    def is_written(self) -> bool:
-        """Whether at least one Redis server is known to have reserved the scheduled run for this request."""
-        return bool(self._granted or self._already_stored)
-
-    def is_won(self, *, leads: bool) -> bool:
-        """Return whether a majority of Redis servers has reserved the scheduled run for this request.
-
-        This node must also still be the leader (`leads`), unless a majority already had the reservation.
-        In that case an earlier attempt succeeded, and only its response was lost.
-        """
-        stored = self._already_stored
-        return self.quorum.has_majority(stored | self._granted) and (
-            leads or self.quorum.has_majority(stored)
-        )
 
 
 class JobClaimDecision(StrEnum):
@@ -199,10 +157,12 @@ class ScheduledRunClaimer:
         self._cache = cache
         self._tally = JobClaimVoteTally(request.nonce, quorum)
         self._holder: LeaseHolder | None = None
+        self._is_claiming = False
+        """Whether a majority has confirmed `_holder`, so that the requests are now claims."""
         self._due = dict.fromkeys(self._instances, now)
         self._pending: dict[str, tuple[TickOperation, Instant]] = {}
         self._tried: set[str] = set()
-        """Instances tried since leadership last changed; the timeout never cuts off a first attempt."""
+        """Instances sent the current kind of request; the deadline never cuts off a first attempt."""
         self._replied: dict[str, Instant] = {}
         """The send time of each instance's last answered request."""
         self._rerunnable: set[str] = set()
@@ -230,8 +190,8 @@ class ScheduledRunClaimer:
 
         A leadership hand-over waits until the outcome is known.
         """
-        is_claiming = any(isinstance(operation, ClaimScheduledRun) for operation, _ in self._pending.values())
-        return self.decision is None and (is_claiming or self._tally.is_written)
+        is_sent = any(isinstance(operation, ClaimScheduledRun) for operation, _ in self._pending.values())
+        return self.decision is None and (is_sent or self._tally.is_written)
 
     # Inputs.
 
@@ -250,7 +210,9 @@ class ScheduledRunClaimer:
             if run.state is RunState.RUNNING:
                 self._claimed_at.setdefault(run.nonce, set()).add(instance)
         self._read_starts.update(run.nonce for run in result.runs if run.state.is_start)
-        self._tally.on_reply(instance, process, result)
+        # A confirmation of this node's previous term says nothing about the current one.
+        is_current_holder = isinstance(operation, ConfirmHolder) and operation.holder == self._holder
+        self._tally.on_reply(instance, process, result, is_current_holder=is_current_holder)
         is_refused = self._holder is not None and self._tally.needs_grant(instance)
         self._due[instance] = now + (self._retry_delay_ns if is_refused else self._heartbeat_ns)
         if isinstance(operation, ClaimScheduledRun) and result.verdict is RunOperationVerdict.STARTED:
@@ -260,14 +222,15 @@ class ScheduledRunClaimer:
             # The server refused only because of starts of other ticks that the claim did not list. Retry at
             # once, and as a first attempt, or a call without a wait would miss its tick.
             if are_all_cleared and not were_all_listed:
-                self._due[instance] = now
-                self._tried.discard(instance)
-        if isinstance(operation, ReadRuns) and self._holder is not None and self.has_read_majority():
-            self._due = dict.fromkeys(self._instances, now)  # enough was seen to claim
+                self._schedule_first_attempt(instance, now)
+        # A server that replies after the majority has not been sent the claim yet.
+        if self._is_claiming and not isinstance(operation, ClaimScheduledRun):
+            self._schedule_first_attempt(instance, now)
 
     def on_timeout(self, instance: str, now: Instant) -> None:
         """Record a timeout; the Redis server may still have executed the request (rule R8 in DESIGN.md)."""
         self._pending.pop(instance, None)
+        self._tally.on_timeout(instance)
         # Keep the retry delay: a connection that fails at once would otherwise cause a busy loop.
         self._due[instance] = max(now, self._due[instance])
 
@@ -351,16 +314,16 @@ class ScheduledRunClaimer:
         # Without the lease the attempt only reads, so no claim is written beside a run that may be active.
         if (running := self._overlapping_run(context)) and self.awaits_returned_node(running, context, now):
             self._awaited_run, context = running, replace(context, holder=None)
-        # Grants from an earlier leadership must not count: another leader may have claimed in between.
-        if self.decision is None and context.holder != self._holder:
-            self._restart_claim(context.holder, now)
-        self.decision = self.decision or self._decide(context, now)
+        if self.decision is None:
+            self._update_claim(context, now)
+            self.decision = self._decide(context, now)
         if self.decision is not None:
             return []
+        # Retries to two silent servers could alternate. One would always be pending, and the call never end.
+        if now >= self.deadline:
+            self._due.update(dict.fromkeys(self._tried, FOREVER))
         return [
-            self._build_request(instance, context, now)
-            for instance in self._instances
-            if self._is_due(instance, now)
+            self._build_request(instance, now) for instance in self._instances if self._is_due(instance, now)
         ]
 
     def reject(self, decision: JobClaimDecision, conflicting_run: RunRecord | None = None) -> None:
@@ -409,21 +372,41 @@ class ScheduledRunClaimer:
         is_won = self._quorum.spare_votes(self._claimed_at.get(start.nonce, ())) >= 0
         return start.state.is_end or (is_won and start.state is not RunState.TAKEN)
 
+    def _update_claim(self, context: JobClaimClusterState, now: Instant) -> None:
+        """Follow a change of leadership, and begin to claim once a majority has confirmed the holder."""
+        # Grants from an earlier leadership must not count: another leader may have claimed in between.
+        if context.holder != self._holder:
+            self._restart_claim(context.holder, now)
+        if self.request.reruns_interrupted:
+            self._mark_rerunnable(context)
+        if self._holder is None or self._is_claiming or not self._tally.is_holder_confirmed:
+            return
+        # A rerun may wait long for the other run to be interrupted, and the majority may be lost meanwhile.
+        if self._conflicting_start() is not None:
+            return
+        self._is_claiming = True
+        # A server whose read is pending is left alone, so that a hung one delays the job by only one timeout.
+        for instance in set(self._instances) - self._pending.keys():
+            self._schedule_first_attempt(instance, now)
+
     def _restart_claim(self, holder: LeaseHolder | None, now: Instant) -> None:
         """Begin reserving the scheduled run again after a leadership change, discarding earlier votes."""
         self._holder = holder
         self._tally = JobClaimVoteTally(self.request.nonce, self._quorum)
-        self._tried.clear()
+        self._is_claiming = False
         for instance in self._instances:
-            self._due[instance] = now
+            self._schedule_first_attempt(instance, now)
+
+    def _schedule_first_attempt(self, instance: str, now: Instant) -> None:
+        """Make the next request to the Redis server `instance` due now, even after the deadline."""
+        self._due[instance] = now
+        self._tried.discard(instance)
 
     def _decide(self, context: JobClaimClusterState, now: Instant) -> JobClaimDecision | None:
         """Decide whether the job may start, or return None if it is too early to tell.
 
         Any other run that prevents the start is stored in `conflicting_run`.
         """
-        if self.request.reruns_interrupted:
-            self._mark_rerunnable(context)
         start = self._conflicting_start()
         untried = any(self._tally.needs_grant(instance) for instance in context.responsive - self._tried)
         is_pending = untried or bool(self._pending.keys() & context.responsive)
@@ -499,28 +482,27 @@ class ScheduledRunClaimer:
     def _may_request(self, instance: str) -> bool:
         return instance not in self._pending and (self._holder is None or self._tally.needs_grant(instance))
 
-    def _build_request(
-        self, instance: str, context: JobClaimClusterState, now: Instant
-    ) -> PerServerRunOperation:
+    def _build_request(self, instance: str, now: Instant) -> PerServerRunOperation:
         """Build the next request to the Redis server `instance` for claiming a scheduled job run.
 
-        The leader asks to reserve the run, while followers only read the job's stored runs. If overlapping
-        runs are forbidden, the leader must first read from a majority. Requests to the same server are
-        spaced out, so that an immediate failure does not cause a busy loop.
+        Followers only read the job's stored runs. The leader reads them together with its lease, and then
+        asks to reserve the run. Requests to the same server are spaced out, so that an immediate failure does
+        not cause a busy loop.
         """
-        operation: TickOperation = ReadRuns()
-        # A claim that was written before an overlap is found would be left behind as an interrupted run.
-        if context.holder is not None and (self.request.overlaps or self.has_read_majority()):
-            self.term = context.holder.term
+        operation: TickOperation
+        if self._holder is None:
+            operation = ReadRuns()
+        elif not self._is_claiming:
+            # A claim on a minority, or beside an overlap, would be left behind as an interrupted run.
+            operation = ConfirmHolder(self.request.election, self._holder)
+        else:
+            self.term = self._holder.term
             run = self.request.run(RunState.RUNNING, self.term, self._age_ms(now))
             # A server deletes the misses within this distance of the call, which must reach a late run's own.
             reach_ms = self.request.gap_ms + late_delay_ms(run.nonce)
-            operation = ClaimScheduledRun(
-                context.holder, run, reach_ms, tuple(sorted(self._cleared_nonces()))
-            )
-        # The leader's read is no attempt, or the deadline could pass before it has claimed at all.
-        if context.holder is None or isinstance(operation, ClaimScheduledRun):
-            self._tried.add(instance)
+            operation = ClaimScheduledRun(self._holder, run, reach_ms, tuple(sorted(self._cleared_nonces())))
+        # A read is an attempt too, or the call would outlast its wait while no majority replies.
+        self._tried.add(instance)
         self._pending[instance] = operation, now
         self._due[instance] = now + self._retry_delay_ns
         return PerServerRunOperation(instance, operation)

@@ -20,6 +20,7 @@ from leader.claims.runs import (
     CLAIM_TABLE_LIMIT,
     ClaimScheduledRun,
     ClaimTableLimit,
+    ConfirmHolder,
     JobRunsRedisRequest,
     JobsLuaScriptReply,
     ReadRuns,
@@ -47,8 +48,9 @@ def encode(
 
     `sent_ms` is the estimated current time on the Redis server, or 0 if unknown.
     """
-    claims = [call.operation for call in calls if isinstance(call.operation, ClaimScheduledRun)]
-    elections = list(dict.fromkeys(claim.run.election for claim in claims))
+    operations = (call.operation for call in calls)
+    with_holder = (op for op in operations if isinstance(op, ConfirmHolder | ClaimScheduledRun))
+    elections = list(dict.fromkeys(operation.election for operation in with_holder))
     keys = [keyspace.jobs_key, *(keyspace.record_key(election) for election in elections)]
     numbers = MAX_STORED_RUNS, limit.max_jobs, limit.kept_jobs, sent_ms
     arguments = [str(RECORD_FORMAT), keyspace.jobs_channel, *map(str, numbers)]
@@ -61,6 +63,9 @@ def _encode_call(call: JobRunsRedisRequest, elections: list[str]) -> list[str]:
     match call.operation:
         case ReadRuns():
             return ["look", call.job, *_NO_RUN, "0", "0", "", ""]
+        case ConfirmHolder(election, holder):
+            index = elections.index(election) + _FIRST_RECORD
+            return ["confirm", call.job, *_NO_RUN, "0", str(index), str(holder), ""]
         case ReportRunOutcome(run, gap_ms):
             return ["report", call.job, *_encode_run(run), str(gap_ms), "0", "", ""]
         case ClaimScheduledRun(holder, run, gap_ms, judged):

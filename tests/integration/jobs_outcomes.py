@@ -3,7 +3,13 @@
 from collections.abc import Iterator
 from enum import Enum, auto
 
-from leader.claims.runs import ClaimScheduledRun, JobRunsRedisRequest, ReadRuns, RunOperationVerdict
+from leader.claims.runs import (
+    ClaimScheduledRun,
+    ConfirmHolder,
+    JobRunsRedisRequest,
+    ReadRuns,
+    RunOperationVerdict,
+)
 from leader.election.rules.calls import LeaseState
 from leader.model.runs import MAX_STORED_RUNS, RunRecord, RunState
 from tests.simulation.instance import InstanceSnapshot, ModelInstance, ScriptResult
@@ -14,6 +20,8 @@ class Outcome(Enum):
 
     READ_STORED_JOB = auto()
     READ_UNKNOWN_JOB = auto()
+    HOLDER_CONFIRMED = auto()
+    HOLDER_NOT_CONFIRMED = auto()
     CLAIM_GRANTED = auto()
     CLAIM_GRANTED_AFTER_BACKUP = auto()
     CLAIM_REPLACES_OWN_MISS = auto()
@@ -40,11 +48,11 @@ def classify(
     """Yield the outcomes of a call with a single request. `model` is in its state after the call."""
     operation = request.operation
     old_runs = {kept.run.nonce: kept.run for kept in before.runs.get(request.job, ())}
-    if isinstance(operation, ReadRuns):
-        yield Outcome.READ_STORED_JOB if old_runs else Outcome.READ_UNKNOWN_JOB
+    [answer] = result.ticks.results
+    if isinstance(operation, ReadRuns | ConfirmHolder):
+        yield _classify_read(answer.verdict, has_runs=bool(old_runs))
         return
 
-    [answer] = result.ticks.results
     removed = [old_runs[nonce] for nonce in old_runs.keys() - {run.nonce for run in answer.runs}]
     old_run = old_runs.get(operation.run.nonce)
     if not isinstance(operation, ClaimScheduledRun):
@@ -69,6 +77,12 @@ def classify(
         yield Outcome.RUN_EVICTED
     if before.runs.keys() - model.ledger.jobs.keys():
         yield Outcome.JOB_EVICTED
+
+
+def _classify_read(verdict: RunOperationVerdict, *, has_runs: bool) -> Outcome:
+    if verdict is RunOperationVerdict.SEEN:
+        return Outcome.READ_STORED_JOB if has_runs else Outcome.READ_UNKNOWN_JOB
+    return Outcome.HOLDER_CONFIRMED if verdict is RunOperationVerdict.HOLDER else Outcome.HOLDER_NOT_CONFIRMED
 
 
 def _classify_report(run: RunRecord, *, is_known: bool, is_written: bool) -> Outcome:

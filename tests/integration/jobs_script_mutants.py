@@ -56,6 +56,8 @@ _MUTATIONS = (
     ("gap spans elections", "value[ELECTION] == call.run[ELECTION] and apart_ms", "apart_ms"),
     # The holder check.
     ("holder is not checked", "if not is_holder(call) then", "if false then"),
+    ("every holder is confirmed", "is_holder(call) and 'holder'", "'holder'"),
+    ("no holder is confirmed", "is_holder(call) and 'holder'", "false"),
     ("first lease record is used for every claim", "KEYS[tonumber(call.index)]", "KEYS[2]"),
     ("record from before a restart is accepted", " and has_kept(found[1], process, replication)", ""),
     (

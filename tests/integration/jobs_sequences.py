@@ -14,6 +14,7 @@ from typing import TypeVar
 from leader.claims.runs import (
     ClaimScheduledRun,
     ClaimTableLimit,
+    ConfirmHolder,
     JobRunsRedisRequest,
     ReadRuns,
     ReportRunOutcome,
@@ -81,6 +82,8 @@ class JobsSequence:
         self._now_ms = START_MS
         # Faults are too rare for independent draws to cover every kind.
         self._faults = itertools.cycle(self._random.sample(FAULTS, len(FAULTS)))
+        self._confirmed_elections = itertools.cycle((None, *ELECTION_WEIGHTS))
+        """The election whose holder each read confirms, or None for a plain read."""
         self._nonce_count = 0
         self._used_timestamps: set[int] = set()
 
@@ -123,7 +126,9 @@ class JobsSequence:
         job = self._pick(JOB_WEIGHTS)
         kind = self._pick({"read": 1, "claim": 5, "report": 5})
         if kind == "read":
-            return JobRunsRedisRequest(self._random.choice(list(JOB_WEIGHTS)), ReadRuns())
+            election = next(self._confirmed_elections)
+            read = ConfirmHolder(election, self._named_holder(election)) if election else ReadRuns()
+            return JobRunsRedisRequest(self._random.choice(list(JOB_WEIGHTS)), read)
         stored = self._model.ledger.jobs.get(job, ())
         run = self._run(job, stored, sent_ms)
         gap_ms = self._random.choice((GAP_MS, GAP_MS, GAP_MS, 0))
@@ -175,10 +180,14 @@ class JobsSequence:
         weights = [STATE_WEIGHTS[kept.run.state] for kept in stored]
         return self._random.choices(stored, weights)[0]
 
-    def _claimant(self, election: str) -> LeaseHolder:
-        """Return the holder that the record names, even if released or outdated, or a slightly wrong one."""
+    def _named_holder(self, election: str) -> LeaseHolder:
+        """Return the holder that the record names, even if released or outdated."""
         record = self._model.records.get(election)
-        named = record.holder if record and record.holder else LeaseHolder("n1", "i1", 1)
+        return record.holder if record and record.holder else LeaseHolder("n1", "i1", 1)
+
+    def _claimant(self, election: str) -> LeaseHolder:
+        """Return the holder that the record names, or a slightly wrong one."""
+        named = self._named_holder(election)
         if self._chance(0.85):
             return named
         return self._random.choice(

@@ -14,6 +14,7 @@ from leader.claims.runs import (
     CLAIM_TABLE_LIMIT,
     OLD_CLAIM_TABLE_LIMIT,
     ClaimScheduledRun,
+    ConfirmHolder,
     JobRunsRedisRequest,
     ReadRuns,
     ReportRunOutcome,
@@ -113,6 +114,19 @@ async def test_same_job_name_in_another_election_is_a_separate_job(client: Lease
     assert (await ask(client.instance, claim("a"))).verdict is RunOperationVerdict.GRANTED
     seen = (await ask(client.instance, ReadRuns())).runs
     assert sorted(found.election for found in seen) == ["default", *["reports"] * MAX_STORED_RUNS]
+
+
+async def test_confirmation_shows_the_runs_and_whether_the_server_names_the_holder(
+    client: LeaseTestClient,
+) -> None:
+    """The runs are shown in both cases, and nothing is written."""
+    await ask(client.instance, ReportRunOutcome(run("a", RunState.DONE)))
+    for lease_holder, verdict in (
+        (HOLDER, RunOperationVerdict.HOLDER),
+        (holder(4609), RunOperationVerdict.NOT_HOLDER),
+    ):
+        result = await ask(client.instance, ConfirmHolder("default", lease_holder))
+        assert (result.verdict, [found.nonce for found in result.runs]) == (verdict, ["a"])
 
 
 async def test_only_the_lease_holder_may_claim(client: LeaseTestClient) -> None:

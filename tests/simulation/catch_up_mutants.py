@@ -190,6 +190,22 @@ CATCH_UP_MUTANTS = (
         " and ",
     ),
     LateMutant(
+        "a scheduled call claims as an outage begins",
+        CAUGHT_UP,
+        "outage_begins_just_before_the_run",
+        CLAIM,
+        "not self._tally.is_holder_confirmed",
+        "(self.request.is_late and not self._tally.is_holder_confirmed)",
+    ),
+    LateMutant(
+        "a late call claims as an outage begins",
+        CAUGHT_UP,
+        "outage_begins_between_check_and_claim",
+        CLAIM,
+        "not self._tally.is_holder_confirmed",
+        "not (self.request.is_late or self._tally.is_holder_confirmed)",
+    ),
+    LateMutant(
         "a brief doubt refuses a late call",
         CAUGHT_UP,
         "servers_lose_data_just_before_the_launcher_runs",

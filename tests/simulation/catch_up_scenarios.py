@@ -20,6 +20,7 @@ from tests.simulation.catch_up_cluster import (
     CatchUpCluster,
     make_world,
 )
+from tests.simulation.instance import EMPTY_SNAPSHOT
 from tests.simulation.jobs_once import ManualRun
 from tests.simulation.machine import Disk
 from tests.simulation.network import NOTICES, REQUESTS, MessageHold
@@ -28,8 +29,8 @@ from tests.simulation.promises import InvariantViolation
 
 CATCH_UP_S = 120
 """Enough time to elect a leader, record the miss, exchange reports and start the run."""
-CLAIM, READ = "claimscheduled", "readruns"
-"""The network's names for two kinds of requests."""
+CLAIM, CONFIRM, READ = "claimscheduled", "confirmholder", "readruns"
+"""The network's names for three kinds of requests."""
 
 
 class Scenario(CatchUpCluster):
@@ -110,6 +111,38 @@ def all_machines_were_replaced() -> None:
     cluster.power_failure(servers="")
     cluster.add_node("D").start()
     cluster.finish(1)
+
+
+def _end_outage_and_catch_up(cluster: Scenario) -> None:
+    """Let the calls end, restart servers 2 and 3 empty, and expect a late start."""
+    cluster.run_for(50)
+    assert not cluster.starts
+    for name in "23":
+        cluster.world.servers[name].restart(EMPTY_SNAPSHOT)
+    cluster.finish(1)
+
+
+def outage_begins_just_before_the_run() -> None:
+    """A still has its lease. A claim on the remaining server would count as a start."""
+    cluster = Scenario()
+    for name in "23":
+        cluster.world.servers[name].go_down()
+    cluster.run_for(2)
+    for node in (cluster.leader(), cluster.b, cluster.c):
+        cluster.call(node)
+    _end_outage_and_catch_up(cluster)
+
+
+def outage_begins_between_check_and_claim() -> None:
+    """The late call claims nothing, so the run stays missed and a later call can start it."""
+    cluster = Scenario()
+    cluster.record_miss_without_launchers()
+    cluster.a.agent.claim_delay_s = 2
+    cluster.call_late(cluster.a)
+    cluster.run_for(1)
+    for name in "23":
+        cluster.world.servers[name].go_down()
+    _end_outage_and_catch_up(cluster)
 
 
 def starter_stays_down() -> None:
@@ -308,7 +341,7 @@ def former_leader_finds_its_claim_on_a_majority() -> None:
     cluster.b.agent.claim_delay_s = 25
     cluster.call_late(cluster.b)
     cluster.run_for(2.5)
-    cluster.hold_requests("B", "2", lambda kinds: not kinds.isdisjoint((READ, CLAIM)))
+    cluster.hold_requests("B", "2", lambda kinds: not kinds.isdisjoint((READ, CONFIRM, CLAIM)))
     delayed_claim.kept[0]()
     cluster.run_until_start(5)  # A must not start, although it now reads its claim at servers 1 and 2
     cluster.a.reboot()
@@ -435,6 +468,7 @@ SCENARIOS = {
         *(clock_was_stepped, max_delay_has_passed),
         *(starter_has_a_slow_disk, start_cannot_be_saved, late_call_is_skipped, late_call_is_no_cron_call),
         manual_run_while_a_start_is_saved,
+        *(outage_begins_just_before_the_run, outage_begins_between_check_and_claim),
     )
 }
 

@@ -13,6 +13,7 @@ from leader.claims.runs import (
     CLAIM_TABLE_LIMIT,
     ClaimScheduledRun,
     ClaimTableLimit,
+    ConfirmHolder,
     JobRunsRedisRequest,
     ReadRuns,
     ReportRunOutcome,
@@ -77,7 +78,10 @@ class ModelRunStore:
             verdict = RunOperationVerdict.SEEN
             written = None
             operation = _effective_operation(call)
-            if isinstance(operation, ClaimScheduledRun):
+            if isinstance(operation, ConfirmHolder):
+                is_holder = _is_holder(operation, process, records)
+                verdict = RunOperationVerdict.HOLDER if is_holder else RunOperationVerdict.NOT_HOLDER
+            elif isinstance(operation, ClaimScheduledRun):
                 verdict, written = self._claim(operation, process, wall_ms, records, as_of_ms)
             elif isinstance(operation, ReportRunOutcome):
                 written = self._report(operation, wall_ms, as_of_ms)
@@ -97,8 +101,7 @@ class ModelRunStore:
         runs, new = self.jobs.get(claim.run.job, ()), _stored_run(claim.run, as_of_ms or wall_ms)
         if any(kept.run.nonce == new.run.nonce and kept.run.state.is_start for kept in runs):
             return RunOperationVerdict.YOURS, None
-        record = records.get(claim.run.election)
-        if record is None or record.process != process or not record.is_held_by(claim.holder):
+        if not _is_holder(claim, process, records):
             return RunOperationVerdict.NOT_HOLDER, None
         for kept in runs:
             is_other = kept.run.state.is_start and kept.run.election == new.run.election
@@ -153,10 +156,18 @@ class ModelRunStore:
             del self.jobs[name]
 
 
+def _is_holder(
+    operation: ConfirmHolder | ClaimScheduledRun, process: str, records: Mapping[str, LeaseRecord]
+) -> bool:
+    """Return whether this server process has written a lease record that names the operation's holder."""
+    record = records.get(operation.election)
+    return record is not None and record.process == process and record.is_held_by(operation.holder)
+
+
 def _effective_operation(call: JobRunsRedisRequest) -> TickOperation:
     """Return the operation as the script sees it: only the request's job name is sent, not the run's."""
     operation = call.operation
-    if isinstance(operation, ReadRuns) or operation.run.job == call.job:
+    if isinstance(operation, ReadRuns | ConfirmHolder) or operation.run.job == call.job:
         return operation
     return replace(operation, run=replace(operation.run, job=call.job))
 

@@ -5,6 +5,7 @@ from functools import partial
 from tests.simulation.mutants import Mutant
 
 TICKS = "leader/claims/tick_claim.py"
+TALLY = "leader/claims/vote_tally.py"
 RUN_STORE = "tests/simulation/jobs_instance.py"
 MEMORY = "leader/claims/run_cache.py"
 TRACKER = "leader/claims/run_tracker.py"
@@ -19,7 +20,7 @@ JOB_MUTANTS = (
         "holder check",
         "tick-claim-of-a-deposed-leader",
         RUN_STORE,
-        "if record is None or record.process != process or not record.is_held_by(claim.holder):",
+        "if not _is_holder(claim, process, records):",
         "if False:",
     ),
     TickMutant(
@@ -35,8 +36,8 @@ JOB_MUTANTS = (
     TickMutant(
         "a tick needs the new list alone",
         "joint quorum",
-        "tick-over-a-change",
-        TICKS,
+        "tick-claim-over-a-change",
+        TALLY,
         "return self.quorum.has_majority(stored | self._granted) and (\n"
         "            leads or self.quorum.has_majority(stored)\n"
         "        )",
@@ -47,7 +48,7 @@ JOB_MUTANTS = (
     TickMutant(
         "a quarter of the gap",
         "gap",
-        "tick-data-loss-one-remembers",
+        "tick-data-loss-remembered",
         ONCE,
         "            schedule.gap_ms,\n",
         "            schedule.gap_ms // 4,\n",
@@ -88,9 +89,9 @@ JOB_MUTANTS = (
         "what was missed counts as claimed",
         "nonce",
         "tick-missed-and-asked-again",
-        TICKS,
-        "            run.nonce == self.nonce and run.state is RunState.RUNNING for run in result.runs\n",
-        "            run.nonce == self.nonce for run in result.runs\n",
+        TALLY,
+        "run.nonce == self.nonce and run.state is RunState.RUNNING for",
+        "run.nonce == self.nonce for",
     ),
     TickMutant(
         "a claim that stands is never tried enough",
@@ -179,9 +180,96 @@ JOB_MUTANTS = (
     TickMutant(
         "a claim is granted beside a start that was not judged",
         "claim",
-        "tick-data-loss-one-remembers",
+        "tick-claim-meets-an-unread-start",
         RUN_STORE,
         "if is_other and kept.run.nonce not in claim.cleared:",
         "if False:",
+    ),
+    # The confirmation of the holder before a claim.
+    TickMutant(
+        "the leader claims without a confirmation",
+        "confirmation",
+        "tick-as-an-outage-begins",
+        TICKS,
+        " or not self._tally.is_holder_confirmed:",
+        ":",
+    ),
+    TickMutant(
+        "one confirmation is enough",
+        "confirmation",
+        "tick-as-an-outage-begins",
+        TALLY,
+        "self.quorum.has_majority(self._confirmed | ",
+        "bool(self._confirmed | ",
+    ),
+    TickMutant(
+        "any reply is a confirmation",
+        "confirmation",
+        "tick-after-two-instances-restart",
+        TALLY,
+        "result.verdict is RunOperationVerdict.HOLDER and ",
+        "",
+    ),
+    TickMutant(
+        "the new list alone confirms the holder",
+        "confirmation",
+        "tick-over-a-change",
+        TALLY,
+        "self.quorum.has_majority(self._confirmed | ",
+        "JointQuorum(self.quorum.lists[:1]).has_majority(self._confirmed | ",
+        by_seeds=False,  # needs a change of the quorum
+    ),
+    TickMutant(
+        "a confirmation survives a timeout",
+        "confirmation",
+        "tick-confirmed-by-instances-in-turn",
+        TICKS,
+        "self._tally.on_timeout(instance)",
+        "pass",
+        by_seeds=False,  # needs one instance to fail just as another returns
+    ),
+    TickMutant(
+        "a rerun relies on confirmations from before its wait",
+        "confirmation",
+        "tick-rerun-as-an-outage-begins",
+        TICKS,
+        "if self._conflicting_start() is not None:",
+        "if False:",
+        by_seeds=False,  # needs an outage while a rerun waits
+    ),
+    TickMutant(
+        "a stored claim does not count as a confirmation",
+        "confirmation",
+        "tick-stored-claim-needs-no-confirmation",
+        TALLY,
+        "self._confirmed | self._already_stored | ",
+        "self._confirmed | ",
+        by_seeds=False,  # needs a restart during a claim, and then an instance that is down
+    ),
+    TickMutant(
+        "the leader's read is no attempt",
+        "wait",
+        "tick-reads-time-out",
+        TICKS,
+        "        self._tried.add(instance)\n",
+        "        if not isinstance(operation, ConfirmHolder):\n            self._tried.add(instance)\n",
+        by_seeds=False,  # needs instances that answer heartbeats but no reads
+    ),
+    TickMutant(
+        "requests are retried after the deadline",
+        "wait",
+        "tick-reads-time-out",
+        TICKS,
+        "if now >= self.deadline:",
+        "if False:",
+        by_seeds=False,  # needs instances that answer heartbeats but no reads
+    ),
+    TickMutant(
+        "the deadline may pass between the confirmation and the claim",
+        "wait",
+        "tick-no-patience",
+        TICKS,
+        "        self._tried.discard(instance)\n",
+        "        if not self._is_claiming:\n            self._tried.discard(instance)\n",
     ),
 )

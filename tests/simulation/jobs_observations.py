@@ -100,7 +100,7 @@ class ObservedClaim(ScheduledRunClaimer):
         is_stored = any(run.nonce == nonce and run.state is RunState.RUNNING for run in result.runs)
         if result.verdict is RunOperationVerdict.GRANTED:
             self.voters[instance] = losses
-        elif result.verdict in (RunOperationVerdict.YOURS, RunOperationVerdict.SEEN) and is_stored:
+        elif is_stored and result.verdict is not RunOperationVerdict.STARTED:
             self.voters[instance] = WRITTEN_BEFORE
         super().on_reply(instance, process, result, now)
 

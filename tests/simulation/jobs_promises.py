@@ -7,10 +7,11 @@ data, but not the internal state of a `ScheduledRunClaimer`.
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from leader.claims.runs import ClaimScheduledRun, RunOperationVerdict
+from leader.claims.runs import ClaimScheduledRun, ConfirmHolder, RunOperationVerdict
 from leader.claims.tick_claim import JobClaimDecision
 from leader.election.rules.calls import LeaseHolder
 from leader.election.rules.events import NS_PER_MS
+from leader.election.rules.quorum import JointQuorum
 from leader.model.runs import RunRecord, RunState
 from tests.simulation.instance import ScriptResult
 from tests.simulation.jobs_agent import JobAgent
@@ -67,6 +68,8 @@ class TickChecker(OnceCallObserver):
         self.nodes: dict[str, Node] = {}
         self.silent_at: dict[str, int] = {}
         """When each node was last frozen, down or disconnected, and so unable to report."""
+        self._confirmed_at: dict[tuple[LeaseHolder, str], int] = {}
+        """When each instance last confirmed each holder."""
 
     def called(self, once: OnceCall) -> None:
         """Record a call."""
@@ -83,6 +86,8 @@ class TickChecker(OnceCallObserver):
         """Check that an instance grants claims only to its lease holder, and only with all starts cleared."""
         assert executed.ticks is not None
         for call, answer in zip(sent.request.ticks, executed.ticks.results, strict=True):
+            if isinstance(call.operation, ConfirmHolder) and answer.verdict is RunOperationVerdict.HOLDER:
+                self._confirmed_at[call.operation.holder, sent.name] = self.time.now
             if (
                 isinstance(call.operation, ClaimScheduledRun)
                 and answer.verdict is RunOperationVerdict.GRANTED
@@ -94,6 +99,19 @@ class TickChecker(OnceCallObserver):
                 known = {call.operation.run.nonce, *call.operation.cleared}
                 if any(run.state.is_start and run.nonce not in known for run in answer.runs):
                     self._break("once", f"{server.name} granted a tick beside a start that was not judged")
+                self._check_confirmed(call.operation, sent.agent.voters)
+
+    def _check_confirmed(self, claim: ClaimScheduledRun, voters: JointQuorum) -> None:
+        """Check that a majority has shown the holder since the call began, or has stored the claim."""
+        nonce = claim.run.nonce
+        shown = [
+            name
+            for name in voters.instances
+            if self._confirmed_at.get((claim.holder, name), -1) >= self.calls[nonce].began
+            or nonce in self.servers[name].model.ledger.written
+        ]
+        if voters.spare_votes(shown) < 0:
+            self._break("confirmation", f"{nonce} was claimed before a majority had confirmed its holder")
 
     # At most one start.
 

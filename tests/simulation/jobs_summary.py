@@ -17,7 +17,7 @@ TICKS_MUST_HAPPEN = (
     *(f"fault: {fault}" for fault in ALL_FAULTS),
     *(f"strike: {fault} before {what}" for fault in MID_CLAIM_FAULTS for what in INJECTION_POINTS),
     *(f"claim: {verdict}" for verdict in ("granted", "yours", "started", "not-holder")),
-    "look: seen",
+    *("look: seen", "confirm: holder", "confirm: not-holder"),
     *(f"decision: {decision}" for decision in ("yours", "taken", "overlaps", "missed")),
     *(f"once: {said}" for said in ("yours", "taken", "overlaps", "missed", "undecided")),
     *("once: asks", "once: asks again", "once: answer lost"),

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 from leader.claims.runs import (
     ClaimScheduledRun,
+    ConfirmHolder,
     JobRunsRedisRequest,
     JobsLuaScriptReply,
     ReadRuns,
@@ -18,6 +19,8 @@ from leader.redis_client.problems import RedisNoReplyError
 from tests.simulation.agent import Agent
 from tests.simulation.instance import Request, ScriptResult
 from tests.simulation.network import InFlightRequest, Network
+
+SCRIPT_CALL_KINDS = {ReadRuns: "look", ConfirmHolder: "confirm", ClaimScheduledRun: "claim"}
 
 
 @dataclass(slots=True)
@@ -70,8 +73,7 @@ class SimulatedRedisClient:
             if isinstance(call.operation, ReportRunOutcome):
                 self._time.count(f"report: {call.operation.run.state}")
             else:
-                kind = "look" if isinstance(call.operation, ReadRuns) else "claim"
-                self._time.count(f"{kind}: {result.verdict}")
+                self._time.count(f"{SCRIPT_CALL_KINDS[type(call.operation)]}: {result.verdict}")
         return reply
 
     async def read_run_digests(self) -> dict[str, str]:

@@ -18,6 +18,7 @@ SEED_DIVISOR = 2
 """This test runs the configured number of seeds divided by this."""
 MUST_HAPPEN = (
     *(f"strike: {fault} before a claim" for fault in MID_CLAIM_FAULTS),
+    *(f"confirm: {verdict}" for verdict in ("holder", "not-holder")),
     *(f"claim: {verdict}" for verdict in ("granted", "yours", "not-holder")),
     *(f"decision: {decision}" for decision in ("yours", "taken", "overlaps", "missed")),
     *("once: asks again", "report: done", "report: failed", "report: interrupted", "report: missed"),

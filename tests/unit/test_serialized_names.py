@@ -82,7 +82,7 @@ VALUES = {
     WatchdogMode: "off automatic required",
     JobClaimDecision: "yours taken overlaps missed disabled unsaved clock-stepped",
     RunState: "running done failed stopped interrupted taken missed",
-    RunOperationVerdict: "seen granted yours started not-holder",
+    RunOperationVerdict: "seen holder granted yours started not-holder",
     LeaseState: "fresh held released",
     LeaseVerdict: "observed granted changed not-released term-too-low not-holder other-configuration",
     LeadershipEndCause: "released handed-over preempted paused unfit unguarded observes quorum-lost "

@@ -16,7 +16,7 @@ from leader.model.gap import late_nonce_prefix
 from leader.model.runs import RunState
 from tests.support.fake_job_history import history_in_memory
 from tests.unit.claims import test_coordinator as coordinator
-from tests.unit.claims.test_tick_claim import HOLDER, NAMES, ClaimDriver, claim_request, other_run
+from tests.unit.claims.claim_driver import HOLDER, NAMES, ClaimDriver, claim_request, other_run
 
 DELAY_MS = 7_200_000
 LATE = replace(claim_request(), nonce=f"{late_nonce_prefix(DELAY_MS)}mine", checked_term=HOLDER.term)
@@ -35,7 +35,7 @@ def test_late_claim_conflicts_with_every_start_after_the_gap_before_it(
 ) -> None:
     """This includes the next day's start."""
     driver = ClaimDriver(LATE, leads=True)
-    driver.step()
+    driver.confirm()
     driver.answer(NAMES, RunOperationVerdict.STARTED, other_run(RunState.DONE, before_ms=before_ms))
     assert (driver.claimer.decision is JobClaimDecision.TAKEN) == conflicts
 
@@ -43,7 +43,7 @@ def test_late_claim_conflicts_with_every_start_after_the_gap_before_it(
 def test_late_claim_never_clears_a_conflicting_start_that_the_cache_has_evicted() -> None:
     """The servers keep refusing the claim instead."""
     driver = ClaimDriver(LATE, leads=True)
-    driver.step()
+    driver.confirm()
     older = [replace(other_run(before_ms=60_000), nonce=f"n{n}", age_ms=0) for n in range(MAX_CACHED_RUNS)]
     driver.answer(NAMES, RunOperationVerdict.STARTED, *older, other_run())
     requests = driver.pass_ms(1000)
@@ -63,7 +63,7 @@ def test_late_claim_stored_on_a_majority_does_not_win_after_the_leadership_has_e
 
 def test_late_claim_makes_the_servers_delete_its_miss() -> None:
     """They date runs by their call, which is hours after the miss."""
-    assert ClaimDriver(LATE, leads=True).step()[0].operation.gap_ms == DELAY_MS + LATE.gap_ms
+    assert ClaimDriver(LATE, leads=True).confirm()[0].operation.gap_ms == DELAY_MS + LATE.gap_ms
 
 
 def test_unanswered_late_call_records_no_second_miss() -> None:

@@ -16,6 +16,7 @@ from leader.claims.run_reports import RedisJobReply, RedisJobRequestWorker
 from leader.claims.runs import (
     CLAIM_TABLE_LIMIT,
     ClaimScheduledRun,
+    ConfirmHolder,
     JobRunsRedisRequest,
     ReportRunOutcome,
     RunOperationResult,
@@ -55,8 +56,10 @@ class FakeJobWorker(RedisJobRequestWorker):
         return {"report": ""}
 
     async def request(self, call: JobRunsRedisRequest) -> RedisJobReply | None:
-        """Grant a claim, or record a report."""
+        """Confirm the holder, grant a claim, or record a report."""
         match call.operation:
+            case ConfirmHolder():
+                return RedisJobReply(self.name, RunOperationResult(RunOperationVerdict.HOLDER, ()))
             case ClaimScheduledRun(run=run):
                 self.claims.append(run)
                 await self.may_reply.wait()

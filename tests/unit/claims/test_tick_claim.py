@@ -1,90 +1,37 @@
 """One call of `once`: the requests that it sends and the decision that it reaches."""
 
-from collections.abc import Iterable
 from dataclasses import replace
 
 import pytest
 
-from leader.claims.run_cache import MAX_CACHED_RUNS, RunCache
-from leader.claims.runs import ClaimScheduledRun, ReadRuns, RunOperationResult, RunOperationVerdict
-from leader.claims.tick_claim import (
-    JobClaimClusterState,
-    JobClaimDecision,
-    JobClaimRequest,
-    PerServerRunOperation,
-    ScheduledRunClaimer,
+from leader.claims.run_cache import MAX_CACHED_RUNS
+from leader.claims.runs import (
+    ClaimScheduledRun,
+    ConfirmHolder,
+    ReadRuns,
+    RunOperationVerdict,
 )
-from leader.election.rules.calls import LeaseHolder
+from leader.claims.tick_claim import (
+    JobClaimDecision,
+)
 from leader.election.rules.events import NS_PER_MS
-from leader.election.rules.quorum import JointQuorum
 from leader.model.gap import default_wait_ms
 from leader.model.runs import RunRecord, RunState
-
-NAMES = ("1", "2", "3")
-LEASE_MS = 10_000
-CALLED_MS = 1_790_000_000_000
-HOLDER = LeaseHolder("a", "i", 7)
-ALL_NODES = frozenset({"a", "b"})
-
-
-def claim_request(*, wait_ms: int = 20_000, overlaps: bool = True, reruns: bool = False) -> JobClaimRequest:
-    """Build a claim request with default values."""
-    return JobClaimRequest("report", "mine", "a", "default", CALLED_MS, 45_000, wait_ms, overlaps, reruns)
-
-
-def other_run(state: RunState = RunState.RUNNING, *, before_ms: int = 0) -> RunRecord:
-    """Build another node's run, called `before_ms` earlier by that node's clock. Its stored age is wrong."""
-    return RunRecord("report", "other", state, "b", "default", 6, CALLED_MS - before_ms, age_ms=3_600_000)
-
-
-class ClaimDriver:
-    """One claimer with a test-controlled cluster state and clock."""
-
-    def __init__(self, asked: JobClaimRequest, *, leads: bool, now_ms: int = 0) -> None:
-        self.now = now_ms * NS_PER_MS
-        self.holder = HOLDER if leads else None
-        self.answering = frozenset(NAMES)
-        self.alive = self.seen_lately = ALL_NODES
-        self.returned: dict[str, int] = {}
-        self.cache = RunCache()
-        self.claimer = ScheduledRunClaimer(asked, JointQuorum((NAMES,)), LEASE_MS, self.now, self.cache)
-
-    def step(self) -> list[PerServerRunOperation]:
-        """Return the requests that are due now."""
-        return self.claimer.step(
-            JobClaimClusterState(self.holder, self.answering, self.alive, self.seen_lately, self.returned),
-            self.now,
-        )
-
-    def answer(
-        self, instances: Iterable[str], verdict: RunOperationVerdict, *runs: RunRecord
-    ) -> list[PerServerRunOperation]:
-        """Deliver replies from these instances, and return the next requests."""
-        for name in instances:
-            self.cache.on_reply(name, runs, self.now)
-            self.claimer.on_reply(name, f"p{name}", RunOperationResult(verdict, runs), self.now)
-        return self.step()
-
-    def notice(self, run: RunRecord) -> list[PerServerRunOperation]:
-        """Publish a run from an instance, and return the next requests."""
-        self.cache.on_published(run, self.now)
-        self.claimer.on_published(run, self.now)
-        return self.step()
-
-    def is_decided(self) -> bool:
-        """Return whether the claimer has decided."""
-        return self.claimer.decision is not None
-
-    def pass_ms(self, milliseconds: int) -> list[PerServerRunOperation]:
-        """Advance time, and return the requests that are then due."""
-        self.now += milliseconds * NS_PER_MS
-        return self.step()
+from tests.unit.claims.claim_driver import (
+    ALL_NODES,
+    HOLDER,
+    LEASE_MS,
+    NAMES,
+    ClaimDriver,
+    claim_request,
+    other_run,
+)
 
 
 def test_leader_claims_tick_on_every_server_and_wins_with_majority() -> None:
     """The claim names the exact holder. It waits for the third reply, which may show a more recent start."""
     driver = ClaimDriver(claim_request(), leads=True)
-    requests = driver.step()
+    requests = driver.confirm()
     assert [request.instance for request in requests] == list(NAMES)
     assert all(
         isinstance(request.operation, ClaimScheduledRun) and request.operation.holder == HOLDER
@@ -101,7 +48,7 @@ def test_tick_claim_does_not_wait_for_unresponsive_server() -> None:
     """A dead instance does not delay a job."""
     driver = ClaimDriver(claim_request(), leads=True)
     driver.answering = frozenset("12")
-    driver.step()
+    driver.confirm()
     driver.answer("12", RunOperationVerdict.GRANTED)
     assert driver.claimer.decision is JobClaimDecision.YOURS
 
@@ -109,7 +56,7 @@ def test_tick_claim_does_not_wait_for_unresponsive_server() -> None:
 def test_tick_claim_is_refused_if_one_server_has_a_recent_start() -> None:
     """This overrides a majority of grants, because those servers may have lost their data."""
     driver = ClaimDriver(claim_request(), leads=True)
-    driver.step()
+    driver.confirm()
     driver.answer("12", RunOperationVerdict.GRANTED)
     driver.answer("3", RunOperationVerdict.STARTED, other_run())
     assert driver.claimer.decision is JobClaimDecision.TAKEN
@@ -119,7 +66,7 @@ def test_tick_claim_is_refused_if_one_server_has_a_recent_start() -> None:
 def test_tick_grants_after_leadership_loss_need_confirmation_by_read() -> None:
     """The last reply arrives too late. The claim still wins if a majority then shows it as stored."""
     driver = ClaimDriver(claim_request(), leads=True)
-    driver.step()
+    driver.confirm()
     driver.answer("1", RunOperationVerdict.GRANTED)
     driver.holder = None
     requests = driver.answer("23", RunOperationVerdict.GRANTED)
@@ -174,9 +121,9 @@ def test_published_start_blocks_tick_claim_even_if_servers_lost_it() -> None:
     driver = ClaimDriver(claim_request(), leads=True)
     driver.cache.on_published(other_run(), driver.now)
     driver.pass_ms(1)
-    driver.answer("1", RunOperationVerdict.GRANTED)
+    driver.answer("1", RunOperationVerdict.HOLDER)
     assert not driver.is_decided()
-    driver.answer("2", RunOperationVerdict.GRANTED)
+    driver.answer("2", RunOperationVerdict.HOLDER)
     assert driver.claimer.decision is JobClaimDecision.TAKEN
 
 
@@ -184,7 +131,7 @@ def test_tick_claim_lists_all_starts_already_checked() -> None:
     """A start that the claimer did not know is returned, checked, and listed in an immediate retry."""
     driver = ClaimDriver(claim_request(), leads=True)
     driver.cache.on_reply("1", [replace(other_run(before_ms=60_000), nonce="known")], driver.now)
-    (request, *_) = driver.step()
+    (request, *_) = driver.confirm()
     assert isinstance(request.operation, ClaimScheduledRun)
     assert request.operation.cleared == ("known",)
     (retry,) = driver.answer("1", RunOperationVerdict.STARTED, other_run(before_ms=120_000))
@@ -201,7 +148,7 @@ def test_start_too_old_for_run_cache_is_still_checked() -> None:
         for n in range(1, MAX_CACHED_RUNS + 1)
     ]
     driver.cache.on_reply("2", later, driver.now)
-    driver.step()
+    driver.confirm()
     (retry,) = driver.answer("1", RunOperationVerdict.STARTED, long_ago)
     assert isinstance(retry.operation, ClaimScheduledRun)
     assert "other" in retry.operation.cleared
@@ -212,7 +159,7 @@ def test_tick_decision_ignores_server_clocks(age_ms: int) -> None:
     """All of them may be changed before this agent sees the start, so the two callers' clocks decide."""
     for before_ms, decision in ((2_000, JobClaimDecision.TAKEN), (60_000, JobClaimDecision.YOURS)):
         driver = ClaimDriver(claim_request(), leads=True)
-        driver.step()
+        driver.confirm()
         driver.answer(
             NAMES, RunOperationVerdict.GRANTED, replace(other_run(before_ms=before_ms), age_ms=age_ms)
         )
@@ -223,7 +170,7 @@ def test_start_seen_long_before_the_call_belongs_to_another_tick() -> None:
     """A node whose clock is far ahead started it with the tick time that this node reaches only now."""
     driver = ClaimDriver(claim_request(), leads=True, now_ms=3_600_000)
     driver.cache.on_published(other_run(), 0)
-    driver.step()
+    driver.confirm()
     driver.answer(NAMES, RunOperationVerdict.GRANTED, other_run())
     assert driver.claimer.decision is JobClaimDecision.YOURS
 
@@ -239,7 +186,7 @@ def test_future_dated_start_first_seen_now_belongs_to_this_tick() -> None:
 def test_same_job_name_in_another_election_does_not_block_tick_claim() -> None:
     """It is a different job."""
     driver = ClaimDriver(claim_request(), leads=True)
-    driver.step()
+    driver.confirm()
     driver.answer(NAMES, RunOperationVerdict.GRANTED, replace(other_run(), election="reports"))
     assert driver.claimer.decision is JobClaimDecision.YOURS
 
@@ -255,7 +202,8 @@ def test_gap_is_measured_between_call_times(before_ms: int, decision: JobClaimDe
     driver.answer(NAMES, RunOperationVerdict.SEEN)
     driver.now += 18_000 * NS_PER_MS
     driver.holder = HOLDER
-    requests = driver.step()
+    requests = driver.confirm()
+    assert requests
     assert all(
         isinstance(request.operation, ClaimScheduledRun) and request.operation.run.age_ms == 18_000
         for request in requests
@@ -267,7 +215,7 @@ def test_gap_is_measured_between_call_times(before_ms: int, decision: JobClaimDe
 def test_retried_call_keeps_its_original_call_time() -> None:
     """The agent was restarted in between. The claim's age counts from the first request."""
     driver = ClaimDriver(replace(claim_request(), called_at=6_000 * NS_PER_MS), leads=True, now_ms=10_000)
-    (request, *_) = driver.step()
+    (request, *_) = driver.confirm()
     assert isinstance(request.operation, ClaimScheduledRun)
     assert request.operation.run.age_ms == 4_000
 
@@ -276,7 +224,7 @@ def test_retried_call_keeps_its_original_call_time() -> None:
 def test_start_outside_gap_or_missed_run_does_not_block_tick_claim(run: RunRecord) -> None:
     """The first belongs to another tick, and the second is not a start."""
     driver = ClaimDriver(claim_request(), leads=True)
-    driver.step()
+    driver.confirm()
     driver.answer(NAMES, RunOperationVerdict.GRANTED, run)
     assert driver.claimer.decision is JobClaimDecision.YOURS
 
@@ -287,7 +235,9 @@ def test_waiting_follower_claims_tick_immediately_on_becoming_leader() -> None:
     driver.step()
     driver.answer(NAMES, RunOperationVerdict.SEEN)
     driver.holder = HOLDER
-    assert [type(request.operation) for request in driver.step()] == [ClaimScheduledRun] * 3
+    assert [type(request.operation) for request in driver.step()] == [ConfirmHolder] * 3
+    requests = driver.answer(NAMES, RunOperationVerdict.HOLDER)
+    assert [type(request.operation) for request in requests] == [ClaimScheduledRun] * 3
 
 
 def test_own_stored_tick_claim_counts_as_grant_after_leadership_resumes() -> None:
@@ -298,7 +248,10 @@ def test_own_stored_tick_claim_counts_as_grant_after_leadership_resumes() -> Non
     driver.step()
     driver.answer("1", RunOperationVerdict.SEEN, claim_request().run(RunState.RUNNING, HOLDER.term))
     driver.answer("23", RunOperationVerdict.SEEN)
-    driver.answer("23", RunOperationVerdict.GRANTED)
+    driver.pass_ms(334)
+    driver.answer("2", RunOperationVerdict.HOLDER)
+    driver.answering = frozenset("12")
+    driver.answer("2", RunOperationVerdict.GRANTED)
     assert driver.claimer.decision is JobClaimDecision.YOURS
 
 
@@ -329,9 +282,9 @@ def test_wait_timeout_without_any_claim_reports_missed_tick() -> None:
 
 
 def test_leader_with_zero_wait_tries_to_claim_tick_once() -> None:
-    """The first round of requests is completed."""
+    """The reads and the first round of claims are completed."""
     driver = ClaimDriver(claim_request(wait_ms=0), leads=True)
-    assert len(driver.step()) == 3
+    assert len(driver.confirm()) == 3
     assert not driver.is_decided()
     driver.answer(NAMES, RunOperationVerdict.GRANTED)
     assert driver.claimer.decision is JobClaimDecision.YOURS
@@ -340,7 +293,7 @@ def test_leader_with_zero_wait_tries_to_claim_tick_once() -> None:
 def test_partially_written_tick_claim_is_reported_as_interrupted() -> None:
     """It blocks other calls, so they must be able to see its state."""
     driver = ClaimDriver(claim_request(wait_ms=0), leads=True)
-    driver.step()
+    driver.confirm()
     driver.answer("1", RunOperationVerdict.GRANTED)
     driver.claimer.on_timeout("2", driver.now)
     driver.claimer.on_timeout("3", driver.now)
@@ -358,7 +311,7 @@ def test_partial_claim_for_finished_tick_is_reported_as_taken(
 ) -> None:
     """A server that lost its data grants it. The other run has ended, so the late call needs no alert."""
     driver = ClaimDriver(claim_request(), leads=True)
-    driver.step()
+    driver.confirm()
     driver.answer("1", RunOperationVerdict.GRANTED)
     driver.answer("2", RunOperationVerdict.STARTED, other_run(state))
     assert driver.claimer.decision is JobClaimDecision.TAKEN
@@ -368,7 +321,7 @@ def test_partial_claim_for_finished_tick_is_reported_as_taken(
 def test_blocked_tick_claim_is_interrupted_until_rival_has_majority() -> None:
     """Two claims may have blocked each other. The late reply that completes a majority settles it."""
     driver = ClaimDriver(claim_request(), leads=True)
-    driver.step()
+    driver.confirm()
     driver.answer("1", RunOperationVerdict.GRANTED)
     driver.answer("2", RunOperationVerdict.STARTED, other_run())
     assert (driver.claimer.decision, reported_state(driver)) == (JobClaimDecision.TAKEN, RunState.INTERRUPTED)
@@ -379,7 +332,7 @@ def test_blocked_tick_claim_is_interrupted_until_rival_has_majority() -> None:
 def test_claim_blocked_by_a_losing_claim_is_reported_as_interrupted() -> None:
     """Otherwise none of three claims would be reported if the first and last are more than the gap apart."""
     driver = ClaimDriver(claim_request(), leads=True)
-    driver.step()
+    driver.confirm()
     driver.answer("1", RunOperationVerdict.GRANTED)
     driver.answer("23", RunOperationVerdict.STARTED, other_run(RunState.TAKEN))
     assert (driver.claimer.decision, reported_state(driver)) == (JobClaimDecision.TAKEN, RunState.INTERRUPTED)
@@ -391,7 +344,7 @@ def test_tick_claim_blocked_by_interrupted_claim_is_reported_as_interrupted() ->
     Otherwise each of two claims could take the other for a run.
     """
     driver = ClaimDriver(claim_request(), leads=True)
-    driver.step()
+    driver.confirm()
     driver.answer("1", RunOperationVerdict.GRANTED)
     driver.answer("23", RunOperationVerdict.STARTED, other_run(RunState.INTERRUPTED))
     assert (driver.claimer.decision, reported_state(driver)) == (JobClaimDecision.TAKEN, RunState.INTERRUPTED)
@@ -406,7 +359,7 @@ def reported_state(driver: ClaimDriver) -> RunState | None:
 def test_timed_out_tick_claim_is_retried_immediately() -> None:
     """The outcome is unknown. The retry has the same nonce, so it gets the same answer."""
     driver = ClaimDriver(claim_request(), leads=True)
-    first = driver.step()[0].operation
+    first = driver.confirm()[0].operation
     driver.pass_ms(LEASE_MS // 10)
     driver.claimer.on_timeout("1", driver.now)
     (retry,) = driver.step()
@@ -432,8 +385,8 @@ def test_no_overlap_claim_checks_for_running_runs_first() -> None:
     for seen_lately, decision in ((ALL_NODES, JobClaimDecision.OVERLAPS), (frozenset({"a"}), None)):
         driver = ClaimDriver(claim_request(overlaps=False), leads=True)
         driver.alive, driver.seen_lately = frozenset("a"), seen_lately
-        assert [type(request.operation) for request in driver.step()] == [ReadRuns] * 3
-        requests = driver.answer(NAMES, RunOperationVerdict.SEEN, other_run(before_ms=100_000))
+        assert [type(request.operation) for request in driver.step()] == [ConfirmHolder] * 3
+        requests = driver.answer(NAMES, RunOperationVerdict.HOLDER, other_run(before_ms=100_000))
         assert driver.claimer.decision is decision
         assert [type(request.operation) for request in requests] == (
             [] if decision else [ClaimScheduledRun] * 3
@@ -464,7 +417,8 @@ def test_no_overlap_call_is_skipped_at_once_without_a_doubt_or_a_wait(
     driver = ClaimDriver(claim_request(overlaps=False, wait_ms=wait_ms), leads=leads)
     driver.returned = {"b": absent_s * 1000 * NS_PER_MS}
     driver.step()
-    driver.answer(NAMES, RunOperationVerdict.SEEN, other_run(before_ms=100_000))
+    verdict = RunOperationVerdict.HOLDER if leads else RunOperationVerdict.SEEN
+    driver.answer(NAMES, verdict, other_run(before_ms=100_000))
     assert driver.claimer.decision is JobClaimDecision.OVERLAPS
 
 
@@ -491,13 +445,12 @@ def test_interrupted_run_is_claimed_again_only_if_reruns_are_allowed() -> None:
         driver = ClaimDriver(claim_request(reruns=True), leads=True)
         driver.alive = alive
         driver.step()
-        driver.answer(NAMES, RunOperationVerdict.STARTED, run)
-        (request, *_) = driver.pass_ms(LEASE_MS // 3)
+        (request, *_) = driver.answer(NAMES, RunOperationVerdict.HOLDER, run)
         assert isinstance(request.operation, ClaimScheduledRun)
         assert "other" in request.operation.cleared
         driver = ClaimDriver(claim_request(), leads=True)
         driver.step()
-        driver.answer(NAMES, RunOperationVerdict.STARTED, run)
+        driver.answer(NAMES, RunOperationVerdict.HOLDER, run)
         assert driver.claimer.decision is JobClaimDecision.TAKEN
 
 
