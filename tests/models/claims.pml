@@ -1,7 +1,10 @@
 /* The claims of one scheduled run, on schedule and late: rule R11 of leader/DESIGN.md, with three servers.
  *
- * Property: the run starts at most once. The only exception is the one in leader/manual/guide/promises.md:
- * two scheduled calls may both start it if a server loses its data while they wait.
+ * Properties:
+ * 1. The run starts at most once. The only exception is the one in leader/manual/guide/promises.md: two
+ *    scheduled calls may both start it if a server loses its data while they wait.
+ * 2. A call that begins during an outage stores no claim until a server returns, so it cannot block the run.
+ *    In an outage, only a minority of the servers shows the holder.
  *
  * Time has two phases. During the wait of the scheduled calls, any node may claim at any server, which
  * covers all elections and delays. After it, the leader may make late calls, and at most one node leads
@@ -19,8 +22,16 @@
 #endif
 #define SERVERS 3
 
-/* Rules. Without any one of them, the run starts twice. */
+/* With OUTAGES=0, all servers always show the holder, and each call is confirmed as it begins. That is a
+ * reduction for property 1, since a confirmation only delays a claim. */
+#ifndef OUTAGES
+#define OUTAGES 1
+#endif
+
+/* Rules. Without any one of them, a property is violated. */
 mtype = {
+  confirm_before_claim,       /* `ScheduledRunClaimer._build_request` */
+  confirm_needs_majority,     /* `JobClaimVoteTally.is_holder_confirmed` */
   claim_needs_majority,       /* `JobClaimVoteTally.is_won` */
   server_grants_one_claim,    /* `claim` in jobs.lua */
   wait_ends_before_late_run,  /* `default_wait_ms`, `CatchUpService._own_obstacle` */
@@ -45,7 +56,8 @@ mtype = {
   late_start,
   late_start_after_failover,    /* the former leader had a grant for its own late call */
   late_start_after_total_loss,  /* all servers lost their data during the wait */
-  documented_second_start       /* the exception to the property */
+  late_start_after_outage,      /* a scheduled call began in an outage, and one server confirmed its holder */
+  documented_second_start       /* the exception to property 1 */
 };
 
 #define QUORUM 2
@@ -62,8 +74,10 @@ mtype = {
 typedef Server {
   byte claim = NOBODY;           /* the node whose claim it stores, or STARTED */
   byte vouches_for = ALL_NODES;
+  bit shows_holder = true;       /* it is reachable, and has the lease record */
 
   /* The nodes' knowledge of this server. */
+  byte confirmed_to;             /* the nodes that count its confirmation */
   byte granted_to;               /* the nodes that count its grant: `JobClaimVoteTally` */
   bit are_runs_read;             /* by the leader's check */
   bit is_epoch_read;
@@ -75,8 +89,10 @@ typedef Server {
 /* The stages of a node's call. All calls of a node share one nonce until one of them starts the run. That
  * covers a guard that repeats its request after an agent restart. */
 #define IDLE 0
-#define CLAIMING 1
-#define WON 2
+#define CONFIRMING 1
+#define CLAIMING 2
+#define WON 3
+#define IS_UNDECIDED(n) (stage[n] == CONFIRMING || stage[n] == CLAIMING)
 
 Server servers[SERVERS];
 byte stage[NODES];
@@ -86,8 +102,9 @@ bit has_passed_check[NODES];  /* `JobClaimRequest.checked_term` */
 byte leader = NOBODY;
 bit is_wait_over;
 
-/* The past, for the property and the goals. */
-bit has_started, has_started_late, was_data_lost_in_wait, has_deposed_claimant;
+/* The past, for the properties and the goals. */
+bit has_started, has_started_late, was_data_lost_in_wait, has_deposed_claimant, was_confirmed_in_outage;
+byte called_in_outage;  /* the nodes whose call began in an outage, if no server has returned since */
 
 /* Temporary values, which are 0 between steps. */
 byte i, j, node;
@@ -102,8 +119,27 @@ byte i, j, node;
 /* Begin a scheduled or a late call: `JobCoordinator.claim`, `ClaimRoutes._await_late_decision`. */
 inline begin_call(n, is_late) {
   printf("node %d begins a call (late: %d)\n", n, is_late);
-  stage[n] = CLAIMING;
-  is_late_call[n] = is_late
+  stage[n] = (OUTAGES && RULE(confirm_before_claim) -> CONFIRMING : CLAIMING);
+  is_late_call[n] = is_late;
+  IF(COUNT(shows_holder, 0) < QUORUM, called_in_outage = called_in_outage | NODE_BIT(n))
+}
+
+inline discard_votes(n) {
+  for (i : 0 .. SERVERS - 1) {
+    servers[i].confirmed_to = servers[i].confirmed_to & ~NODE_BIT(n);
+    servers[i].granted_to = servers[i].granted_to & ~NODE_BIT(n)
+  }
+}
+
+#define MAY_CONFIRM(n, s) (stage[n] == CONFIRMING && (!is_wait_over || leader == n) && servers[s].shows_holder)
+
+/* Read that a server shows this node as the holder: `ConfirmHolder`, `is_holder`. After a majority, the node
+ * claims, even if these servers have failed since: `ScheduledRunClaimer._update_claim`. */
+inline confirm(n, s) {
+  printf("server %d shows node %d as the holder\n", s, n);
+  servers[s].confirmed_to = servers[s].confirmed_to | NODE_BIT(n);
+  REMEMBER(late_start_after_outage, IF(HAS(called_in_outage, n) && !is_late_call[n], was_confirmed_in_outage = true));
+  IF(COUNT(confirmed_to, n) >= (RULE(confirm_needs_majority) -> QUORUM : 1), discard_votes(n); stage[n] = CLAIMING)
 }
 
 /* Only the leader claims: `ScheduledRunClaimer._build_request`. But one server may still name a former
@@ -114,18 +150,15 @@ inline begin_call(n, is_late) {
 #define ACCEPTS(n, s) \
   (IS_FREE(n, s) || !RULE(server_grants_one_claim) || (!RULE(old_start_conflicts) && is_late_call[n]))
 
-inline discard_grants(n) {
-  for (i : 0 .. SERVERS - 1) { servers[i].granted_to = servers[i].granted_to & ~NODE_BIT(n) }
-}
-
 /* Store a claim and count the grant: `claim` in jobs.lua, `JobClaimVoteTally.on_reply`. A majority wins:
  * `ScheduledRunClaimer._decide`. The job may start much later, even after the leadership has ended. */
 inline grant(n, s) {
   printf("server %d grants the claim of node %d\n", s, n);
+  assert(!HAS(called_in_outage, n));
   servers[s].claim = n;
   servers[s].granted_to = servers[s].granted_to | NODE_BIT(n);
   IF(COUNT(granted_to, n) >= (RULE(claim_needs_majority) -> QUORUM : 1),
-     discard_grants(n); stage[n] = WON; printf("node %d wins its claim\n", n))
+     discard_votes(n); stage[n] = WON; printf("node %d wins its claim\n", n))
 }
 
 /* End a call. Its claims stay on the servers: `JobCoordinator._finish_claim`. */
@@ -133,7 +166,8 @@ inline end_call(n) {
   printf("the call of node %d ends\n", n);
   stage[n] = IDLE;
   is_late_call[n] = false;
-  discard_grants(n)
+  called_in_outage = called_in_outage & ~NODE_BIT(n);
+  discard_votes(n)
 }
 
 inline forget_reads() {
@@ -151,6 +185,7 @@ inline start(n) {
   REACH(late_start, is_late_call[n]);
   REACH(late_start_after_failover, is_late_call[n] && has_deposed_claimant && n == 1);
   REACH(late_start_after_total_loss, is_late_call[n] && COUNT(was_lost_in_wait, 0) == SERVERS);
+  REACH(late_start_after_outage, is_late_call[n] && was_confirmed_in_outage);
   REACH(documented_second_start, has_started);
   is_start_saved[n] = RULE(save_before_start);
   has_started = true;
@@ -221,12 +256,12 @@ inline elect(n) {
   :: leader != NOBODY ->
      REMEMBER(late_start_after_failover, has_deposed_claimant = leader == 0 && is_late_call[0] && COUNT(granted_to, 0));
      IF(RULE(check_in_term_of_claim), has_passed_check[leader] = false);
-     IF(stage[leader] == CLAIMING && is_late_call[leader] && RULE(late_win_needs_leadership), end_call(leader));
+     IF(IS_UNDECIDED(leader) && is_late_call[leader] && RULE(late_win_needs_leadership), end_call(leader));
      forget_reads()
   :: else
   fi;
   printf("node %d leads in a new term\n", n);
-  IF(stage[n] == CLAIMING && is_late_call[n], end_call(n));
+  IF(IS_UNDECIDED(n) && is_late_call[n], end_call(n));
   leader = n
 }
 
@@ -239,16 +274,30 @@ inline lose_data(s) {
   REMEMBER(late_start_after_total_loss, servers[s].was_lost_in_wait = !is_wait_over)
 }
 
+/* Become unreachable or lose the lease record, while the leader's deadline has not passed: `validity_ns`. */
+inline fail(s) {
+  printf("server %d no longer shows the holder\n", s);
+  servers[s].shows_holder = false
+}
+
+/* Store the lease again: `Elector._win`. */
+inline recover(s) {
+  printf("server %d shows the holder again\n", s);
+  servers[s].shows_holder = true;
+  called_in_outage = 0
+}
+
 /* Reach the earliest time of a late call: `CatchUpService._own_obstacle`. */
 inline end_wait() {
   printf("the wait of the scheduled calls ends\n");
   is_wait_over = true;
-  for (node : 0 .. NODES - 1) { IF(stage[node] == CLAIMING && !MAY_WAIT, end_call(node)) }
+  for (node : 0 .. NODES - 1) { IF(IS_UNDECIDED(node) && !MAY_WAIT, end_call(node)) }
 }
 
 /* A reduction: the servers are interchangeable, so their order does not matter. */
 #define SERVER_KEY(s) \
-  (servers[s].claim << 11 | servers[s].vouches_for << 8 | servers[s].granted_to << 5 | \
+  (servers[s].shows_holder << 17 | servers[s].confirmed_to << 14 | \
+   servers[s].claim << 11 | servers[s].vouches_for << 8 | servers[s].granted_to << 5 | \
    servers[s].epoch_vouches_for << 2 | servers[s].are_runs_read << 1 | servers[s].is_epoch_read)
 #define SWAP_FIELD(field) SWAP(servers[i].field, servers[i + 1].field)
 inline sort_servers() {
@@ -257,6 +306,7 @@ inline sort_servers() {
   :: i < SERVERS - 1 && SERVER_KEY(i) > SERVER_KEY(i + 1) ->
      SWAP_FIELD(claim); SWAP_FIELD(vouches_for); SWAP_FIELD(granted_to); SWAP_FIELD(are_runs_read);
      SWAP_FIELD(is_epoch_read); SWAP_FIELD(epoch_vouches_for); SWAP_FIELD(was_lost_in_wait);
+     SWAP_FIELD(shows_holder); SWAP_FIELD(confirmed_to);
      i = 0
   :: i < SERVERS - 1 && SERVER_KEY(i) <= SERVER_KEY(i + 1) -> i++
   :: else -> break
@@ -280,6 +330,9 @@ active [NODES] proctype nodes() {
   do
   :: STEP(stage[NODE] == IDLE && MAY_WAIT -> begin_call(NODE, false))
   :: STEP(stage[NODE] == IDLE && leader == NODE && has_passed_check[NODE] -> begin_call(NODE, true))
+  :: STEP(MAY_CONFIRM(NODE, 0) -> confirm(NODE, 0))
+  :: STEP(MAY_CONFIRM(NODE, 1) -> confirm(NODE, 1))
+  :: STEP(MAY_CONFIRM(NODE, 2) -> confirm(NODE, 2))
   :: STEP(MAY_CLAIM(NODE) && ACCEPTS(NODE, 0) -> grant(NODE, 0))
   :: STEP(MAY_CLAIM(NODE) && ACCEPTS(NODE, 1) -> grant(NODE, 1))
   :: STEP(MAY_CLAIM(NODE) && ACCEPTS(NODE, 2) -> grant(NODE, 2))
@@ -296,6 +349,8 @@ active [SERVERS] proctype server() {
   :: STEP(IS_CHECKING && MAY_READ_RUNS(SERVER) -> read_stored_runs(SERVER))
   :: STEP(IS_CHECKING && MAY_READ_EPOCH(SERVER) -> read_epoch(SERVER))
   :: STEP(lose_data(SERVER))
+  :: STEP(OUTAGES && servers[SERVER].shows_holder -> fail(SERVER))
+  :: STEP(!servers[SERVER].shows_holder -> recover(SERVER))
   od
 }
 

@@ -11,10 +11,12 @@ DELAYS = {"SERVERS": 3, "MAX_DELAYED": 1, "STEPS_PER_LEASE": 1}
 RENEWALS = {"SERVERS": 3, "MAX_DELAYED": 0, "STEPS_PER_LEASE": 2}
 ALIAS = {"SERVERS": 3, "MAX_DELAYED": 0, "STEPS_PER_LEASE": 1, "ALIAS": 1}
 ONE_SERVER = {"SERVERS": 1, "MAX_DELAYED": 2, "STEPS_PER_LEASE": 3}
-THREE_NODES = {"NODES": 3}
+# So does each search of the claims.
+THREE_NODES = {"NODES": 3, "OUTAGES": 0}
+OUTAGES = {"NODES": 2, "OUTAGES": 1}
 
 # A violation or a goal is found sooner within smaller bounds. Each of these lies within one of the above.
-SMALL_BOUNDS = {"lease": DELAYS | {"MAX_DELAYED": 0}, "claims": {"NODES": 2}}
+SMALL_BOUNDS = {"lease": DELAYS | {"MAX_DELAYED": 0}, "claims": THREE_NODES | {"NODES": 2}}
 ONE_DELAY = ONE_SERVER | {"MAX_DELAYED": 1}
 SPECIAL_BOUNDS = {
     "r1_watch_full_lease": ONE_DELAY,
@@ -30,6 +32,9 @@ SPECIAL_BOUNDS = {
     "r8_timeout_is_no_grant": ONE_DELAY,
     "lease_is_extended": RENEWALS,
     "delayed_grant_counts": ONE_DELAY,
+    "confirm_before_claim": OUTAGES,
+    "confirm_needs_majority": OUTAGES,
+    "late_start_after_outage": OUTAGES,
 }
 
 
@@ -46,11 +51,12 @@ def cases(kind: str) -> list[tuple[str, str]]:
         pytest.param("lease", RENEWALS, id="lease-renewals"),
         pytest.param("lease", ALIAS, id="lease-alias"),
         pytest.param("lease", ONE_SERVER, id="lease-one-server"),
-        pytest.param("claims", THREE_NODES, id="claims"),
+        pytest.param("claims", THREE_NODES, id="claims-three-nodes"),
+        pytest.param("claims", OUTAGES, id="claims-outages"),
     ],
 )
 def test_property_holds_in_all_reachable_states(model: str, bounds: Defines, figures) -> None:
-    """At most one agent leads, and a late run is never a second start."""
+    """At most one agent leads, a late run is never a second start, and an outage stores no claim."""
     result = search(model, bounds)
     assert result.verdict is Verdict.HOLDS, shortest_trace(model, bounds)
     figures(f"{model} {bounds}: {result.states:,} states")
@@ -79,7 +85,9 @@ def test_search_that_reaches_a_limit_fails(limit: dict[str, int]) -> None:
 
 def test_trace_lists_the_steps_to_the_violation() -> None:
     """A trace has only the model's own lines."""
-    trace = shortest_trace("claims", {"NODES": 2, "WITHOUT": "claim_needs_majority"}).splitlines()
+    trace = shortest_trace(
+        "claims", SMALL_BOUNDS["claims"] | {"WITHOUT": "claim_needs_majority"}
+    ).splitlines()
     assert "begins a call" in trace[0]
     assert sum("starts the run" in line for line in trace) == 2
     assert "starts the run" in trace[-1]
