@@ -100,7 +100,7 @@ class FeatureWiring:
 
     def _start_inventory(self, scope: FeatureScope) -> InventoryComponents:
         agent = self._agent
-        local = LocalCrontabInventory(self._config, self._socket, agent.heartbeats)
+        local = LocalCrontabInventory(self._config, self._socket, agent.heartbeats, self._directories.runtime)
         cluster = ClusterCrontabInventory(self._config, local, agent.registry, agent.workers)
         crontab_jobs = agent.job_service.history.crontabs
         cluster.subscribe(crontab_jobs.on_inventory_change)

@@ -106,6 +106,7 @@ def scanned_lines(inventory: CrontabInventory) -> dict[str, set[str]]:
     by_election: dict[str, set[str]] = {}
     # A failed scan lists the earlier lines, which cron may no longer have.
     for line in inventory.lines if inventory.are_lines_reliable else ():
-        if line.may_claim and line.can_start_late:
+        # A cron that has not reloaded may start the job from an earlier line, at another time.
+        if line.may_claim and line.can_start_late and not inventory.unloaded_path(line):
             by_election.setdefault(line.election, set()).add(fingerprint(line))
     return by_election

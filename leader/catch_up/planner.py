@@ -123,11 +123,16 @@ class LateRunPlanner:
             return refusal_reason(lines, tick_ms, now_ms)
         # The run may have started under another name, time or guard, or may not have been wanted.
         if not self._owed_lines.owes(line, tick_ms):
-            return self._unowed_reason(key[1])
+            return self._unowed_reason(line, node)
         return MissedRun(key, tick_ms, deadline_ms(line, lines, tick_ms), node.node, line)
 
-    def _unowed_reason(self, election: str) -> str:
-        if older := sorted(self._cluster.alive().intersection(self._owed_lines.older_candidates(election))):
+    def _unowed_reason(self, line: GuardedCrontabLine, node: NodeCronSnapshot) -> str:
+        if path := node.unloaded_path(line):
+            return (
+                f"cron on {node.node} may not have reloaded {path}, so the job may have run at another time"
+            )
+        candidates = self._owed_lines.older_candidates(line.election)
+        if older := sorted(self._cluster.alive().intersection(candidates)):
             return f"late starts need every candidate upgraded, and {', '.join(older)} runs an older version"
         return "its line is new or changed, or a leader lacked it, so the job may have run from another line"
 

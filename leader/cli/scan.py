@@ -1,8 +1,9 @@
 """The crontab scanner process: `python -m leader.cli.scan [ROOT]`.
 
-It reads one line of JSON, a `CrontabScanSettings`, and writes the time of the last crontab change, a newline
-and the inventory. The agent runs it as a child, or through `leader-scan.socket` with permission to read all
-crontabs. The request therefore names no file to read, and the reply contains no command text.
+It reads one line of JSON, a `CrontabScanSettings`, and writes three lines: the time of the last crontab
+change, the inventory and the versions of the files. The agent runs it as a child, or through
+`leader-scan.socket` with permission to read all crontabs. The request therefore names no file to read, and
+the reply contains no command text.
 
 Both travel on the socket at standard input, since a drop-in for all services may redirect standard output.
 """
@@ -21,9 +22,10 @@ from leader.cron.daemon import cron_time_zone, has_unknown_scheduler
 from leader.cron.dialects import OTHER, SYSTEMD
 from leader.cron.host import local_host, may_claim_jobs
 from leader.cron.scanner import CrontabScanner
-from leader.cron.time_zones import machine_zone
+from leader.cron.time_zones import machine_zone, zone_variable
 from leader.doctor.crontab import critical_problems
-from leader.inventory.wire import MAX_INVENTORY_BYTES, decode_inventory, encode_inventory
+from leader.inventory.version_reader import read_versions, scanned_versions
+from leader.inventory.wire import MAX_INVENTORY_BYTES, decode_inventory, encode_inventory, encode_versions
 from leader.model.inventory import (
     SCAN_TIMEOUT_S,
     CrontabInventory,
@@ -58,12 +60,19 @@ def scan(root: Path, request: CrontabScanSettings) -> str:
         socket=request.socket,
         root=root,
     )
-    zone = machine_zone(root, cron_time_zone())
+    variable = zone_variable(root, cron_time_zone())
+    before = read_versions(root, host.cron, uses_localtime=not variable)
+    zone = machine_zone(root, variable)
     scanner = CrontabScanner(root, host, request.elections, zone, critical_problems, size_share)
     if host.cron in (OTHER, SYSTEMD) or has_unknown_scheduler():
         scanner.errors.append(CrontabIssue(IncompleteScanReason.UNKNOWN_SCHEDULER))
     inventory = scanner.scan()
-    return f"{scanner.changed_ms}\n{encode_inventory(inventory)}"
+    reply = f"{scanner.changed_ms}\n{encode_inventory(inventory)}"
+    if not request.lists_versions:
+        return reply
+    after = read_versions(root, host.cron, uses_localtime=not variable)
+    versions = scanned_versions(before, after, {line.file for line in inventory.lines})
+    return f"{reply}\n{encode_versions(versions)}"
 
 
 def size_share(inventory: CrontabInventory) -> float:

@@ -43,7 +43,7 @@ class CronDaemonMonitor:
             return False if _read_proc(1, "comm") else None
         age_ms = max(0, clock.now_ns() - int(self._start_time) * TICK_NS) // clock.MILLISECOND_NS
         now_ms = clock.wall_ms()
-        self.daemon = CronDaemonObservation(pid, now_ms - age_ms, now_ms)
+        self.daemon = CronDaemonObservation(pid, now_ms - age_ms, now_ms, int(self._start_time))
         return True
 
 

@@ -101,12 +101,12 @@ def _debian_dialect(root: Path, binary: bytes) -> CronDialect:
     dialect = LSB_DEBIAN if uses_lsb_names(root / "etc/default/cron") else DEBIAN
     if QUOTED_PRINTABLE.encode() in binary:
         dialect = replace(dialect, mail_encoding=QUOTED_PRINTABLE)
-    if _debian_revision(root) >= FIRST_WITH_EMPTY_VALUES:
+    if debian_revision(root) >= FIRST_WITH_EMPTY_VALUES:
         return replace(dialect, allows_empty_values=True)
     return dialect
 
 
-def _debian_revision(root: Path) -> int:
+def debian_revision(root: Path) -> int:
     """Return the revision of the cron package, which its binary does not contain; 0 if it is unknown."""
     try:
         package = DEBIAN_REVISION.search(read_limited(root / DPKG_STATUS, MAX_DPKG_STATUS_BYTES))

@@ -27,13 +27,18 @@ def machine_zone(root: Path, variable: str | None) -> TimeZone:
 
     `variable` is the cron daemon's `TZ`. It is None if unknown, and empty if cron uses /etc/localtime.
     """
-    if variable is None:
-        # Cron's own unit overrides a `TZ` that it inherits as this process does.
-        variable = read_cron_service(root).environment.get("TZ", os.environ.get("TZ", ""))
-    if variable:
+    if variable := zone_variable(root, variable):
         return _expand(variable, variable)
     file = os.path.realpath(root / "etc/localtime")
     return _expand(f":{file}", file.partition("zoneinfo/")[2])
+
+
+def zone_variable(root: Path, variable: str | None) -> str:
+    """Return the cron daemon's `TZ`. If `variable` is None, derive it from cron's service."""
+    if variable is not None:
+        return variable
+    # Cron's own unit overrides a `TZ` that it inherits as this process does.
+    return read_cron_service(root).environment.get("TZ", os.environ.get("TZ", ""))
 
 
 def named_zone(name: str) -> TimeZone | None:

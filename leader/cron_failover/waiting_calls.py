@@ -126,6 +126,9 @@ class SharedCallRule:
         `pattern` describes this node's calls of the job. `is_running` means that its previous run may have
         been active here, in which case some cron daemons skip the line.
         """
+        # A cron that has not reloaded only looks silent: it may have started the job from an earlier line.
+        if any(map(self._own.unloaded_path, self._own_lines.get(call.job, ()))):
+            return False
         if self._is_surely_due_on_both(call, is_running=is_running):
             return True
         if pattern is None or is_running:

@@ -9,6 +9,8 @@ from leader.base.setting_commands import add_job_user_command
 from leader.doctor import DoctorFinding, FindingSeverity
 from leader.model.inventory import (
     LOCAL_SCAN_ERRORS,
+    LOCALTIME,
+    NOT_RELOADED,
     CronGuardCommand,
     CrontabIssue,
     IncompleteScanReason,
@@ -46,6 +48,8 @@ def check_inventories(document: Mapping[str, Any]) -> list[DoctorFinding]:
         nodes = ", ".join(node["name"] for node in document["nodes"] if node["inventory"] == digest)
         issues = (CrontabIssue(**error) for error in inventory["scan_errors"])
         findings += [_incomplete(nodes, issue, uses_cron=uses_cron) for issue in issues]
+        unloaded = (finding["file"] for finding in inventory["findings"] if finding["code"] == NOT_RELOADED)
+        findings += [_not_reloaded(nodes, path) for path in unloaded]
         findings += _check_users(nodes, inventory)
     return [*findings, *_check_time_zones(document)]
 
@@ -79,6 +83,18 @@ def _incomplete(nodes: str, issue: CrontabIssue, *, uses_cron: bool) -> DoctorFi
         if issue.code in LOCAL_SCAN_ERRORS
         else "missing lines and missed runs there cause no hand-over and no alert",
         remedy.format(file=shlex.quote(issue.file)),  # anyone with the Redis password can choose this name
+    )
+
+
+def _not_reloaded(nodes: str, path: str) -> DoctorFinding:
+    """Report a crontab or time zone of which cron on `nodes` may still use an earlier version."""
+    earlier = "use the earlier time zone" if path == LOCALTIME else "run the earlier lines"
+    return DoctorFinding(
+        FindingSeverity.CRITICAL,
+        NOT_RELOADED,
+        f"{path} on {nodes} has changed in a way that cron overlooks",
+        f"cron may still {earlier}; these jobs are not caught up, and their calls cause no hand-over",
+        "restart cron there, and add that restart to the deploy",
     )
 
 

@@ -7,8 +7,9 @@ from pathlib import Path
 from leader.base.files import file_version
 from leader.base.immutable import immutable
 from leader.cron.ownership import CRON_D, CRON_SPOOLS, SYSTEM_CRONTAB
+from leader.model.inventory import LOCALTIME
 
-FILES = (SYSTEM_CRONTAB, "/etc/localtime", "/etc/passwd", "/etc/group")
+FILES = (SYSTEM_CRONTAB, LOCALTIME, "/etc/passwd", "/etc/group")
 MAX_QUICK_PATHS = 200
 
 

@@ -15,8 +15,11 @@ from leader.base.paths import CRON_ROOT_VARIABLE, NO_CRON_ROOT
 from leader.base.scheduling import RedisHeartbeatSchedule, run_in_thread
 from leader.config.model import Config, JobsConfig
 from leader.cron.daemon import CronDaemonMonitor
+from leader.election.store import boot_id
 from leader.errors import ConfigurationError
+from leader.inventory.cron_table_file import open_cron_table_file
 from leader.inventory.crontab_watcher import CrontabChangeDetector
+from leader.inventory.reload_tracker import CronProcess, CronReloadTracker
 from leader.inventory.scan_client import CrontabScanResult, scan
 from leader.inventory.wire import digest_of, encode_inventory
 from leader.model.inventory import (
@@ -48,7 +51,9 @@ class LocalCrontabInventory:
     `current` is the latest state, and `text` the inventory encoded for other nodes.
     """
 
-    def __init__(self, config: Config, socket: Path, heartbeats: RedisHeartbeatSchedule) -> None:
+    def __init__(
+        self, config: Config, socket: Path, heartbeats: RedisHeartbeatSchedule, runtime_directory: Path
+    ) -> None:
         """Start without an inventory; `run` performs the first crontab scan.
 
         Raises:
@@ -60,11 +65,20 @@ class LocalCrontabInventory:
         self.text = ""
         self._root = configured_cron_root()
         self._request = CrontabScanSettings(
-            str(socket.absolute()), tuple(config.elections), config.jobs.users, config.api.group, os.geteuid()
+            str(socket.absolute()),
+            tuple(config.elections),
+            config.jobs.users,
+            config.api.group,
+            os.geteuid(),
+            lists_versions=True,
         )
         self._heartbeats = heartbeats
         self._interval_ns = min(POLL_INTERVAL_NS, max(SECOND_NS, heartbeats.interval_ns))
         self._cron = CronDaemonMonitor()
+        self._reload_monitor = CronDaemonMonitor()
+        """Unlike `_cron`, it is also used while there is no guarded line: cron can overlook the first one."""
+        self._table_file = open_cron_table_file(runtime_directory, boot_id(), lambda: self._reloads.state)
+        self._reloads: CronReloadTracker = CronReloadTracker(self._table_file.load())
         self.listeners: list[Callable[[], None]] = []
         """Callbacks for each change of this node's crontab lines or cron status."""
         self._snapshot: CrontabChangeDetector | None = None
@@ -129,7 +143,7 @@ class LocalCrontabInventory:
             elif clock.now_ns() < self._rescan_at and not self.current.status.is_stale:
                 return
             self._snapshot = await run_in_thread(partial(CrontabChangeDetector.take, root))
-            result = await scan(root, self._request)
+            result = await self._with_unloaded_files(await scan(root, self._request))
         except OSError as error:
             failed = replace(self.current.inventory or CrontabInventory(), scan_errors=(SCAN_FAILED,))
             if failed != self.current.inventory:
@@ -139,6 +153,21 @@ class LocalCrontabInventory:
         self._rescan_at = clock.now_ns() + (RETRY_INTERVAL_NS if should_retry else RESCAN_INTERVAL_NS)
         self._apply(result)
         self._rescan_if_cron_restarted(daemon)  # during this scan
+
+    async def _with_unloaded_files(self, result: CrontabScanResult) -> CrontabScanResult:
+        """Add a finding for each file that cron may not have reloaded."""
+        monitor, process = self._reload_monitor, None
+        if result.versions.files and monitor.is_running() and (daemon := monitor.daemon):
+            process = CronProcess(f"{daemon.pid} {daemon.start_ticks}", daemon.started_ms)
+
+        def update() -> CrontabScanResult:
+            inventory = self._reloads.update(result.inventory, result.versions, process, clock.wall_ms())
+            self._table_file.flush()
+            if inventory is result.inventory:
+                return result
+            return replace(result, inventory=inventory, text=encode_inventory(inventory))
+
+        return await run_in_thread(update)  # it visits every line
 
     def _apply(self, result: CrontabScanResult) -> None:
         running = self._is_cron_running(result.inventory)

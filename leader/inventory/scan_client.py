@@ -10,16 +10,19 @@ import json
 import os
 import socket
 import sys
-from dataclasses import asdict
+from dataclasses import asdict, field
 from pathlib import Path
 
 from leader.base.immutable import immutable
 from leader.base.logs import log
-from leader.inventory.wire import MAX_INVENTORY_BYTES, decode_inventory
+from leader.inventory.crontab_versions import CrontabVersions
+from leader.inventory.wire import MAX_INVENTORY_BYTES, decode_inventory, decode_versions
 from leader.model.inventory import SCAN_TIMEOUT_S, CrontabInventory, CrontabScanSettings
 
 SCAN_SOCKET = "/run/leader-scan.sock"
 CHUNK_BYTES = 65_536
+MAX_REPLY_BYTES = 3 * MAX_INVENTORY_BYTES
+"""The reply has the inventory and the versions of the files."""
 
 
 @immutable
@@ -29,6 +32,7 @@ class CrontabScanResult:
     inventory: CrontabInventory
     text: str
     changed_ms: int = 0
+    versions: CrontabVersions = field(default_factory=CrontabVersions)
 
 
 async def scan(root: Path, request: CrontabScanSettings) -> CrontabScanResult:
@@ -81,10 +85,11 @@ async def _exchange(connection: socket.socket, request: CrontabScanSettings) -> 
     loop, reply = asyncio.get_running_loop(), b""
     async with asyncio.timeout(SCAN_TIMEOUT_S):
         await loop.sock_sendall(connection, json.dumps(asdict(request)).encode() + b"\n")
-        while len(reply) <= MAX_INVENTORY_BYTES and (chunk := await loop.sock_recv(connection, CHUNK_BYTES)):
+        while len(reply) <= MAX_REPLY_BYTES and (chunk := await loop.sock_recv(connection, CHUNK_BYTES)):
             reply += chunk
-    changed_ms, _, text = reply.decode("ascii", errors="replace").partition("\n")
+    changed_ms, text, versions_text, *_ = *reply.decode("ascii", errors="replace").split("\n", 3), "", ""
     inventory = decode_inventory(text)
-    if inventory is None or not changed_ms.isdecimal():
+    versions = decode_versions(versions_text) if request.lists_versions else CrontabVersions()
+    if inventory is None or versions is None or not changed_ms.isdecimal():
         raise OSError("the scanner returned no valid inventory")
-    return CrontabScanResult(inventory, text, int(changed_ms))
+    return CrontabScanResult(inventory, text, int(changed_ms), versions)

@@ -38,6 +38,10 @@ CRONTAB_POLL_MS = 4_000
 """How long a crontab may be gone before the inventory shows it."""
 DRIFT_MINUTES = 10
 
+NOT_RELOADED = "crontab-not-reloaded"
+"""The finding for a file of which cron may still use an earlier version."""
+LOCALTIME = "/etc/localtime"
+
 
 class CronGuardCommand(StrEnum):
     """The command that restricts a crontab line to one node."""
@@ -79,6 +83,8 @@ class CrontabScanSettings:
     users: Sequence[str]
     group: str
     agent_uid: int
+    lists_versions: bool = False
+    """Whether the reply ends with the versions of the files. An older agent could not parse them."""
 
 
 @immutable
@@ -169,7 +175,7 @@ class CrontabInventory:
     scan_errors: tuple[CrontabIssue, ...] = ()
     """The reasons why lines may be missing."""
     findings: tuple[CrontabIssue, ...] = ()
-    """The doctor's critical findings."""
+    """The doctor's critical findings, and the files that cron may not have reloaded."""
     skips_running_lines: bool = False
     """Whether this cron does not start a line whose previous run has not ended."""
     refused_lines: tuple[GuardedCrontabLine, ...] = ()
@@ -189,6 +195,17 @@ class CrontabInventory:
     def has_failed(self) -> bool:
         """Whether the last crontab scan failed. If so, the fields hold earlier results or default values."""
         return CrontabIssue(IncompleteScanReason.FAILED) in self.scan_errors
+
+    @cached_property
+    def _unloaded_paths(self) -> frozenset[str]:
+        return frozenset(finding.file for finding in self.findings if finding.code == NOT_RELOADED)
+
+    def unloaded_path(self, line: GuardedCrontabLine) -> str:
+        """Return the path because of which cron may run an earlier version of the line, or "" if none."""
+        if not self._unloaded_paths:
+            return ""
+        paths = line.file, line.file.rpartition("/")[0], *((LOCALTIME,) if line.zone == self.zone else ())
+        return next((path for path in paths if path in self._unloaded_paths), "")
 
     @cached_property
     def elections(self) -> frozenset[str]:
@@ -315,6 +332,10 @@ class NodeCronSnapshot:
         """Return one job's authorized lines, without searching all lines."""
         return self.inventory.lines_by_job.get((job, election), []) if self.inventory else []
 
+    def unloaded_path(self, line: GuardedCrontabLine) -> str:
+        """Return the path because of which cron may run an earlier version of the line, or "" if none."""
+        return self.inventory.unloaded_path(line) if self.inventory else ""
+
     def possibly_due_lines(self, election: str, after_ms: int, until_ms: int) -> Iterator[GuardedCrontabLine]:
         """Yield the election's `once` lines whose minute and hour occur in (`after_ms`, `until_ms`]."""
         for zone, lines in self.inventory.once_lines.items() if self.inventory else ():
@@ -357,7 +378,11 @@ class NodeCronSnapshot:
             return NodeCronSnapshot(self.node, status, inventory, self.installed_ms)
         current = {(line.key, line.zone.name) for line in inventory.lines}
         kept = [
-            line for line in self.lines() if line.is_predictable and (line.key, line.zone.name) in current
+            line
+            for line in self.lines()
+            if line.is_predictable and (line.key, line.zone.name) in current
+            # For cron, a line is new when it is reloaded. The job may have just run at its old time.
+            if inventory.unloaded_path(line) or not self.unloaded_path(line)
         ]
         return NodeCronSnapshot(
             self.node, status, inventory, {line.key: self.line_installed_ms(line) for line in kept}
@@ -375,3 +400,5 @@ class CronDaemonObservation:
     pid: int
     started_ms: int
     seen_ms: int
+    start_ticks: int = 0
+    """Its start time as the kernel counts it. Unlike `started_ms`, it is the same at every check."""

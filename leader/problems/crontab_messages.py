@@ -20,6 +20,7 @@ DESCRIPTIONS: Mapping[str, str] = {
     "crontab-no-cron": "no cron daemon is running",
     "crontab-no-newline": "a crontab lacks its final newline",
     "crontab-not-found": "cron does not find the leader program",
+    "crontab-not-reloaded": "cron may have overlooked a change, and needs a restart",
     "crontab-percent": "a bare % cuts a command short",
     "crontab-permissions": "cron ignores a crontab because of its owner or mode",
     "crontab-refused": "a crontab line has an invalid setting",

@@ -10,7 +10,7 @@ from leader.base.setting_commands import add_job_user_command
 from leader.base.snapshot import FIRST_CHECK_PENDING, NodeView
 from leader.model.cluster_state import ClusterState
 from leader.model.cron_readiness import CronHandoverBlock, CronHandoverBlockReason, CronReadiness
-from leader.model.inventory import CronGuardCommand, CrontabIssue, GuardedCrontabLine
+from leader.model.inventory import CronGuardCommand, CrontabIssue, GuardedCrontabLine, NodeCronSnapshot
 from leader.model.schedule import EVERY_MINUTE, MINUTE_MS, Schedule
 from leader.problems.model import list_names
 from leader.problems.node_problems import DOCTOR, TEST_ALERT, describe_scan_error, rejection_remedy
@@ -321,7 +321,7 @@ def _catch_up(state: ClusterState) -> Iterator[Safeguard]:
             for line in (line for line in node.lines(election) if line.catch_up_ms):
                 if not line.has_launcher:
                     without_launcher.add(node.node)
-                if fault := _late_start_fault(line):
+                if fault := _late_start_fault(line, node):
                     unstartable.setdefault(fault, []).append(node.node)
     faults = list(_failed_feature(state, "catch_up", candidates))
     if without_launcher:
@@ -332,8 +332,10 @@ def _catch_up(state: ClusterState) -> Iterator[Safeguard]:
     yield _conclude(SafeguardName.CATCH_UP, faults)
 
 
-def _late_start_fault(line: GuardedCrontabLine) -> tuple[str, str] | None:
-    """Return the message and the remedy for a line whose `LEADER_CATCH_UP` can never act, or else None."""
+def _late_start_fault(line: GuardedCrontabLine, node: NodeCronSnapshot) -> tuple[str, str] | None:
+    """Return the message and the remedy for a line whose `LEADER_CATCH_UP` cannot act, or else None."""
+    if path := node.unloaded_path(line):
+        return f"cron may not have reloaded {path}", "restart cron there"
     name = f"{line.job} ({line.location})"
     # A run starts at least a minute late, and only until the next one is due.
     if _is_due_every_minute(line.schedule):

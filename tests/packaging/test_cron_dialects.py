@@ -3,6 +3,7 @@
 Cron logs what it rejects and runs `@reboot` lines when it starts, so only one test waits for a minute.
 """
 
+import os
 import pwd
 import re
 import select
@@ -24,11 +25,13 @@ from leader.cron.job_lines import read_job_lines
 from leader.cron.late_users import RELOAD_MARGIN_MS, last_absence_ms, loaded_by_ms
 from leader.cron.parser import CronHostEnvironment
 from leader.cron.service import read_cron_service
+from leader.inventory.reload_tracker import CronProcess
 from leader.model.job_status import JobStatus
 from tests.integration.test_doctor_crontabs import VALID_LINE, crontabs
 from tests.packaging.machine import HOST_ROOT, SHARED, Machine, machine
 from tests.support.doctor import check_text
 from tests.support.polling import until
+from tests.support.reloads import FIXED_MTIME, ReloadScans, swap_link
 
 pytestmark = [
     pytest.mark.slow,
@@ -209,15 +212,34 @@ def test_manual_run_has_the_command_and_environment_of_cron(
 
 
 @pytest.mark.parametrize("cron", ["debian13", "cronie"], indirect=True)
-def test_line_of_a_late_user_is_reported_if_cron_keeps_rejecting_it(cron: RealCron) -> None:
-    """A copy of the file that is touched after the user was created runs on every cron."""
+def deploy_in_three_ways(cron: RealCron, release: str, schedule: str) -> None:
+    """Swap a link, overwrite a spool file, and write a file with a fixed mtime."""
+    cron.write(f"/srv/{release}/crontab", f"{schedule} root echo ran {save_as('linked')}\n")
+    swap_link(cron.root / "srv/current", release)
+    cron.write(f"{SPOOL}/root", f"{schedule} echo ran {save_as('spooled')}\n")
+    cron.write("/etc/cron.d/fixed", f"{schedule} root echo ran {save_as('fixed')}\n")
+    os.utime(cron.root / "etc/cron.d/fixed", FIXED_MTIME)
+
+
+def test_late_user_and_changed_files_are_reported_if_cron_ignores_them(cron: RealCron) -> None:
+    """A copy of the file that is touched after the user was created runs on every cron.
+
+    That touch also makes cron reload the other changed files, except the one that has kept its mtime.
+    """
+    deploy_in_three_ways(cron, "old", "0 0 30 2 *")
+    (cron.root / "etc/cron.d/linked").symlink_to("../../srv/current/crontab")
     text = "* * * * * late echo ran {}\n"
     for name in ("untouched", "touched"):
         cron.write(f"/etc/cron.d/{name}", text.format(save_as(name)))
     cron.start()
     started_ms = wall_ms()
+    scans = ReloadScans(cron.root, detect_cron(cron.root))
+    scans.process = CronProcess("cron", started_ms)
+    assert not scans.unloaded()
     until(lambda: wall_ms() > started_ms + RELOAD_MARGIN_MS + 1000, "the margin for loading has passed")
+    deploy_in_three_ways(cron, "new", "* * * * *")
     cron.node.do("useradd --create-home late; touch /etc/cron.d/touched")
+    assert scans.unloaded() == {"/etc/cron.d/fixed"}
 
     def is_reported(name: str) -> bool:
         status = (cron.root / "etc/cron.d" / name).stat()
@@ -228,10 +250,9 @@ def test_line_of_a_late_user_is_reported_if_cron_keeps_rejecting_it(cron: RealCr
         return bool(load_crontab(f"/etc/cron.d/{name}", text, host, status=status).late_user_entries)
 
     assert not is_reported("touched")
-    cron.output("touched")
-    if not is_reported("untouched"):
-        assert cron.output("untouched") == "ran\n"
-        return
+    ignored = {"fixed", "untouched"} if is_reported("untouched") else {"fixed"}
+    for name in {"touched", "untouched", "linked", "spooled"} - ignored:
+        assert cron.output(name) == "ran\n"
     daemon = cron.node.shown(cron.unit, "MainPID")
     until(lambda: not cron.node.succeeds(f"pgrep --parent {daemon}"), "all jobs of the minute end", TIMEOUT_S)
-    assert not (cron.node.shared / "untouched").exists()
+    assert not [name for name in ignored if (cron.node.shared / name).exists()]

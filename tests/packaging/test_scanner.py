@@ -27,8 +27,17 @@ def inventory(node: Machine) -> dict[str, Any]:
     return status | document["inventories"].get(status["inventory"], {})
 
 
+def install_with_fixed_mtime(node: Machine, schedule: str) -> None:
+    """Replace a crontab as a reproducible build does. Cron does not read it again."""
+    node.do(f"echo '{schedule} root leader once app -- true' > /etc/app")
+    node.do("chmod 644 /etc/app && touch -d 2000-01-01 /etc/app && mv /etc/app /etc/cron.d/app")
+
+
 def test_scanner_reads_user_crontab_for_unprivileged_agent(node: Machine) -> None:
-    """Without the scanner's socket the inventory is incomplete, and the doctor's remedy completes it."""
+    """It also reports the versions of the files, from which the agent finds a change that cron overlooks.
+
+    Without the scanner's socket the inventory is incomplete, and the doctor's remedy completes it.
+    """
     lead(node, '[jobs]\nusers = ["daemon"]\n')
     assert until(lambda: inventory(node)["inventory"], "the first scan ends", 60)
     assert inventory(node)["scan_errors"] == [], node.log("leader*")
@@ -40,6 +49,16 @@ def test_scanner_reads_user_crontab_for_unprivileged_agent(node: Machine) -> Non
     assert inventory(node)["findings"] == []
     assert not node.succeeds(f"cat {SPOOL}/daemon", "leader")
     assert node.do("stat -c %U:%a /run/leader-scan.sock").strip() == "leader:600"
+
+    install_with_fixed_mtime(node, "@daily")
+    node.do("systemctl restart test-cron && systemctl reload leader")
+    until(lambda: len(inventory(node).get("lines", ())) == 2, "the second crontab is scanned", 60)
+    assert inventory(node)["findings"] == []
+    install_with_fixed_mtime(node, "@weekly")
+    findings = until(lambda: inventory(node).get("findings"), "the overlooked change is found", 60)
+    assert findings == [{"code": "crontab-not-reloaded", "file": "/etc/cron.d/app", "number": 0}]
+    node.do("systemctl restart test-cron")
+    until(lambda: inventory(node).get("findings") == [], "the restart of cron ends the finding", 60)
 
     node.do("systemctl stop leader-scan.socket && systemctl kill --kill-whom=main -s HUP leader")
     errors = until(lambda: inventory(node).get("scan_errors"), "the agent scans by itself", 60)

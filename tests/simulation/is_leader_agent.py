@@ -69,7 +69,9 @@ class IsLeaderAgent(CronAgent, JobHistoryAgent):
         self._config.jobs, self._config.api = JobsConfig(), SimpleNamespace(group="")
         self._config.elections = {ELECTION: SimpleNamespace(follow_cron=True)}
         self.registry._decode = self._decode_entry
-        self.inventory = LocalCrontabInventory(self._config, Path("/socket"), self._heartbeats)
+        self.inventory = LocalCrontabInventory(
+            self._config, Path("/socket"), self._heartbeats, Path("/nonexistent")
+        )
         self.machine.published = self.inventory.current
 
     def _decode_entry(self, node: str, text: str) -> SimpleNamespace:

@@ -39,7 +39,7 @@ async def test_cron_restart_during_scan_causes_another_scan(
     monkeypatch.setattr(local_inventory, "scan", scan_with_restart)
     config = from_document({"cluster": "prod", "quorum": {"instances": ["redis://127.0.0.1"]}}, "", node="a")
     heartbeats = RedisHeartbeatSchedule(clock.now_ns(), clock.SECOND_NS)
-    inventory = local_inventory.LocalCrontabInventory(config, tmp_path / "leader.sock", heartbeats)
+    inventory = local_inventory.LocalCrontabInventory(config, tmp_path / "leader.sock", heartbeats, tmp_path)
     task = asyncio.create_task(inventory.run())
     try:
         await eventually(lambda: bool(inventory.current.status.cron_running))

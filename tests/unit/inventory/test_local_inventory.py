@@ -36,7 +36,7 @@ async def test_cron_restart_between_two_checks_causes_a_rescan(
     monkeypatch.setattr(local_inventory, "scan", counted_scan)
     config = from_document({"cluster": "prod", "quorum": {"instances": ["redis://127.0.0.1"]}}, "", node="a")
     heartbeats = RedisHeartbeatSchedule(clock.now_ns(), clock.SECOND_NS)
-    inventory = local_inventory.LocalCrontabInventory(config, socket, heartbeats)
+    inventory = local_inventory.LocalCrontabInventory(config, socket, heartbeats, tmp_path)
     task = asyncio.create_task(inventory.run())
     try:
         await eventually(lambda: bool(inventory.current.status.cron_running))
@@ -55,7 +55,7 @@ async def test_changed_command_is_published_but_does_not_date_the_crontab(
     monkeypatch.setenv("LEADER_CRON_ROOT", str(tmp_path))
     config = from_document({"cluster": "prod", "quorum": {"instances": ["redis://127.0.0.1"]}}, "", node="a")
     heartbeats = RedisHeartbeatSchedule(clock.now_ns(), clock.SECOND_NS)
-    inventory, statuses = local_inventory.LocalCrontabInventory(config, socket, heartbeats), []
+    inventory, statuses = local_inventory.LocalCrontabInventory(config, socket, heartbeats, tmp_path), []
     for schedule, days in (("@daily", 3), ("@daily", 30), ("@hourly", 30)):
         tree.write(f"LEADER_SOCKET={socket}\n{schedule} root leader once clean -- purge {days}\n")
         await inventory._refresh(tmp_path)

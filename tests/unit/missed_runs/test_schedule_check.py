@@ -152,7 +152,8 @@ def test_clock_step_hides_only_runs_that_it_jumped_over(
         patch.setattr(clock, "wall_ns", lambda: cluster.now_ms * clock.MILLISECOND_NS)
         patch.setattr(clock, "monotonic_ns", lambda: 0)
         patch.setattr(clock, "now_ns", lambda: 0)
-        local = LocalCrontabInventory(config, Path(HOST.socket), SimpleNamespace(interval_ns=clock.SECOND_NS))
+        heartbeats = SimpleNamespace(interval_ns=clock.SECOND_NS)
+        local = LocalCrontabInventory(config, Path(HOST.socket), heartbeats, Path("/nonexistent"))
         cluster.now_ms += (step_s + suspend_s) * clock.SECOND_MS
         patch.setattr(clock, "now_ns", lambda: suspend_s * clock.SECOND_NS)
         local._check_clock()
