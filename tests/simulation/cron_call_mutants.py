@@ -79,6 +79,11 @@ CALL_SCENARIOS = {
     ),
     "new schedule on a follower": CallScenario({"A": cron(1, 4), "B": (*cron(1, 4), call(5, 1, 4))}),
     "new schedule on the leader": CallScenario(A_FAILS, EVERY_MINUTE, events=((150, "reschedule", "A"),)),
+    "leader's cron runs the old schedule": CallScenario(
+        {"A": cron(2), "B": (call(4, 1, 2),)},
+        dict.fromkeys("AB", (4,)),
+        events=((0, "overlook a change", "A"),),
+    ),
     "script on a follower": CallScenario({"A": cron(1, 2), "B": (*cron(1, 2), call(3, 30, 2))}),
     "command repeated on a follower": CallScenario({"A": cron(1), "B": (*cron(1), call(3, 1, 1))}),
     "cron skips a running job": CallScenario(A_FAILS, duration_s=70),
@@ -129,6 +134,12 @@ CALL_MUTANTS = (
         RULE,
         "last_minute_ms == call.shared_minute_ms",
         "True",
+    ),
+    _mutant(
+        "cron has always reloaded",
+        "leader's cron runs the old schedule",
+        RULE,
+        "any(map(self._own.unloaded_path, self._own_lines.get(call.job, ())))",
     ),
     _mutant("a running job is ignored", "cron skips a running job", RULE, "None or is_running", "None"),
     _mutant(

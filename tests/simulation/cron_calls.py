@@ -2,12 +2,12 @@
 
 from collections import Counter
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from random import Random
 
 from leader.base.clock import SECOND_NS
-from leader.model.inventory import CrontabInventory, GuardedCrontabLine
+from leader.model.inventory import NOT_RELOADED, CrontabInventory, CrontabIssue, GuardedCrontabLine
 from leader.model.schedule import HOUR_MS, MINUTE_MS, Schedule, TimeZone
 from tests.simulation.clock import BootClock
 from tests.simulation.cron_agent import ELECTION, START_MS, CronAgent, CronHost, call_once
@@ -19,6 +19,7 @@ from tests.simulation.world import World
 PRIORITIES = {"A": 300, "B": 200, "C": 100}
 PREEMPT_DELAY_MS = 5000
 SETTLE_S = 100
+FILE = "/etc/cron.d/jobs"
 
 Call = tuple[float, int]
 """The time of a call in seconds, and the number of the scheduled run that it is meant for."""
@@ -108,6 +109,8 @@ class CallWorld(OnceCallObserver):
                 node.allow(allowed=False)
             case "reschedule":
                 host.inventory = _crontab((59,))
+            case "overlook a change":
+                host.inventory = replace(host.inventory, findings=(CrontabIssue(NOT_RELOADED, FILE),))
             case "set the clock an hour ahead":
                 host.clock_ahead_ms += HOUR_MS
             case "set the clock 20 s ahead":
@@ -123,7 +126,7 @@ class CallWorld(OnceCallObserver):
 def _crontab(minutes: tuple[int, ...], utc_offset_min: int = 0) -> CrontabInventory:
     mask = sum(1 << (START_MS // MINUTE_MS + minute) % 60 for minute in minutes)
     zone = TimeZone(offset_ms=utc_offset_min * MINUTE_MS)
-    return CrontabInventory((GuardedCrontabLine(JOB, schedule=Schedule(minutes=mask), zone=zone),))
+    return CrontabInventory((GuardedCrontabLine(JOB, schedule=Schedule(minutes=mask), zone=zone, file=FILE),))
 
 
 def run_scenario(scenario: CallScenario, seed: int = 0, **options: bool) -> SeedResult:

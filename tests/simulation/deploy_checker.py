@@ -1,7 +1,8 @@
 """The checker of late starts during deploys, which knows the true crontabs.
 
-An ideal cron follows the crontab of the current leader, or else of the last one. Each late start must match
-one of its starts that no other start matches. The only excuses are the limits of R12 in `promises.md`.
+An ideal cron follows the table that the current leader's cron has loaded, or else the last leader's. Each
+late start must match one of its starts that no other start matches. The only excuses are the limits of R12 in
+`promises.md`.
 """
 
 from collections.abc import Collection
@@ -51,7 +52,7 @@ class LeadingCrontab:
         """Count a second in which these machines could reach a majority."""
         if self.is_shared:
             return
-        is_unchanged = self.machine.node.agent is self.agent and self.machine.crontab == self.crontab
+        is_unchanged = self.machine.node.agent is self.agent and self.machine.loaded_crontab == self.crontab
         senders = self.copies or ({self.machine} if is_unchanged else set())
         self.connected_s = 0 if senders.isdisjoint(connected) else self.connected_s + 1
         if self.is_shared and not self.copies:
@@ -82,12 +83,14 @@ class IdealCron:
         if last is not None:
             last.until_ms = now_ms
         if leader is not None:
-            if last is None or (last.agent, last.crontab) != (leader.node.agent, leader.crontab):
+            if last is None or (last.agent, last.crontab) != (leader.node.agent, leader.loaded_crontab):
                 self._periods.append(
-                    LeadingCrontab(leader, leader.node.agent, leader.crontab, now_ms, now_ms)
+                    LeadingCrontab(leader, leader.node.agent, leader.loaded_crontab, now_ms, now_ms)
                 )
-        elif last is not None and last.crontab != last.machine.crontab:
-            self._periods.append(LeadingCrontab(last.machine, None, last.machine.crontab, now_ms, now_ms))
+        elif last is not None and last.crontab != last.machine.loaded_crontab:
+            self._periods.append(
+                LeadingCrontab(last.machine, None, last.machine.loaded_crontab, now_ms, now_ms)
+            )
 
     def on_data_loss(self) -> None:
         """Note that all servers have lost their data, so that only the machines' copies are left."""

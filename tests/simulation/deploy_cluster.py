@@ -6,6 +6,7 @@ new. The launchers keep no stamps. So only the agents' rules prevent a wrong sta
 
 from dataclasses import replace
 
+from leader.cron.dialects import DEBIAN, CronDialect
 from leader.election.rules.events import NS_PER_MS
 from leader.model.gap import late_nonce_prefix
 from leader.model.inventory import CronGuardCommand
@@ -20,6 +21,7 @@ from tests.simulation.catch_up_cluster import (
     TICK_AT_S,
 )
 from tests.simulation.deploy_checker import IdealCron, JobStart
+from tests.simulation.deploy_cron import DeployMethod
 from tests.simulation.deploy_machine import Crontab, CrontabEntry, DeployAgent, Machine
 from tests.simulation.instance import EMPTY_SNAPSHOT
 from tests.simulation.jobs_once import OnceCall, OnceCallObserver
@@ -52,10 +54,19 @@ class DeployCluster(OnceCallObserver):
             self.world.add_server(name, BOOT_WALL_MS).on_ticks = epochs.on_ticks
         self._every_second()
 
-    def add_machine(self, name: str, crontab: Crontab, ahead_ms: int = 0) -> Machine:
+    def add_machine(
+        self,
+        name: str,
+        crontab: Crontab,
+        ahead_ms: int = 0,
+        *,
+        dialect: CronDialect = DEBIAN,
+        method: DeployMethod = DeployMethod.RENAME,
+    ) -> Machine:
         """Add a machine that is off."""
-        machine = self.machines[name] = Machine(self.world.add_node(name), crontab)
-        machine.node.cron_clock.offset_ms = BOOT_WALL_MS + ahead_ms
+        node = self.world.add_node(name)
+        node.cron_clock.offset_ms = BOOT_WALL_MS + ahead_ms
+        machine = self.machines[name] = Machine(node, crontab, dialect, method)
         return machine
 
     def run_until(self, minute: float, seconds: float = 0) -> None:
@@ -115,7 +126,7 @@ class DeployCluster(OnceCallObserver):
             now_ms = machine.node.cron_clock.read_ms(self.time.now)
             minute, previous = now_ms // MINUTE_MS, self._minutes.get(machine)
             self._minutes[machine] = minute
-            if machine.is_on and machine.cron_runs and previous == minute - 1:
+            if machine.cron is not None and previous == minute - 1:
                 self._run_cron(machine, minute * MINUTE_MS)
             if machine.node.agent is not None and self.time.now // SECOND_NS % LAUNCH_INTERVAL_S == 0:
                 self._record_misses(machine, now_ms)
@@ -131,7 +142,9 @@ class DeployCluster(OnceCallObserver):
         return {m for m in self.machines.values() if m.node.agent and m.node.place not in cut_off}
 
     def _run_cron(self, machine: Machine, minute_ms: int) -> None:
-        for entry in filter(lambda entry: entry.due_ms == minute_ms, machine.crontab):
+        loaded = machine.loaded_crontab
+        machine.cron.check()
+        for entry in filter(lambda entry: entry.due_ms == minute_ms, loaded):
             if entry.guard != CronGuardCommand.IS_LEADER:
                 self._call(machine, entry, "")
             elif self.leader() is machine:

@@ -21,6 +21,7 @@ NO_PROOF = DeployMutant(
 )
 """The rule of version 0.3."""
 
+
 DEPLOY_MUTANTS = (
     NO_PROOF,
     DeployMutant("a line has no name", ONCE, "job_is_renamed", LINES, "line.job, ", ""),

@@ -1,5 +1,6 @@
 """Scripted deploys and outages. Each raises `InvariantViolation` if a rule is broken, and has no excuse."""
 
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 
 from leader.model.inventory import CronGuardCommand
@@ -247,7 +248,8 @@ def older_leader_is_upgraded_after_its_run() -> None:
     cluster.run_until(0, 15)
     cluster.hand_over(older)
     cluster.run_until(2, 30)
-    older.crontab, older.is_older = (BACKUP,), False
+    older.install((BACKUP,))
+    older.is_older = False
     older.node.reload()
     cluster.finish(on_schedule=1)
 
@@ -317,17 +319,26 @@ def clock_is_stepped_by_seconds_after_the_boot() -> None:
     cluster.finish(late=1)
 
 
-SCENARIOS = {
-    name: scenario
-    for name, scenario in tuple(globals().items())
-    if getattr(scenario, "__module__", "") == __name__ and name.islower() and not name.startswith("_")
-}
+def collect_scenarios(
+    module: Mapping[str, object],
+) -> tuple[dict[str, Callable[[], None]], Callable[[str], str]]:
+    """Return the scenarios among a module's globals, and a function that runs one of them."""
+    scenarios = {
+        name: scenario
+        for name, scenario in module.items()
+        if getattr(scenario, "__module__", "") == module["__name__"] and name.islower()
+        if not name.startswith("_") and scenario is not collect_scenarios
+    }
+
+    def broken_promise(name: str) -> str:
+        """Run a scenario, and return the name of the promise that it breaks, or an empty string."""
+        try:
+            scenarios[name]()
+        except InvariantViolation as broken:
+            return broken.promise
+        return ""
+
+    return scenarios, broken_promise
 
 
-def broken_promise(name: str) -> str:
-    """Run a scenario, and return the name of the promise that it breaks, or an empty string."""
-    try:
-        SCENARIOS[name]()
-    except InvariantViolation as broken:
-        return broken.promise
-    return ""
+SCENARIOS, broken_promise = collect_scenarios(globals())

@@ -4,9 +4,11 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
+from leader.cron.dialects import BUSYBOX, CRONIE, DEBIAN
 from leader.model.inventory import CronGuardCommand
 from tests.simulation.catch_up_cluster import SECOND_NS
 from tests.simulation.deploy_cluster import DeployCluster, time_of
+from tests.simulation.deploy_cron import SPOOL_FILE, SYSTEM_FILE, DeployMethod
 from tests.simulation.deploy_machine import Crontab, CrontabEntry, Machine
 from tests.simulation.promises import InvariantViolation
 from tests.simulation.seeds import SeedResult
@@ -20,7 +22,24 @@ DIFFERENCES = "minute of each host", "zone of each host"
 ROLLOUTS = "in place", "new image", "old machine returns"
 OUTAGES = "majority down", "all machines off", "power failure", "cron down"
 FAULTS = "step down", "crash", "reload", "partition", "failed scan"
+MAINTENANCE = "same deploy again", "another crontab changes", "upgrade of cron and tzdata"
+NEW_ZONE = "new time zone"
+NOTICED = (
+    *((DEBIAN, SYSTEM_FILE, method) for method in (DeployMethod.COPY, DeployMethod.LINK_SWAP)),
+    *((cron, SPOOL_FILE, DeployMethod.RENAME) for cron in (DEBIAN, CRONIE, BUSYBOX)),
+    (CRONIE, SYSTEM_FILE, DeployMethod.COPY),
+    (BUSYBOX, SPOOL_FILE, DeployMethod.FIXED_TIME),
+)
+"""The combinations of cron, file and method in which cron notices every deploy."""
+OVERLOOKED = (
+    *((cron, SPOOL_FILE, DeployMethod.COPY) for cron in (DEBIAN, BUSYBOX)),
+    *((cron, SYSTEM_FILE, DeployMethod.FIXED_TIME) for cron in (DEBIAN, CRONIE)),
+    (CRONIE, SYSTEM_FILE, DeployMethod.LINK_SWAP),
+)
+CRON_NAMES = DEBIAN.name, CRONIE.name, BUSYBOX.name
 MUST_HAPPEN = (
+    *(f"{case}: {name}" for case in ("caught up under", "overlooked by") for name in CRON_NAMES),
+    *(f"maintenance: {kind}" for kind in (*MAINTENANCE, NEW_ZONE)),
     *("start: late", "start: on schedule"),
     *(f"deploy: {kind}" for kind in (*EDITS, *DIFFERENCES, *ROLLOUTS)),
     *(f"fault: {kind}" for kind in (*OUTAGES, *FAULTS)),
@@ -34,6 +53,8 @@ class DeploySimulation(DeployCluster):
     def __init__(self, seed: int, *, keeps_log: bool) -> None:
         super().__init__(seed, keeps_log=keeps_log)
         self.random = self.time.random
+        self.is_ordinary = self.time.chance(0.6)
+        self.dialect, self.file, self.method = self.random.choice(NOTICED if self.is_ordinary else OVERLOOKED)
         self.untouched = CrontabEntry(UNTOUCHED, self.random.choice(MINUTES))
         self.kinds = {job: self.random.choice((*EDITS, *DIFFERENCES)) for job in ("backup", "report")}
         self.entries = {job: CrontabEntry(job, self.random.choice(MINUTES)) for job in self.kinds}
@@ -71,11 +92,12 @@ class DeploySimulation(DeployCluster):
             elif kind == "zone of each host":
                 entry = replace(entry, zone_minutes=-(host % 2))
             entries += filter(None, [entry])
-        return tuple(entries)
+        return tuple(replace(entry, file=self.file) for entry in entries)
 
     def _add(self, name: str, *, is_new: bool) -> Machine:
         crontab = self._crontab(len(self.machines), is_new=is_new)
-        machine = self.add_machine(name, crontab, self.random.randint(-5000, 5000))
+        ahead_ms = self.random.randint(-5000, 5000)
+        machine = self.add_machine(name, crontab, ahead_ms, dialect=self.dialect, method=self.method)
         machine.scan_s = self.random.uniform(0.2, 3)
         return machine
 
@@ -114,7 +136,7 @@ class DeploySimulation(DeployCluster):
         self.events.add("new machines")
 
     def _install(self, machine: Machine, crontab: Crontab) -> None:
-        if crontab != machine.crontab:
+        if crontab != machine.disk.entries:
             self.time.tell(f"{machine.node.name} gets {crontab}")
             machine.install(crontab, self.random.uniform(0, 4))
 
@@ -184,7 +206,23 @@ class DeploySimulation(DeployCluster):
 
     def _set_scan_failure(self, machine: Machine, *, fails: bool) -> None:
         machine.scan_fails = fails
-        machine.install(machine.crontab)
+        machine.notify_agent()
+
+    def _maintain(self) -> None:
+        machine = self.random.choice(list(self.machines.values()))
+        kind = self.random.choice(MAINTENANCE if self.is_ordinary else (*MAINTENANCE, NEW_ZONE))
+        self.time.count(f"maintenance: {kind}")
+        self.time.tell(f"{machine.node.name}: {kind}")
+        self.events.add(kind)
+        if kind == "same deploy again":
+            machine.install(machine.disk.entries)
+        elif kind == "another crontab changes":
+            machine.touch_directory(self.file)
+        elif kind == NEW_ZONE:
+            machine.link_zone(-1)
+        else:
+            machine.restart_cron()
+            self.time.after(SECOND_NS, lambda: machine.link_zone(machine.disk.zone_minutes))
 
     def _at(self, minute: float, action: Callable[..., object], *arguments: object) -> None:
         self.time.at(time_of(minute), action, *arguments)
@@ -198,15 +236,32 @@ class DeploySimulation(DeployCluster):
             self._plan_outage()
         for _ in range(self.random.randint(0, 4)):
             self._at(self.random.uniform(0, LAST_MINUTE - 0.5), self._strike_leader)
+        for _ in range(self.random.randint(0, 3)):
+            self._at(self.random.uniform(FIRST_MINUTE, LAST_MINUTE), self._maintain)
         self.run_until(LAST_MINUTE + RECOVERY_MINUTES)
+        self._check_alerts()
         if starts := self.starts(UNTOUCHED):
+            self.time.counts[f"caught up under: {self.dialect.name}"] += starts[0].is_late
             self.time.counts[f"caught up after: {self.outage_at_due_time or 'a fault'}"] += starts[0].is_late
         elif reason := self._reason_to_stay_missed():
             self.time.count(f"stays missed: {reason}")
         else:
             raise InvariantViolation("caught up", "the run of the untouched line did not start")
 
+    def _check_alerts(self) -> None:
+        for name, machine in self.machines.items():
+            if self.is_ordinary and machine.had_alert:
+                raise InvariantViolation("alert", f"an ordinary deploy raised an alert on {name}")
+            if machine.node.agent is not None and set(machine.loaded_crontab) != set(machine.crontab):
+                self.time.count(f"overlooked by: {self.dialect.name}")
+                if not machine.has_alert:
+                    raise InvariantViolation("alert", f"cron on {name} runs old lines without an alert")
+
     def _reason_to_stay_missed(self) -> str:
+        if NEW_ZONE in self.events:
+            return "a machine has another time zone"
+        if any(machine.had_alert for machine in self.machines.values()):
+            return "cron may have overlooked a change"
         if self.was_claimed(UNTOUCHED):
             return "its claim was cut short"
         if "failed scan" in self.events:

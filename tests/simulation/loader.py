@@ -22,6 +22,7 @@ COPIED = (
     *("leader.election.", "leader.claims.", "leader.records.", "leader.job_history."),
     *("leader.cron_failover.", "leader.catch_up.", "leader.agent.", "leader.alerts."),
     *("leader.model.", "leader.membership.", "leader.problems.", "leader.missed_runs."),
+    *("leader.inventory.crontab_versions", "leader.inventory.reload_tracker"),
     *("tests.simulation.", "tests.scenarios."),
 )
 """The name prefixes of the modules that the simulation runs and that a mutation can affect."""

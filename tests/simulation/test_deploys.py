@@ -2,13 +2,16 @@
 
 import pytest
 
+from tests.simulation import deploy_reload_scenarios, deploy_scenarios
 from tests.simulation.deploy_mutants import DEPLOY_MUTANTS, NO_PROOF
-from tests.simulation.deploy_scenarios import SCENARIOS
+from tests.simulation.deploy_reload_mutants import RELOAD_MUTANTS, TRUSTS_THE_SCAN
 from tests.simulation.deploy_seeds import MUST_HAPPEN, run_seed
 from tests.simulation.loader import ROOT, load
 from tests.simulation.mutants import Mutant
 
 SEEDS = range(60)
+SCENARIOS = deploy_scenarios.SCENARIOS | deploy_reload_scenarios.SCENARIOS
+MUTANTS = *DEPLOY_MUTANTS, *RELOAD_MUTANTS
 
 
 @pytest.mark.parametrize("name", SCENARIOS)
@@ -19,11 +22,11 @@ def test_scenario_has_the_expected_starts(name: str) -> None:
 
 def test_every_mutant_still_matches_the_source() -> None:
     """A stale mutant is noticed without the slow tests."""
-    assert not [m.name for m in DEPLOY_MUTANTS if (ROOT / m.file).read_text().count(m.old) != 1]
+    assert not [m.name for m in MUTANTS if (ROOT / m.file).read_text().count(m.old) != 1]
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("mutant", DEPLOY_MUTANTS, ids=lambda mutant: mutant.name)
+@pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
 def test_scenario_kills_its_mutant(mutant: Mutant) -> None:
     """The expected promise must break; a crash does not count."""
     assert load(mutant, mutant.seeds).broken_promise(mutant.story) == mutant.rule
@@ -48,3 +51,11 @@ def test_random_deploys_repeat_and_invent_runs_without_r12() -> None:
         if not missing:
             break
     assert not missing
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+def test_random_deploys_repeat_a_run_if_unloaded_lines_are_owed() -> None:
+    """The seeds alone find the second start after a change that cron has overlooked."""
+    mutated = load(TRUSTS_THE_SCAN, "tests.simulation.deploy_seeds")
+    assert any(mutated.run_seed(seed).broken == "once" for seed in SEEDS)
