@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from leader.manual.pages import CHAPTERS
+from leader.model.inventory import NOT_RELOADED
 from leader.redis_client.error_replies import RedisProblemKind
 
 PROJECT = Path(__file__).parents[3]
@@ -29,9 +30,9 @@ def rows(chapter: str) -> dict[str, str]:
 
 
 def test_runbook_lists_exactly_the_doctor_finding_codes() -> None:
-    """These are the literal codes, the codes of non-voting instances, and incidents."""
+    """These are the literal codes, the codes of non-voting instances, and those that the agent publishes."""
     written = {code for file in SOURCES for code in codes_of(file)}
-    generated = {f"instance-{kind}" for kind in RedisProblemKind} | INCIDENTS
+    generated = {f"instance-{kind}" for kind in RedisProblemKind} | INCIDENTS | {NOT_RELOADED}
     assert rows("doctor").keys() == written | generated
 
 
