@@ -39,10 +39,12 @@ from leader.model.inventory import (
 )
 from leader.model.schedule import HOUR_MS, MINUTE_MS, TimeZone
 from tests.support.inventories import CrontabTree
+from tests.support.polling import until
 from tests.support.reloads import FIXED_MTIME, ReloadScans, swap_link
 
 LINKED, PLAIN, SPOOLED = "/etc/cron.d/app", "/etc/cron.d/jobs", "/var/spool/cron/crontabs/root"
 CRONS = DEBIAN, CRONIE, BUSYBOX
+FILE_TIME_PRECISION_MS = 20
 
 
 class Deploys(ReloadScans):
@@ -78,8 +80,11 @@ class Deploys(ReloadScans):
         swap_link(self.root / "current", "releases/2")
 
     def swap_directory(self) -> None:
-        """Rename another release into the place of the first."""
+        """Rename a release that is older than cron's start into the place of the first."""
         self.tree.write("new", "/releases/2/crontab")
+        self.tree.write("1\n", "/run/crond.pid")
+        started_ms = clock.wall_ms()
+        until(lambda: clock.wall_ms() > started_ms + FILE_TIME_PRECISION_MS, "file times advance")
         self.path("/releases/1").rename(self.path("/releases/0"))
         self.path("/releases/2").rename(self.path("/releases/1"))
 
