@@ -61,7 +61,7 @@ COMPARISONS = (
 OTHERS = (
     PublishedRow("Delay that `leader once` adds to a job", "once", "a job starts later than alone (median)"),
     PublishedRow(
-        "Time of `leader-once`, against version 0.3.0",
+        "Time of `leader-once`, against version 0.4.0",
         "previous-release",
         "`leader-once`, first run of a job, against the release",
         ("time ratio",),
