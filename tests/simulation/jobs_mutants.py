@@ -184,6 +184,7 @@ JOB_MUTANTS = (
         RUN_STORE,
         "if is_other and kept.run.nonce not in claim.cleared:",
         "if False:",
+        by_seeds=False,  # needs a start that only an instance without a reply to the leader's read has
     ),
     # The confirmation of the holder before a claim.
     TickMutant(
