@@ -16,11 +16,14 @@ from leader.cron.crontab_file import (
 )
 from leader.cron.inventory_lines import UnresolvableCronLineError, inventory_lines, refused_lines
 from leader.cron.parser import CronHostEnvironment, ParsedCrontab
-from leader.model.inventory import MAX_ISSUES, CrontabIssue, GuardedCrontabLine, IncompleteScanReason
+from leader.model.inventory import (
+    MAX_ISSUES,
+    USER_REFUSED,
+    CrontabIssue,
+    GuardedCrontabLine,
+    IncompleteScanReason,
+)
 from leader.model.schedule import TimeZone
-
-USER_REFUSED = "crontab-user-refused"
-"""The only finding that is published for the crontab of a user who may not claim jobs."""
 
 CriticalProblemFinder = Callable[[ParsedCrontab, bytes], Iterable[tuple[int, str]]]
 """Returns the line number and code of the doctor's critical findings."""

@@ -24,6 +24,7 @@ from leader.inventory.scan_client import CrontabScanResult, scan
 from leader.inventory.wire import digest_of, encode_inventory
 from leader.model.inventory import (
     CRONTAB_POLL_MS,
+    USER_REFUSED,
     CronDaemonObservation,
     CrontabInventory,
     CrontabIssue,
@@ -177,8 +178,9 @@ class LocalCrontabInventory:
             return
         # File times date only the first scan: later, a new user or time zone can change old lines.
         changed_ms = clock.wall_ms() if self.text else min(result.changed_ms, clock.wall_ms())
-        # Only a command has changed. A recent change of the schedules would excuse a missed run.
-        if self.text and result.inventory == self.current.inventory:
+        # A recent change excuses some missed runs. A new command must not, nor a user who may not run jobs.
+        last = self.current.inventory
+        if self.text and last and _without_refused_users(result.inventory) == _without_refused_users(last):
             changed_ms = status.changed_ms
         self.text = result.text
         status = replace(status, digest=digest_of(result.text), changed_ms=changed_ms)
@@ -219,6 +221,14 @@ class LocalCrontabInventory:
         self.current = current
         for callback in self.listeners:
             callback()
+
+
+def _without_refused_users(inventory: CrontabInventory) -> CrontabInventory:
+    return replace(
+        inventory,
+        lines=tuple(line for line in inventory.lines if line.may_claim),
+        findings=tuple(finding for finding in inventory.findings if finding.code != USER_REFUSED),
+    )
 
 
 def settings_digest(jobs: JobsConfig) -> str:

@@ -40,6 +40,8 @@ DRIFT_MINUTES = 10
 
 NOT_RELOADED = "crontab-not-reloaded"
 """The finding for a file of which cron may still use an earlier version."""
+USER_REFUSED = "crontab-user-refused"
+"""The only finding that is published for the crontab of a user who may not claim jobs."""
 LOCALTIME = "/etc/localtime"
 
 

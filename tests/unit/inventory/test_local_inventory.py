@@ -63,3 +63,19 @@ async def test_changed_command_is_published_but_does_not_date_the_crontab(
     first, new_command, new_schedule = statuses
     assert first.digest != new_command.digest
     assert first.changed_ms == new_command.changed_ms < new_schedule.changed_ms
+
+
+async def test_line_of_a_user_who_may_not_run_jobs_does_not_date_the_crontabs(tmp_path, monkeypatch):
+    """Any user could otherwise keep all crontabs recently changed."""
+    socket, tree = tmp_path / "leader.sock", CrontabTree(tmp_path)
+    monkeypatch.setenv("LEADER_CRON_ROOT", str(tmp_path))
+    config = from_document({"cluster": "prod", "quorum": {"instances": ["redis://127.0.0.1"]}}, "", node="a")
+    heartbeats = RedisHeartbeatSchedule(clock.now_ns(), clock.SECOND_NS)
+    inventory, statuses = local_inventory.LocalCrontabInventory(config, socket, heartbeats, tmp_path), []
+    for user in ("root", "daemon"):
+        line = f"@daily leader once clean --socket {socket} -- true\n"
+        tree.write(line, f"/var/spool/cron/crontabs/{user}")
+        await inventory._refresh(tmp_path)
+        statuses.append(inventory.current.status)
+    assert [line.may_claim for line in inventory.current.inventory.lines] == [False, True]
+    assert statuses[0].changed_ms == statuses[1].changed_ms
