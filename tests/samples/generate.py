@@ -184,8 +184,11 @@ def read_files(node: CronNode, server: redis.Redis) -> dict[str, str] | None:
         return read_responses(node, paths) | {"/v1/jobs/backup/logs": operate(node, "backup", "logs")}
 
     files = read_consistent_files(node, server, read_api)
-    memory = (node.directory / "cron-memory.json").read_text()
-    return files and files | {"runtime/cron-memory.json": memory.replace(json.loads(memory)["boot"], BOOT_ID)}
+    # Version 0.5 introduced cron-table.json.
+    runtime = {file.name: file.read_text() for file in node.directory.glob("cron-*.json")}
+    return files and files | {
+        f"runtime/{name}": text.replace(json.loads(text)["boot"], BOOT_ID) for name, text in runtime.items()
+    }
 
 
 if __name__ == "__main__":

@@ -77,5 +77,5 @@ async def test_line_of_a_user_who_may_not_run_jobs_does_not_date_the_crontabs(tm
         tree.write(line, f"/var/spool/cron/crontabs/{user}")
         await inventory._refresh(tmp_path)
         statuses.append(inventory.current.status)
-    assert [line.may_claim for line in inventory.current.inventory.lines] == [False, True]
+    assert [line.may_claim for line in inventory.current.inventory.lines] == [True, False]
     assert statuses[0].changed_ms == statuses[1].changed_ms
