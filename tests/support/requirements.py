@@ -46,6 +46,7 @@ DEBIAN_PACKAGES = {
     "systemctl": "systemd",
     "systemd-analyze": "systemd",
     "unshare": "util-linux",
+    "useradd": "passwd",
 }
 """The package of each program that is not named after its package."""
 

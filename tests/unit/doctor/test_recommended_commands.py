@@ -25,7 +25,7 @@ HOSTILE = "/etc/cron.d/a; reboot `reboot` $(reboot) 'b' \"c\" {file}"
 
 def recommended_words(line: object = None, error: object = None) -> list[str]:
     """Return the words of the command that the doctor recommends for a published inventory."""
-    inventory = {"lines": [line] if line else [], "scan_errors": [error] if error else []}
+    inventory = {"lines": [line] if line else [], "scan_errors": [error] if error else [], "findings": []}
     document = {"inventories": {"d": inventory}, "nodes": [{"name": "a", "inventory": "d"}]}
     (finding,) = check_inventories(document)
     return shlex.split(finding.remedy.partition(": ")[2])
