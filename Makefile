@@ -5,21 +5,11 @@ BIN := .venv/bin
 STAMP := .venv/.installed
 TOOLS := build/tools
 DEMO := .venv/.demo
-FAST_TESTS := tests/unit tests/rules tests/scenarios tests/fuzz tests/simulation/test_seeds.py tests/models --ignore tests/unit/test_conftest.py
-# `make test` adds the main paths through real Redis servers, agents and cron. A new file runs only with ALL=1 until it is listed here.
-EVERYDAY_TESTS := $(FAST_TESTS) \
-  $(patsubst %,tests/simulation/test_%.py,jobs catch_up) \
-  $(patsubst %,tests/integration/test_%.py,instances_verdicts instances_jobs instances_reconnect conformance) \
-  $(patsubst %,tests/integration/test_%.py,agent lease_files job_operations shared_records alerts health) \
-  $(patsubst %,tests/e2e/test_%.py,once is_leader cron_shell)
-# Seven workers, because many tests wait (at first, three of them for cron). Tests that share an external resource
-# have the same xdist_group. The collection order is kept, so the longest tests start first.
-PYTEST := $(BIN)/python -m pytest -n 7 --dist loadgroup --no-loadscope-reorder \
-  $(if $(SHUFFLE),--random-order-seed $(SHUFFLE) --random-order-bucket module) $(if $(FIGURES),--figures)
-SLOW := -m "slow and not saturating"
-# These need the root directories that .ci/debian13 and .ci/podman create.
-DEBIAN13_TESTS := tests/packaging/test_debian13.py tests/packaging/test_cron_dialects.py tests/packaging/test_container_cluster.py \
-  tests/packaging/test_late_run_conditions.py
+# tests/stages.py assigns the tests to the stages. A stage whose tests mostly wait has more workers than cores.
+# Tests that share an external resource have the same xdist_group. The collection order is kept, so the longest tests start first.
+PYTEST_OPTIONS = --dist loadgroup --no-loadscope-reorder $(if $(SEEDS),--seeds $(SEEDS)) $(if $(FIGURES),--figures) \
+  $(if $(SHUFFLE),--random-order-seed $(SHUFFLE) --random-order-bucket module) $(TESTS)
+PYTEST = $(BIN)/python -m pytest $(PYTEST_OPTIONS)
 PACKAGE_OPTIONS = $(if $(ARCH),--arch $(ARCH)) $(if $(PYTHON),--python $(PYTHON))
 # Resolves for the oldest supported Python, which needs the most backports. The header would record local options.
 LOCK = uv pip compile --quiet --generate-hashes --no-header --no-annotate --python-version 3.11.0 --python-platform linux \
@@ -28,36 +18,69 @@ LOCK = uv pip compile --quiet --generate-hashes --no-header --no-annotate --pyth
 # Tests start thousands of processes; cached bytecode saves each from compiling the modules.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help venv demo test cron-test simulation-test model-test check lint format soak chaos peers fuzz compare bench man reference completions pictures deb rpm lock packages-test load-test debian13-test clean
+.PHONY: help venv demo check lint format coverage soak chaos peers fuzz compare bench man reference completions pictures deb rpm lock clean
+.PHONY: test virtual-test process-test timing-test cron-test examples-test chaos-test packages-test debian13-test load-test
+.PHONY: accident-test seeds-test simulation-test model-test
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' Makefile
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "make %-15s %s\n", $$1, $$2 }' Makefile
 
 venv: $(STAMP) ## set up .venv with the development dependencies
 
 demo: $(DEMO) ## three agents on an embedded quorum, with jobs, crashes and fail-overs
 	@$(BIN)/leader demo
 
-test: $(STAMP) ## the everyday tests, in about three minutes (ALL=1 runs all; SEEDS=n for each simulation; SHUFFLE=seed; FIGURES=1 prints statistics)
-ifdef ALL
-	@# Caches the bytecode, which every worker would otherwise compile for itself. The real run reports any error.
-	@$(BIN)/python -m pytest --collect-only >/dev/null || true
-	@$(PYTEST) $(if $(SEEDS),--seeds $(SEEDS))
-else
-	@$(PYTEST) -n 4 --seeds $(or $(SEEDS),4) $(EVERYDAY_TESTS)
-endif
+test: $(STAMP) ## the everyday tests, in about three minutes (TESTS=paths; SEEDS=n for each simulation; SHUFFLE=seed; FIGURES=1 prints statistics)
+	@$(PYTEST) -n 4 --stage everyday
 
-cron-test: $(STAMP) ## the slow tests of failover, hand-overs and alerts under real cron; as root
-	@$(PYTEST) -n 8 $(SLOW) tests/e2e tests/integration --ignore tests/e2e/test_browser.py
+virtual-test: $(STAMP) ## whole agents in virtual time, and the scenarios of the simulations
+	@$(PYTEST) -n 2 --stage virtual
 
-simulation-test: $(STAMP) ## the slow simulations: months of alerts, cron mutants and the Redlock comparison
-	@$(PYTEST) -n 2 -m slow tests/simulation
+process-test: $(STAMP) ## real processes: signals, guards, library, TLS, the previous release and the package's quick start; as root
+	@$(PYTEST) -n 6 --stage process
+
+timing-test: $(STAMP) ## the other tests of real agents and servers, which a stall of the machine can fail; as root
+	@$(PYTEST) -n 7 --stage timing
+
+cron-test: $(STAMP) ## the slow tests of real agents: under real cron, and beside released versions; as root
+	@$(PYTEST) -n 8 --stage cron
+
+examples-test: $(STAMP) ## the files in examples/, with the programs that they are written for; as root
+	@$(PYTEST) -n 4 --stage examples
+
+chaos-test: $(STAMP) ## short chaos runs, and their checkers; as root
+	@$(PYTEST) -n 3 --stage chaos
+
+packages-test: $(STAMP) ## the packages under systemd, the Ansible role, and the web page in a browser; as root
+	@$(PYTEST) -n 6 --stage packages
+
+debian13-test: $(STAMP) ## the package and the container image on Debian 13; as root, after .ci/debian13 and .ci/podman
+	@$(PYTEST) -n 3 --stage debian13
+
+load-test: $(STAMP) ## the tests that overload the machine or need all of it, one at a time; as root
+	@$(PYTEST) -n 0 --stage load
+
+accident-test: $(STAMP) ## the slow tests in virtual time: every variant of each accident
+	@$(PYTEST) -n 2 --stage accident
+
+seeds-test: SEEDS = 100
+seeds-test: $(STAMP) ## the seeded simulations again, with enough seeds for every kind of fault to occur (SEEDS=n)
+	@$(PYTEST) -n 2 -m seeded
+
+simulation-test: $(STAMP) ## the other simulations: mutants, exhaustive searches and the Redlock comparison
+	@$(PYTEST) -n 2 --stage simulation
 
 model-test: $(STAMP) ## the exhaustive searches of the lease and claim models; needs spin and gcc
-	@$(PYTEST) -n 2 -m slow tests/models
+	@$(PYTEST) -n 2 --stage model
 
-check: lint ## format, lint, types, unit tests, rules and some seeds, in about a minute
-	@$(PYTEST) -n 3 --seeds 4 $(FAST_TESTS)
+coverage: $(STAMP) ## list the lines and branches of leader/ that `make test` never reaches, subprocesses aside (TESTS=paths)
+	@$(BIN)/coverage erase
+	@$(BIN)/coverage run -m pytest $(PYTEST_OPTIONS) -n 3 --stage everyday
+	@$(BIN)/coverage combine --quiet
+	@$(BIN)/coverage report
+
+check: lint ## format, lint, types, unit tests, rules and scenarios
+	@$(PYTEST) -n 3 --stage everyday tests/unit tests/rules tests/scenarios
 
 lint: $(STAMP) ## format, lint and types
 	@$(BIN)/ruff format --check
@@ -74,7 +97,7 @@ soak: $(STAMP) ## the long tests: as many seeds as two cores do in an hour (MINU
 	@$(BIN)/python -m tests.simulation.soak ticks --minutes 20 --jobs 2
 	@$(BIN)/python -m tests.simulation.soak --mutants --jobs 2
 	@$(BIN)/python -m tests.simulation.exhaustive --minutes 2
-	@$(PYTEST) $(SLOW) --timeout 0
+	@$(PYTEST) -n 7 -m "slow and not saturating" --timeout 0
 
 chaos: $(STAMP) ## real agents and servers under faults (MINUTES=n, SEED=s; CHANGES=1 changes the quorum, too); as root
 	@$(BIN)/python -m tests.chaos --minutes $(or $(MINUTES),10) --seed $(or $(SEED),1) $(if $(CHANGES),--changes)
@@ -114,15 +137,6 @@ rpm: $(TOOLS)/.installed ## the same as an RPM; needs rpmbuild
 lock: ## update packaging/lock from pyproject.toml (UPGRADE=1 takes the newest versions); needs uv
 	@$(LOCK) pyproject.toml --output-file packaging/lock/runtime.txt
 	@echo hatchling | $(LOCK) - --constraint packaging/lock/runtime.txt --output-file packaging/lock/build.txt
-
-packages-test: $(STAMP) ## the slow package and browser tests; as root
-	@$(PYTEST) -n 6 $(SLOW) tests/packaging tests/e2e/test_browser.py $(addprefix --ignore ,$(DEBIAN13_TESTS))
-
-load-test: $(STAMP) ## the tests that overload the machine or need all of it, one at a time; as root
-	@$(PYTEST) -n 0 -m saturating
-
-debian13-test: $(STAMP) ## the package and the container image on Debian 13; as root, after .ci/debian13 and .ci/podman
-	@$(PYTEST) -n 3 -m slow $(DEBIAN13_TESTS)
 
 clean: ## remove .venv, build output and caches
 	rm -rf .venv build dist .mypy_cache .pytest_cache .ruff_cache .hypothesis

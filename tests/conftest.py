@@ -10,12 +10,12 @@ from functools import partial
 import pytest
 from hypothesis import HealthCheck, settings
 
+from tests.stages import STAGES, StageSelection
 from tests.support.agents import Cluster, log_tails
 from tests.support.reporting import FIGURES_PROPERTY, FiguresReport, ProgressReport, SkipReport
-from tests.support.requirements import IN_CI, is_available, skip_for
+from tests.support.requirements import is_available, skip_for
 
-DEFAULT_SEEDS = 100 if IN_CI else 10
-"""With 100 seeds, each simulation also checks that every kind of fault occurred."""
+DEFAULT_SEEDS = 4
 CPU_BOUND_TIMEOUT_S = 300
 CPU_BOUND = {"simulation", "scenarios", "rules", "fuzz", "models"}
 """Directories of CPU-bound tests."""
@@ -28,15 +28,21 @@ settings.load_profile("leader")
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Add the options for the number of simulation seeds and for printing statistics."""
+    """Add the options for the stage, the number of simulation seeds and printing statistics."""
+    parser.addoption("--stage", choices=STAGES, help="run the tests of this stage (tests/stages.py)")
     parser.addoption("--seeds", type=int, default=DEFAULT_SEEDS, help="seeds per simulation test")
     parser.addoption("--figures", action="store_true", help="print what the tests counted and measured")
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Register the plugins that report progress, skips and statistics."""
+    """Register the plugins that select a stage, and that report progress, skips and statistics."""
     os.environ["LEADER_CRON_ROOT"] = "none"  # also for agents that wider fixtures start
+    if stage := config.getoption("--stage"):
+        config.option.markexpr = ""  # the default would leave out the stage's slow tests
+        config.pluginmanager.register(StageSelection(stage), "stage-selection")
     if hasattr(config, "workerinput"):
+        # Under `make coverage`, measuring would slow down the programs under test and change their imports.
+        os.environ.pop("COVERAGE_PROCESS_CONFIG", None)
         return  # an xdist worker sends its reports to the controller, which prints them
     config.pluginmanager.register(SkipReport(), "skip-report")
     if config.getoption("--figures"):
@@ -54,6 +60,12 @@ def pytest_collection() -> Generator[None, object, object]:
     finally:
         gc.freeze()
         gc.enable()
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Mark the tests whose number of seeds `--seeds` sets."""
+    if "seeds" in getattr(item, "fixturenames", ()):
+        item.add_marker("seeded")
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

@@ -30,7 +30,7 @@ TICKS_MUST_HAPPEN = (
     "a lost start is written again",
     "a hand-over waits for a claim",
 )
-"""The counters that must be nonzero after the seeds that `make test ALL=1` runs."""
+"""The counters that must be nonzero after the seeds that `make seeds-test` runs."""
 
 MIN_TICK_SEEDS = 200
 """The number of seeds that covers all required events."""

@@ -32,7 +32,8 @@ def test_remedies_merge_into_one_line_with_one_apt_command() -> None:
 
 def test_advice_names_only_packages_that_ci_installs() -> None:
     """CI skips no test, so these are real packages, and they suffice."""
-    (installed,) = re.findall(r"^packages=\((.*)\)$", (PROJECT / ".ci/run").read_text(), re.MULTILINE)
+    scripts = (PROJECT / ".ci/common.sh").read_text() + (PROJECT / ".ci/release").read_text()
+    installed = " ".join(re.findall(r"(?:base_packages=\(|install_packages )([-\w ]+)", scripts))
     files = (file for file in PROJECT.glob("tests/**/test_*.py") if file.name != "test_conftest.py")
     sources = "".join(file.read_text() for file in files)
     arguments = "".join(re.findall(r"mark\.needs\(([^)]*)\)", sources))

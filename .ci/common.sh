@@ -1,0 +1,56 @@
+# Sourced by .ci/run and .ci/release, which need Debian and micromamba.
+# A skipped test is a failure (tests/support/reporting.py).
+# shellcheck shell=bash
+set -euo pipefail
+cd "$(dirname "$0")/.."
+exec </dev/null
+export CI=true
+unset PYTHONDONTWRITEBYTECODE # cached bytecode speeds up the many subprocesses
+
+# What the stages of .ci/run need. Those of .ci/release add to it.
+base_packages=(apprise busybox-static ca-certificates cron curl gcc git iproute2 libc6-dev make man-db mandoc mount openssh-client openssh-server openssl passwd procps python3 python3-venv redis-server redis-tools sudo systemd util-linux)
+
+# Starts a stage, and prints the duration of the previous one. The last stage must not be followed by any
+# output, so its duration is the one in pytest's closing line.
+stage_name=setup
+stage_started=$SECONDS
+begin_stage() {
+    echo "$0: $stage_name took $((SECONDS - stage_started)) s; starting $1 after $SECONDS s in total"
+    stage_name=$1
+    stage_started=$SECONDS
+}
+
+make_stage() {
+    case $1 in
+    lint) make --no-print-directory lint ;;
+    everyday) make --no-print-directory test ;;
+    *) make --no-print-directory "$1-test" ;;
+    esac
+}
+
+# Installs those of the Debian packages that are missing.
+install_packages() {
+    local package missing=() policy=/usr/sbin/policy-rc.d
+    for package in "$@"; do
+        [ "$(dpkg-query -W -f '${Status}' "$package" 2>/dev/null)" = "install ok installed" ] || missing+=("$package")
+    done
+    [ "${#missing[@]}" -gt 0 ] || return 0
+    if [ "$(id -u)" -ne 0 ]; then
+        echo "$0: not root, so these packages cannot be installed: ${missing[*]}" >&2
+        exit 1
+    fi
+    # Installed packages must not start services: the tests start their own servers.
+    if [ ! -e "$policy" ]; then
+        trap 'rm -f /usr/sbin/policy-rc.d' EXIT
+        printf '#!/bin/sh\nexit 101\n' >"$policy"
+        chmod +x "$policy"
+    fi
+    export DEBIAN_FRONTEND=noninteractive
+    apt-get update -q
+    apt-get install -q -y --no-install-recommends "${missing[@]}"
+}
+
+install_base() {
+    install_packages "${base_packages[@]}"
+    .ci/servers
+}

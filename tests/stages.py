@@ -1,0 +1,162 @@
+"""The stage of each test. `pytest --stage NAME` and `make NAME-test` run one; `make test` runs `everyday`.
+
+`.ci/run` runs `everyday`, `virtual` and `process`, and `.ci/release` runs the others.
+A test that uses the real clock belongs in `.ci/run` only if a stall of the machine cannot fail it.
+"""
+
+from dataclasses import dataclass
+from fnmatch import fnmatchcase
+from pathlib import Path
+
+import pytest
+
+from tests.e2e.released import RELEASES
+
+TESTS = Path(__file__).parent
+
+
+@dataclass(frozen=True)
+class Rule:
+    """Assigns a stage to the tests that match one of the patterns, and that have the marker, if any.
+
+    A pattern is `FILE` or `FILE::TEST`. Files are relative to `tests/`, and both parts may have wildcards.
+    """
+
+    stage: str
+    patterns: list[str]
+    marker: str | None = None
+
+    def name_patterns(self, file: str) -> list[str]:
+        """Return the patterns for the names of this file's tests."""
+        parts = (pattern.partition("::") for pattern in self.patterns)
+        return [name or "*" for path, _, name in parts if fnmatchcase(file, path)]
+
+
+EVERYDAY = [
+    "unit/*",
+    "rules/*",
+    "scenarios/*",
+    "fuzz/*",
+    "models/*",
+    "simulation/test_catch_up.py",
+    "simulation/test_jobs.py",
+    "simulation/test_seeds.py",
+    "integration/test_agent.py",
+    "integration/test_conformance.py",
+    "integration/test_health.py",
+    "integration/test_instances_jobs.py",
+    "integration/test_instances_verdicts.py",
+    "integration/test_shared_records.py",
+    "e2e/test_is_leader.py",
+]
+"""About three minutes. To add a story in virtual time, list `virtual/FILE` or `virtual/FILE::TEST`."""
+
+PROCESS = [
+    "unit/test_conftest.py",
+    # Signals and reloads.
+    "integration/test_agent_process.py",
+    "integration/test_agent_reload.py",
+    # The guards and the library.
+    "e2e/test_is_leader_faults.py",
+    "e2e/test_is_leader_shell.py",
+    "e2e/test_once.py",
+    "e2e/test_run.py",
+    "integration/test_lease_files.py",
+    "integration/test_library.py",
+    "integration/test_library_once.py",
+    "integration/test_run_deadline.py",
+    # TLS.
+    "integration/test_instances_tls.py",
+    "integration/test_tls.py",
+    # Exit codes, schemas and documented commands.
+    "e2e/test_readme.py",
+    "e2e/test_status.py",
+    "integration/test_bad_input.py",
+    "integration/test_commands.py",
+    "integration/test_usage_errors.py",
+    # The previous release.
+    f"e2e/test_released.py::*{RELEASES[-1]}*",
+    # What may run as root, and what other users may do.
+    "integration/test_links.py",
+    "integration/test_route_permissions.py",
+    "integration/test_socket_rights.py",
+    "packaging/test_catch_up_service.py",
+    "packaging/test_hardening.py",
+    "packaging/test_scanner.py",
+    # The Debian package's quick start, with a real cron tick.
+    "packaging/test_five_minutes.py",
+]
+"""Real processes. They mostly wait, so many run at once."""
+
+DEBIAN13 = [
+    "packaging/test_container_cluster.py",
+    "packaging/test_cron_dialects.py",
+    "packaging/test_debian13.py",
+    "packaging/test_late_run_conditions.py",
+]
+"""These need the root directories that `.ci/debian13` and `.ci/podman` create."""
+
+RULES = [
+    Rule("load", ["*"], marker="saturating"),
+    Rule("timing", ["unit/*", "e2e/*", "integration/*"], marker="timing"),
+    Rule("process", PROCESS),
+    Rule("accident", ["virtual/*"], marker="slow"),
+    Rule("model", ["models/*"], marker="slow"),
+    Rule("simulation", ["simulation/*"], marker="slow"),
+    Rule("everyday", EVERYDAY),
+    Rule("virtual", ["simulation/*::test_scenario_*", "simulation/*::test_every_mutant_still_matches_*"]),
+    Rule("debian13", DEBIAN13),
+    Rule("packages", ["e2e/test_browser.py"]),
+    Rule("cron", ["e2e/*", "integration/*"], marker="slow"),
+    # Each folder's other tests.
+    Rule("virtual", ["virtual/*"]),
+    Rule("timing", ["e2e/*", "faults/*", "integration/*"]),
+    Rule("simulation", ["simulation/*"]),
+    Rule("packages", ["packaging/*"]),
+    Rule("examples", ["examples/*"]),
+    Rule("chaos", ["chaos/*"]),
+]
+"""The first rule that matches a test decides."""
+
+STAGES = sorted({rule.stage for rule in RULES})
+
+
+def stage_of(file: str, name: str, markers: set[str]) -> str | None:
+    """Return the stage of a test, or None if no rule matches it."""
+    for rule in RULES:
+        has_marker = rule.marker is None or rule.marker in markers
+        if has_marker and any(fnmatchcase(name, pattern) for pattern in rule.name_patterns(file)):
+            return rule.stage
+    return None
+
+
+def possible_stages(file: str) -> set[str]:
+    """Return the stages that this file's tests can have, whatever their names and markers."""
+    stages = set()
+    for rule in RULES:
+        if patterns := rule.name_patterns(file):
+            stages.add(rule.stage)
+        if "*" in patterns and rule.marker is None:
+            break  # no test is left for the later rules
+    return stages
+
+
+class StageSelection:
+    """A pytest plugin that runs only the tests of one stage."""
+
+    def __init__(self, stage: str) -> None:
+        self._stage = stage
+
+    def pytest_ignore_collect(self, collection_path: Path) -> bool | None:
+        """Ignore the files of other stages, which every worker would otherwise import."""
+        if not collection_path.match("test_*.py"):
+            return None
+        return self._stage not in possible_stages(str(collection_path.relative_to(TESTS))) or None
+
+    def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
+        """Remove the tests of other stages."""
+        items[:] = [item for item in items if self._includes(item)]
+
+    def _includes(self, item: pytest.Item) -> bool:
+        markers = {marker.name for marker in item.iter_markers()}
+        return stage_of(str(item.path.relative_to(TESTS)), item.name, markers) == self._stage

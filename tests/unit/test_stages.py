@@ -1,0 +1,58 @@
+"""Every test has a stage, and one of the two CI scripts runs that stage."""
+
+import re
+
+import pytest
+
+from tests.stages import RULES, STAGES, TESTS, possible_stages, stage_of
+from tests.support.node import PROJECT
+
+FILES = [str(path.relative_to(TESTS)) for path in TESTS.rglob("test_*.py")]
+
+
+def default_stages(script: str) -> list[str]:
+    """Return the stages that a CI script runs without arguments."""
+    (names,) = re.findall(r"^stages=\((.*)\)$", (PROJECT / script).read_text(), re.MULTILINE)
+    return names.split()
+
+
+def test_every_test_file_has_a_stage_for_any_test() -> None:
+    """A new folder needs a rule."""
+    assert [file for file in FILES if stage_of(file, "test_new", set()) is None] == []
+
+
+@pytest.mark.parametrize("stage", STAGES)
+def test_stage_has_a_make_target_and_is_in_exactly_one_ci_script(stage: str) -> None:
+    """The scripts run a stage through its target."""
+    assert [*default_stages(".ci/run"), *default_stages(".ci/release")].count(stage) == 1
+    target = "test" if stage == "everyday" else f"{stage}-test"
+    assert re.search(
+        rf"^{target}:.*\n\t.* --stage {stage}\b", (PROJECT / "Makefile").read_text(), re.MULTILINE
+    )
+
+
+def test_listed_files_and_tests_exist() -> None:
+    """Otherwise a renamed test would leave `.ci/run` unnoticed."""
+    for pattern in (pattern for rule in RULES for pattern in rule.patterns):
+        file, _, name = pattern.partition("::")
+        if "*" not in file:
+            source = (TESTS / file).read_text()
+            assert not name.startswith("test_") or f"def {re.split(r'[*[]', name)[0]}" in source, pattern
+
+
+@pytest.mark.parametrize(
+    ("file", "markers", "stage"),
+    [
+        ("unit/jobs/test_new.py", set(), "everyday"),
+        ("unit/jobs/test_new.py", {"timing"}, "timing"),
+        ("virtual/test_new.py", set(), "virtual"),
+        ("virtual/test_new.py", {"slow"}, "accident"),
+        ("integration/test_new.py", set(), "timing"),
+        ("integration/test_new.py", {"slow"}, "cron"),
+        ("packaging/test_new.py", {"slow", "saturating"}, "load"),
+    ],
+)
+def test_new_test_gets_its_stage_from_folder_and_markers(file: str, markers: set[str], stage: str) -> None:
+    """That stage also collects the file."""
+    assert stage_of(file, "test_new", markers) == stage
+    assert stage in possible_stages(file)
