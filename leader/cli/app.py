@@ -8,7 +8,7 @@ from typing import Any
 import typer.main
 
 from leader import __version__
-from leader.cli.main import COMMANDS
+from leader.cli import COMMANDS
 from leader.errors import UsageError
 
 DURATIONS = "D is a duration, such as 500ms, 10s, 2m, 1h30m or 7d."

@@ -13,48 +13,9 @@ from collections.abc import Sequence
 
 from leader import __version__
 from leader.base.sanitize import printable
+from leader.cli import COMMANDS
 from leader.errors import ConfigurationError, LeaderError, Refused, UsageError
 from leader.jobs.start import open_standard_streams
-
-COMMAND_GROUPS = {
-    "Every day": {
-        "status": ("leader.cli.quick_help", "Show whether anything is wrong, and which node leads."),
-        "jobs": ("leader.cli.quick_help", "List the jobs, with their last and next runs."),
-        "job": ("leader.cli.job", "Show a job's output; run, stop, disable or clear it."),
-        "doctor": ("leader.cli.doctor", "Show what is wrong, and how to fix it."),
-        "top": ("leader.cli.top", "The same as status, live and interactive."),
-    },
-    "In a crontab or script": {
-        "is-leader": ("leader.cli.quick_help", "Exit 0 only if this node leads now."),
-        "once": ("leader.cli.quick_help", "Run a scheduled command once in the whole cluster."),
-        "run": ("leader.cli.quick_help", "Run a command only while this node leads."),
-        "wait": ("leader.cli.control", "Wait until this node leads."),
-        "fence": ("leader.cli.quick_help", "Run a command unless a newer leader has used FILE."),
-    },
-    "Planned work": {
-        "mute": ("leader.cli.control", "Hold back alerts during planned work."),
-        "step-down": ("leader.cli.control", "Hand leadership over."),
-        "pause": ("leader.cli.control", "Keep this node from leading; survives a restart."),
-        "resume": ("leader.cli.control", "Let this node lead again."),
-    },
-    "Monitoring": {
-        "health": ("leader.cli.quick_help", "Check the cluster, for monitoring systems."),
-        "history": ("leader.cli.quick_help", "Show past leaderships and why each ended."),
-    },
-    "Setting up and changing the cluster": {
-        "demo": ("leader.cli.demo", "Show elections, crashes and failovers on this machine."),
-        "setup": ("leader.cli.setup", "Make this machine a node, and one of the Redis servers."),
-        "config": ("leader.cli.config", "Check, show or change the configuration."),
-        "quorum": ("leader.cli.quorum", "Show or change the Redis servers and the lease."),
-        "forget": ("leader.cli.control", "Remove a decommissioned node from the registry."),
-    },
-    "Started by the services": {
-        "agent": ("leader.cli.quick_help", "Run this node's agent in the foreground."),
-        "redis": ("leader.cli.redis", "Run this machine's Redis server."),
-    },
-}
-"""By task, each command's module, which has a function of the same name, and its one-line summary."""
-COMMANDS = {name: command for group in COMMAND_GROUPS.values() for name, command in group.items()}
 
 QUICK = {"agent": "leader.cli.agent"} | dict.fromkeys(
     ("status", "jobs", "history", "health"), "leader.cli.status"
@@ -137,8 +98,9 @@ def run(arguments: list[str]) -> int:
     requested = arguments[0]
     code = importlib.import_module(QUICK[requested]).main(arguments) if requested in QUICK else None
     if code is None:
-        needed = [requested] if requested in COMMANDS else COMMANDS
-        code = importlib.import_module("leader.cli.app").run(arguments, needed)
+        from leader.cli import app  # noqa: PLC0415 - typer is slow to import
+
+        code = app.run(arguments, [requested] if requested in COMMANDS else COMMANDS)
     flush()
     return code if isinstance(code, int) else 0
 

@@ -1,6 +1,6 @@
 """The text of `leader --help`: a crontab example, and the commands grouped by task."""
 
-from leader.cli.main import COMMAND_GROUPS
+from leader.cli import COMMAND_GROUPS
 from leader.manual.tree import CliCommandSpec
 
 INTRODUCTION = """\

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from typing import Any
 
 from leader.base.immutable import immutable
+from leader.cli import COMMANDS
 from leader.cli.app import build
-from leader.cli.main import COMMANDS
 from leader.config.keys import SECTIONS
 
 NAMES = ("ELECTION", "NODE", "JOB")
