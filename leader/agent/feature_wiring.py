@@ -123,7 +123,7 @@ class FeatureWiring:
         return LeadershipHistoryComponents(history, recorder)
 
     def _start_cron_failover(self, scope: FeatureScope) -> CronFailoverComponents:
-        agent, config = self._agent, self._config
+        agent, config, records = self._agent, self._config, self._agent.records
         inventory = scope.depend_on(self._features.inventory).local
         policies = {
             name: CronHandoverPolicy(name, config.node.name, agent.lease_ns) for name in config.elections
@@ -163,7 +163,7 @@ class FeatureWiring:
             driver=agent.driver,
             registry=agent.registry,
             event_bus=agent.event_bus,
-            is_synced=lambda: agent.records.is_first_sync_over,
+            is_synced=lambda: records.is_first_sync_over,
             is_restart=scope.is_restart,
         )
         scope.subscribe(agent.event_bus.subscribe, uncertain_runs.on_event)
@@ -228,10 +228,7 @@ class FeatureWiring:
     def _start_safeguards(self, scope: FeatureScope) -> SafeguardService:
         agent = self._agent
         safeguards = SafeguardService(
-            self._config,
-            self._cron_failover_checks,
-            agent.cluster,
-            lambda: self._features.alerts.call(lambda alerts: alerts.state(), None),
+            self._config, self._cron_failover_checks, agent.cluster, self._features.alert_state
         )
 
         async def run_when_loaded() -> None:

@@ -34,6 +34,7 @@ from leader.membership.entry import ALERTS, CRON_FAILOVER, INVENTORY, PublishedL
 from leader.membership.registry import NodeRegistry
 from leader.missed_runs.call_queue import UnconfirmedMissQueue
 from leader.missed_runs.service import PossiblyMissedRunRecorder
+from leader.model.cluster_state import ClusterState
 from leader.model.cron_readiness import CronReadinessReport
 from leader.model.handover import HandoverBlackoutWindow
 from leader.model.inventory import CrontabInventory, NodeCronSnapshot, NodeCronStatus
@@ -267,6 +268,10 @@ class AgentFeatures:
     def other_clusters(self) -> tuple[str, ...]:
         """Return the other clusters on the Redis servers, if this node is alone in its own."""
         return self.cluster_name_check.call(lambda detector: detector.names, ())
+
+    def alert_state(self) -> ClusterState | None:
+        """Return the cluster's state with that of the alerts, or None while they are down."""
+        return self.alerts.call(lambda alerts: alerts.state(), None)
 
     def delivery_problem(self) -> str:
         """Return a warning if notifications cannot be delivered, or an empty string."""
