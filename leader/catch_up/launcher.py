@@ -172,7 +172,7 @@ class Launcher:
         return lines[line]
 
     def _start(self, run: MissedRunStatus, local: LocalJobCrontabLine) -> None:
-        pid = _fork(partial(self._stamp_and_run, run, local))
+        pid = call_in_child(partial(self._stamp_and_run, run, local))
         self._started.append(_StartedRun(run, pid, clock.now_ns()))
         # BusyBox would skip the launcher's line for as long as a job runs.
         if self._is_started_by_cron and not local.cron.starts_overlapping_runs:
@@ -218,7 +218,7 @@ def _is_left_to_its_user(local: LocalJobCrontabLine) -> bool:
     return False
 
 
-def _fork(run: Callable[[], int]) -> int:
+def call_in_child(run: Callable[[], int]) -> int:
     """Call `run` in a child process, since it redirects the output and handles signals; return its ID."""
     sys.stdout.flush()
     if child := os.fork():

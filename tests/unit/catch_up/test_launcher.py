@@ -123,7 +123,7 @@ def machine(tmp_path: Path) -> Iterator[Machine]:
         patch.setenv("LEADER_CRON_ROOT", str(tmp_path))
         patch.setattr(launcher, "cron_time_zone", lambda: "UTC")
         patch.setattr(launcher, "run_late_line", found.run_line)
-        patch.setattr(launcher, "_fork", found.fork)
+        patch.setattr(launcher, "call_in_child", found.fork)
         patch.setattr(launcher, "time", found)
         patch.setattr(stamps, "time", found)
         patch.setattr(clock, "now_ns", lambda: int(found.elapsed_s * clock.SECOND_NS))
