@@ -31,6 +31,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     """Add the options for the stage, the number of simulation seeds and printing statistics."""
     parser.addoption("--stage", choices=STAGES, help="run the tests of this stage (tests/stages.py)")
     parser.addoption("--seeds", type=int, default=DEFAULT_SEEDS, help="seeds per simulation test")
+    parser.addoption("--virtual-seed", type=int, default=1, help="seed of the clusters in virtual time")
     parser.addoption("--figures", action="store_true", help="print what the tests counted and measured")
 
 

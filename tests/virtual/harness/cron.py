@@ -1,0 +1,157 @@
+"""A cron daemon that behaves like Debian's, for the files in /etc/cron.d.
+
+It imports nothing of the product, and runs its own table rather than the files. So the tests notice where the
+agent's idea of cron is wrong. Source: cron(8) and crontab(5) of Debian's cron 3.0pl1-162.
+"""
+
+import re
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from functools import partial
+from pathlib import Path
+
+from tests.virtual.harness import shell
+from tests.virtual.harness.process import Process, current_process, sleep
+
+MINUTE_NS = 60 * 10**9
+WAKE_S = 1.0
+"""Cron wakes up about a second into each minute."""
+MAX_LATE_MINUTES, MAX_JUMP_MINUTES = 5, 180
+FILE_NAME = re.compile(r"[\w-]+")
+SETTING = re.compile(r"(\w+)\s*=\s*(.+)")
+FIELD_PART = re.compile(r"(?:\*|(\d+)(?:-(\d+))?)(?:/(\d+))?")
+FIELD_RANGES = (0, 59), (0, 23), (1, 31), (1, 12), (0, 7)
+MACROS = {"@hourly": "0 * * * *", "@daily": "0 0 * * *"}
+WRITABLE_BY_OTHERS = 0o022
+
+
+@dataclass(frozen=True)
+class Entry:
+    """A line of a crontab, with the variables that are set above it."""
+
+    fields: tuple[str, ...]
+    values: tuple[frozenset[int], ...]
+    command: str
+    variables: dict[str, str]
+
+    @property
+    def has_fixed_time(self) -> bool:
+        return not any(field.startswith("*") for field in self.fields[:2])
+
+    def is_due(self, minute: int) -> bool:
+        """Return whether it runs in a minute, which is counted from 1970."""
+        time = datetime.fromtimestamp(minute * 60, UTC)
+        minutes, hours, days, months, weekdays = self.values
+        matches = time.day in days, not weekdays.isdisjoint({time.isoweekday(), time.isoweekday() % 7})
+        restricts_both = not any(field.startswith("*") for field in self.fields[2::2])
+        is_day = any(matches) if restricts_both else all(matches)
+        return time.minute in minutes and time.hour in hours and time.month in months and is_day
+
+
+def parse_crontab(text: str) -> list[Entry]:
+    """Return the entries of a system crontab, or raise ValueError."""
+    entries, variables = [], {"SHELL": "/bin/sh"}
+    *lines, rest = text.split("\n")
+    if rest:
+        raise ValueError("the last line is incomplete")
+    for line in map(str.strip, lines):
+        if setting := SETTING.fullmatch(line):
+            variables = variables | {setting[1]: setting[2].strip("\"'")}
+        elif line and not line.startswith("#"):
+            first, others = line.split(maxsplit=1)
+            *fields, user, command = f"{MACROS.get(first, first)} {others}".split(maxsplit=6)
+            values = tuple(_parse_field(*pair) for pair in zip(fields, FIELD_RANGES, strict=True))
+            if user != "root":
+                raise ValueError(f"there is no user {user}")
+            entries.append(Entry(tuple(fields), values, command, variables))
+    return entries
+
+
+def _parse_field(field: str, limits: tuple[int, int]) -> frozenset[int]:
+    values = set()
+    for part in field.split(","):
+        if not (match := FIELD_PART.fullmatch(part)):
+            raise ValueError(f"{part} is no time")
+        first, last = (int(match[1]), int(match[2] or match[1])) if match[1] else limits
+        if first < limits[0] or last > limits[1]:
+            raise ValueError(f"{part} is out of range")
+        values.update(range(first, last + 1, int(match[3] or 1)))
+    return frozenset(values)
+
+
+class Cron:
+    """One machine's cron service."""
+
+    def __init__(self, machine) -> None:
+        self.process: Process | None = None
+        self._machine = machine
+        self._table: dict[str, tuple[int, list[Entry]]] = {}
+        """The mtime and entries of each loaded file."""
+
+    @property
+    def is_running(self) -> bool:
+        return self.process is not None and self.process.is_running
+
+    def start(self) -> None:
+        assert not self.is_running
+        self._table = {}
+        self._machine.write_file("run/crond.pid", "")
+        self.process = Process(self._machine, self._run, self._machine.environment)
+
+    def stop(self) -> None:
+        """Stop the daemon. Its jobs continue."""
+        self.process.kill()
+
+    def restart(self) -> None:
+        self.stop()
+        self.start()
+
+    def hang(self) -> None:
+        self.process.freeze()
+
+    def resume(self) -> None:
+        """End a hang. The daemon then makes up for the minutes that it slept through."""
+        self.process.resume()
+
+    def _run(self) -> None:
+        machine = self._machine
+        self._load()
+        last = machine.wall_ns() // MINUTE_NS
+        while True:
+            sleep((-machine.wall_ns() % MINUTE_NS) / 1e9 + WAKE_S + machine.loop.random.uniform(0, 0.1))
+            self._load()
+            now = machine.wall_ns() // MINUTE_NS
+            for entry in self._due_entries(last, now):
+                command = [entry.variables["SHELL"], "-c", entry.command]
+                current_process().spawn(partial(shell.run, command), machine.environment | entry.variables)
+            # After a small step back, the fixed times until `last` have already run.
+            last = now if last - now > MAX_JUMP_MINUTES else max(last, now)
+
+    def _due_entries(self, last: int, now: int) -> list[Entry]:
+        entries = [entry for _, entries in self._table.values() for entry in entries]
+        if abs(now - last) > MAX_JUMP_MINUTES:
+            return [entry for entry in entries if entry.is_due(now)]
+        made_up = [(entry, minute) for minute in range(last + 1, now + 1) for entry in entries]
+        if 0 < now - last <= MAX_LATE_MINUTES:
+            return [entry for entry, minute in made_up if entry.is_due(minute)]
+        return [
+            *(entry for entry in entries if not entry.has_fixed_time and entry.is_due(now)),
+            *(entry for entry, minute in made_up if entry.has_fixed_time and entry.is_due(minute)),
+        ]
+
+    def _load(self) -> None:
+        """Read the files whose mtime has changed."""
+        files = sorted((self._machine.root / "etc/cron.d").iterdir())
+        self._table = {file.name: self._load_file(file) for file in files if FILE_NAME.fullmatch(file.name)}
+
+    def _load_file(self, file: Path) -> tuple[int, list[Entry]]:
+        status = file.stat()
+        if status.st_mode & WRITABLE_BY_OTHERS:
+            return 0, []
+        mtime_s, loaded = int(status.st_mtime), self._table.get(file.name)
+        if loaded and loaded[0] == mtime_s:
+            return loaded
+        try:
+            return mtime_s, parse_crontab(file.read_text())
+        except ValueError:
+            return mtime_s, []  # one error costs the whole file

@@ -1,0 +1,226 @@
+"""One machine of a virtual cluster, and what a test can do to it.
+
+A method that waits lets the whole cluster run meanwhile. All others take effect when the test next waits.
+"""
+
+import json
+import os
+import shlex
+import shutil
+import signal
+from collections.abc import Callable
+from functools import partial
+
+from leader.api.transport import send_request
+from leader.base.clock import MINUTE_NS, SECOND_NS, now_ns
+from tests.support.node import Settings
+from tests.virtual.harness import shell
+from tests.virtual.harness.cron import Cron
+from tests.virtual.harness.network import RedisServer
+from tests.virtual.harness.process import Process
+
+LAUNCHER_CRONTAB = "* * * * * root leader job catch-up\n"
+INITIAL_UPTIME_NS = 60 * MINUTE_NS
+"""Some alerts are held back after a boot."""
+
+
+class Machine:
+    """A machine with the package's files. It may host one of the Redis servers."""
+
+    def __init__(self, cluster, name: str, settings: Settings, server: RedisServer | None) -> None:
+        self.cluster, self.loop, self.name, self.server = cluster, cluster.loop, name, server
+        self.root = cluster.directory / name
+        self.runtime, self.state = self.root / "run/leader", self.root / "var/lib/leader"
+        self.socket, self.config = self.runtime / "leader.sock", self.root / "etc/leader.toml"
+        self.environment = {
+            "PATH": os.environ["PATH"],
+            "LEADER_CONFIG": str(self.config),
+            "LEADER_CRON_ROOT": str(self.root),
+            "LEADER_RUNTIME_DIR": str(self.runtime),
+            "LEADER_STATE_DIR": str(self.state),
+            "LEADER_TRACEBACK": "1",
+        }
+        self.agent: Process | None = None
+        self.cron = Cron(self)
+        self.is_on, self.is_disk_full = True, False
+        self.boot_id = self.loop.random.randbytes(16).hex()
+        self.ctimes_ns: dict[tuple[int, int], int] = {}
+        self._booted_ns = self.loop.now_ns - INITIAL_UPTIME_NS
+        self._clock_offset_ns = 0
+        self._cut_servers: set[RedisServer] = set()
+        for directory in ("etc/cron.d", "run", "var/lib"):
+            (self.root / directory).mkdir(parents=True)
+        self.configure(settings)
+
+    def __repr__(self) -> str:
+        return self.name
+
+    # Commands and requests.
+
+    def run(self, command: str) -> Process:
+        """Run a command such as `leader status`, and return it with its `result` and `output`."""
+        return self.cluster.wait_for_process(self.begin(command))
+
+    def begin(self, command: str) -> Process:
+        """Start a command in the background."""
+        return Process(self, partial(shell.run, shlex.split(command)), self.environment)
+
+    def output_of(self, command: str) -> str:
+        """Run a command that must succeed, and return its output."""
+        process = self.run(command)
+        assert process.result == 0, f"{command} exited with {process.result} on {self}: {process.output}"
+        return process.output
+
+    def call(self, function: Callable[[], object]):
+        """Call a blocking function, such as one of the library's, in a process of this machine."""
+        return self.cluster.wait_for_process(Process(self, function, self.environment)).result
+
+    def request(self, path: str, body: dict | None = None) -> tuple[int, str]:
+        """Send the agent a GET, or a POST if there is a body; return the status and the text."""
+        data = None if body is None else json.dumps(body).encode()
+        status, content = self.call(lambda: send_request(str(self.socket), path, now_ns() + MINUTE_NS, data))
+        return status, content.decode()
+
+    def get(self, path: str):
+        """Return one of the agent's JSON documents."""
+        status, text = self.request(path)
+        assert status == 200, text
+        return json.loads(text)
+
+    def leads(self, election: str = "default") -> bool:
+        return self.is_agent_responsive and self.run(f"leader is-leader {election}").result == 0
+
+    def problems(self) -> list[str]:
+        """Return the messages of the problems that the agent lists."""
+        return [problem["message"] for problem in self.get("/v1/problems")["problems"]]
+
+    @property
+    def log(self) -> str:
+        """What the machine's agents have logged."""
+        return "".join(f"{line}\n" for machine, line in self.cluster.log_lines if machine is self)
+
+    # The agent. No service manager restarts it.
+
+    @property
+    def is_agent_responsive(self) -> bool:
+        return self.agent is not None and self.agent.is_running and not self.agent.is_suspended
+
+    def configure(self, settings: Settings) -> None:
+        """Write the configuration, for the next start or reload."""
+        self.settings = settings
+        self.config.write_text(settings.text(self.name))
+
+    def spawn_agent(self, variables=()) -> Process:
+        self.agent = Process(
+            self, partial(shell.run, ["leader", "agent"]), self.environment | dict(variables)
+        )
+        return self.agent
+
+    def start_agent(self) -> None:
+        """Start the agent, and wait until it has loaded."""
+        assert not (self.agent and self.agent.is_running), f"the agent of {self} is running"
+        self.spawn_agent()
+        self.cluster.wait(seconds=shell.PYTHON_START_S + self.loop.random.uniform(0.01, 0.2))
+
+    def stop_agent(self) -> None:
+        """Send SIGTERM, and wait until the agent has exited."""
+        self.agent.signal(signal.SIGTERM)
+        assert self.cluster.wait_for_process(self.agent).result == 0, self.agent.output
+
+    def restart_agent(self) -> None:
+        self.stop_agent()
+        self.start_agent()
+
+    def reload_agent(self) -> None:
+        """Send SIGHUP, and wait until the new agent has loaded."""
+        old = self.agent
+        old.signal(signal.SIGHUP)
+        self.cluster.wait_for(lambda: self.agent is not old, step_s=0.1)
+        self.cluster.wait(seconds=shell.PYTHON_START_S + 0.1)
+
+    # Crontabs.
+
+    def write_crontab(self, text: str, name: str = "jobs", *, mode: int = 0o644, keep_mtime=False) -> None:
+        """Replace /etc/cron.d/NAME. With `keep_mtime`, cron overlooks the change and keeps its old table."""
+        path = f"etc/cron.d/{name}"
+        self.write_file(path, text, mode, (self.root / path).stat().st_mtime_ns if keep_mtime else None)
+
+    def remove_crontab(self, name: str = "jobs") -> None:
+        path = self.root / "etc/cron.d" / name
+        self._remove_file(path)
+        self._set_times(path.parent)
+
+    def write_file(self, name: str, text: str, mode: int = 0o644, mtime_ns: int | None = None) -> None:
+        """Replace a file, and give it and its directory the machine's time."""
+        path = self.root / name
+        self._remove_file(path)
+        path.write_text(text)
+        path.chmod(mode)
+        self.loop.now_ns += 1000  # two versions must never have the same ctime
+        self._set_times(path, mtime_ns)
+        self._set_times(path.parent)
+
+    def _remove_file(self, path) -> None:
+        if path.exists():
+            status = path.stat()
+            del self.ctimes_ns[status.st_dev, status.st_ino]
+            path.unlink()
+
+    def _set_times(self, path, mtime_ns: int | None = None) -> None:
+        os.utime(path, ns=(mtime_ns or self.wall_ns(),) * 2)
+        status = path.stat()
+        self.ctimes_ns[status.st_dev, status.st_ino] = self.wall_ns()
+
+    # Clocks.
+
+    def uptime_ns(self) -> int:
+        return self.loop.now_ns - self._booted_ns
+
+    def wall_ns(self) -> int:
+        return self.cluster.wall_ns() + self._clock_offset_ns
+
+    def step_clock(self, seconds: float) -> None:
+        """Move the wall clock forward, or back."""
+        self._clock_offset_ns += int(seconds * SECOND_NS)
+
+    # Links and power.
+
+    def reaches(self, server: RedisServer) -> bool:
+        hosts = [machine for machine in self.cluster.machines if machine.server is server]
+        return server not in self._cut_servers and all(host.is_on for host in hosts)
+
+    def cut_links(self, *servers: RedisServer) -> None:
+        """Drop all packets to and from these servers, by default all of them."""
+        self._cut_servers.update(servers or self.cluster.servers)
+        self.cluster.apply_link_changes()
+
+    def repair_links(self) -> None:
+        self._cut_servers.clear()
+        self.cluster.apply_link_changes()
+
+    def power_off(self) -> None:
+        """Kill all processes and the machine's Redis server, which loses its data."""
+        for process in list(self.loop.processes.values()):
+            if process.machine is self:
+                process.kill()
+        self.is_on = False
+        self.cluster.apply_link_changes()
+        if self.server:
+            self.server.kill()
+        shutil.rmtree(self.runtime, ignore_errors=True)
+
+    def shut_down(self) -> None:
+        """Stop the agent in order, and power off."""
+        self.stop_agent()
+        self.power_off()
+
+    def boot(self) -> None:
+        """Start the Redis server, cron and the agent."""
+        assert not self.is_on
+        self.is_on, self.boot_id = True, self.loop.random.randbytes(16).hex()
+        self._booted_ns = self.loop.now_ns - 10 * SECOND_NS
+        if self.server:
+            self.server.start()
+        self.cluster.apply_link_changes()
+        self.cron.start()
+        self.start_agent()

@@ -1,0 +1,117 @@
+"""The shell and programs of a virtual machine.
+
+The shell knows words, quotes, assignments, `&&`, `||` and `;`. The `leader` programs are the real ones.
+Any program that is not listed here is a job, whose starts the cluster records.
+"""
+
+import re
+import shlex
+import sys
+from dataclasses import dataclass, field
+from functools import partial
+
+from leader.cli.main import main as command_line
+from leader.fastpath import is_leader
+from leader.jobs import crontab_shell, once
+from tests.virtual.harness.process import Process, current_process, sleep
+
+PYTHON_START_S, GUARD_START_S = 0.3, 0.03
+"""About how long the programs take to load."""
+ASSIGNMENT = re.compile(r"\w+=")
+OPERATORS = ("&&", "||", ";")
+
+
+@dataclass(frozen=True)
+class Start:
+    """One start of a job. `tick` is its `LEADER_TICK` as HH:MM, if a guard has set that."""
+
+    node: str
+    at_ms: int
+    time: str
+    tick: str
+
+    @property
+    def minute(self) -> str:
+        return self.time[:5]
+
+
+@dataclass
+class Job:
+    """A program that a crontab runs. A test sets its behaviour, which applies to later starts."""
+
+    exit_code: int = 0
+    duration_s: float = 1
+    output: str = ""
+    starts: list[Start] = field(default_factory=list)
+
+    @property
+    def minutes(self) -> list[str]:
+        """The minute of each start, as HH:MM."""
+        return [start.minute for start in self.starts]
+
+    @property
+    def nodes(self) -> list[str]:
+        """The node of each start."""
+        return [start.node for start in self.starts]
+
+
+def start(argv, added_variables) -> Process:
+    """Start a program as a child of the current process."""
+    parent = current_process()
+    return parent.spawn(partial(run, argv), parent.environment | dict(added_variables))
+
+
+def run(argv) -> int:  # noqa: PLR0911 - one for each program
+    """Run a program in the current process, and return its exit code."""
+    match [argv[0].rpartition("/")[2], *argv[1:]]:
+        case ["sh" | "bash", "-c", line]:
+            return _run_line(line)
+        case ["leader-once", *arguments]:
+            sleep(GUARD_START_S)
+            return crontab_shell.main(arguments)
+        case ["leader", "is-leader", *arguments]:
+            return is_leader(arguments)
+        case ["leader", "once", *arguments]:
+            sleep(GUARD_START_S)
+            return once.main(arguments)
+        case ["leader", *arguments]:
+            sleep(PYTHON_START_S)
+            return command_line(arguments)
+        case ["true" | "false" as name]:
+            return int(name == "false")
+        case [name, *_]:
+            return _run_job(name)
+    raise AssertionError(argv)
+
+
+def _run_line(line: str) -> int:
+    lexer = shlex.shlex(line, posix=True, punctuation_chars=True)
+    lexer.whitespace_split = True
+    code, operator, words = 0, ";", []
+    for word in (*lexer, ";"):
+        if word not in OPERATORS:
+            assert word.strip("()<>|&") or not word, f"the virtual shell does not know {word}"
+            words.append(word)
+            continue
+        if words and (operator == ";" or (operator == "&&") == (code == 0)):
+            code = _run_command(words)
+        operator, words = word, []
+    return code
+
+
+def _run_command(words: list[str]) -> int:
+    variables = {}
+    while ASSIGNMENT.match(words[0]):
+        name, _, variables[name] = words.pop(0).partition("=")
+    return start(words, variables).wait()
+
+
+def _run_job(name: str) -> int:
+    process = current_process()
+    cluster = process.machine.cluster
+    job, tick = cluster.job(name), process.environment.get("LEADER_TICK", "")
+    job.starts.append(Start(process.machine.name, cluster.wall_ms(), cluster.time, tick[11:16]))
+    exit_code = job.exit_code
+    sys.stdout.write(job.output)
+    sleep(job.duration_s)
+    return exit_code

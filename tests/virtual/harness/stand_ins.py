@@ -1,0 +1,235 @@
+"""Stand-ins for the parts of the product that fork, execute a program or read /proc.
+
+Each replaces a public name. The real parts have tests with real processes.
+"""
+
+import asyncio
+import dataclasses
+import errno
+import hashlib
+import io
+import json
+import os
+import signal
+import socket
+from functools import partial
+from pathlib import Path
+
+import hiredis
+
+from leader.agent import interpreter, service
+from leader.api.lease_policy import REASON_TIME_LIMIT
+from leader.api.run_reporting import retry_end_report
+from leader.base import clock, files, logs, open_file_limit, paths
+from leader.catch_up import launcher
+from leader.cli import crontabs, scan
+from leader.cron import daemon, host, isolation
+from leader.cron.dialects import DEBIAN
+from leader.cron.execution import job_context, late_run, mail, pam
+from leader.election import lease_files, store
+from leader.jobs import claimed_run, output_relay, start, supervisor
+from leader.model.inventory import CronDaemonObservation, CrontabScanSettings
+from leader.redis_client.script import LuaScript
+from tests.virtual.harness import shell
+from tests.virtual.harness.network import TIME_COMMAND
+from tests.virtual.harness.patches import product_modules, replace, replaces
+from tests.virtual.harness.process import block_on, current_process, sleep, wait_readable
+from tests.virtual.harness.system import RealSubprocess
+
+DEFAULT_SOCKET = paths.choose_client_socket({})
+
+# The Redis servers' clock.
+
+for _script in {value for m in product_modules() for value in vars(m).values() if type(value) is LuaScript}:
+    _source = _script.source.replace("run('TIME')", f"run{TIME_COMMAND}")
+    replace(_script, "source", _source)
+    replace(_script, "sha", hashlib.sha1(_source.encode(), usedforsecurity=False).hexdigest())
+
+
+@replaces(hiredis, "pack_command")
+def _pack_command(command: tuple) -> bytes:
+    return _pack_command.original(TIME_COMMAND if command == ("TIME",) else command)
+
+
+# The machine.
+
+replaces(store, "boot_id")(lambda: current_process().machine.boot_id)
+replaces(store, "machine_id")(lambda: current_process().machine.name)
+replaces(lease_files, "process_marker")(lambda: "")  # no lease files: they need /proc
+replaces(crontabs, "shell_syntax_error")(lambda _shell, _line: "")
+
+
+@replaces(paths, "choose_client_socket")
+def _choose_socket(environment, option=None) -> str:
+    path = _choose_socket.original(environment, option)
+    return str(current_process().machine.socket) if path == DEFAULT_SOCKET else path
+
+
+@replaces(host, "local_host")
+def _local_host():
+    return dataclasses.replace(
+        _local_host.original(), has_program=lambda _name, _path: True, program="/usr/bin/leader", cron=DEBIAN
+    )
+
+
+@replaces(daemon.CronDaemonMonitor, "is_running")
+def _is_cron_running(monitor: daemon.CronDaemonMonitor) -> bool:
+    machine, monitor.daemon = current_process().machine, None
+    if machine.cron.is_running:
+        cron, now_ms = machine.cron.process, clock.wall_ms()
+        age_ms = (machine.loop.now_ns - cron.started_ns) // clock.MILLISECOND_NS
+        monitor.daemon = CronDaemonObservation(cron.pid, now_ms - age_ms, now_ms, start_ticks=cron.pid)
+    return machine.cron.is_running
+
+
+@replaces(files, "open_regular_file")
+def _open_unless_disk_is_full(path: Path, flags: int, *mode: int) -> int:
+    machine = current_process().machine
+    # Overwriting needs no space, and the runtime directory is in memory.
+    if machine.is_disk_full and flags & (os.O_EXCL | os.O_APPEND) and path.is_relative_to(machine.state):
+        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), str(path))
+    return _open_unless_disk_is_full.original(path, flags, *mode)
+
+
+# The agent's process.
+
+replaces(logs, "set_up")(lambda _style: None)
+replaces(interpreter, "tune_interpreter")(lambda: None)
+replaces(open_file_limit, "raise_limit")(lambda: None)
+replaces(open_file_limit, "restore_limit")(lambda: None)
+
+
+@replaces(os, "execv")
+def _reload_agent(*_) -> None:
+    """Replace the agent's process with one that inherits its socket and locks."""
+    old = current_process()
+    descriptors = [os.dup(int(number)) for number in old.environment[service.INHERITED].split(",")]
+    old.kill()
+    new = old.machine.spawn_agent({service.INHERITED: ",".join(map(str, descriptors))})
+    new.locks = {descriptor: os.fstat(descriptor).st_ino for descriptor in descriptors}
+    for number in old.take_pending_signals():
+        new.signal(number)
+    block_on(asyncio.Event().wait())
+
+
+class _Scanner:
+    """The scanner's process, as asyncio would return it."""
+
+    def __init__(self, root: Path, descriptor: int) -> None:
+        self._process = current_process().spawn(partial(self._scan, root, os.dup(descriptor)))
+        self.kill = self._process.kill
+
+    @staticmethod
+    def _scan(root: Path, descriptor: int) -> None:
+        with socket.socket(fileno=descriptor) as connection:
+            if request := connection.recv(65_536):
+                sleep(shell.PYTHON_START_S)
+                connection.sendall(scan.scan(root, CrontabScanSettings(**json.loads(request))).encode())
+
+    async def wait(self) -> None:
+        await self._process.ended.wait()
+
+
+@replaces(asyncio, "create_subprocess_exec")
+async def _start_subprocess(*command, **options):
+    if scan.__name__ in command:
+        return _Scanner(command[-1], options["stdin"])
+    return RealSubprocess(command, options)
+
+
+replaces(isolation, "map_isolated")(lambda function, items, **_limits: map(function, items))
+
+# The guards.
+
+
+class _JobRunner:
+    """Runs a claimed job in the virtual shell. It ends at once if it is stopped."""
+
+    termination_requested = False
+
+    def __init__(self, _program, _ignored_signals, policy, lease, connection) -> None:
+        assert lease is None, "the harness cannot run a job under a lease"
+        self._policy, self._connection = policy, connection
+
+    def run(self, argv, environment, _signals=None) -> supervisor.JobExitStatus:
+        job = shell.start(argv, environment)
+        while job.is_running:
+            descriptor = self._connection.maintain()
+            left_ms = (self._policy.ends_by_ns - clock.now_ns()) / clock.MILLISECOND_NS
+            if self._connection.is_stop_requested or left_ms <= 0:
+                job.kill_tree()
+                reason = REASON_TIME_LIMIT if left_ms <= 0 else supervisor.REASON_STOP_REQUEST
+                return supervisor.JobExitStatus(signal.SIGTERM, reason)
+            wait_readable(descriptor, min(left_ms, self._connection.poll_timeout_ms) / clock.SECOND_MS, job)
+        return supervisor.JobExitStatus(job.result << 8, "")
+
+    def has_survivors(self) -> bool:
+        return False
+
+
+class _SignalPipe:
+    def __init__(self, _numbers) -> None:
+        pass
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_) -> None:
+        pass
+
+    def wait_for_termination(self, until_ns: int) -> bool:
+        sleep(max(0, until_ns - clock.now_ns()) / clock.SECOND_NS)
+        return False
+
+
+class _OutputRelay:
+    write_errno, tail = 0, None
+
+    def __init__(self, _terminal_filter=None) -> None:
+        self._process = current_process()
+
+    def __enter__(self) -> None:
+        self._streams = self._process.stdout, self._process.stderr
+        self._process.stdout = self._process.stderr = io.StringIO()
+
+    def __exit__(self, *_) -> None:
+        output = self._process.stdout.getvalue()
+        self._process.stdout, self._process.stderr = self._streams
+        self._process.stdout.write(output)
+        self.tail = output.encode()
+
+    def wait_drained(self) -> None:
+        pass
+
+
+replace(supervisor, "ForegroundJobRunner", _JobRunner)
+replace(supervisor, "SignalPipe", _SignalPipe)
+replace(output_relay, "JobOutputRelay", _OutputRelay)
+replaces(start, "exec_or_report")(lambda _program, argv, added: shell.start(argv, added).wait())
+
+
+@replaces(claimed_run, "retry_report_in_background")
+def _retry_report(path: str, request: bytes) -> None:
+    current_process().spawn(partial(retry_end_report, path, request))
+
+
+# Manual and late runs.
+
+
+class _LineProcess:
+    """A crontab line's shell, as `subprocess.Popen` would return it."""
+
+    def __init__(self, context: job_context.JobContext, command) -> None:
+        environment = current_process().machine.environment | context.environment
+        self._process = current_process().spawn(partial(shell.run, command), environment)
+        self.pid = self._process.pid
+
+    def communicate(self, _input: bytes) -> None:
+        self.returncode = self._process.wait()
+
+
+replaces(job_context.JobContext, "start")(lambda context, command: _LineProcess(context, command))  # noqa: PLW0108
+replaces(launcher, "call_in_child")(lambda function: current_process().spawn(function).pid)
+replaces(late_run, "is_started_by_cron")(lambda: current_process().parent is not None)
+replaces(mail, "cron_mail")(lambda *_: None)
+replaces(pam, "check_account")(lambda *_: None)

@@ -1,0 +1,221 @@
+"""The standard library as a virtual process sees it: its own clocks, environment, output and threads."""
+
+import asyncio
+import fcntl
+import io
+import logging
+import os
+import posix
+import queue
+import random
+import signal
+import socket
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import MutableMapping
+from contextlib import suppress
+
+import psutil
+
+from leader import fastpath
+from leader.api import claims
+from tests.virtual.harness.network import VirtualSocket
+from tests.virtual.harness.patches import replace, replaces
+from tests.virtual.harness.process import block_on, current_process, sleep
+
+TIME_VARIABLE = "VIRTUAL_TIME_NS"
+"""Tells a real subprocess the time."""
+
+# Clocks and randomness.
+
+replaces(time, "clock_gettime_ns")(lambda _clock: current_process().machine.uptime_ns())
+replaces(time, "sleep")(sleep)
+
+
+@replaces(time, "time_ns")
+def _wall_ns() -> int:
+    return current_process().machine.wall_ns()
+
+
+@replaces(os, "urandom")
+@replaces(random, "_urandom")  # for SystemRandom
+def _random_bytes(size: int) -> bytes:
+    return current_process().loop.random.randbytes(size)
+
+
+# Sockets. The guards avoid the slow import of `socket`.
+
+replace(socket, "socket", VirtualSocket)
+replace(fastpath, "_socket", socket)
+replace(claims, "_socket", socket)
+
+# Environment and output.
+
+
+class _ProcessEnvironment(MutableMapping):
+    def __init__(self) -> None:
+        self._real = os.environ
+
+    @property
+    def _variables(self):
+        return process.environment if (process := current_process()) else self._real
+
+    def __getitem__(self, name):
+        return self._variables[name]
+
+    def __setitem__(self, name, value) -> None:
+        self._variables[name] = value
+        if name == "TZ":  # the C library must see it
+            os.putenv(name, value)
+
+    def __delitem__(self, name) -> None:
+        del self._variables[name]
+        if name == "TZ":
+            os.unsetenv(name)
+            if name in self._real:
+                os.putenv(name, self._real[name])
+
+    def __iter__(self):
+        return iter(self._variables)
+
+    def __len__(self) -> int:
+        return len(self._variables)
+
+
+class _ProcessStream(io.TextIOBase):
+    encoding = "utf-8"
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+
+    def write(self, text: str) -> int:
+        process = current_process()
+        return (getattr(process, self._name) if process else sys.__stderr__).write(text)
+
+
+replace(os, "environ", _ProcessEnvironment())
+replace(sys, "stdout", _ProcessStream("stdout"))
+replace(sys, "stderr", _ProcessStream("stderr"))
+replaces(os, "isatty")(lambda _descriptor: False)
+replaces(logging, "shutdown")(lambda: None)
+
+
+@replaces(os, "write")
+@replaces(posix, "write")
+def _write(descriptor: int, data: bytes) -> int:
+    if descriptor not in (1, 2):
+        return _write.original(descriptor, data)
+    (sys.stdout if descriptor == 1 else sys.stderr).write(data.decode())
+    return len(data)
+
+
+# Files.
+
+replaces(os, "fsync")(lambda _descriptor: None)
+replaces(os, "fdatasync")(lambda _descriptor: None)
+
+
+def _replace_stat(name: str) -> None:
+    """Report the virtual ctime of crontabs, which cannot be set like their mtime."""
+
+    @replaces(os, name)
+    def stat(*arguments, **options) -> os.stat_result:
+        status = stat.original(*arguments, **options)
+        changed_ns = current_process().machine.ctimes_ns.get((status.st_dev, status.st_ino))
+        if changed_ns is None:
+            return status
+        _, (fields, named_fields) = status.__reduce__()
+        return os.stat_result(
+            fields, named_fields | {"st_ctime_ns": changed_ns, "st_ctime": changed_ns / 1e9}
+        )
+
+
+for _name in ("stat", "lstat", "fstat"):
+    _replace_stat(_name)
+
+
+@replaces(fcntl, "lockf")  # its locks would belong to the one real process, and so never conflict
+@replaces(fcntl, "flock")
+def _lock(descriptor: int, operation: int, flock=fcntl.flock) -> None:
+    flock(descriptor, operation)
+    current_process().locks[descriptor] = os.fstat(descriptor).st_ino
+
+
+# Threads and event loops.
+
+
+class _BlockingQueue(asyncio.Queue):
+    def put(self, item) -> None:
+        self.put_nowait(item)
+
+    def get(self):
+        return block_on(super().get())
+
+
+replace(queue, "SimpleQueue", _BlockingQueue)
+replaces(threading.Thread, "start")(lambda thread: current_process().start_thread(thread.run))
+replaces(threading.Thread, "join")(lambda _thread, _timeout_s=None: None)
+
+
+@replaces(asyncio, "run")
+def _run_event_loop(coroutine):
+    async def run():
+        tasks = current_process().tasks
+        earlier = set(tasks)
+        try:
+            return await coroutine
+        finally:
+            remaining = [task for task in set(tasks) - earlier if task.cancel()]
+            await asyncio.gather(*remaining, return_exceptions=True)
+
+    return block_on(run())
+
+
+# Processes and signals. None of these calls may reach the real process.
+
+replaces(psutil, "pids")(lambda: ())
+replaces(os, "getuid")(lambda: 0)
+replaces(signal, "signal")(lambda _number, _handler: signal.SIG_DFL)
+replaces(os, "kill")(lambda _own_pid, number: current_process().signal(number))
+
+
+@replaces(signal, "pthread_sigmask")
+def _block_signals(action: int, _numbers) -> None:
+    if action == signal.SIG_BLOCK:
+        current_process().block_signals()
+
+
+@replaces(os, "fork")
+@replaces(os, "_exit")
+@replaces(os, "execve")
+def _unsupported(*_):
+    raise AssertionError("the harness has no stand-in for the code that makes this call")
+
+
+@replaces(os, "waitpid")
+def _wait_for_child(pid: int, options: int) -> tuple[int, int]:
+    child = current_process().loop.processes.get(pid)
+    if child is None:
+        return _wait_for_child.original(pid, options)
+    if child.is_running and options & os.WNOHANG:
+        return 0, 0
+    return pid, child.wait() << 8
+
+
+class RealSubprocess:
+    """A hook or an alert command. It has already ended when the agent gets this object."""
+
+    def __init__(self, command, options) -> None:
+        now = {TIME_VARIABLE: str(current_process().machine.cluster.wall_ns())}
+        self._child = subprocess.Popen(command, **options | {"env": options["env"] | now})
+        self.pid = self._child.pid
+        # The zombie keeps its ID until `wait`.
+        os.waitid(os.P_PID, self.pid, os.WEXITED | os.WNOWAIT)
+
+    async def wait(self) -> int:
+        if self._child.stdin:
+            with suppress(OSError):
+                self._child.stdin.close()
+        return self._child.wait()

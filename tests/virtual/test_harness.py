@@ -1,0 +1,123 @@
+"""The harness itself: what the other tests take for granted."""
+
+import os
+import time
+
+import pytest
+
+from leader.base.clock import SECOND_NS
+from tests.virtual.harness.cron import parse_crontab
+from tests.virtual.harness.mutants import mutated
+
+MINUTELY = "* * * * * root leader once sync -- sync\n"
+
+
+def test_each_guard_starts_its_job_once_per_minute_on_the_leader(cluster):
+    """An unguarded line shows that all three crons run."""
+    cluster.start(
+        f"{MINUTELY}* * * * * root leader is-leader && report\n* * * * * root rotate\n"
+        "SHELL=/usr/bin/leader-once\n*/2 * * * * root backup\n"
+    )
+    cluster.wait_until("01:58:30")
+    assert cluster.job("sync").minutes == cluster.job("report").minutes == ["01:56", "01:57", "01:58"]
+    assert cluster.job("backup").minutes == ["01:56", "01:58"]
+    assert set(cluster.job("sync").nodes) == {cluster.leader().name}
+    assert len(cluster.job("rotate").starts) == 9
+    assert cluster.leader().run("leader health").result == 0
+    cluster.alerts.expect()
+
+
+def test_killed_agent_hands_nothing_over_so_failover_takes_a_lease(cluster):
+    """Its last renewal was up to a third of the lease ago."""
+    cluster.start()
+    old, followers, killed_ns = cluster.leader(), cluster.followers(), cluster.wall_ns()
+    old.agent.kill()
+    cluster.wait_for(lambda: any(machine.leads() for machine in followers), step_s=0.1)
+    assert 10 * 2 / 3 < (cluster.wall_ns() - killed_ns) / SECOND_NS < 10.5
+
+
+def test_frozen_agent_continues_as_a_follower(cluster):
+    """It notices the freeze."""
+    cluster.start()
+    old = cluster.leader()
+    old.agent.freeze()
+    cluster.wait(seconds=20)
+    old.agent.resume()
+    assert cluster.leader() is not old
+    assert "frozen" in old.log
+
+
+def test_reloaded_agent_keeps_its_term_and_rebooted_one_does_not(cluster):
+    """The reload passes on the socket and the locks."""
+    cluster.start()
+    leader = cluster.leader()
+    term = leader.get("/v1/elections/default/leader")["term"]
+    leader.reload_agent()
+    assert leader.get("/v1/elections/default/leader")["term"] == term
+    leader.power_off()
+    leader.boot()
+    cluster.wait(seconds=20)
+    assert cluster.leader().get("/v1/elections/default/leader")["term"] > term
+
+
+def test_cut_off_leader_is_replaced_and_returns_after_the_repair(cluster):
+    """The job moves with the leadership."""
+    cluster.start(MINUTELY)
+    old = cluster.leader()
+    old.cut_links()
+    cluster.wait_until("01:56:30")
+    assert cluster.job("sync").nodes == [cluster.leader().name] != [old.name]
+    assert "no majority" in old.run("leader health").output
+    old.repair_links()
+    cluster.wait(seconds=15)
+    assert "no majority" not in old.run("leader health").output
+
+
+def test_run_that_was_due_in_a_power_cut_starts_late(cluster):
+    """The real launcher starts it."""
+    cluster.start("0 2 * * * root leader once backup --catch-up 6h -- backup\n", launcher=True)
+    cluster.wait_until("01:58:30")
+    for machine in cluster.machines:
+        machine.power_off()
+    cluster.wait_until("03:00:30")
+    for machine in cluster.machines:
+        machine.boot()
+    cluster.wait_until("03:05:30")
+    assert [start.tick for start in cluster.job("backup").starts] == ["02:00"]
+
+
+def test_cron_keeps_its_old_table_if_the_mtime_is_unchanged(cluster):
+    """A restart makes it read the file."""
+    cluster.start("* * * * * root old\n", ["web1"])
+    cluster.write_crontab("* * * * * root new\n", keep_mtime=True)
+    cluster.wait_until("01:56:30")
+    cluster.machines[0].cron.restart()
+    cluster.wait_until("01:57:30")
+    assert (cluster.job("old").minutes, cluster.job("new").minutes) == (["01:56"], ["01:57"])
+
+
+@pytest.mark.parametrize(
+    "line", ["* * * * root x\n", "60 * * * * root x\n", "* * * * * x y\n", "@daily root x"]
+)
+def test_cron_rejects_a_file_with_a_bad_line(line):
+    """The errors are a missing field, a value out of range, a missing user and a missing newline."""
+    with pytest.raises(ValueError):  # noqa: PT011 - cron does not tell them apart
+        parse_crontab(MINUTELY + line)
+
+
+def test_mutation_affects_the_running_agents_and_is_undone(cluster):
+    """The mutant's `is-leader` says yes on a follower."""
+    cluster.start()
+    follower = cluster.followers()[0]
+    with mutated(
+        "leader/fastpath.py", 'EXIT_NOT_LEADER, f"{node} does not', 'EXIT_LEADER, f"{node} does not'
+    ):
+        assert follower.leads()
+    assert not follower.leads()
+
+
+def test_test_code_sees_the_real_standard_library(cluster):
+    """Other tests share this process."""
+    real = os.environ, os.stat, time.sleep
+    cluster.start()
+    assert (os.environ, os.stat, time.sleep) == real
