@@ -8,8 +8,10 @@ import re
 import shlex
 import sys
 from dataclasses import dataclass, field
+from datetime import datetime
 from functools import partial
 
+from leader.base.clock import utc_iso
 from leader.cli.main import main as command_line
 from leader.fastpath import is_leader
 from leader.jobs import crontab_shell, once
@@ -23,16 +25,26 @@ OPERATORS = ("&&", "||", ";")
 
 @dataclass(frozen=True)
 class Start:
-    """One start of a job. `tick` is its `LEADER_TICK` as HH:MM, if a guard has set that."""
+    """One start of a job. `tick_ms` is its `LEADER_TICK`, or 0 if no guard has set that."""
 
     node: str
     at_ms: int
-    time: str
-    tick: str
+    tick_ms: int
+    exit_code: int
+
+    @property
+    def time(self) -> str:
+        """The time as HH:MM:SS."""
+        return utc_iso(self.at_ms)[11:19]
 
     @property
     def minute(self) -> str:
         return self.time[:5]
+
+    @property
+    def tick(self) -> str:
+        """The scheduled time as HH:MM, or ""."""
+        return utc_iso(self.tick_ms)[11:16] if self.tick_ms else ""
 
 
 @dataclass
@@ -110,8 +122,9 @@ def _run_job(name: str) -> int:
     process = current_process()
     cluster = process.machine.cluster
     job, tick = cluster.job(name), process.environment.get("LEADER_TICK", "")
-    job.starts.append(Start(process.machine.name, cluster.wall_ms(), cluster.time, tick[11:16]))
+    tick_ms = int(datetime.fromisoformat(tick).timestamp() * 1000) if tick else 0
     exit_code = job.exit_code
+    job.starts.append(Start(process.machine.name, cluster.wall_ms(), tick_ms, exit_code))
     sys.stdout.write(job.output)
     sleep(job.duration_s)
     return exit_code
