@@ -38,7 +38,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--quick", action="store_true")
     runs = 3 if parser.parse_args().quick else 30
-    with tempfile.TemporaryDirectory(prefix="lb-") as directory, own_cluster(10, 3, 3) as cluster:
+    with tempfile.TemporaryDirectory(prefix="lb-") as directory, own_cluster(10, 3, 3) as (cluster, _):
         environment = {
             "PATH": f"{install_with_dependencies(Path(directory))}:{os.defpath}",
             "LEADER_SOCKET": str(cluster.wait_for_leader().socket_path),

@@ -11,15 +11,14 @@ import argparse
 import statistics
 import subprocess
 import sys
-import tempfile
 import time
-from pathlib import Path
 
 from leader.base.clock import now_ns
 from leader.demo.local_servers import LocalRedisServers
 from leader.errors import AgentUnreachable
 from tests.benchmarks.goals import check_max, exit_code
 from tests.benchmarks.nodes import Cluster, Node
+from tests.benchmarks.own import own_cluster
 from tests.support.polling import until
 from tests.support.stubborn_job import StubbornJob
 
@@ -37,10 +36,10 @@ def lease_deadline_ns(node: Node) -> int:
     return asked_ns + answer.remaining_ms * NS_PER_MS if answer.leader else 0
 
 
-def measure(cluster: Cluster, quorum: LocalRedisServers, directory: Path) -> float:
+def measure(cluster: Cluster, quorum: LocalRedisServers) -> float:
     """Return the milliseconds from the exit of the job's last process until the deadline."""
     node = cluster.wait_for_leader()
-    job = StubbornJob(directory, f"job{now_ns()}")
+    job = StubbornJob(cluster.directory, f"job{now_ns()}")
     environment = {"PATH": "/usr/bin:/bin", "LEADER_SOCKET": str(node.socket_path)}
     with subprocess.Popen(
         [sys.executable, "-m", "leader", "run", "--", *job.command],
@@ -69,16 +68,8 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--times", type=int, default=50)
     times = parser.parse_args().times
-    with (
-        tempfile.TemporaryDirectory(prefix="lb-") as folder,
-        LocalRedisServers(Path(folder) / "q", INSTANCES, "tcp") as quorum,
-    ):
-        cluster = Cluster(Path(folder), quorum.urls, "2s")
-        try:
-            cluster.start(1)
-            margins = [measure(cluster, quorum, Path(folder)) for _ in range(times)]
-        finally:
-            cluster.stop()
+    with own_cluster(2, 1, INSTANCES) as (cluster, quorum):
+        margins = [measure(cluster, quorum) for _ in range(times)]
     late = -min(margins)
     verdict = check_max("a stubborn job is gone after the deadline", late, 0, "ms")
     print(

@@ -128,7 +128,7 @@ def measure_in_parallel(
 
 def own_crashes(crashes: CrashOptions, _number: int) -> list[float]:
     """Measure failover times in one cluster of agents."""
-    with own_cluster(crashes.lease_s, crashes.candidates, INSTANCES) as cluster:
+    with own_cluster(crashes.lease_s, crashes.candidates, INSTANCES) as (cluster, _):
         return [measure_failover_ms(cluster, signal.SIGKILL, pause) for pause in pauses(crashes)]
 
 
@@ -170,7 +170,7 @@ def compare_hand_overs(candidates: int, times: int, endpoints: str, url: str) ->
     case = f"planned hand-over, {candidates} candidates"
     ends: dict[str, list[float]] = {"own": [], "etcd": [], "loop": []}
     with ExitStack() as stack:
-        cluster = stack.enter_context(own_cluster(HAND_OVER_LEASE_S, candidates, INSTANCES))
+        cluster, _ = stack.enter_context(own_cluster(HAND_OVER_LEASE_S, candidates, INSTANCES))
         elect = etcdctl(endpoints, "elect", f"elect{candidates}", "VALUE")
         electing = stack.enter_context(Peers(elect, candidates)) if endpoints else None
         looping = stack.enter_context(Peers(set_nx(url, f"end{candidates}", HAND_OVER_LEASE_S), candidates))

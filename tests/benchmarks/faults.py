@@ -10,17 +10,15 @@ instances, from well before the fault until well after it. Goals: no leadership 
 import selectors
 import socket
 import sys
-import tempfile
 from collections.abc import Callable
 from itertools import pairwise
-from pathlib import Path
 from urllib.parse import urlsplit
 
 from leader.base.clock import now_ns
 from leader.demo.local_servers import LocalRedisServers
 from tests.benchmarks.goals import check_max, exit_code
 from tests.benchmarks.nodes import Cluster
-from tests.benchmarks.own import settle
+from tests.benchmarks.own import own_cluster, settle
 
 LEASE_S = 2.0
 HEARTBEAT_MS = LEASE_S * 1000 / 3
@@ -87,22 +85,13 @@ def observe(cluster: Cluster, quorum: LocalRedisServers, what: str, fault: Calla
 
 def main() -> int:
     """Run the benchmark; return 3 if a goal was missed."""
-    with (
-        tempfile.TemporaryDirectory(prefix="lb-") as directory,
-        LocalRedisServers(Path(directory) / "q", 3, "tcp") as quorum,
-    ):
-        cluster = Cluster(Path(directory), quorum.urls, f"{LEASE_S:g}s")
-        try:
-            cluster.start(3)
-            cluster.wait_for_leader()
-            settle(cluster, WARM_UP_S)
-            observe(cluster, quorum, "no fault at an instance", lambda: None)
-            observe(cluster, quorum, "an instance emptied", lambda: quorum.flush(0))
-            observe(cluster, quorum, "an instance hung", lambda: quorum.hang(0))
-            quorum.resume(0)
-            observe(cluster, quorum, "an instance killed", lambda: quorum.kill(0))
-        finally:
-            cluster.stop()
+    with own_cluster(LEASE_S, 3, 3) as (cluster, quorum):
+        settle(cluster, WARM_UP_S)
+        observe(cluster, quorum, "no fault at an instance", lambda: None)
+        observe(cluster, quorum, "an instance emptied", lambda: quorum.flush(0))
+        observe(cluster, quorum, "an instance hung", lambda: quorum.hang(0))
+        quorum.resume(0)
+        observe(cluster, quorum, "an instance killed", lambda: quorum.kill(0))
     return exit_code()
 
 

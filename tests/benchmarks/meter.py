@@ -1,4 +1,4 @@
-"""Resource meters: a process's memory, CPU and wakeups, and an instance's commands and bytes.
+"""Meters for a process's memory, CPU and wakeups.
 
 Linux only: CPU time comes from the kernel's per-process clock, in nanoseconds, since 10 ms ticks are too
 coarse for an idle agent.
@@ -10,8 +10,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-
-from redis import Redis
 
 from leader.base.clock import now_ns
 
@@ -33,16 +31,6 @@ class ProcessUsage:
 
     cpu: float = 0.0
     wakeups: float = 0.0
-
-
-@dataclass(slots=True)
-class ServerTraffic:
-    """An instance's script calls, commands and bytes per second; set when the block exits."""
-
-    scripts: float = 0.0
-    commands: float = 0.0
-    received: float = 0.0
-    sent: float = 0.0
 
 
 def memory(pid: int) -> Memory:
@@ -75,25 +63,3 @@ def measure_usage(pid: int) -> Iterator[ProcessUsage]:
     seconds = (now_ns() - began) / 1e9
     used.cpu = (cpu_ns(pid) - cpu) / 1e9 / seconds * 100
     used.wakeups = (switches(pid) - before) / seconds
-
-
-@contextmanager
-def measure_traffic(url: str) -> Iterator[ServerTraffic]:
-    """Measure an instance's traffic during the block, from its own counters."""
-    with Redis.from_url(url) as instance:
-        served, began, before = ServerTraffic(), now_ns(), _counters(instance)
-        yield served
-        seconds = (now_ns() - began) / 1e9
-        rates = [(now - then) / seconds for now, then in zip(_counters(instance), before, strict=True)]
-        served.scripts, served.commands, served.received, served.sent = rates
-
-
-def _counters(instance: Redis) -> tuple[int, int, int, int]:
-    scripts = instance.info("commandstats").get("cmdstat_evalsha", {"calls": 0})["calls"]
-    stats = instance.info("stats")
-    return (
-        scripts,
-        stats["total_commands_processed"],
-        stats["total_net_input_bytes"],
-        stats["total_net_output_bytes"],
-    )

@@ -17,16 +17,15 @@ import socket
 import statistics
 import subprocess
 import sys
-import tempfile
 from collections import Counter
 from pathlib import Path
 
 from leader.base.clock import now_ns
-from leader.demo.local_servers import LocalRedisServers
 from tests.benchmarks.goals import check_max, exit_code
 from tests.benchmarks.nodes import Cluster, Node
+from tests.benchmarks.own import own_cluster
 
-INSTANCES, NODES, LEASE = 5, 3, "10s"
+INSTANCES, NODES, LEASE_S = 5, 3, 10
 NS_PER_MS = 1_000_000
 START_CASE, FOLLOWER_EXIT_CASE = (
     "a job starts later than alone (median)",
@@ -208,21 +207,13 @@ def main() -> int:
     parser.add_argument("--leaves", type=int, default=50)
     parser.add_argument("--jobs", type=int, default=200)
     options = parser.parse_args()
-    with (
-        tempfile.TemporaryDirectory(prefix="lb-") as directory,
-        LocalRedisServers(Path(directory) / "q", INSTANCES, "tcp") as quorum,
-    ):
-        cluster = Cluster(Path(directory), quorum.urls, LEASE)
-        try:
-            cluster.start(NODES)
-            leader = cluster.wait_for_leader()
-            other = next(node for node in cluster.nodes.values() if node is not leader)
-            measure_starts(leader, options.starts)
-            measure_lines(leader, options.starts)
-            measure_follower_exits(leader, other, options.leaves)
-            measure_concurrent_jobs(cluster, leader, options.jobs)
-        finally:
-            cluster.stop()
+    with own_cluster(LEASE_S, NODES, INSTANCES) as (cluster, _):
+        leader = cluster.wait_for_leader()
+        other = next(node for node in cluster.nodes.values() if node is not leader)
+        measure_starts(leader, options.starts)
+        measure_lines(leader, options.starts)
+        measure_follower_exits(leader, other, options.leaves)
+        measure_concurrent_jobs(cluster, leader, options.jobs)
     return exit_code()
 
 

@@ -12,22 +12,27 @@ from pathlib import Path
 
 from leader.base.clock import now_ns
 from leader.demo.local_servers import LocalRedisServers
-from tests.benchmarks.nodes import Cluster, Node
+from tests.benchmarks.nodes import THIS_CHECKOUT, Cluster, Node
 from tests.benchmarks.precedence import realtime_priority
+from tests.support.agents import quorum_of
 
 NS_PER_MS = 1_000_000
 TIMEOUT_S = 30.0
 
 
 @contextmanager
-def own_cluster(lease_s: float, candidates: int, instances: int) -> Iterator[Cluster]:
-    """Start a cluster of agents and servers, and wait for a leader."""
+def own_cluster(
+    lease_s: float, candidates: int, instances: int, program: tuple[str, ...] = THIS_CHECKOUT
+) -> Iterator[tuple[Cluster, LocalRedisServers]]:
+    """Start a cluster of agents and its servers, and wait for a leader."""
     with (
         tempfile.TemporaryDirectory(prefix="lb-") as directory,
-        LocalRedisServers(Path(directory) / "q", instances, "tcp") as quorum,
-        started(Cluster(Path(directory), quorum.urls, f"{lease_s:g}s"), candidates) as cluster,
+        quorum_of(instances, transport="tcp") as quorum,
+        started(
+            Cluster(Path(directory), quorum.urls, f"{lease_s:g}s", program=program), candidates
+        ) as cluster,
     ):
-        yield cluster
+        yield cluster, quorum
 
 
 @contextmanager

@@ -82,7 +82,7 @@ PLAN: tuple[Group, ...] = (
     (footprint("7 instances", "--instances", "7"),),
     (footprint("100 elections", "--elections", "100"),),
     (Step("footprint", "full history", ("--lines", "500", "--runs", "20"), None, 6.3),),
-    (Step("scale", "100 and 300 nodes", ("--nodes", "100", "300"), ("--nodes", "30", "--quick"), 5.4),),
+    (Step("scale", "100 and 300 nodes", ("--nodes", "100", "300"), ("--nodes", "30", "--quick"), 2.5),),
     (Step("served", "", (), ("--seconds", "10"), 1.6, 0.7),),
     (
         stress_step("cores busy", "cores"),

@@ -13,21 +13,21 @@ import random
 import signal
 import sys
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import ProcessPoolExecutor
-from contextlib import contextmanager
+from contextlib import AbstractContextManager
 from statistics import fmean, median, quantiles
 
 from leader.base.clock import MILLISECOND_NS, now_ns
 from leader.demo.local_servers import LocalRedisServers
 from tests.benchmarks.faults import subscribe
 from tests.benchmarks.nodes import POLL_S, Cluster
-from tests.benchmarks.own import TIMEOUT_S, measure_failover_ms, started
+from tests.benchmarks.own import TIMEOUT_S, measure_failover_ms, own_cluster
 from tests.benchmarks.previous_release import MAX_RATIO, install_versions
 from tests.benchmarks.published import AGAINST_RELEASE
 from tests.benchmarks.rows import OWN, Figure, exit_code, report_row
 from tests.e2e.released import RELEASES, Release
-from tests.support.agents import quorum_of, short_directory
+from tests.support.agents import short_directory
 from tests.support.polling import until
 
 LEASE_S = 2
@@ -78,12 +78,9 @@ def report(case: str, pairs: Pairs, average: Callable[[Sequence[float]], float])
     report_row(AGAINST_RELEASE.format(case), OWN, figures, how)
 
 
-@contextmanager
-def cluster_of(version: Release) -> Iterator[tuple[Cluster, LocalRedisServers]]:
+def cluster_of(version: Release) -> AbstractContextManager[tuple[Cluster, LocalRedisServers]]:
     """Run three agents of one version on servers of their own."""
-    with short_directory() as directory, quorum_of(3, transport="tcp") as quorum:
-        with started(Cluster(directory, quorum.urls, f"{LEASE_S}s", program=version.command), 3) as cluster:
-            yield cluster, quorum
+    return own_cluster(LEASE_S, 3, 3, version.command)
 
 
 def side_by_side(

@@ -4,8 +4,7 @@
 
 A real agent leads. The followers are emulated: each opens an agent's two connections with the agent's code,
 and queries the lease and registers once per heartbeat. One process on one core emulates them all; full agents
-would need many machines. The server has the other core to itself, as in production. Finally one node sends
-heartbeats back to back, to measure their cost on a server that never sleeps.
+would need many machines. The server has the other core to itself, as in production.
 """
 
 import argparse
@@ -31,8 +30,9 @@ from leader.election.heartbeat import HeartbeatSender
 from leader.election.rules.calls import LeaseRequest, ObserveLease, QuorumCompatibilityKey
 from leader.membership.client import NodeRegistryClient
 from leader.redis_client.client import RedisServerClient
-from tests.benchmarks.meter import cpu_ns, measure_traffic, measure_usage
+from tests.benchmarks.meter import measure_usage
 from tests.benchmarks.nodes import Cluster
+from tests.benchmarks.own import started
 from tests.benchmarks.rows import OWN, Figure, exit_code, report_row
 
 LEASE_S = 10
@@ -43,7 +43,6 @@ REGISTRY_CLIENT = NodeRegistryClient()
 """Shared by all followers, as if each had long since cached all registrations."""
 TIMEOUT_NS = LEASE_S * 10**9 // 10
 GOAL = 5.0
-BURST_HEARTBEATS = 5000
 
 
 def main() -> int:
@@ -61,15 +60,11 @@ def main() -> int:
         LocalRedisServers(Path(directory) / "q", 1, "tcp", options=("--maxclients", "10000")) as quorum,
     ):
         os.sched_setaffinity(quorum.pid(0), {first})
-        cluster = Cluster(Path(directory), quorum.urls, f"{LEASE_S}s")
-        try:
-            cluster.start(1)
-            cluster.wait_for_leader()
-            with emulate_followers(quorum.urls[0], options.nodes - 1) as crowd:
-                measure(options.nodes, options.seconds, quorum, crowd)
-            measure_burst(options.nodes, quorum)
-        finally:
-            cluster.stop()
+        with (
+            started(Cluster(Path(directory), quorum.urls, f"{LEASE_S}s"), 1),
+            emulate_followers(quorum.urls[0], options.nodes - 1) as crowd,
+        ):
+            measure(options.nodes, options.seconds, quorum, crowd)
     return exit_code()
 
 
@@ -153,43 +148,18 @@ async def send_heartbeat(sender: HeartbeatSender, registration: str, number: int
 def measure(nodes: int, seconds: float, quorum: LocalRedisServers, crowd: FollowerStats) -> None:
     """Measure and report the server's load over `seconds`."""
     calls, notices = crowd.calls, crowd.notices
-    with measure_usage(quorum.pid(0)) as used, measure_traffic(quorum.urls[0]) as served:
+    with measure_usage(quorum.pid(0)) as used:
         threading.Event().wait(seconds)
     report_row(
         f"{nodes:,} nodes, as one server has them",
         OWN,
         [
             Figure("CPU of it", used.cpu, "%", most=GOAL),
-            Figure("beats", served.scripts, "/s"),
-            Figure("a beat", used.cpu * 10_000 / served.scripts, "us of it"),
             Figure("notices heard", (crowd.notices - notices) / seconds, "/s"),
             Figure("nodes known to each", crowd.known, "", least=nodes),
         ],
         f"one agent leads, {nodes - 1:,} followers are played by one process, "
         f"{(crowd.calls - calls) / seconds:.0f} calls/s; lease {LEASE_S} s; a core for the server alone",
-    )
-
-
-def measure_burst(nodes: int, quorum: LocalRedisServers) -> None:
-    """Report the server's CPU time per back-to-back heartbeat, with all nodes registered."""
-    registration, (sender,) = followers(quorum.urls[0], 1)
-
-    async def ask_on() -> None:
-        for number in range(BURST_HEARTBEATS):
-            await send_heartbeat(sender, registration, number)
-        await sender.instance.close()
-
-    before = cpu_ns(quorum.pid(0))
-    asyncio.run(ask_on())
-    each_us = (cpu_ns(quorum.pid(0)) - before) / 1000 / BURST_HEARTBEATS
-    report_row(
-        f"{nodes:,} nodes, as a server has them that is awake",
-        OWN,
-        [
-            Figure("a beat", each_us, "us of it"),
-            Figure("for all", each_us * nodes / HEARTBEAT_S / 10_000, "%, calculated"),
-        ],
-        f"{BURST_HEARTBEATS:,} beats of one node, without a pause",
     )
 
 
