@@ -1,4 +1,4 @@
-"""The output of `leader status` for a status view."""
+"""The output of `leader status` in the situations that have no snapshot in `test_snapshots.py`."""
 
 from dataclasses import replace
 
@@ -6,7 +6,7 @@ from leader.base.snapshot import ClusterStatusView, ElectionView
 from leader.tui.election import election_report
 from leader.tui.status import status_report
 from leader.tui.table import format_plain
-from tests.unit.tui.examples import CLUSTER, DEFAULT, LED, PAST, PAUSE, REPORTS, node
+from tests.unit.tui.examples import CLUSTER, DEFAULT, PAST, PAUSE, REPORTS, node
 
 
 def status_text(view: ClusterStatusView = CLUSTER) -> str:
@@ -36,13 +36,6 @@ def test_status_reports_clock_skew_between_live_nodes() -> None:
     assert warning not in format_plain(*status_report(gone))
 
 
-def test_status_header_shows_cluster_node_and_fault_tolerance() -> None:
-    """An on-call engineer needs these first."""
-    first, second, *_ = status_text(replace(CLUSTER, elections=(DEFAULT,))).splitlines()
-    assert first == "cluster prod, node web-2: lease 10s, generation 3, leader 0.1.0"
-    assert second == "4 of 5 instances answer; 1 more may fail"
-
-
 def test_status_verdict_names_leaderless_elections() -> None:
     """The first few are named, and the rest are counted."""
     vacant = tuple(replace(REPORTS, election=name) for name in "abcde")
@@ -65,42 +58,6 @@ def test_status_header_shows_pause_of_this_node() -> None:
     assert endless.endswith("07:30:00Z until `leader resume`")
 
 
-def test_election_row_shows_leader_term_and_reason_for_not_leading() -> None:
-    """If another node leads, the reason does not repeat that."""
-    assert row(status_text(), "default") == [
-        "default", "web-1", "1790000000000", "candidate", "3m12s", "-", "-",
-    ]  # fmt: skip
-    assert row(status_text(), "reports")[1] == "nobody"
-    assert row(status_text(), "reports")[-1] == "this node only observes: its priority is 0"
-
-
-def test_election_row_shows_remaining_lease_on_leader() -> None:
-    """Only the holder knows how long its lease is valid."""
-    text = status_text(replace(CLUSTER, elections=(LED,)))
-    assert row(text, "default") == ["default", "web-2", "1790000000000", "holder", "3m12s", "8.2s", "-"]
-
-
-def test_instance_row_shows_vote_latency_and_server_version() -> None:
-    """The latencies are the median and the 99th percentile."""
-    assert row(status_text(), "a") == ["a", "yes", "0.42ms", "1.20ms", "120ms ago", "Valkey 9.1.2", "-"]
-
-
-def test_unreachable_instance_row_shows_remedy() -> None:
-    """The problem's message is not truncated."""
-    assert row(status_text(), "e")[1] == "no"
-    assert row(status_text(), "e")[-1] == (
-        "instance e does not answer at e:6379: start it, or mend the network between"
-    )
-
-
-def test_node_row_shows_led_elections_priority_vitals_and_last_seen() -> None:
-    """With several elections, it lists those that the node leads and the range of its priorities."""
-    assert row(status_text(), "web-1") == [
-        "web-1", "default", "ready", "0-100", "900ms ago", "0.1.0", "0.40", "62%", "40% /", "-",
-    ]  # fmt: skip
-    assert row(status_text(), "web-2")[1] == "-"
-
-
 def test_node_row_counts_led_elections_and_marks_observers() -> None:
     """The count comes first, so that it survives truncation."""
     many = replace(node("web-9", "holder"), roles={"a": "holder", "b": "candidate", "c": "holder"})
@@ -108,13 +65,6 @@ def test_node_row_counts_led_elections_and_marks_observers() -> None:
     text = status_text(replace(CLUSTER, nodes=(none, many)))
     assert row(text, "web-9")[1] == "2: a, c"
     assert row(text, "web-8")[1:4] == ["observer", "ready", "-"]
-
-
-def test_node_row_shows_role_with_single_election() -> None:
-    """There is no list of elections to show."""
-    text = status_text(replace(CLUSTER, elections=(DEFAULT,)))
-    assert row(text, "NODE")[1] == "ROLE"
-    assert row(text, "web-2")[1] == "candidate"
 
 
 def test_node_row_shows_state_and_reason_that_prevent_leading() -> None:
@@ -141,34 +91,6 @@ def test_status_omits_node_table_without_nodes() -> None:
     assert "\nNODE " not in status_text(replace(CLUSTER, nodes=()))
 
 
-def test_piped_status_is_plain_aligned_and_unwrapped() -> None:
-    """It has no escape sequences or trailing spaces, and columns start below their titles."""
-    text = status_text()
-    assert "\x1b" not in text
-    assert text.isascii()
-    assert all(line == line.rstrip() for line in text.splitlines())
-    heading = next(line for line in text.splitlines() if line.startswith("INSTANCE"))
-    of_a = next(line for line in text.splitlines() if line.startswith("a "))
-    assert heading.index("MEDIAN") == of_a.index("0.42ms")
-
-
-def test_election_details_give_reason_for_not_leading_and_takeover_time() -> None:
-    """These are the first lines of `leader status ELECTION`."""
-    assert election_text(DEFAULT).splitlines()[:3] == [
-        "election default: web-1 leads with term 1790000000000",
-        "this node, web-2, does not lead it; it has been a candidate for 3m12s: web-1 leads",
-        "it could take over in 8.1s, unless the lease is renewed",
-    ]
-
-
-def test_election_details_list_each_vote() -> None:
-    """Each row shows a server's vote and the age of its record."""
-    assert row(election_text(DEFAULT), "a")[:6] == [
-        "a", "held", "web-1", "1790000000000", "1.2s", "for web-1",
-    ]  # fmt: skip
-    assert row(election_text(DEFAULT), "e")[:6] == ["e", "unknown", "-", "-", "-", "-"]
-
-
 def test_election_details_rank_candidates_and_explain_ineligibility() -> None:
     """The order is that in which they would claim a vacant election: by priority, then by hash."""
     others = (
@@ -193,34 +115,7 @@ def test_election_details_rank_candidates_and_explain_ineligibility() -> None:
     ]
 
 
-def test_election_details_list_recent_leaderships() -> None:
-    """Each has its node, start, duration, ending, leaderless time and reason."""
-    text = election_text(DEFAULT)
-    last = text[text.index("BEGAN") :]
-    assert row(last, "web-1") == [
-        "web-1", "2026-11-25T07:00:00Z", "12m", "not yet", "-", "1790000000000", "-",
-    ]  # fmt: skip
-    assert row(last, "web-2") == [
-        "web-2", "2026-11-24T07:00:00Z", "23h59m", "frozen", "for 11s", "1789999999999",
-        "the agent stood still for 14 s",
-    ]  # fmt: skip
-    assert "web-7" not in text
-
-
-def test_election_details_show_remaining_lease_on_leader() -> None:
-    """The votes for this node show its name."""
-    text = election_text(LED)
-    assert "this node, web-2, has led it for 3m12s\nits lease lasts 8.2s more" in text
-    assert row(text, "c")[5] == "for web-2"
-
-
 def test_election_details_omit_takeover_on_observer() -> None:
     """An observer never takes over."""
     assert "take over" not in election_text(REPORTS)
     assert election_text(REPORTS).startswith("election reports: nobody leads\n")
-
-
-def test_takeover_time_is_unknown_when_too_few_servers_respond() -> None:
-    """The output says so instead of omitting the line."""
-    unknown = replace(DEFAULT, takeover_in_ms=None, leader="")
-    assert "take over is unknown" in election_text(unknown)
