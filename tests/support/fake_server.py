@@ -1,4 +1,4 @@
-"""A fake server that replaces an agent or a Redis server on a Unix socket."""
+"""Fake servers that replace an agent or a Redis server on a Unix socket."""
 
 import socket
 import threading
@@ -35,3 +35,28 @@ def fake_unix_server(path: Path, answer: bytes | Callable[[socket.socket], None]
         listening.shutdown(socket.SHUT_RDWR)
         thread.join()
         listening.close()
+
+
+@contextmanager
+def canned_response(path: Path, *parts: bytes, stays: bool = False) -> Iterator[None]:
+    """Send these parts to one client, for which the block's end waits. With `stays`, hang up only then."""
+    block_has_ended = threading.Event()
+
+    def serve() -> None:
+        with listening.accept()[0] as client:
+            client.recv(65536)
+            for part in parts:
+                client.sendall(part)
+            if stays:
+                block_has_ended.wait()
+
+    with socket.socket(socket.AF_UNIX) as listening:
+        listening.bind(str(path))
+        listening.listen()
+        thread = threading.Thread(target=serve, daemon=True)
+        thread.start()
+        try:
+            yield
+        finally:
+            block_has_ended.set()
+        thread.join()

@@ -17,7 +17,6 @@ from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection, Usa
 from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, eventually, throughout
 from tests.unit.api.fakes import (
     FakeSource,
-    InitiallyExpiredSource,
     not_leader_response,
     process,
     serving,
@@ -33,8 +32,6 @@ from tests.unit.api.lease_clock import (
     extend_query_timeouts,
     long_lease_source,
 )
-from tests.unit.api.talking import REQUEST_TIMEOUT_S
-from tests.unit.api.test_client import canned_response
 
 MUST_END = {"event": "ends", "election": "default", "term": 4610}
 
@@ -83,14 +80,6 @@ async def test_async_check_verifies_term_and_remaining_lease(
             await client.check()
 
 
-async def test_async_query_to_stopped_agent_times_out(path: Path) -> None:
-    """SIGSTOP leaves the socket open and silent."""
-    with process(path) as agent:
-        stop_process(agent)
-        with pytest.raises(AgentUnreachable, match="in time"):
-            await AsyncClient(path, timeout=0.2).is_leader()
-
-
 async def test_async_query_to_stopped_agent_does_not_block_event_loop(path: Path) -> None:
     """A blocking query would time out before this task could continue the agent."""
     with process(path) as agent:
@@ -109,40 +98,6 @@ async def test_async_query_retries_full_backlog_until_timeout(path: Path) -> Non
         other.connect(str(path))
         with pytest.raises(AgentUnreachable, match="in time"):
             await AsyncClient(path, timeout=0.2).is_leader()
-
-
-@pytest.mark.parametrize(
-    "answer",
-    [
-        b"",
-        b"hello\r\n\r\n",
-        b"HTTP/1.1 x\r\n\r\n{}",
-        b"HTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n{}",
-        b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n[]",
-        b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}",
-        b"HTTP/1.1 200 OK\r\nContent-Length: 200\r\n\r\n{",
-        b"HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\n\xff\xff\xff\xff",
-        b'HTTP/1.1 503 Busy\r\nContent-Length: 16\r\n\r\n{"error": "full"}',
-        b"HTTP/1.1 200 OK\r\n\r\n" + b" " * 70_000,
-    ],
-)
-async def test_async_client_rejects_malformed_response(path: Path, answer: bytes) -> None:
-    """A truncated or foreign response means that leadership is unknown."""
-    with canned_response(path, answer), pytest.raises(AgentUnreachable):
-        await AsyncClient(path).is_leader()
-
-
-async def test_async_client_rejects_response_with_expired_lease(path: Path) -> None:
-    """If the lease has expired when the response arrives, leadership is unknown (rule R6)."""
-    async with serving(path, FakeSource(remaining_ms=0)):
-        with pytest.raises(AgentUnreachable, match="too old"):
-            await AsyncClient(path).is_leader()
-
-
-async def test_async_client_retries_after_one_expired_response(path: Path) -> None:
-    """A restart can delay one response; the agent answers the retry immediately."""
-    async with serving(path, InitiallyExpiredSource()):
-        assert await AsyncClient(path, REQUEST_TIMEOUT_S).is_leader()
 
 
 async def test_async_leader_block_exposes_term_and_advancing_deadline(path: Path, clock: LeaseClock) -> None:
@@ -292,56 +247,35 @@ async def test_async_block_survives_quick_agent_restart(path: Path, clock: Lease
 class AgentRestartingClient(AsyncClient):
     """Restarts the agent between a failed guard reconnect and the next query, which gets "not leader"."""
 
-    def __init__(self, path: Path, stack: contextlib.AsyncExitStack) -> None:
+    def __init__(self, path: Path, stack: contextlib.AsyncExitStack, late_clock: LeaseClock | None) -> None:
         super().__init__(path)
         self.path = path
         self.agent_is_down = False
         self._stack = stack
+        self._late_clock = late_clock
 
     async def _query_leadership(self, election: str, deadline_ns: int) -> LeadershipResponse:
         if not self.agent_is_down:
             return await super()._query_leadership(election, deadline_ns)
         self.agent_is_down = False
         await self._stack.enter_async_context(serving(self.path, long_lease_source()))
+        if self._late_clock:  # the response arrives just as the query's timeout expires
+            self._late_clock.advance((deadline_ns - self._late_clock.now_ns()) / NS_PER_S)
         return not_leader_response(election)
 
 
-async def test_async_block_ignores_not_leader_from_just_restarted_agent(path: Path) -> None:
-    """The agent has not resumed its lease yet, and the guard has had no chance to reconnect."""
-    agent = serving(path, long_lease_source())
-    await agent.__aenter__()
-    async with contextlib.AsyncExitStack() as stack:
-        client = AgentRestartingClient(path, stack)
-        async with client.run_while_leader() as lead:
-            client.agent_is_down = True
-            await agent.__aexit__(None, None, None)
-            await eventually(lambda: not client.agent_is_down)
-            await eventually(lambda: lead._policy._has_guard)
-            assert not lead.lost.is_set()
-
-
-class DelayedResponseClient(AgentRestartingClient):
-    """Receives "not leader" just as the query's timeout expires."""
-
-    clock: LeaseClock
-
-    async def _query_leadership(self, election: str, deadline_ns: int) -> LeadershipResponse:
-        was_down = self.agent_is_down
-        response = await super()._query_leadership(election, deadline_ns)
-        if was_down:
-            self.clock.advance((deadline_ns - self.clock.now_ns()) / NS_PER_S)
-        return response
-
-
-async def test_async_guard_can_reconnect_after_late_not_leader_response(
-    path: Path, clock: LeaseClock
+@pytest.mark.parametrize("is_late", [False, True])
+async def test_async_block_ignores_not_leader_from_just_restarted_agent(
+    path: Path, clock: LeaseClock, *, is_late: bool
 ) -> None:
-    """A restarted agent first answers the requests that were queued for it."""
+    """The agent has not resumed its lease yet, and the guard has had no chance to reconnect.
+
+    The response is late if the restarted agent first answers the requests that were queued for it.
+    """
     agent = serving(path, long_lease_source())
     await agent.__aenter__()
     async with contextlib.AsyncExitStack() as stack:
-        client = DelayedResponseClient(path, stack)
-        client.clock = clock
+        client = AgentRestartingClient(path, stack, clock if is_late else None)
         async with client.run_while_leader() as lead:
             client.agent_is_down = True
             await agent.__aexit__(None, None, None)

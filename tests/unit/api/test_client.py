@@ -1,11 +1,9 @@
 """`Client`: typed responses, timeouts, and errors that name a remedy."""
 
-import socket
+import asyncio
 import subprocess
 import sys
-import threading
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -14,6 +12,7 @@ import leader
 from leader.api.client import Client
 from leader.base.snapshot import LeadershipStatus
 from leader.errors import AgentUnreachable, ConfigurationError, UnknownElection
+from tests.support.fake_server import canned_response
 from tests.support.polling import WAIT_TIMEOUT_S
 from tests.support.processes import running
 from tests.unit.api.fakes import InitiallyExpiredSource, process, stop_process, thread
@@ -21,23 +20,12 @@ from tests.unit.api.lease_clock import LONG_LEASE, REMAINING_S, LeaseClock
 from tests.unit.api.talking import REQUEST_TIMEOUT_S
 
 
-@contextmanager
-def canned_response(path: Path, answer: bytes) -> Iterator[None]:
-    """Serve this response to one client, then close the connection."""
-
-    def serve() -> None:
-        client, _ = listening.accept()
-        with client:
-            client.recv(65536)
-            client.sendall(answer)
-
-    with socket.socket(socket.AF_UNIX) as listening:
-        listening.bind(str(path))
-        listening.listen()
-        thread = threading.Thread(target=serve)
-        thread.start()
-        yield
-        thread.join()
+@pytest.fixture(params=["sync", "async"])
+def is_leader(request: pytest.FixtureRequest, path: Path) -> Callable[..., bool]:
+    """Return `is_leader` of `Client` or of `AsyncClient`. It takes the client's options."""
+    if request.param == "sync":
+        return lambda **options: Client(path, **options).is_leader()
+    return lambda **options: asyncio.run(leader.AsyncClient(path, **options).is_leader())
 
 
 def test_leadership_on_leader_returns_term_and_remaining_lease(path: Path) -> None:
@@ -72,16 +60,16 @@ def test_unknown_election_error_lists_existing_elections(path: Path) -> None:
                     ask(name)
 
 
-def test_client_rejects_response_with_expired_lease(path: Path) -> None:
+def test_client_rejects_response_with_expired_lease(path: Path, is_leader: Callable[..., bool]) -> None:
     """If the lease has expired when the response arrives, leadership is unknown (rule R6)."""
     with process(path, remaining_ms=0), pytest.raises(AgentUnreachable, match="too old"):
-        Client(path).is_leader()
+        is_leader()
 
 
-def test_client_retries_after_one_expired_response(path: Path) -> None:
+def test_client_retries_after_one_expired_response(path: Path, is_leader: Callable[..., bool]) -> None:
     """A restart can delay one response; the agent answers the retry immediately."""
     with thread(path, InitiallyExpiredSource()):
-        assert Client(path, REQUEST_TIMEOUT_S).is_leader()
+        assert is_leader()
 
 
 def test_is_leader_without_agent_raises_agent_unreachable(path: Path) -> None:
@@ -91,12 +79,12 @@ def test_is_leader_without_agent_raises_agent_unreachable(path: Path) -> None:
     assert caught.value.exit_code == 3
 
 
-def test_query_to_stopped_agent_times_out(path: Path) -> None:
+def test_query_to_stopped_agent_times_out(path: Path, is_leader: Callable[..., bool]) -> None:
     """SIGSTOP leaves the socket open and silent."""
     with process(path) as agent:
         stop_process(agent)
         with pytest.raises(AgentUnreachable, match="in time"):
-            Client(path, timeout=0.2).status()
+            is_leader(timeout=0.2)
 
 
 @pytest.mark.parametrize(
@@ -104,17 +92,20 @@ def test_query_to_stopped_agent_times_out(path: Path) -> None:
     [
         b"",
         b"hello\r\n\r\n",
+        b"HTTP/1.1 x\r\n\r\n{}",
+        b"HTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n{}",
         b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n[]",
         b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}",
         b"HTTP/1.1 200 OK\r\nContent-Length: 200\r\n\r\n{",
         b"HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\n\xff\xff\xff\xff",
         b'HTTP/1.1 503 Busy\r\nContent-Length: 16\r\n\r\n{"error": "full"}',
+        b"HTTP/1.1 200 OK\r\n\r\n" + b" " * 70_000,
     ],
 )
-def test_client_rejects_malformed_response(path: Path, answer: bytes) -> None:
+def test_client_rejects_malformed_response(path: Path, is_leader: Callable[..., bool], answer: bytes) -> None:
     """A truncated or foreign response means that leadership is unknown."""
     with canned_response(path, answer), pytest.raises(AgentUnreachable):
-        Client(path).is_leader()
+        is_leader()
 
 
 def test_events_stream_until_agent_exits(path: Path) -> None:

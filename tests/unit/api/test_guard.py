@@ -1,10 +1,6 @@
 """Handover guards: how a program registers with the agent and receives the notification to stop."""
 
 import asyncio
-import socket
-import threading
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -13,38 +9,13 @@ from leader.api.async_transport import AsyncHandoverGuard
 from leader.api.guard import HandoverGuardConnection, parse_greeting
 from leader.base.clock import now_ns
 from leader.errors import AgentUnreachable
+from tests.support.fake_server import canned_response
 from tests.support.polling import until
 
 HEAD = b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n"
 GREETING = b'{"event": "guarding", "cluster": "prod", "node": "web-1", "lease_ms": 10000}\n'
 STOP_EVENT = b'{"event": "ends", "election": "default", "term": 7}\n'
 TIMEOUT_NS = 10_000_000_000
-
-
-@contextmanager
-def canned_guard_stream(path: Path, *parts: bytes, stays: bool = True) -> Iterator[None]:
-    """Send these parts to one guard, then close the connection unless `stays` is set."""
-    left = threading.Event()
-
-    def serve() -> None:
-        client, _ = listening.accept()
-        with client:
-            client.recv(65536)
-            for part in parts:
-                client.sendall(part)
-            if stays:
-                left.wait(30)
-
-    with socket.socket(socket.AF_UNIX) as listening:
-        listening.bind(str(path))
-        listening.listen()
-        thread = threading.Thread(target=serve)
-        thread.start()
-        try:
-            yield
-        finally:
-            left.set()
-            thread.join()
 
 
 def test_parse_greeting_handles_partial_input_and_trailing_bytes() -> None:
@@ -75,10 +46,7 @@ def test_guard_rejects_malformed_greeting(tmp_path: Path, answer: bytes) -> None
         lambda: HandoverGuardConnection(str(path), "default", now_ns() + TIMEOUT_NS),
         lambda: asyncio.run(AsyncHandoverGuard.join(str(path), "default", now_ns() + TIMEOUT_NS)),
     ):
-        with (
-            canned_guard_stream(path, answer, stays=False),
-            pytest.raises(AgentUnreachable, match="accepts no job"),
-        ):
+        with canned_response(path, answer), pytest.raises(AgentUnreachable, match="accepts no job"):
             join()
         path.unlink()
 
@@ -86,7 +54,7 @@ def test_guard_rejects_malformed_greeting(tmp_path: Path, answer: bytes) -> None
 def test_guard_receives_stop_event_sent_with_greeting(tmp_path: Path) -> None:
     """During a handover, the agent sends the stop event as soon as a guard connects."""
     path = tmp_path / "s"
-    with canned_guard_stream(path, HEAD + GREETING + STOP_EVENT):
+    with canned_response(path, HEAD + GREETING + STOP_EVENT, stays=True):
         guard = HandoverGuardConnection(str(path), "default", now_ns() + TIMEOUT_NS)
         assert guard.must_end()
         guard.close()
@@ -97,14 +65,14 @@ def test_guard_receives_stop_event_sent_with_greeting(tmp_path: Path) -> None:
         await guard.must_end()
         guard.close()
 
-    with canned_guard_stream(path, HEAD + GREETING + STOP_EVENT):
+    with canned_response(path, HEAD + GREETING + STOP_EVENT, stays=True):
         asyncio.run(await_stop_event())
 
 
 def test_guard_parses_stop_event_split_across_writes(tmp_path: Path) -> None:
     """The job need not stop before the event is complete."""
     path = tmp_path / "s"
-    with canned_guard_stream(path, HEAD + GREETING, STOP_EVENT[:14], STOP_EVENT[14:]):
+    with canned_response(path, HEAD + GREETING, STOP_EVENT[:14], STOP_EVENT[14:], stays=True):
         guard = HandoverGuardConnection(str(path), "default", now_ns() + TIMEOUT_NS)
         until(guard.must_end, "it is told to end")
         guard.close()
@@ -113,7 +81,7 @@ def test_guard_parses_stop_event_split_across_writes(tmp_path: Path) -> None:
 def test_guard_raises_when_agent_closes_connection(tmp_path: Path) -> None:
     """No agent tracks the job after that."""
     path = tmp_path / "s"
-    with canned_guard_stream(path, HEAD + GREETING, stays=False):
+    with canned_response(path, HEAD + GREETING):
         guard = HandoverGuardConnection(str(path), "default", now_ns() + TIMEOUT_NS)
 
         def is_gone() -> bool:

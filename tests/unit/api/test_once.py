@@ -18,9 +18,9 @@ from leader.claims.tick_claim import JobClaimDecision
 from leader.errors import AgentUnreachable, LeadershipLost, Refused, Undecided, UnknownElection, UsageError
 from leader.model.runs import RunState
 from tests.support.blocks import BLOCKS, Block
+from tests.support.fake_server import canned_response
 from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, always, eventually, until
 from tests.unit.api.fakes import FakeSource, serving, thread
-from tests.unit.api.test_client import canned_response
 
 
 @pytest.fixture(params=BLOCKS)

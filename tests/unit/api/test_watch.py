@@ -96,52 +96,33 @@ def test_leader_block_survives_quick_agent_restart(path: Path, clock: LeaseClock
 class AgentRestartingClient(Client):
     """Restarts the agent between a failed guard reconnect and the next query, which gets "not leader"."""
 
-    def __init__(self, path: Path, stack: ExitStack) -> None:
+    def __init__(self, path: Path, stack: ExitStack, late_clock: LeaseClock | None) -> None:
         super().__init__(path)
         self.path = path
         self.agent_is_down = False
         self._stack = stack
+        self._late_clock = late_clock
 
     async def _query_leadership(self, election: str, deadline_ns: int) -> LeadershipResponse:
         if not self.agent_is_down:
             return await super()._query_leadership(election, deadline_ns)
         self.agent_is_down = False
         self._stack.enter_context(thread(self.path, long_lease_source()))
+        if self._late_clock:  # the response arrives just as the query's timeout expires
+            self._late_clock.advance((deadline_ns - self._late_clock.now_ns()) / NS_PER_S)
         return not_leader_response(election)
 
 
-def test_leader_block_ignores_not_leader_from_just_restarted_agent(path: Path) -> None:
-    """The agent has not resumed its lease yet, and the guard has had no chance to reconnect."""
+@pytest.mark.parametrize("is_late", [False, True])
+def test_leader_block_ignores_not_leader_from_just_restarted_agent(
+    path: Path, clock: LeaseClock, *, is_late: bool
+) -> None:
+    """The agent has not resumed its lease yet, and the guard has had no chance to reconnect.
+
+    The response is late if the restarted agent first answers the requests that were queued for it.
+    """
     with ExitStack() as stack:
-        client = AgentRestartingClient(path, stack)
-        with thread(path, long_lease_source()):
-            block = client.run_while_leader()
-            lead = block.__enter__()
-            client.agent_is_down = True
-        until(lambda: not client.agent_is_down, "the agent has restarted")
-        until(lambda: lead._policy._has_guard or lead.lost.is_set(), "the guard reconnects or gives up")
-        assert not lead.lost.is_set()
-        block.__exit__(None, None, None)
-
-
-class DelayedResponseClient(AgentRestartingClient):
-    """Receives "not leader" just as the query's timeout expires."""
-
-    clock: LeaseClock
-
-    async def _query_leadership(self, election: str, deadline_ns: int) -> LeadershipResponse:
-        was_down = self.agent_is_down
-        response = await super()._query_leadership(election, deadline_ns)
-        if was_down:
-            self.clock.advance((deadline_ns - self.clock.now_ns()) / NS_PER_S)
-        return response
-
-
-def test_guard_can_reconnect_after_late_not_leader_response(path: Path, clock: LeaseClock) -> None:
-    """A restarted agent first answers the requests that were queued for it."""
-    with ExitStack() as stack:
-        client = DelayedResponseClient(path, stack)
-        client.clock = clock
+        client = AgentRestartingClient(path, stack, clock if is_late else None)
         with thread(path, long_lease_source()):
             block = client.run_while_leader()
             lead = block.__enter__()

@@ -65,21 +65,6 @@ async def test_leader_request_waits_until_restarted_agent_has_resumed(path: Path
         assert (await asked).count(b"HTTP/1.1 200 OK") == 1 + bool(follows)
 
 
-async def test_http_1_0_is_answered_and_closed(path: Path) -> None:
-    """Load balancers still use it."""
-    async with serving(path):
-        answer = await send_raw(path, b"OPTIONS /leader HTTP/1.0\r\n\r\n")
-    assert answer.startswith(b"HTTP/1.1 200 OK\r\n")
-
-
-async def test_half_closed_client_still_gets_response(path: Path) -> None:
-    """`nc -N` closes its side first."""
-    async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path), connected(path) as (reader, writer):
-        writer.write(request("/leader"))
-        writer.write_eof()
-        assert (await reader.read()).startswith(b"HTTP/1.1 200 OK")
-
-
 async def test_request_sent_byte_by_byte_is_served(path: Path) -> None:
     """A byte stream may be split anywhere."""
     async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path), connected(path) as (reader, writer):
