@@ -128,7 +128,7 @@ class Driver:
         """The instances that grant every renewal immediately."""
         self.effects: list[ElectorEffect] = []
         self.asked: list[SentRequest] = []
-        self._now_ns = 0
+        self.now_ns = 0
         self._carry_out(self.elector.start(0))
 
     # Time.
@@ -136,20 +136,20 @@ class Driver:
     @property
     def now_ms(self) -> float:
         """Return the time since the elector started."""
-        return self._now_ns / NS_PER_MS
+        return self.now_ns / NS_PER_MS
 
     def wait(self, duration_ms: float) -> None:
         """Advance time, firing the elector's timers."""
-        end = self._now_ns + round(duration_ms * NS_PER_MS)
+        end = self.now_ns + round(duration_ms * NS_PER_MS)
         while self.elector.wake_at <= end:
-            assert self.elector.wake_at > self._now_ns, "the elector spins"
-            self._now_ns = self.elector.wake_at
+            assert self.elector.wake_at > self.now_ns, "the elector spins"
+            self.now_ns = self.elector.wake_at
             self.handle(TimerFired())
-        self._now_ns = end
+        self.now_ns = end
 
     def pause(self, duration_ms: float) -> None:
         """Advance time as if the elector's process were suspended."""
-        self._now_ns += round(duration_ms * NS_PER_MS)
+        self.now_ns += round(duration_ms * NS_PER_MS)
 
     def wait_until(self, moment_ms: float) -> None:
         """Advance time to `moment_ms`."""
@@ -159,7 +159,7 @@ class Driver:
 
     def handle(self, event: ElectorEvent) -> list[ElectorEffect]:
         """Deliver one event, then apply and return its effects."""
-        effects = self.elector.handle(event, self._now_ns)
+        effects = self.elector.handle(event, self.now_ns)
         self._carry_out(effects)
         return effects
 
@@ -265,7 +265,7 @@ class Driver:
 
     def leads(self) -> bool:
         """Return whether the elector is the leader now."""
-        return self.elector.leads(self._now_ns)
+        return self.elector.leads(self.now_ns)
 
     def settled(self) -> bool:
         """Return whether no lease is held and every release was answered."""
@@ -274,7 +274,7 @@ class Driver:
     @property
     def remaining_ms(self) -> float:
         """Return the lease's remaining validity."""
-        return self.elector.remaining_ns(self._now_ns) / NS_PER_MS
+        return self.elector.remaining_ns(self.now_ns) / NS_PER_MS
 
     # Setup shortcuts.
 

@@ -1,28 +1,22 @@
 """Defects that caused two leaders, or a stale one, in other projects do not occur here.
 
-Each docstring names the source of the report. Cases that need processes and real servers are in the
-integration tests.
+Each docstring names the source of the report. Other cases are in the tests of the rules and, if they need
+processes and real servers, in the integration tests.
 """
 
 from leader.election.leadership_status import leadership
 from leader.election.rules.calls import LeaseVerdict, ReleaseLease, RenewLease, TakeLease
 from leader.election.rules.events import (
-    NS_PER_MS,
     EligibilityChanged,
     LeaderJobsEnded,
     LeadershipEnded,
     LeadershipGained,
     TimerFired,
 )
-from tests.rules.driver import LEASE_MS, OTHER, Disk, Driver, fresh, held, released
+from tests.rules.driver import LEASE_MS, OTHER, Disk, Driver, held, released
 
 HEARTBEAT_MS = LEASE_MS / 3
 VALIDITY_MS = LEASE_MS * 9 // 10
-
-
-def now_ns(node: Driver) -> int:
-    """Return the node's clock in nanoseconds, as the view expects it."""
-    return round(node.now_ms * NS_PER_MS)
 
 
 def test_leadership_expires_at_deadline_without_any_event() -> None:
@@ -34,7 +28,7 @@ def test_leadership_expires_at_deadline_without_any_event() -> None:
     node.lead()
     node.pause(VALIDITY_MS)
     assert not node.leads()
-    assert not leadership(node.elector, now_ns(node)).leader
+    assert not leadership(node.elector, node.now_ns).leader
 
 
 def test_refusal_timeout_or_disk_failure_during_claim_gives_no_leadership() -> None:
@@ -68,35 +62,9 @@ def test_follower_stops_reporting_leader_whose_lease_expired() -> None:
     node = Driver()
     node.handle(EligibilityChanged(allowed=False, reason="paused"))
     node.answer_all(held())
-    assert leadership(node.elector, now_ns(node)).holder == OTHER.node
+    assert leadership(node.elector, node.now_ns).holder == OTHER.node
     node.wait(LEASE_MS + 1)
-    assert leadership(node.elector, now_ns(node)).holder == ""
-
-
-def test_server_that_lost_its_data_does_not_vote_for_one_lease() -> None:
-    """After a restart, flush or eviction its record is `fresh`, and is not taken for a whole lease.
-
-    Source: every Redlock client that was read.
-    """
-    node = Driver()
-    node.answer_all(fresh())
-    node.wait(LEASE_MS - 1)
-    assert not node.calls(TakeLease)
-    node.wait(1)
-    assert node.calls(TakeLease)
-
-
-def test_lease_counts_from_request_not_from_reply() -> None:
-    """A delayed reply leaves correspondingly less of the lease.
-
-    Source: node-redlock#166, Patroni, redlock-py.
-    """
-    node = Driver()
-    node.claim()
-    node.wait(LEASE_MS / 5)
-    node.grant("x")
-    node.grant("y")
-    assert node.remaining_ms == VALIDITY_MS - LEASE_MS / 5
+    assert leadership(node.elector, node.now_ns).holder == ""
 
 
 def test_release_names_only_its_own_term() -> None:

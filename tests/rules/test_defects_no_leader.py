@@ -1,7 +1,7 @@
 """Defects that left a cluster without a leader in other projects do not occur here.
 
-Each docstring names the source of the report. Cases that need processes and real servers are in the
-integration tests.
+Each docstring names the source of the report. Other cases are in the tests of the rules and, if they need
+processes and real servers, in the integration tests.
 """
 
 from dataclasses import replace
@@ -11,7 +11,6 @@ from leader.config.quorum import DEFAULT_LEASE_MS
 from leader.election.leadership_status import leadership
 from leader.election.rules.calls import LeaseVerdict, ObserveLease, ReleaseLease, RenewLease, TakeLease
 from leader.election.rules.events import (
-    NS_PER_MS,
     CandidateNode,
     LeadershipEnded,
     LeadershipGained,
@@ -22,11 +21,6 @@ from tests.rules.driver import IDENTITY, LEASE_MS, OTHER, Driver, fresh, held, r
 
 HEARTBEAT_MS = LEASE_MS / 3
 VALIDITY_MS = LEASE_MS * 9 // 10
-
-
-def now_ns(node: Driver) -> int:
-    """Return the node's clock in nanoseconds, as the view expects it."""
-    return round(node.now_ms * NS_PER_MS)
 
 
 def test_failed_renewals_do_not_end_a_valid_lease() -> None:
@@ -97,18 +91,6 @@ def test_dead_server_does_not_delay_renewals() -> None:
         node.miss("z")
     sent = [asked.sent_ms for asked in node.calls(RenewLease, "x")]
     assert sent == [HEARTBEAT_MS * (beat + 1) for beat in range(12)]
-
-
-def test_new_agent_claims_released_lease_immediately() -> None:
-    """A released record is taken as soon as it is seen.
-
-    Only a quorum that never had a leader is watched for a lease: it looks like one that lost data (rule R1).
-    Source: client-go#448.
-    """
-    node = Driver()
-    node.answer_all(released())
-    assert node.now_ms == 0
-    assert len(node.calls(TakeLease)) >= 2
 
 
 def first_claim_ms(name: str, names: str) -> float:
@@ -185,7 +167,7 @@ def test_observer_knows_the_leader_and_never_claims() -> None:
     """
     node = Driver(replace(IDENTITY, priority=0))
     node.answer_all(held())
-    assert leadership(node.elector, now_ns(node)).holder == OTHER.node
+    assert leadership(node.elector, node.now_ns).holder == OTHER.node
     node.wait(2 * LEASE_MS)
     assert not node.calls(TakeLease)
     assert node.calls(ObserveLease)

@@ -12,7 +12,10 @@ from tests.rules.driver import LEASE_MS, Driver, fresh, held, released
 
 @pytest.mark.parametrize("record", [fresh(), held()], ids=["fresh", "held"])
 def test_record_is_taken_only_after_being_unchanged_for_a_lease(record: LeaseRecord) -> None:
-    """Neither a fresh record nor that of an unresponsive holder is taken early."""
+    """Neither a fresh record nor that of an unresponsive holder is taken early.
+
+    Source: every Redlock client that was read counts the vote of a server that lost its data.
+    """
     node = Driver()
     node.answer_all(record)
     node.wait(LEASE_MS - 1)
@@ -103,7 +106,10 @@ def test_watch_lasts_for_own_lease_if_records_lease_is_shorter() -> None:
 
 
 def test_released_record_is_taken_immediately() -> None:
-    """No watch is needed after a clean release, and the take states that it relies on the release."""
+    """No watch is needed after a clean release, and the take states that it relies on the release.
+
+    Source: client-go#448.
+    """
     node = Driver()
     node.answer_all(released(), "x", "y")
     takes = node.operations(TakeLease)

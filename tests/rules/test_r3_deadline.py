@@ -8,7 +8,10 @@ VALIDITY_MS = LEASE_MS * 9 // 10
 
 
 def test_lease_is_valid_for_nine_tenths_from_send_time() -> None:
-    """Grants that took 300 ms to arrive leave 300 ms less."""
+    """Grants that took 300 ms to arrive leave 300 ms less.
+
+    Source: node-redlock#166, Patroni, redlock-py.
+    """
     node = Driver()
     node.claim()
     node.wait(300)
