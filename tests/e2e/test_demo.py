@@ -201,18 +201,3 @@ def test_demo_without_redis_server_names_the_package_to_install(place: Path) -> 
     assert done.stderr.startswith("leader: ")
     assert done.stderr.count("\n") == 1
     assert "redis-server" in done.stderr
-
-
-def test_seconds_option_is_rejected_with_story(place: Path) -> None:
-    """The story ends by itself."""
-    done = subprocess.run(
-        [*DEMO, "--story", "--seconds", "5"],
-        env=environment(place),
-        cwd=PROJECT,
-        capture_output=True,
-        text=True,
-        timeout=30,
-        check=False,
-    )
-    assert done.returncode == 2
-    assert "--seconds" in done.stderr

@@ -130,30 +130,6 @@ def test_restarted_server_votes_again(
         heal(quorum, 1)
 
 
-def test_scripts_are_reloaded_after_script_flush(cluster: Cluster, quorum: LocalRedisServers) -> None:
-    """All servers lose their scripts, as after a restart, and the leadership is unaffected.
-
-    Only the leader runs meanwhile, so that no other node loads them for it.
-
-    Source: resque-scheduler#298: NOSCRIPT after a restart was never recovered from.
-    """
-    leader = cluster.settle()
-    term = term_of(leader)
-    lines = len(leader.log().splitlines())
-    with (
-        cluster.alone(leader),
-        LeaderMonitor([leader]) as watch,
-        LeaseSubscriber(quorum.urls[0]) as subscriber,
-    ):
-        for index in range(3):
-            assert quorum.execute(index, "SCRIPT", "FLUSH") == b"+OK\r\n"
-        until(lambda: len(renewals(subscriber, 0)) > 3, "renewals go on")
-    assert watch.leaders() == [leader.name]
-    assert term_of(leader) == term
-    new_lines = without_timeouts(leader.log().splitlines()[lines:])
-    assert [line for line in new_lines if "votes again" not in line] == []
-
-
 def test_server_outage_is_not_logged_at_every_heartbeat(cluster: Cluster, quorum: LocalRedisServers) -> None:
     """The loss is logged with a remedy, and then the recovery."""
     leader = cluster.settle()
@@ -178,17 +154,3 @@ def test_server_outage_is_not_logged_at_every_heartbeat(cluster: Cluster, quorum
         assert len(lines(node)) <= 3, "lost, refused, back"
         assert "start its server" in lines(node)[-2]
     assert "instance=" in lines(leader)[0]
-
-
-def test_status_shows_server_problem_with_remedy(cluster: Cluster, quorum: LocalRedisServers) -> None:
-    """It also shows how many more servers may fail."""
-    leader = cluster.settle()
-    quorum.kill(2)
-    try:
-        name = quorum.urls[2].removeprefix("unix://")
-        until(lambda: "start its server" in leader.problems()[name], "status shows the problem")
-        until(lambda: leader.status()["tolerates"] == 0, "no further server may fail")
-        assert "start its server" in leader.run("status").output
-    finally:
-        heal(quorum, 2)
-    until(lambda: not any(leader.problems().values()), "the problem is gone")

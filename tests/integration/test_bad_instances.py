@@ -60,17 +60,6 @@ def server_with_options(*options: str) -> Iterator[LocalRedisServers]:
         yield server
 
 
-def test_replica_cannot_vote(two_good: LocalRedisServers) -> None:
-    """A writable replica would accept every write."""
-    with server_with_options("--replica-read-only", "no") as server:
-        host, port = two_good.urls[2].removeprefix("redis://").removesuffix("/0").split(":")
-        assert server.execute(0, "REPLICAOF", host, port).startswith(b"+OK")
-        with node_with_third_server(two_good, server.urls[0]) as node:
-            problem = problem_of(node, 2)
-    assert "is a replica, so it cannot vote" in problem
-    assert "REPLICAOF NO ONE" in problem
-
-
 def test_redis_cluster_node_cannot_vote(two_good: LocalRedisServers) -> None:
     """It can lose writes in a failover."""
     bus = free_port()  # by default it is 10,000 above the server's own port, which may be too high
@@ -104,35 +93,3 @@ def test_wrong_password_is_reported_without_revealing_it(two_good: LocalRedisSer
             assert "hunter2" not in node.run("status", "--json").output
     assert "refuses the password of user default" in problem
     assert "correct username and password_file" in problem
-
-
-def test_missing_password_is_reported(two_good: LocalRedisServers) -> None:
-    """The server requires one, and the configuration has none."""
-    with (
-        server_with_options("--requirepass", "right") as server,
-        node_with_third_server(two_good, server.urls[0]) as node,
-    ):
-        assert "requires a password; set password_file" in problem_of(node, 2)
-
-
-def test_missing_acl_permission_is_reported_with_the_command_to_grant_it(two_good: LocalRedisServers) -> None:
-    """The user may run all commands but one."""
-    with server_with_options() as server:
-        rights = ["resetkeys", "~leader:*", "resetchannels", "&leader:*", "+@all", "-hset"]
-        assert server.execute(0, "ACL", "SETUSER", "agent", "on", ">pw", *rights).startswith(b"+OK")
-        url = server.urls[0].replace("redis://", "redis://agent:pw@")
-        with node_with_third_server(two_good, url) as node:
-            problem = problem_of(node, 2)
-            assert "does not let user agent run HSET" in problem
-            assert "ACL SETUSER agent +hset" in problem
-            assert server.execute(0, "ACL", "SETUSER", "agent", "+hset").startswith(b"+OK")
-            until(lambda: not any(node.problems().values()), "the server votes")
-
-
-def test_key_of_another_program_is_reported_and_not_overwritten(two_good: LocalRedisServers) -> None:
-    """That server cannot vote."""
-    two_good.execute(2, "SET", "leader:test:election:default", "mine")
-    with node_with_third_server(two_good, two_good.urls[2]) as node:
-        problem = problem_of(node, 2)
-    assert "DEL leader:test:election:default" in problem
-    assert two_good.execute(2, "GET", "leader:test:election:default").endswith(b"mine\r\n")

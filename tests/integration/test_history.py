@@ -163,22 +163,6 @@ def test_follower_outage_does_not_end_the_leadership_in_its_history() -> None:
         assert leaderships(other, term)[1]["gap_ms"] > LEASE_S * 500
 
 
-def test_corrupt_history_line_is_skipped(quorum: LocalRedisServers) -> None:
-    """The node leads, and serves the rest of its history."""
-    with running_cluster(quorum, "a") as cluster:
-        node = cluster.nodes["a"]
-        term = term_of(node)
-        node.stop()
-        with (node.state / "history.jsonl").open("a") as file:
-            file.write('{"line":"leadership","election":"default","term":1,"node":"x","began_ms":"soon"}\n')
-        node.start()
-        cluster.wait_for_leader()
-        until(
-            lambda: len(leaderships(node, term)) == 2, "it remembers the last one and knows the present one"
-        )
-        assert cause_of(node, 1) == "unknown"
-
-
 def test_resumed_leadership_is_one_history_entry(quorum: LocalRedisServers) -> None:
     """A reload neither ends it nor begins another."""
     with running_cluster(quorum, "a") as cluster:

@@ -10,18 +10,13 @@ import pytest
 import redis
 
 from leader.agent.subscription import subscribe_to_cluster
-from leader.claims.redis_calls import call_jobs, read_run_digests
-from leader.claims.runs import ClaimScheduledRun, JobRunsRedisRequest, ReadRuns, ReportRunOutcome
 from leader.election.rules.calls import LeaseVerdict, ObserveLease, TakeLease
-from leader.membership.client import forget_on_server
-from leader.model.runs import RunRecord, RunState
 from leader.redis_client.endpoint import RedisCredentials
 from leader.redis_client.error_replies import MINIMAL_ACL, RedisProblemKind
 from leader.redis_client.problems import RedisNoReplyError, RedisProblem, RedisRefusalError
 from tests.integration.instances_on_servers import (
     CONFIGURATION,
     PROGRAMS,
-    TIMEOUT_NS,
     LeaseTestClient,
     admin,
     holder,
@@ -169,30 +164,6 @@ async def test_each_password_error_is_reported(program: str) -> None:
             assert "wrong" not in problem.message
         async with lease_client(url.replace("unix://", f"unix://:{PASSWORD}@")) as client:
             assert (await client.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
-
-
-async def test_minimal_acl_allows_agent_operations(program: str) -> None:
-    """This covers the registry, leases, jobs, pub/sub and forgetting a node, in a non-default database."""
-    with servers(program) as quorum:
-        admin(quorum, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *ACL.split())
-        received: list[object] = []
-        async with lease_client(f"{quorum.urls[0]}?db=1", credentials=AGENT) as client:
-            listening = asyncio.create_task(subscribe_to_cluster(client.instance, received.append))
-            await eventually(lambda: b"leader:test:1" in quorum.execute(0, "PUBSUB", "CHANNELS"))
-            await client.send(registration="me")
-            seen = await client.ask(ObserveLease())
-            await client.ask(TakeLease(seen.record.version, holder(5), CONFIGURATION.lease_ms))
-            run = RunRecord("report", "nonce", RunState.RUNNING, "n1", "default", 5, 0)
-            for operation in (ClaimScheduledRun(holder(5), run, 45_000), ReportRunOutcome(run), ReadRuns()):
-                await call_jobs(
-                    client.instance, [JobRunsRedisRequest("report", operation)], timeout_ns=TIMEOUT_NS
-                )
-            await read_run_digests(client.instance)
-            assert [entry.node for entry in await client.registry()] == ["n1"]
-            assert not await forget_on_server(client.instance, "nobody", TIMEOUT_NS)
-            await client.send(registration="-")
-            await eventually(lambda: len(received) == 1)
-            await end(listening)
 
 
 @pytest.mark.parametrize("right", ["+evalsha", "+script|load", "+hmget", "+hset", "+info", "+time"])

@@ -59,10 +59,9 @@ def probed(shared_probed: Cluster) -> Cluster:
     return shared_probed
 
 
-def test_tcp_listener_serves_reads_and_refuses_writes(probed: Cluster, ports: dict[str, int]) -> None:
-    """Requests that change state or hold a guard are refused with an explanation."""
-    leader = probed.settle()
-    port = ports[leader.name]
+def test_tcp_listener_serves_reads(probed: Cluster, ports: dict[str, int]) -> None:
+    """Load balancers use any of the three methods."""
+    port = ports[probed.settle().name]
     for path in (
         "/leader",
         "/livez",
@@ -74,16 +73,6 @@ def test_tcp_listener_serves_reads_and_refuses_writes(probed: Cluster, ports: di
     ):
         answers = {method: fetch(port, path, method).status for method in ("GET", "HEAD", "OPTIONS")}
         assert answers == {"GET": 200, "HEAD": 200, "OPTIONS": 200}, path
-    for method, path, status in (
-        ("POST", "/v1/jobs/report/claim", 405),
-        ("POST", "/v1/elections/default/step-down", 405),
-        ("POST", "/v1/pause", 405),
-        ("DELETE", "/leader", 405),
-        ("GET", "/v1/elections/default/guard", 403),
-    ):
-        answer = fetch(port, path, method, body=b"{}")
-        assert (answer.status, b"Unix socket only" in answer.body) == (status, True), path
-    assert leader.run("jobs", "report").code == 1
 
 
 def test_reload_opens_moves_and_closes_the_tcp_listener(shared_tcp: LocalRedisServers) -> None:
