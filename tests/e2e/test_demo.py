@@ -21,7 +21,7 @@ from leader.demo.crontab import GUARDS, ONCE
 from tests.e2e.terminal import INTERRUPT, on_terminal
 from tests.support.agents import PROJECT, short_directory
 from tests.support.polling import until
-from tests.support.processes import give_service_priority, running
+from tests.support.processes import give_service_priority, run, running
 
 pytestmark = pytest.mark.xdist_group("demo")
 
@@ -187,17 +187,9 @@ def test_demo_exits_1_and_cleans_up_when_stdout_is_closed(place: Path) -> None:
 
 def test_demo_without_redis_server_names_the_package_to_install(place: Path) -> None:
     """It prints one line and exits with 1."""
-    done = subprocess.run(
-        DEMO,
-        env=environment(place, LEADER_TEST_SERVER=str(place / "none")),
-        cwd=PROJECT,
-        capture_output=True,
-        text=True,
-        timeout=30,
-        check=False,
-    )
-    assert done.returncode == 1
-    assert done.stdout == ""
+    done = run(DEMO, environment(place, LEADER_TEST_SERVER=str(place / "none")))
+    assert done.code == 1
+    assert done.output == ""
     assert done.stderr.startswith("leader: ")
     assert done.stderr.count("\n") == 1
     assert "redis-server" in done.stderr

@@ -14,6 +14,7 @@ import pytest
 from tests.support.agents import short_directory
 from tests.support.pages import blocks
 from tests.support.polling import WAIT_TIMEOUT_S, until
+from tests.support.processes import run
 
 pytestmark = pytest.mark.xdist_group("dev")
 
@@ -95,14 +96,8 @@ def test_dev_agent_of_root_avoids_another_users_runtime_directory(environment: d
 
 def test_dev_option_with_config_option_exits_2(environment: dict[str, str]) -> None:
     """Otherwise the user would have to guess which of the two applies."""
-    done = subprocess.run(
-        ["leader", "agent", "--dev", "--config", "x.toml"],
-        env=environment,
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    assert (done.returncode, done.stdout) == (2, "")
+    done = run(["leader", "agent", "--dev", "--config", "x.toml"], environment)
+    assert (done.code, done.output) == (2, "")
     assert done.stderr == ("leader: --dev needs no configuration: leave out --config, or leave out --dev\n")
 
 
@@ -113,8 +108,6 @@ def test_second_dev_agent_without_node_name_exits_75_with_remedy(environment: di
         until(
             lambda: "agent starts" in (home / "first").read_text(), "the first agent has taken its directory"
         )
-        done = subprocess.run(
-            ["leader", "agent", "--dev"], env=environment, capture_output=True, text=True, check=False
-        )
-    assert done.returncode == 75
+        done = run(["leader", "agent", "--dev"], environment)
+    assert done.code == 75
     assert done.stderr.endswith("or give this one another directory; each --node has one of its own\n")

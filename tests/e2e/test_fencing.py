@@ -4,7 +4,6 @@ import importlib.util
 import json
 import os
 import random
-import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -22,8 +21,9 @@ from tests.support.agents import PROJECT, Node, ProcessResult, Settings, quorum_
 from tests.support.fences import environment
 from tests.support.lone import standalone_node
 from tests.support.object_store import ObjectStore, object_store
-from tests.support.polling import WAIT_TIMEOUT_S, until
+from tests.support.polling import until
 from tests.support.postgres import postgres
+from tests.support.processes import run
 
 pytestmark = [
     pytest.mark.xdist_group("fencing"),
@@ -44,15 +44,7 @@ class Target:
 
     def write(self, term: int | None, value: str) -> ProcessResult:
         """Run the example."""
-        done = subprocess.run(
-            [str(self.script), self.name, value],
-            env=environment(term) | self.environment,
-            capture_output=True,
-            text=True,
-            timeout=WAIT_TIMEOUT_S,
-            check=False,
-        )
-        return ProcessResult(done.returncode, done.stdout, done.stderr)
+        return run([str(self.script), self.name, value], environment(term) | self.environment)
 
 
 Make = Callable[[str], Target]

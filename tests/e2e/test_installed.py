@@ -2,7 +2,6 @@
 
 import os
 import socket
-import subprocess
 from pathlib import Path
 
 import pytest
@@ -10,7 +9,7 @@ import pytest
 from tests.e2e.installed import install
 from tests.e2e.lease_files import valid_fields, write
 from tests.e2e.shells import SCRIPT
-from tests.support.processes import running
+from tests.support.processes import run, running
 
 pytestmark = [
     pytest.mark.xdist_group("installed"),  # otherwise each worker builds and installs its own wheel
@@ -26,15 +25,8 @@ def programs(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 def run_command(command: Path, *arguments: str, **environment: str) -> tuple[int, str, str]:
     """Return a command's exit code, stdout and stderr."""
-    done = subprocess.run(
-        [str(command), *arguments],
-        env={"PATH": os.defpath, **environment},
-        capture_output=True,
-        text=True,
-        timeout=30,
-        check=False,
-    )
-    return done.returncode, done.stdout, done.stderr
+    done = run([str(command), *arguments], {"PATH": os.defpath, **environment})
+    return done.code, done.output, done.stderr
 
 
 def test_shell_script_is_installed_unmodified_and_executable(programs: Path) -> None:

@@ -12,6 +12,7 @@ from tests.e2e.asking import IsLeaderRunner
 from tests.support.agents import Settings, quorum_of
 from tests.support.lone import standalone_node
 from tests.support.polling import until
+from tests.support.processes import run
 from tests.unit.api.fakes import process
 
 ALLOWED_MODULES = {
@@ -38,49 +39,28 @@ exec(compile(open({script!r}).read(), {script!r}, "exec"))
 """
 
 
-def test_is_leader_imports_only_allowed_modules(path: Path, ask: IsLeaderRunner, programs: Path) -> None:
+def loaded_modules(ask: IsLeaderRunner, *arguments: str) -> set[str]:
+    """Return the modules that `is-leader` loads with these arguments, beyond those of Python's startup."""
+    python = str(Path(ask.program).with_name("python"))
+    at_startup = run([python, "-P", "-c", "import sys; print(*sys.modules)"], ask.environment).output.split()
+    code = PRINT_MODULES.format(argv=[ask.program, "is-leader", *arguments], script=f"{ask.program}-python")
+    lines = run([python, "-P", "-c", code], ask.environment).stderr.splitlines()
+    return {line for line in lines if not line.startswith("leader is-leader: ")} - {*at_startup, "atexit"}
+
+
+def test_is_leader_imports_only_allowed_modules(path: Path, ask: IsLeaderRunner) -> None:
     """It loads only `_socket` and its own modules, whatever the response or error."""
-    python = str(programs / "python")
-    plain = subprocess.run(
-        [python, "-c", "import sys; print(*sys.modules, sep='\\n')"],
-        env=ask.environment,
-        capture_output=True,
-        text=True,
-        check=True,
-        timeout=30,
-    )
     with process(path):
         for arguments in ([], ["-v"], ["nope"], ["--bogus"], ["--socket", "/nowhere"]):
-            code = PRINT_MODULES.format(
-                argv=[ask.program, "is-leader", *arguments], script=f"{ask.program}-python"
-            )
-            command = [python, "-c", code]
-            done = subprocess.run(
-                command, env=ask.environment, capture_output=True, text=True, timeout=30, check=False
-            )
-            loaded = set(done.stderr.splitlines()) - set(plain.stdout.split()) - {"atexit"}
-            assert {name for name in loaded if not name.startswith("leader is-leader: ")} == ALLOWED_MODULES
+            assert loaded_modules(ask, *arguments) == ALLOWED_MODULES
 
 
-def test_duration_option_imports_only_the_duration_parser(
-    path: Path, ask: IsLeaderRunner, programs: Path
-) -> None:
+def test_duration_option_imports_only_the_duration_parser(path: Path, ask: IsLeaderRunner) -> None:
     """`--for` and `--timeout` must be fast too."""
     with process(path):
-        code = PRINT_MODULES.format(
-            argv=[ask.program, "is-leader", "--for", "1s"], script=f"{ask.program}-python"
-        )
-        done = subprocess.run(
-            [str(programs / "python"), "-c", code],
-            env=ask.environment,
-            capture_output=True,
-            text=True,
-            timeout=30,
-            check=False,
-        )
-    own = {name for name in done.stderr.splitlines() if name.partition(".")[0] == "leader"}
-    assert own == {*ALLOWED_MODULES, "leader.base.durations"} - {"_socket"}
-    assert "re" not in done.stderr.splitlines()
+        added = loaded_modules(ask, "--for", "1s") - ALLOWED_MODULES
+    assert {name for name in added if name.partition(".")[0] == "leader"} == {"leader.base.durations"}
+    assert "re" not in added
 
 
 @pytest.mark.slow

@@ -16,6 +16,7 @@ import pytest
 
 from leader.jobs.crontab_shell import current_user
 from tests.integration.long_leases import seed_released_lease
+from tests.support import processes
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.cron_cluster import MINUTE_S, cron_cluster, needs_cron_cluster
 from tests.support.example_jobs import install_crontab
@@ -250,15 +251,8 @@ def test_child_inherited_from_calling_shell_does_not_prevent_retry(leader: Node)
     options = "--retries", "1", "--retry-delay", "0"
     command = leader.command("once", "inherited", *options, "-c", "[ $LEADER_ATTEMPT = 2 ]")
     script = 'while kill -0 $$ 2>/dev/null; do sleep 0.1; done & exec "$@"'
-    done = subprocess.run(
-        ["/bin/sh", "-c", script, "sh", *command],
-        env=leader.base_environment(),
-        cwd=PROJECT,
-        stdin=subprocess.DEVNULL,
-        check=False,
-        timeout=WAIT_TIMEOUT_S,
-    )
-    assert done.returncode == 0
+    done = processes.run(["/bin/sh", "-c", script, "sh", *command], leader.base_environment())
+    assert done.code == 0
 
 
 def test_input_from_open_pipe_is_passed_on_but_prevents_retry(leader: Node) -> None:

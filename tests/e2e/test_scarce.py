@@ -1,7 +1,6 @@
 """The commands that cron calls report a shortage of processes or file descriptors as a temporary error."""
 
 import grp
-import subprocess
 import sys
 from collections.abc import Iterator
 
@@ -9,7 +8,8 @@ import pytest
 
 from tests.support.agents import Node, ProcessResult, Settings, quorum_of
 from tests.support.lone import standalone_node
-from tests.support.polling import WAIT_TIMEOUT_S, until
+from tests.support.polling import until
+from tests.support.processes import run
 
 UNKNOWN, TRY_LATER = 3, 75
 COMMANDS = {
@@ -50,16 +50,8 @@ def run_with_limit(node: Node, name: str, limit: str, value: int) -> ProcessResu
     names = {"JOB": f"job-{limit}-{value}", "FILE": f"{node.directory}/terms/{limit}-{value}"}
     group = grp.getgrnam("games").gr_gid
     words = [names.get(word, word) for word in COMMANDS[name][0]]
-    done = subprocess.run(
-        [sys.executable, "-c", LIMITED.format(group=group, limit=limit, value=value, words=words)],
-        env=node.base_environment(),
-        stdin=subprocess.DEVNULL,
-        capture_output=True,
-        text=True,
-        timeout=WAIT_TIMEOUT_S,
-        check=False,
-    )
-    return ProcessResult(done.returncode, done.stdout, done.stderr)
+    script = LIMITED.format(group=group, limit=limit, value=value, words=words)
+    return run([sys.executable, "-c", script], node.base_environment())
 
 
 @pytest.mark.needs("root")

@@ -2,7 +2,6 @@
 
 import re
 import shlex
-import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -14,8 +13,9 @@ import pytest
 from leader.tui.top.app import OFFLINE_MESSAGE
 from tests.e2e.terminal import on_terminal
 from tests.e2e.timeouts import STABLE_LEASE
-from tests.support.agents import PROJECT, Cluster, Node, Settings, quorum_of, short_directory
+from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.polling import until
+from tests.support.processes import run
 
 pytestmark = [pytest.mark.xdist_group("agents"), pytest.mark.needs("tmux")]
 
@@ -38,16 +38,7 @@ class Screen:
     def tmux(self, *words: str) -> str:
         """Run a tmux command, and return its output."""
         command = ["tmux", "-L", self._name, "-f", "/dev/null", *words]
-        done = subprocess.run(
-            command,
-            env=self._environment,
-            cwd=PROJECT,
-            capture_output=True,
-            text=True,
-            timeout=30,
-            check=False,
-        )
-        return done.stdout
+        return run(command, self._environment).output
 
     def press(self, *keys: str) -> None:
         """Send keystrokes."""

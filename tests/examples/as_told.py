@@ -2,13 +2,12 @@
 
 import os
 import shlex
-import subprocess
 import sys
 from collections.abc import Mapping
 
+from tests.support import processes
 from tests.support.examples import example, header_of
-from tests.support.node import PROJECT, Node, ProcessResult
-from tests.support.polling import WAIT_TIMEOUT_S
+from tests.support.node import Node, ProcessResult
 
 
 def documented_command(path: str, words: Mapping[str, object]) -> str:
@@ -27,13 +26,13 @@ def run_as_documented(node: Node, path: str, words: Mapping[str, object]) -> Pro
 
 def shell(node: Node, line: str) -> ProcessResult:
     """Run a shell command in the node's environment."""
-    return _run_command(["sh", "-c", line], environment_of(node))
+    return processes.run(["sh", "-c", line], environment_of(node))
 
 
 def run_unguarded(node: Node, path: str, *words: object, term: int) -> ProcessResult:
     """Run an example without a guard, with `LEADER_TERM` set."""
     environment = environment_of(node) | {"LEADER_TERM": str(term)}
-    return _run_command([str(example(path)), *map(str, words)], environment)
+    return processes.run([str(example(path)), *map(str, words)], environment)
 
 
 def environment_of(node: Node) -> dict[str, str]:
@@ -45,16 +44,3 @@ def environment_of(node: Node) -> dict[str, str]:
         program.write_text(f'#!/bin/sh\nexec {sys.executable} -m leader "$@"\n')
         program.chmod(0o755)
     return {**node.base_environment(), **node.environment, "PATH": f"{folder}:{os.environ['PATH']}"}
-
-
-def _run_command(command: list[str], environment: dict[str, str]) -> ProcessResult:
-    done = subprocess.run(
-        command,
-        env=environment,
-        cwd=PROJECT,
-        capture_output=True,
-        text=True,
-        timeout=WAIT_TIMEOUT_S,
-        check=False,
-    )
-    return ProcessResult(done.returncode, done.stdout, done.stderr)

@@ -1,18 +1,19 @@
-"""Clusters of real agents, started once for each file of tests that shares one."""
+"""Real Redis servers, and clusters of real agents that are started once for each file of tests."""
 
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
 from leader.demo.local_servers import LocalRedisServers
+from tests.integration.instances_on_servers import PROGRAMS, LeaseTestClient, lease_client, servers
 from tests.support.agents import Cluster, Settings, quorum_of, short_directory
 
 
 @pytest.fixture(scope="module")
 def quorum() -> Iterator[LocalRedisServers]:
     """Run three Redis servers on Unix sockets, with snapshots on request."""
-    with quorum_of(3, save=True) as servers:
-        yield servers
+    with quorum_of(3, save=True) as quorum:
+        yield quorum
 
 
 @pytest.fixture(scope="module")
@@ -36,8 +37,8 @@ def cluster(shared_cluster: Cluster, quorum: LocalRedisServers) -> Cluster:
 @pytest.fixture(scope="module")
 def shared_tcp() -> Iterator[LocalRedisServers]:
     """Run three Redis servers on loopback ports."""
-    with quorum_of(3, transport="tcp") as servers:
-        yield servers
+    with quorum_of(3, transport="tcp") as quorum:
+        yield quorum
 
 
 @pytest.fixture(scope="module")
@@ -53,3 +54,17 @@ def pair(shared_pair: Cluster) -> Cluster:
     """Return the two agents once they have recovered from the previous test."""
     shared_pair.settle()
     return shared_pair
+
+
+@pytest.fixture(params=PROGRAMS)
+def server(request: pytest.FixtureRequest) -> Iterator[LocalRedisServers]:
+    """One server of each kind that can be restarted with its data."""
+    with servers(request.param, save=True) as quorum:
+        yield quorum
+
+
+@pytest.fixture
+async def client(server: LocalRedisServers) -> AsyncIterator[LeaseTestClient]:
+    """A lease client connected to the server."""
+    async with lease_client(server.urls[0]) as one:
+        yield one

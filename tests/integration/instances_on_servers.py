@@ -2,16 +2,14 @@
 
 import contextlib
 import itertools
-import shutil
-import tempfile
 from collections.abc import AsyncIterator, Iterator, Sequence
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Any
 
 import redis
 
 from leader.demo.local_servers import LocalRedisServers, SocketKind
+from leader.doctor.probe import MissingAclPermissions, find_missing_permissions
 from leader.election.heartbeat import HeartbeatSender
 from leader.election.rules.calls import (
     HeartbeatReply,
@@ -24,7 +22,11 @@ from leader.election.rules.calls import (
 )
 from leader.membership.client import NodeRegistryClient
 from leader.redis_client.client import RedisServerClient
-from leader.redis_client.endpoint import RedisCredentials
+from leader.redis_client.connection import RedisConnection
+from leader.redis_client.endpoint import RedisCredentials, RedisEndpoint
+from leader.redis_client.keyspace import ClusterRedisKeyspace
+from leader.redis_client.resolver import CachingDnsResolver
+from tests.support.agents import short_directory
 from tests.support.polling import until
 from tests.support.ports import reserve_ports
 from tests.support.servers import PROGRAMS, server_program
@@ -48,16 +50,6 @@ __all__ = [
 NS_PER_MS = 1_000_000
 TIMEOUT_NS = 5_000 * NS_PER_MS
 CONFIGURATION = QuorumCompatibilityKey(1, "f" * 16, 10_000)
-
-
-@contextlib.contextmanager
-def short_directory() -> Iterator[Path]:
-    """Yield a temporary directory whose path is short enough for Unix sockets."""
-    directory = Path(tempfile.mkdtemp(prefix="leader-"))
-    try:
-        yield directory
-    finally:
-        shutil.rmtree(directory, ignore_errors=True)
 
 
 @contextlib.contextmanager
@@ -161,3 +153,14 @@ def back_up(server: LocalRedisServers, index: int = 0) -> None:
 def holder(term: int, node: str = "n1", incarnation: str = "i1") -> LeaseHolder:
     """Build a lease holder with default values."""
     return LeaseHolder(node, incarnation, term)
+
+
+async def missing_permissions(url: str, password: str, cluster: str) -> MissingAclPermissions:
+    """Return the permissions that the doctor finds missing for the user `agent`."""
+    endpoint = RedisEndpoint.from_url(url, RedisCredentials("agent", password))
+    connection = RedisConnection(endpoint, CachingDnsResolver("", 0), TIMEOUT_NS / 1e9)
+    await connection.open()
+    try:
+        return await find_missing_permissions(connection, ClusterRedisKeyspace(cluster, "a", 0), ["default"])
+    finally:
+        connection.abort()

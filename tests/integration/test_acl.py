@@ -17,7 +17,6 @@ from leader.claims.redis_calls import call_jobs
 from leader.claims.runs import CLAIM_TABLE_LIMIT, ClaimScheduledRun, JobRunsRedisRequest, ReadRuns
 from leader.cli.main import main
 from leader.demo.local_servers import LocalRedisServers
-from leader.doctor.probe import MissingAclPermissions, find_missing_permissions
 from leader.election.rules.calls import ObserveLease, TakeLease
 from leader.errors import Refused
 from leader.membership.client import forget_on_server
@@ -25,12 +24,9 @@ from leader.model.runs import RunRecord, RunState
 from leader.reconfigure.purge import purge_server
 from leader.records.redis_calls import read_record_stamps
 from leader.redis_client import pubsub
-from leader.redis_client.connection import RedisConnection
-from leader.redis_client.endpoint import RedisCredentials, RedisEndpoint
+from leader.redis_client.endpoint import RedisCredentials
 from leader.redis_client.error_replies import MINIMAL_ACL
-from leader.redis_client.keyspace import ClusterRedisKeyspace
 from leader.redis_client.problems import RedisNoReplyError, RedisRefusalError
-from leader.redis_client.resolver import CachingDnsResolver
 from tests.integration.instances_on_servers import (
     CONFIGURATION,
     PROGRAMS,
@@ -39,6 +35,7 @@ from tests.integration.instances_on_servers import (
     admin,
     holder,
     lease_client,
+    missing_permissions,
     servers,
 )
 from tests.support.agents import CLUSTER, Cluster, Node, Settings, short_directory
@@ -181,7 +178,8 @@ async def test_doctor_reports_each_missing_acl_rule(program: str) -> None:
     with servers(program) as quorum:
         for right in RIGHTS:
             set_acl(quorum, *(rule for rule in RULES if rule != right))
-            assert (await missing_permissions(quorum)).rules == ("" if right == "+hscan" else right)
+            missing = await missing_permissions(quorum.urls[0], PASSWORD, CLUSTER)
+            assert missing.rules == ("" if right == "+hscan" else right)
 
 
 @each_server
@@ -259,13 +257,3 @@ async def ignore_refusal(doing: Awaitable[Any]) -> None:
     """Await a request, ignoring a refusal or a missing reply."""
     with contextlib.suppress(RedisRefusalError, RedisNoReplyError):
         await doing
-
-
-async def missing_permissions(quorum: LocalRedisServers) -> MissingAclPermissions:
-    """Return the permissions that the doctor finds missing for the agent's user."""
-    link = RedisConnection(RedisEndpoint.from_url(quorum.urls[0], AGENT), CachingDnsResolver("", 0), 1.0)
-    await link.open()
-    try:
-        return await find_missing_permissions(link, ClusterRedisKeyspace(CLUSTER, "a", 0), ["default"])
-    finally:
-        link.abort()

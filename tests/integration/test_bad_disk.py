@@ -1,14 +1,13 @@
 """With full, corrupt or read-only directories, the agent stays safe and keeps its leaderships."""
 
 import signal
-import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
 from leader.demo.local_servers import LocalRedisServers
-from tests.support.agents import LEASE_S, Node, ProcessResult, Settings, term_of
+from tests.support.agents import LEASE_S, Node, Settings, term_of
 from tests.support.lone import only_error_line, standalone_node
 from tests.support.polling import always, until
 
@@ -117,17 +116,10 @@ def test_read_only_state_directory_fails_with_one_error_line(shared_tcp: LocalRe
     with standalone_node(Settings(shared_tcp.urls)) as node:
         node.state.mkdir()
         script = 'mount --bind "$1" "$1" && mount -o remount,ro,bind "$1" && shift && exec "$@"'
-        command = node.command("agent", "--config", str(node.config))
-        done = subprocess.run(
-            ["unshare", "-m", "sh", "-c", script, "sh", str(node.state), *command],
-            env=node.base_environment(),
-            capture_output=True,
-            text=True,
-            timeout=30,
-            check=False,
-        )
-    assert done.returncode not in {0, UNKNOWN}
-    sentence = only_error_line(ProcessResult(done.returncode, done.stdout, done.stderr))
+        node.command_prefix = ("unshare", "-m", "sh", "-c", script, "sh", str(node.state))
+        ended = node.run_agent()
+    assert ended.code not in {0, UNKNOWN}
+    sentence = only_error_line(ended)
     assert "Read-only file system" in sentence
     assert str(node.state) in sentence
 
@@ -141,15 +133,9 @@ def test_full_state_file_system_is_logged_and_prevents_election(shared_tcp: Loca
             'mount -t tmpfs -o size=16k,mode=755 tmpfs "$1" && touch "$1/lock" && '
             '{ dd if=/dev/zero of="$1/filler" bs=4k count=99 2>/dev/null; shift; exec "$@"; }'
         )
-        command = node.command("agent", "--config", str(node.config))
-        with node.log_file.open("wb") as log:
-            node.process = subprocess.Popen(
-                ["unshare", "-m", "sh", "-c", script, "sh", str(node.state), *command],
-                env=node.base_environment(),
-                stdout=log,
-                stderr=log,
-                process_group=node._group.id,
-            )
+        node.command_prefix = ("unshare", "-m", "sh", "-c", script, "sh", str(node.state))
+        node.start()
+        node.command_prefix = ()
         until(lambda: "No space left on device" in node.log(), "the error is logged")
         assert node.run("is-leader", "tiny").code == 1
         assert node.stop() == 0

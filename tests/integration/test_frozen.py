@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from leader.base.clock import now_ns
+from leader.api.transport import send_request
+from leader.base.clock import MINUTE_NS, now_ns
 from leader.demo.local_servers import LocalRedisServers
 from tests.support.agents import LEASE_S, Cluster, Node, Settings, quorum_of, short_directory, term_of
-from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, always, until
-from tests.support.unix import UnixConnection
+from tests.support.polling import NS_PER_S, always, until
 
 pytestmark = pytest.mark.xdist_group("history")
 SHIFTED = """
@@ -94,7 +94,7 @@ def test_wall_clock_jump_ends_the_term_and_leader_is_reelected(
         )
         node.wait_for_log(f"the wall clock jumped {words}")
         node.wait_for_log("cause=clock-jumped")
-        told = scrape(node)
+        told = send_request(str(node.socket), "/metrics", now_ns() + MINUTE_NS)[1].decode()
         assert 'leader_leaderships_lost_total{cause="clock-jumped",election="default"} 1.0' in told
         assert 'leader_clock_incidents_total{kind="clock-jumped"} 1.0' in told
 
@@ -147,16 +147,6 @@ def freeze(node: Node, share: float) -> int:
     with node.paused():
         until(lambda: now_ns() > wakes_ns, "the freeze has lasted long enough")
     return term
-
-
-def scrape(node: Node) -> str:
-    """Return the agent's metrics."""
-    connection = UnixConnection(str(node.socket), now_ns() + int(WAIT_TIMEOUT_S * NS_PER_S))
-    try:
-        connection.request("GET", "/metrics")
-        return connection.getresponse().read().decode()
-    finally:
-        connection.close()
 
 
 def remaining_ms(node: Node) -> int:

@@ -75,13 +75,6 @@ def sends_to(port: int, name: str) -> bool:
     return backend_name(port) == name
 
 
-@pytest.fixture(scope="module")
-def quorum() -> Iterator[LocalRedisServers]:
-    """Run three Redis servers."""
-    with short_directory() as directory, LocalRedisServers(directory, 3, "unix") as servers:
-        yield servers
-
-
 def test_traffic_follows_the_leader(quorum: LocalRedisServers, figures: Callable[[str], None]) -> None:
     """After a hand-over and after kill -9, requests reach the new leader within a second of its election.
 

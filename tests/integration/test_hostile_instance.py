@@ -1,12 +1,12 @@
 """One of three servers sends malicious replies, and the agents carry on with the other two."""
 
 from collections.abc import Callable, Iterator
-from pathlib import Path
 
 import pytest
 
 from leader.base import clock
 from leader.demo.local_servers import LocalRedisServers
+from tests.benchmarks.meter import memory
 from tests.faults.hostile import (
     REPLY_GENERATORS,
     MisbehavingServer,
@@ -52,12 +52,6 @@ def pair(honest: LocalRedisServers, hostile: MisbehavingServer) -> Iterator[Clus
             yield cluster
 
 
-def resident_mb(node: Node) -> float:
-    """Return the agent's resident memory in megabytes."""
-    words = Path(f"/proc/{node.pid}/status").read_text().partition("VmRSS:")[2].split()
-    return int(words[0]) / 1000
-
-
 @pytest.mark.parametrize("generator", REPLY_GENERATORS, ids=lambda generator: generator.__name__)
 def test_malicious_server_does_not_affect_the_leadership(
     pair: Cluster, hostile: MisbehavingServer, generator: ReplyGenerator, figures: Callable[[str], None]
@@ -71,13 +65,13 @@ def test_malicious_server_does_not_affect_the_leadership(
     always(lambda: [n for n in pair.nodes.values() if n.leads()] == [leader], "only this node leads", FOR_S)
     assert term_of(leader) == term < clock.wall_ms() + TEN_YEARS_MS
     for node in pair.nodes.values():
-        assert resident_mb(node) < MAX_MB
+        assert memory(node.pid).rss < MAX_MB
         assert len(node.log().splitlines()) - lines[node] < MAX_LOG_LINES
         assert all(line.isprintable() for line in node.log().splitlines())
         assert "Traceback" not in node.log()
-    memory = max(resident_mb(node) for node in pair.nodes.values())
+    max_mb = max(memory(node.pid).rss for node in pair.nodes.values())
     figures(
-        f"{generator.__name__}: {(hostile.sent_bytes - sent) / 1e6:.1f} MB sent, {memory:.0f} MB resident"
+        f"{generator.__name__}: {(hostile.sent_bytes - sent) / 1e6:.1f} MB sent, {max_mb:.0f} MB resident"
     )
 
 

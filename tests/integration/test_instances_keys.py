@@ -1,7 +1,5 @@
 """The node registry, foreign keys and purging, on real servers."""
 
-from collections.abc import AsyncIterator, Iterator
-
 import pytest
 
 from leader.base import clock
@@ -18,31 +16,15 @@ from leader.reconfigure.purge import purge_server
 from leader.redis_client.problems import RedisRefusalError
 from tests.integration.instances_on_servers import (
     CONFIGURATION,
-    PROGRAMS,
     TIMEOUT_NS,
     LeaseTestClient,
     admin,
     holder,
     lease_client,
-    servers,
 )
 
 DAY_MS = 24 * 3600 * 1000
 LEASE_MS = CONFIGURATION.lease_ms
-
-
-@pytest.fixture(params=PROGRAMS)
-def server(request: pytest.FixtureRequest) -> Iterator[LocalRedisServers]:
-    """One server of each kind that can be restarted with its data."""
-    with servers(request.param, save=True) as quorum:
-        yield quorum
-
-
-@pytest.fixture
-async def client(server: LocalRedisServers) -> AsyncIterator[LeaseTestClient]:
-    """A lease client connected to the server."""
-    async with lease_client(server.urls[0]) as one:
-        yield one
 
 
 async def take(

@@ -5,7 +5,7 @@ import contextlib
 import json
 import re
 import socket
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 
 import pytest
 
@@ -31,7 +31,6 @@ from tests.faults.proxy import Proxy
 from tests.integration.instances_on_servers import (
     CONFIGURATION,
     NS_PER_MS,
-    PROGRAMS,
     TIMEOUT_NS,
     LeaseTestClient,
     admin,
@@ -44,20 +43,6 @@ from tests.support.polling import WAIT_TIMEOUT_S, eventually
 TIMEOUT_MS = 200
 MAX_OVERRUN_MS = 1000
 """How long a loaded machine may suspend the test."""
-
-
-@pytest.fixture(params=PROGRAMS)
-def server(request: pytest.FixtureRequest) -> Iterator[LocalRedisServers]:
-    """One server of each kind."""
-    with servers(request.param) as quorum:
-        yield quorum
-
-
-@pytest.fixture
-async def client(server: LocalRedisServers) -> AsyncIterator[LeaseTestClient]:
-    """A lease client connected to the server."""
-    async with lease_client(server.urls[0]) as one:
-        yield one
 
 
 async def no_reply_problem(client: LeaseTestClient, *, times_out: bool = True) -> RedisProblem:

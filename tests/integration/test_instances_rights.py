@@ -2,37 +2,24 @@
 
 import pytest
 
-from leader.doctor.probe import MissingAclPermissions, RedisProbe, find_missing_permissions
+from leader.doctor.probe import RedisProbe
 from leader.election.rules.calls import LeaseVerdict, ObserveLease
-from leader.redis_client.connection import RedisConnection
-from leader.redis_client.endpoint import RedisCredentials, RedisEndpoint
+from leader.redis_client.endpoint import RedisCredentials
 from leader.redis_client.error_replies import MINIMAL_ACL, RedisProblemKind
 from leader.redis_client.keyspace import ClusterRedisKeyspace
 from leader.redis_client.problems import RedisRefusalError
-from leader.redis_client.resolver import CachingDnsResolver
 from tests.integration.instances_on_servers import (
     CONFIGURATION,
     PROGRAMS,
     TIMEOUT_NS,
     admin,
     lease_client,
+    missing_permissions,
     servers,
 )
 
 PASSWORD = "pw"
 REVOKED = ("-hset", "-time", "-publish", "resetkeys", "resetchannels")
-
-
-async def missing_permissions(url: str) -> MissingAclPermissions:
-    """Return the permissions that the user `agent` lacks on the server."""
-    connection = RedisConnection(
-        RedisEndpoint.from_url(url, RedisCredentials("agent", PASSWORD)), CachingDnsResolver("", 0), 1.0
-    )
-    await connection.open()
-    try:
-        return await find_missing_permissions(connection, ClusterRedisKeyspace("prod", "a", 0), ["default"])
-    finally:
-        connection.abort()
 
 
 @pytest.mark.parametrize("program", PROGRAMS)
@@ -42,12 +29,12 @@ async def test_suggested_acl_rules_are_exactly_the_missing_ones(program: str) ->
         quorum.execute(
             0, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *MINIMAL_ACL.format(cluster="prod").split()
         )
-        assert not await missing_permissions(quorum.urls[0])
+        assert not await missing_permissions(quorum.urls[0], PASSWORD, "prod")
         quorum.execute(0, "ACL", "SETUSER", "agent", *REVOKED)
-        found = await missing_permissions(quorum.urls[0])
+        found = await missing_permissions(quorum.urls[0], PASSWORD, "prod")
         assert found.rules == "~leader:prod:* &leader:prod:* +time +hset +publish"
         quorum.execute(0, "ACL", "SETUSER", "agent", *found.rules.split())
-        assert not await missing_permissions(quorum.urls[0])
+        assert not await missing_permissions(quorum.urls[0], PASSWORD, "prod")
         assert quorum.execute(0, "DBSIZE") == b":0\r\n"
 
 
@@ -79,4 +66,4 @@ async def test_acl_without_history_or_inventory_keys_is_reported(program, allowe
     with servers(program) as quorum:
         rules = *MINIMAL_ACL.format(cluster="prod").split(), "resetkeys", f"~leader:prod:{allowed}"
         quorum.execute(0, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *rules)
-        assert (await missing_permissions(quorum.urls[0])).rules == "~leader:prod:*"
+        assert (await missing_permissions(quorum.urls[0], PASSWORD, "prod")).rules == "~leader:prod:*"

@@ -1,7 +1,6 @@
 """Under client floods, `is-leader` stays correct and fast, and the leader keeps its term."""
 
 import json
-import os
 import resource
 import signal
 import socket
@@ -12,11 +11,13 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from pathlib import Path
 
+import psutil
 import pytest
 
 from leader.base.clock import now_ns
 from leader.demo.local_servers import LocalRedisServers
-from tests.support.agents import Node, Settings, quorum_of, term_of
+from tests.benchmarks.meter import cpu_ns, memory
+from tests.support.agents import Node, Settings, term_of
 from tests.support.lone import standalone_node
 from tests.support.polling import NS_PER_S, until
 from tests.support.ports import fetch, free_port
@@ -57,13 +58,6 @@ while True:
         except OSError:
             pass
 """
-
-
-@pytest.fixture(scope="module")
-def quorum() -> Iterator[LocalRedisServers]:
-    """Run servers for one node at a time."""
-    with quorum_of(3) as servers:
-        yield servers
 
 
 PORT = free_port()
@@ -110,16 +104,9 @@ def raised_file_limit(count: int) -> Iterator[int]:
         resource.setrlimit(resource.RLIMIT_NOFILE, (before, most))
 
 
-def resident_mb(node: Node) -> float:
-    """Return the agent's resident memory in megabytes."""
-    words = Path(f"/proc/{node.pid}/status").read_text().partition("VmRSS:")[2].split()
-    return int(words[0]) / 1000
-
-
-def open_file_limits(pid: int) -> tuple[int, int]:
-    """Return a process's soft and hard limit of open files."""
-    words = Path(f"/proc/{pid}/limits").read_text().partition("Max open files")[2].split()
-    return int(words[0]), int(words[1])
+def set_file_limits(node: Node, soft: int, hard: int) -> None:
+    """Set the open file limits of the node's future processes."""
+    node.command_prefix = ("/bin/sh", "-c", f'ulimit -Sn {soft}; ulimit -Hn {hard}; exec "$@"', "sh")
 
 
 def assert_responsive(node: Node, term: int, for_s: float) -> None:
@@ -129,12 +116,12 @@ def assert_responsive(node: Node, term: int, for_s: float) -> None:
     """
     end = now_ns() + int(for_s * NS_PER_S)
     while now_ns() < end:
-        worked_s = cpu_s(node)
+        worked_ns = cpu_ns(node.pid)
         ended = node.run("is-leader", "--timeout", "20s")
         assert (ended.code, ended.stderr) == (0, ""), f"{ended}; the agent's log:\n{node.log()}"
-        assert cpu_s(node) - worked_s < 1
+        assert cpu_ns(node.pid) - worked_ns < NS_PER_S
     assert term_of(node) == term
-    assert resident_mb(node) < MAX_MB
+    assert memory(node.pid).rss < MAX_MB
     assert "Traceback" not in node.log()
 
 
@@ -147,7 +134,7 @@ def test_is_leader_works_with_ten_thousand_idle_socket_connections(
     term = term_of(leader)
     with raised_file_limit(MANY) as many, client_flood("idle", leader.socket, many):
         assert_responsive(leader, term, 2)
-        figures(f"{many} idle connections: {resident_mb(leader):.0f} MB")
+        figures(f"{many} idle connections: {memory(leader.pid).rss:.0f} MB")
     assert_responsive(leader, term, 0.1)
 
 
@@ -174,18 +161,16 @@ def test_request_flood_by_unprivileged_user_does_not_delay_others(leader: Node, 
     assert len(leader.log().splitlines()) < before + 60
 
 
-def test_agent_raises_its_open_file_limit_but_hooks_keep_the_original(
-    quorum: LocalRedisServers, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_agent_raises_its_open_file_limit_but_hooks_keep_the_original(quorum: LocalRedisServers) -> None:
     """The soft limit is raised to the hard limit, also after a reload."""
     with standalone_node(Settings(quorum.urls, lease="1s")) as node:
         node.environment["LEADER_CLUSTER"] = "hooks"
         told = node.directory / "told"
         hook = f'[elections.default]\non_gained = ["ulimit -Sn > {told}; ulimit -Hn >> {told}"]'
         node.configure(replace(node.settings, more=hook))
-        set_file_limits(monkeypatch, node, 300, 4000)
+        set_file_limits(node, 300, 4000)
         node.start()
-        assert open_file_limits(node.pid) == (4000, 4000)
+        assert resource.prlimit(node.pid, resource.RLIMIT_NOFILE) == (4000, 4000)
         until(
             lambda: told.exists() and told.read_text().split() == ["300", "4000"],
             "the hook has written its limits",
@@ -193,24 +178,16 @@ def test_agent_raises_its_open_file_limit_but_hooks_keep_the_original(
         node.signal(signal.SIGHUP)
         until(lambda: "agent re-executes" in node.log(), "the agent reloads")
         until(node.leads, "the node leads again")
-        assert open_file_limits(node.pid) == (4000, 4000)
+        assert resource.prlimit(node.pid, resource.RLIMIT_NOFILE) == (4000, 4000)
 
 
-def set_file_limits(monkeypatch: pytest.MonkeyPatch, node: Node, soft: int, hard: int) -> None:
-    """Set the open file limits of the node's future processes."""
-    shell = ["/bin/sh", "-c", f'ulimit -Sn {soft}; ulimit -Hn {hard}; exec "$@"', "sh"]
-    monkeypatch.setattr(node, "command", lambda *words: [*shell, *Node.command(node, *words)])
-
-
-def test_low_open_file_limit_reserves_descriptors_for_redis(
-    quorum: LocalRedisServers, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_low_open_file_limit_reserves_descriptors_for_redis(quorum: LocalRedisServers) -> None:
     """With a limit of 256 and a thousand clients, the agent can still reconnect to a server."""
     with single_leader(quorum) as node:
         node.stop()
-        set_file_limits(monkeypatch, node, 256, 256)
+        set_file_limits(node, 256, 256)
         node.start()
-        monkeypatch.undo()
+        node.command_prefix = ()
         until(node.leads, f"{node} leads")
         term = term_of(node)
         with client_flood("idle", node.socket, 1000):
@@ -226,25 +203,14 @@ def test_descriptor_exhaustion_causes_no_busy_loop(quorum: LocalRedisServers) ->
         for _ in range(50):
             client = stack.enter_context(socket.socket(socket.AF_UNIX))
             client.connect(str(node.socket))
-        until(lambda: descriptors(node) >= 50, "all connections are accepted")
-        limit, own = resource.RLIMIT_NOFILE, open_file_limits(node.pid)
-        resource.prlimit(node.pid, limit, (descriptors(node), own[1]))
-        used = cpu_s(node)
+        until(lambda: psutil.Process(node.pid).num_fds() >= 50, "all connections are accepted")
+        limit, own = resource.RLIMIT_NOFILE, resource.prlimit(node.pid, resource.RLIMIT_NOFILE)
+        resource.prlimit(node.pid, limit, (psutil.Process(node.pid).num_fds(), own[1]))
+        used_ns = cpu_ns(node.pid)
         term = term_of(node)
         for _ in range(20):
             client = stack.enter_context(socket.socket(socket.AF_UNIX))
             client.connect(str(node.socket))
         assert_responsive(node, term, 2)
-        assert cpu_s(node) - used < 1
+        assert cpu_ns(node.pid) - used_ns < NS_PER_S
         resource.prlimit(node.pid, limit, own)
-
-
-def descriptors(node: Node) -> int:
-    """Return the number of the agent's open files."""
-    return sum(1 for _ in Path(f"/proc/{node.pid}/fd").iterdir())
-
-
-def cpu_s(node: Node) -> float:
-    """Return the agent's CPU time in seconds."""
-    fields = Path(f"/proc/{node.pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")

@@ -1,7 +1,5 @@
 """The pages of shared records and their stamps, on each kind of real server."""
 
-from collections.abc import AsyncIterator, Iterator
-
 import pytest
 
 from leader.demo.local_servers import LocalRedisServers
@@ -11,21 +9,13 @@ from leader.records.redis_calls import call_records, read_record_stamps
 from leader.redis_client.client import RedisServerClient
 from leader.redis_client.connection import MAX_REPLY_BYTES
 from leader.redis_client.problems import RedisNoReplyError
-from tests.integration.instances_on_servers import PROGRAMS, admin, lease_client, servers
-
-
-@pytest.fixture(params=PROGRAMS)
-def server(request: pytest.FixtureRequest) -> Iterator[LocalRedisServers]:
-    """One server of each kind."""
-    with servers(request.param) as quorum:
-        yield quorum
+from tests.integration.instances_on_servers import LeaseTestClient, admin
 
 
 @pytest.fixture
-async def instance(server: LocalRedisServers) -> AsyncIterator[RedisServerClient]:
+def instance(client: LeaseTestClient) -> RedisServerClient:
     """An agent's client."""
-    async with lease_client(server.urls[0]) as client:
-        yield client.instance
+    return client.instance
 
 
 def store_stamps(server: LocalRedisServers, count: int) -> dict[str, str]:

@@ -10,6 +10,7 @@ from pathlib import Path
 from leader.base.process_group import KillOnExitProcessGroup
 from tests.support.agents import short_directory
 from tests.support.polling import until
+from tests.support.processes import run
 from tests.support.requirements import SYSTEM_PROGRAMS
 
 USER = "postgres"
@@ -25,16 +26,10 @@ class Postgres:
 
     def ask(self, *words: str) -> str:
         """Run `psql` with these arguments, and return its output."""
-        done = subprocess.run(
-            ["psql", "-XqAt", "-v", "ON_ERROR_STOP=1", *words],
-            env=self.environment | {"PATH": os.environ["PATH"]},
-            capture_output=True,
-            text=True,
-            check=False,
-            timeout=30,
-        )
-        assert done.returncode == 0, done.stderr
-        return done.stdout.strip()
+        command = ["psql", "-XqAt", "-v", "ON_ERROR_STOP=1", *words]
+        done = run(command, self.environment | {"PATH": os.environ["PATH"]})
+        assert done.code == 0, done.stderr
+        return done.output.strip()
 
     def with_database(self, name: str) -> "Postgres":
         """Create a database on this server, and return a handle for it."""
