@@ -62,8 +62,8 @@ def test_usage_within_limits_reports_no_problem() -> None:
 )
 def test_unreadable_value_with_a_limit_is_reported(limits: HealthCheckConfig, message: str) -> None:
     """It is unknown whether the value is within the limit."""
-    (message,) = vitals.check_limits(limits, UNREADABLE_SAMPLE)
-    assert message.startswith(message)
+    (reported,) = vitals.check_limits(limits, UNREADABLE_SAMPLE)
+    assert reported.startswith(message)
 
 
 def test_unreadable_value_without_a_limit_is_not_reported() -> None:
