@@ -9,9 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.timeouts import STABLE_LEASE
 from tests.examples.running import started
-from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
+from tests.support.agents import Cluster, Node
 from tests.support.examples import example
 from tests.support.polling import until
 
@@ -72,30 +71,20 @@ class Queue:
         return subprocess.run(command, check=False).returncode == OVERLAP
 
 
-@pytest.fixture(scope="module")
-def cluster() -> Iterator[Cluster]:
-    """Run two nodes."""
-    with quorum_of() as quorum, short_directory() as directory:
-        with Cluster(directory, Settings(quorum.urls, STABLE_LEASE), "ab", quorum) as cluster:
-            yield cluster
-
-
 @pytest.fixture
-def queue(cluster: Cluster, tmp_path: Path) -> Iterator[Queue]:
+def queue(agents: Cluster, tmp_path: Path) -> Iterator[Queue]:
     """Return a queue for which each node runs the example under `leader run --forever`."""
     (tmp_path / "queue/new").mkdir(parents=True)
     (tmp_path / "handler").write_text(HANDLER)
     (tmp_path / "handler").chmod(0o755)
-    queue, said = Queue(tmp_path, cluster), tmp_path / "said"
+    queue, said = Queue(tmp_path, agents), tmp_path / "said"
     witness = ["flock", "--nonblock", "--conflict-exit-code", str(OVERLAP), str(queue.lock)]
     consumer = [str(CONSUMER), str(tmp_path / "queue"), str(tmp_path / "handler")]
     command = ["leader", "run", "--forever", "--", *witness, *consumer]
     settings = {"HANDLER_LOG": str(tmp_path / "handler.log"), "PAUSE": "0.05"}
-    cluster.settle()
+    agents.settle()
     with ExitStack() as stack:
-        runs = [
-            stack.enter_context(started(node, command, settings, said)) for node in cluster.nodes.values()
-        ]
+        runs = [stack.enter_context(started(node, command, settings, said)) for node in agents.nodes.values()]
         yield queue
         assert [run.poll() for run in runs] == [None, None], said.read_text()
 

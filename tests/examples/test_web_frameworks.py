@@ -4,22 +4,17 @@ import os
 import sqlite3
 import subprocess
 import sys
-from collections.abc import Iterator
-from contextlib import AbstractContextManager, ExitStack, closing
+from contextlib import AbstractContextManager, closing
 from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 
-from tests.e2e.timeouts import STABLE_LEASE
 from tests.support.agents import (
     PROJECT,
     Cluster,
     Node,
     ProcessResult,
-    Settings,
-    quorum_of,
-    short_directory,
     term_of,
 )
 from tests.support.examples import EXAMPLES, example
@@ -65,14 +60,6 @@ class Framework:
         return ProcessResult(process.returncode, output, complaint)
 
 
-@pytest.fixture(scope="module")
-def cluster() -> Iterator[Cluster]:
-    """Run two nodes whose lease survives a stall."""
-    with ExitStack() as stack:
-        quorum, directory = stack.enter_context(quorum_of()), stack.enter_context(short_directory())
-        yield stack.enter_context(Cluster(directory, Settings(quorum.urls, STABLE_LEASE), "ab", quorum))
-
-
 def django(directory: Path) -> Framework:
     """Set up the Django project with its own database."""
     place = {"DJANGO_SETTINGS_MODULE": "settings", "DATABASE": str(directory / "db")}
@@ -100,10 +87,10 @@ def framework(request: pytest.FixtureRequest, frameworks: dict[str, Framework]) 
     return frameworks[request.param]
 
 
-def test_command_runs_on_leader_and_is_silent_on_follower(cluster: Cluster, framework: Framework) -> None:
+def test_command_runs_on_leader_and_is_silent_on_follower(agents: Cluster, framework: Framework) -> None:
     """Cron would mail any output. If the agent is unreachable, it prints one line and exits with 3."""
-    leader = cluster.settle()
-    (other,) = cluster.others(leader)
+    leader = agents.settle()
+    (other,) = agents.others(leader)
     ended = framework.run(leader, "daily", "weekly")
     assert (ended.code, ended.stderr) == (0, "")
     assert [line.split()[0] for line in ended.output.splitlines()] == [leader.name, leader.name]
@@ -115,12 +102,12 @@ def test_command_runs_on_leader_and_is_silent_on_follower(cluster: Cluster, fram
     assert ended.stderr.count("\n") == 1
 
 
-def test_command_stops_between_reports_on_handover(cluster: Cluster, framework: Framework) -> None:
+def test_command_stops_between_reports_on_handover(agents: Cluster, framework: Framework) -> None:
     """The hand-over waits for it. It exits with 75 and gives the reason.
 
     The test reads the pipe slowly, so that the command cannot finish all reports first.
     """
-    leader = cluster.settle()
+    leader = agents.settle()
     with framework.start(leader, *(f"n{number}" for number in range(10_000))) as process:
         assert process.stdout is not None
         assert process.stdout.readline()
@@ -135,10 +122,10 @@ def test_command_stops_between_reports_on_handover(cluster: Cluster, framework: 
 
 
 def test_django_report_is_not_overwritten_by_stale_leader(
-    cluster: Cluster, frameworks: dict[str, Framework]
+    agents: Cluster, frameworks: dict[str, Framework]
 ) -> None:
     """The row stores the term that wrote it. The command exits with 75 and changes nothing."""
-    leader, framework = cluster.settle(), frameworks["django"]
+    leader, framework = agents.settle(), frameworks["django"]
     # No other test may use this report: the database is shared, and the row gets a future term.
     assert framework.run(leader, "yearly").code == 0
     with closing(sqlite3.connect(framework.environment["DATABASE"])) as database:

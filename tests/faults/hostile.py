@@ -21,7 +21,6 @@ from tests.fuzz.replies import packed
 CHUNK = 65_536
 FIRST_CALL, CALL_LENGTH, BEFORE_ARGUMENTS = 9, 8, 3
 HEARTBEAT_KEYS = 3
-POLITENESS = 0.2
 EVIL = "\x1b[2J\x1b]0;owned\x07evil\n"
 
 REGISTRY = {

@@ -3,8 +3,6 @@
 import json
 import os
 import re
-from collections.abc import Iterator
-from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 
@@ -19,12 +17,13 @@ from leader.membership.entry import NodeRegistryEntry, encode
 from leader.redis_client.error_replies import MINIMAL_ACL
 from tests.e2e.terminal import on_terminal
 from tests.support.agents import CLUSTER, HEARTBEAT_S, Cluster, Node, Settings, quorum_of, short_directory
+from tests.support.lone import standalone_node
 from tests.support.polling import until
 
 AHEAD_MS = 3_600_000
 NOBODY = 65_534
 pytestmark = pytest.mark.xdist_group("doctor")
-WELL, WRONG, BROKEN = 0, 1, 78
+BROKEN = 78
 LEASE = "3s"
 HOST_FINDINGS = ("host-", "configuration-note", "instance-slow", "agent-frozen")
 """Prefixes of findings that a busy or unusual test machine can cause in any test."""
@@ -50,13 +49,6 @@ def findings_by_code(output: str) -> Findings:
     return found
 
 
-@contextmanager
-def lone_node(settings: Settings) -> Iterator[Node]:
-    """Yield a node whose agent is not running."""
-    with short_directory() as directory:
-        yield Cluster(directory, settings, "a").nodes["a"]
-
-
 def test_healthy_cluster_has_no_findings_and_lists_the_checks() -> None:
     """Two agents run on three servers."""
     with quorum_of() as quorum, short_directory() as directory:
@@ -73,7 +65,7 @@ def test_healthy_cluster_has_no_findings_and_lists_the_checks() -> None:
 
 def test_doctor_shows_progress_on_a_terminal() -> None:
     """It observes the cluster for a little over one heartbeat, and prints the findings afterwards."""
-    with quorum_of(1) as quorum, lone_node(Settings(quorum.urls, LEASE)) as node:
+    with quorum_of(1) as quorum, standalone_node(Settings(quorum.urls, LEASE)) as node:
         with on_terminal(
             node.command("doctor", "--config", str(node.config)), node.base_environment()
         ) as terminal:
@@ -83,7 +75,7 @@ def test_doctor_shows_progress_on_a_terminal() -> None:
 
 def test_doctor_writes_no_keys_and_works_without_an_agent() -> None:
     """The missing agent is reported with a remedy."""
-    with quorum_of() as quorum, lone_node(Settings(quorum.urls, "1s")) as node:
+    with quorum_of() as quorum, standalone_node(Settings(quorum.urls, "1s")) as node:
         found = run_doctor(node)
         assert found.keys() == {"agent-absent"}
         assert "start" in found["agent-absent"][0]["remedy"]
@@ -108,7 +100,7 @@ def test_each_server_fault_is_reported_with_a_working_remedy() -> None:
         quorum.kill(7)
         # During its first synchronization, the replica could report that it is loading instead.
         until(lambda: b"link_status:up" in quorum.execute(2, "INFO", "replication"), "the replica is ready")
-        with lone_node(Settings(urls, "1s")) as node:
+        with standalone_node(Settings(urls, "1s")) as node:
             found = run_doctor(node)
             assert found.keys() - {"agent-absent"} == {
                 "instance-duplicate",
@@ -142,7 +134,7 @@ def test_failed_authentication_is_reported_with_its_cause(rules: tuple[str, ...]
         for index in range(3):
             quorum.execute(index, "ACL", "SETUSER", "agent", "on", ">pw", "allkeys", "allchannels", "+@all")
         quorum.execute(1, "ACL", "SETUSER", "agent", *rules)
-        with lone_node(Settings(urls, "1s")) as node:
+        with standalone_node(Settings(urls, "1s")) as node:
             found = run_doctor(node)
         assert found.keys() == {"agent-absent", "instance-wrong-password"}
         assert said in found["instance-wrong-password"][0]["what"]
@@ -174,7 +166,7 @@ def apply_remedies(quorum: LocalRedisServers, found: Findings) -> None:
 
 def test_differences_between_registered_nodes_are_reported() -> None:
     """The nodes differ in elections, servers, version, connectivity, pause and liveness."""
-    with quorum_of(transport="tcp") as quorum, lone_node(Settings(quorum.urls, LEASE)) as node:
+    with quorum_of(transport="tcp") as quorum, standalone_node(Settings(quorum.urls, LEASE)) as node:
         known = "{}:{}/0".format(*quorum.urls[0].removeprefix("redis://").removesuffix("/0").split(":"))
         sound = NodeRegistryEntry(
             "x", __version__, 1, 0, "1", contends=True, sees_majority=True, priorities={"default": 1}
@@ -288,7 +280,7 @@ def offset_heartbeats(quorum: LocalRedisServers, clone: Node) -> None:
 
 def test_invalid_configuration_exits_78_and_other_checks_still_run() -> None:
     """The agent and the crontab are checked too."""
-    with lone_node(Settings(["nonsense"])) as node:
+    with standalone_node(Settings(["nonsense"])) as node:
         crontab = node.directory / "crontab"
         crontab.write_text("* * * * * leader is-leader && date +%s\n")
         asked = node.run("doctor", "--config", str(node.config), "--crontab", str(crontab))
@@ -316,7 +308,7 @@ def test_unreadable_configuration_names_the_users_who_may_read_it(tmp_path: Path
 
 def test_file_argument_without_crontab_option_is_refused() -> None:
     """A file that is named by mistake is not silently ignored."""
-    with lone_node(Settings(["redis://127.0.0.1:1"])) as node:
+    with standalone_node(Settings(["redis://127.0.0.1:1"])) as node:
         asked = node.run("doctor", "/etc/crontab")
         assert asked.code == 2
         assert "--crontab" in asked.stderr

@@ -96,7 +96,6 @@ class Agent:
         self._rate, self._offset = setup.clock.rate, setup.clock.offset
         self.frozen = False
         self.dead = False
-        self.died_at = 0
         self.allowed = True
         self.fit = True
         self.electors: dict[str, Elector] = {}
@@ -178,7 +177,7 @@ class Agent:
         """Exit immediately; queued requests may or may not be sent."""
         if self._outbox and self.setup.habits.sends_at_death():
             self._flush()
-        self.dead, self.died_at = True, self._time.now
+        self.dead = True
         if self._steps is not None and not self._steps.cr_running:
             self._steps.close()
         self.work.die()

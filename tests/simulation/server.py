@@ -12,7 +12,6 @@ from tests.simulation.timeline import WALL_MS
 
 MAX_SNAPSHOTS = 6
 IMPLAUSIBLE_TERM = MAX_TERM - 1
-CLOCK_JUMP_THRESHOLD_MS = 3000
 LONG_AGO_NS = 2**62
 
 
@@ -32,8 +31,6 @@ class Server:
         """Number of times that it lost run records."""
         self.lost_at = -LONG_AGO_NS
         """Time of the last loss of run records."""
-        self.jumped_at = -LONG_AGO_NS
-        """Time of the last wall clock step of more than a few seconds, which invalidates record ages."""
         self.on_ticks: Callable[[Server, InFlightRequest, ScriptResult], None] | None = None
         """Called after each script call that concerns job runs."""
         self._wall_ms = wall_ms
@@ -173,6 +170,4 @@ class Server:
     def step_wall(self, step_ms: int) -> None:
         """Step the wall clock forward or back."""
         self._wall_ms = max(1, self._wall_ms + step_ms)
-        if abs(step_ms) > CLOCK_JUMP_THRESHOLD_MS:
-            self.jumped_at = self.time.now
         self.time.tell(f"the wall clock of {self.name} is set by {step_ms} ms")

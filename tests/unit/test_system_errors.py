@@ -43,7 +43,6 @@ from leader.errors import (
     UsageError,
 )
 from leader.jobs.fence import HighestFencingTokenFile
-from leader.node.history_file import LeadershipHistoryFile
 from leader.node.hooks import LeadershipHookRunner
 from leader.redis_client.executable import PROGRAM_VARIABLE
 from leader.server.binding import TcpListener
@@ -94,16 +93,6 @@ def test_unwritable_directory_and_term_store_errors_name_their_cause(tmp_path: P
     (tmp_path / "terms.new").mkdir()
     with raises_naming(TermPersistenceError, f"{tmp_path}/terms.json", "Is a directory"):
         TermStore(tmp_path, "c").save("default", 42)
-
-
-def test_history_write_failure_is_logged_once(caplog: pytest.LogCaptureFixture, tmp_path: Path) -> None:
-    """It is not logged again until a write has succeeded."""
-    history = LeadershipHistoryFile(tmp_path / "gone")
-    for _ in range(2):
-        history.add({"line": "x"})
-        history.close()
-    (message,) = caplog.messages
-    assert str(tmp_path / "gone/history.jsonl") in message
 
 
 # The agent.

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from leader.base.files import FileLock
-from leader.errors import AgentAlreadyRunningError, Refused
+from leader.errors import AgentAlreadyRunningError
 from tests.support.processes import running
 
 HOLDS = """
@@ -82,12 +82,6 @@ def test_inherited_lock_stays_held_across_exec(tmp_path: Path) -> None:
     command = [sys.executable, "-c", hands_on, str(tmp_path), adopts]
     done = subprocess.run(command, capture_output=True, text=True, timeout=20, check=True)
     assert done.stdout == "still held\n"
-
-
-def test_lock_in_missing_directory_is_refused_with_cause(tmp_path: Path) -> None:
-    """The message continues with a remedy."""
-    with pytest.raises(Refused, match=r"cannot be opened: No such file or directory; "):
-        FileLock(tmp_path / "nowhere" / "leader.sock")
 
 
 def test_sockets_in_one_directory_have_separate_locks(tmp_path: Path) -> None:

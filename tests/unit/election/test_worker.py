@@ -3,6 +3,7 @@
 import asyncio
 from collections import Counter
 from collections.abc import Sequence
+from dataclasses import replace
 
 import pytest
 
@@ -82,6 +83,22 @@ class FakeRegistrySource:
         return ()
 
 
+def worker_context(
+    events: list[ElectorEvent], workers: dict[str, RedisElectionWorker]
+) -> RedisElectionWorkerContext:
+    """Build the context that the workers of one node share."""
+    return RedisElectionWorkerContext(
+        feed=lambda fed: events.extend(event for _, event in fed),
+        registration=lambda: "here I am",
+        on_reply=lambda _worker: None,
+        on_registry=lambda _name, _found: None,
+        registry=FakeRegistrySource(),
+        rotation=NodeRegistryReadRotation(workers, HOUR_NS),
+        event_bus=AgentEventBus("a"),
+        lease_ns=10,
+    )
+
+
 async def test_registry_read_falls_back_to_next_server_on_failure(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
@@ -89,14 +106,10 @@ async def test_registry_read_falls_back_to_next_server_on_failure(
     workers: dict[str, RedisElectionWorker] = {}
     learned: list[str] = []
     registry = FakeRegistrySource(readable="b")
-    context = RedisElectionWorkerContext(
-        feed=lambda _events: None,
-        registration=lambda: "here I am",
-        on_reply=lambda _worker: None,
+    context = replace(
+        worker_context([], workers),
         on_registry=lambda name, _found: learned.append(name),
         registry=registry,
-        rotation=NodeRegistryReadRotation(workers, HOUR_NS),
-        event_bus=AgentEventBus("a"),
         lease_ns=3 * HOUR_NS,
     )
     workers |= {
@@ -117,22 +130,6 @@ async def test_registry_read_falls_back_to_next_server_on_failure(
     tried = registry.reads.total()
     warnings = [record for record in caplog.records if "the registry cannot be read" in record.getMessage()]
     assert len(warnings) == tried - 1
-
-
-def worker_context(
-    events: list[ElectorEvent], workers: dict[str, RedisElectionWorker]
-) -> RedisElectionWorkerContext:
-    """Build the context that the workers of one node share."""
-    return RedisElectionWorkerContext(
-        feed=lambda fed: events.extend(event for _, event in fed),
-        registration=lambda: "here I am",
-        on_reply=lambda _worker: None,
-        on_registry=lambda _name, _found: None,
-        registry=FakeRegistrySource(),
-        rotation=NodeRegistryReadRotation(workers, HOUR_NS),
-        event_bus=AgentEventBus("a"),
-        lease_ns=10,
-    )
 
 
 async def test_claim_and_release_requests_carry_no_registration() -> None:
