@@ -2,20 +2,14 @@
 
 import json
 import logging
-from collections.abc import AsyncIterator
-from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
 from leader.agent.agent import Agent
-from leader.agent.feature_wiring import make_agent
 from leader.agent.routes import make_router
-from leader.agent.runtime_files import AgentDirectories
 from leader.base.clock import wall_ms
-from leader.config.load import from_document
 from leader.model.job_history import JobHistory, JobHistoryEntry
-from leader.redis_client.factory import make_instances
 from leader.server.http import HttpRequest
 from leader.server.peers import PeerCredentials
 from leader.server.permissions import ApiPermissions
@@ -24,18 +18,6 @@ from tests.unit.api.fake_components import fake_router
 from tests.unit.api.fakes import FakeSource
 
 STRANGER = PeerCredentials(pid=7, uid=54321, gid=54321, groups=frozenset({54321}))
-
-
-@pytest.fixture
-async def agent(tmp_path: Path) -> AsyncIterator[Agent]:
-    """Return an agent with all its components."""
-    document = {"cluster": "prod", "quorum": {"instances": [f"unix://{tmp_path}/redis.sock"]}}
-    config = from_document(document, "leader.toml", node="a")
-    agent = make_agent(
-        config, AgentDirectories(tmp_path, tmp_path), tmp_path / "socket", make_instances(config)
-    )
-    yield agent
-    agent.driver.close()
 
 
 @pytest.fixture

@@ -2,19 +2,14 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
-from pathlib import Path
 
 import pytest
 
 from leader.agent import supervisor
 from leader.agent.agent import Agent
-from leader.agent.feature_wiring import make_agent
-from leader.agent.runtime_files import AgentDirectories
 from leader.agent.supervisor import FeatureScope, SupervisedFeature, restart_delay_s
-from leader.config.load import from_document
 from leader.election.rules.events import TimerFired
 from leader.model.cron_readiness import CronReadinessReport
-from leader.redis_client.factory import make_instances
 from leader.server.http import HttpRequest, HttpResponse, deferred
 from leader.server.router import Router
 from tests.support.polling import WAIT_TIMEOUT_S, eventually, throughout
@@ -83,18 +78,6 @@ async def example(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[ExampleFeatu
     yield example
     assert not task.done()
     task.cancel()
-
-
-@pytest.fixture
-async def agent(tmp_path: Path) -> AsyncIterator[Agent]:
-    """Return an agent that has not started, and so contacts no Redis server."""
-    document = {"cluster": "prod", "quorum": {"instances": [f"unix://{tmp_path}/redis.sock"]}}
-    config = from_document(document, "leader.toml", node="a")
-    agent = make_agent(
-        config, AgentDirectories(tmp_path, tmp_path), tmp_path / "socket", make_instances(config)
-    )
-    yield agent
-    agent.driver.close()
 
 
 def test_restart_delay_doubles_up_to_max() -> None:

@@ -6,15 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from leader.agent.feature_wiring import make_agent
-from leader.agent.runtime_files import AgentDirectories
 from leader.base import clock
-from leader.config.load import from_document
 from leader.job_history.service import JobManagementService
 from leader.model.gap import DEFAULT_GAP_MS
 from leader.model.runs import RunRecord, RunState
-from leader.redis_client.factory import make_instances
 from leader.server.peers import PeerCredentials
+from tests.unit.agent.offline_agent import offline_agent
 
 KEY = "backup", "default"
 
@@ -22,14 +19,8 @@ KEY = "backup", "default"
 @pytest.fixture
 async def service(tmp_path: Path) -> AsyncIterator[JobManagementService]:
     """Provide the service of an agent that keeps job output."""
-    quorum = {"instances": [f"unix://{tmp_path}/redis.sock"]}
-    document = {"cluster": "prod", "quorum": quorum, "jobs": {"keep_output": True}}
-    config = from_document(document, "leader.toml", node="a")
-    directories = AgentDirectories(tmp_path, tmp_path)
-    agent = make_agent(config, directories, tmp_path / "socket", make_instances(config))
-    yield agent.job_service
-    agent.features.close()
-    agent.driver.close()
+    with offline_agent(tmp_path, jobs={"keep_output": True}) as agent:
+        yield agent.job_service
 
 
 def record(service: JobManagementService, state: str, minutes_ago: int) -> RunRecord:

@@ -12,14 +12,11 @@ import pytest
 
 from leader.agent import supervisor
 from leader.agent.agent import Agent
-from leader.agent.feature_wiring import make_agent
-from leader.agent.runtime_files import AgentDirectories
 from leader.base import clock
 from leader.base.capacity import MAX_JOBS
 from leader.base.sanitize import MAX_NAME_LENGTH
 from leader.base.steps import run_at_once
 from leader.claims.runs import ReportRunOutcome
-from leader.config.load import from_document
 from leader.election.worker import RedisElectionWorker
 from leader.job_history import store as store_module
 from leader.job_history.records import HISTORY_SCHEMA
@@ -31,9 +28,9 @@ from leader.missed_runs.schedule_check import DRIFT_PERIOD_MS
 from leader.model.gap import DEFAULT_GAP_MS, MAX_GAP_MS
 from leader.model.inventory import CrontabInventory, GuardedCrontabLine, NodeCronSnapshot
 from leader.model.runs import MAX_STORED_RUNS, RunRecord, RunState
-from leader.redis_client.factory import make_instances
 from tests.support.inventories import CrontabTree
 from tests.support.polling import eventually
+from tests.unit.agent.offline_agent import offline_agent
 from tests.unit.problems.safeguard_examples import healthy_state
 
 JOBS = "never-due", "timer"
@@ -67,17 +64,12 @@ def reads(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeReads:
 @asynccontextmanager
 async def running_agent(directory: Path) -> AsyncIterator[Agent]:
     """Provide an agent that runs only the feature `job_history`, so that it knows no crontab."""
-    quorum = {"instances": [f"unix://{directory}/redis.sock"], "lease": "1s"}
-    config = from_document({"cluster": "prod", "quorum": quorum}, "leader.toml", node="a")
-    directories = AgentDirectories(directory, directory)
-    agent = make_agent(config, directories, directory / "socket", make_instances(config))
-    feature = asyncio.create_task(agent.features.job_history.run())
-    try:
-        yield agent
-    finally:
-        feature.cancel()
-        agent.features.close()
-        agent.driver.close()
+    with offline_agent(directory, lease="1s") as agent:
+        feature = asyncio.create_task(agent.features.job_history.run())
+        try:
+            yield agent
+        finally:
+            feature.cancel()
 
 
 def miss(job: str, ms_ago: int = 0, term: int = 0) -> ReportRunOutcome:
