@@ -7,11 +7,9 @@ import pytest
 
 from leader.catch_up.evidence import StartRecord
 from leader.catch_up.start_file import StartRecordFile
-from leader.claims.coordinator import JobCoordinator
 from leader.claims.run_cache import MAX_CACHED_RUNS
 from leader.claims.runs import RunOperationVerdict
 from leader.claims.tick_claim import JobClaimDecision
-from leader.job_history.store import JobHistoryStore
 from leader.model.gap import late_nonce_prefix
 from leader.model.runs import RunState
 from tests.support.fake_job_history import history_in_memory
@@ -21,12 +19,6 @@ from tests.unit.claims.claim_driver import HOLDER, NAMES, ClaimDriver, claim_req
 DELAY_MS = 7_200_000
 LATE = replace(claim_request(), nonce=f"{late_nonce_prefix(DELAY_MS)}mine", checked_term=HOLDER.term)
 KEY = LATE.job_key
-
-
-def make_coordinator(history: JobHistoryStore, **arguments) -> JobCoordinator:
-    """Build the coordinator of a leader whose servers grant every claim."""
-    workers = {name: coordinator.FakeJobWorker(name, answers=True) for name in NAMES}
-    return coordinator.make_coordinator(workers, history, **arguments)
 
 
 @pytest.mark.parametrize(("before_ms", "conflicts"), [(45_000, False), (44_999, True), (-86_400_000, True)])
@@ -79,7 +71,7 @@ async def test_late_call_that_would_overlap_leaves_the_miss_in_the_history() -> 
     history = history_in_memory()
     history.record(replace(other_run(before_ms=60_000), node="a"), 45_000)
     history.record_missed(KEY, LATE.tick_ms, "a")
-    jobs = make_coordinator(history)
+    jobs = coordinator.make_coordinator(history=history)
     jobs.call_listeners.append(lambda _request: pytest.fail("a late call is no evidence about cron"))
     assert (await jobs.claim(replace(LATE, overlaps=False))).decision is JobClaimDecision.OVERLAPS
     assert [run.state for run in history.get(KEY).runs] == ["missed", "running"]
@@ -89,7 +81,7 @@ async def test_start_is_on_disk_when_the_claim_is_granted(tmp_path: Path) -> Non
     """A job that is not in the file causes no write."""
     starts, request = StartRecordFile(tmp_path, "c"), coordinator.claim_request("report")
     starts.record = StartRecord({KEY: 0})
-    jobs = make_coordinator(history_in_memory(), saved_starts=starts)
+    jobs = coordinator.make_coordinator(saved_starts=starts)
     assert (await jobs.claim(coordinator.claim_request("other"))).decision is JobClaimDecision.YOURS
     assert StartRecordFile(tmp_path, "c").record == StartRecord()
     assert (await jobs.claim(request)).decision is JobClaimDecision.YOURS
@@ -101,6 +93,6 @@ async def test_start_that_cannot_be_saved_is_refused_and_recorded_as_interrupted
     history = history_in_memory()
     starts = StartRecordFile(tmp_path / "missing", "c")
     starts.record = StartRecord({KEY: 0})
-    jobs = make_coordinator(history, saved_starts=starts)
+    jobs = coordinator.make_coordinator(history=history, saved_starts=starts)
     assert (await jobs.claim(coordinator.claim_request("report"))).decision is JobClaimDecision.UNSAVED
     assert history.get(KEY).failure.state == RunState.INTERRUPTED

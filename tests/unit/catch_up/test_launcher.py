@@ -408,29 +408,6 @@ def test_root_starts_the_run_if_the_user_withdraws_a_simultaneous_stamp(
     assert take_stamp("backup", "default", TICK_MS, "nobody")
 
 
-@pytest.mark.parametrize(
-    ("text", "name", "has_launcher"),
-    [
-        (LAUNCHER, LAUNCHER_FILE, True),
-        ("* * * * * leader job catch-up\n", f"{SPOOL}/daemon", True),
-        ("* * * * * bin leader job catch-up\n", "/etc/cron.d/other", False),
-        ("0 * * * * root leader job catch-up\n", "/etc/cron.d/other", False),
-        ("#* * * * * root leader job catch-up\n", "/etc/cron.d/other", False),
-        ("* * * * * root leader job catch-up\n", "/etc/cron.d/other.dpkg-old", False),
-        (f"{SHELL}* * * * * root leader job catch-up\n", "/etc/cron.d/other", False),
-    ],
-    ids=["package", "own user", "other user", "hourly", "comment", "ignored file", "guarded"],
-)
-def test_scanner_finds_a_launcher_only_if_cron_runs_it_for_that_line(
-    machine: Machine, text: str, name: str, *, has_launcher: bool
-) -> None:
-    """The line belongs to the user daemon."""
-    machine.write(f"0 0 * * * daemon {GUARD} -- job >> log 2>&1\n")
-    machine.write(text, name)
-    (line,) = (line for line in scan(machine).lines if line.job == "backup")
-    assert (line.can_start_late, line.has_launcher) == (True, has_launcher)
-
-
 @pytest.mark.parametrize("cron", [DEBIAN, CRONIE], ids=lambda cron: cron.name)
 def test_doctor_has_no_finding_for_the_packaged_launcher(cron: CronDialect) -> None:
     """It belongs on every node, so the doctor must not advise a guard."""

@@ -88,16 +88,21 @@ LEADING_CLUSTER = SimpleNamespace(
 )
 
 
+def make_workers(*, answers: bool = True) -> dict[str, FakeJobWorker]:
+    """Build a worker for each server."""
+    return {name: FakeJobWorker(name, answers=answers) for name in NAMES}
+
+
 def make_coordinator(
-    workers: dict[str, FakeJobWorker],
+    workers: dict[str, FakeJobWorker] | None = None,
     history: JobHistoryStore | None = None,
     lease_ms: int = 10_000,
     saved_starts=NO_SAVED_STARTS,
 ) -> JobCoordinator:
-    """Build the coordinator of node `a`, which leads."""
+    """Build the coordinator of node `a`, which leads. By default, its servers grant every claim."""
     return JobCoordinator(
         node="a",
-        workers=workers,
+        workers=workers or make_workers(),
         voters=JointQuorum((NAMES,)),
         lease_ms=lease_ms,
         history=history or history_in_memory(),
@@ -154,7 +159,7 @@ async def test_run_with_pending_claim_is_not_reported_as_interrupted(
 
 async def test_run_that_connects_after_reporting_its_end_stays_done() -> None:
     """A run's connection and its end arrive on two connections, and may be read in either order."""
-    workers = {name: FakeJobWorker(name, answers=True) for name in NAMES}
+    workers = make_workers()
     jobs = make_coordinator(workers)
     coordinator_task = asyncio.create_task(jobs.run())
     run = RunRecord("report", "mine", RunState.RUNNING, "a", "default", 7, 0)
@@ -169,7 +174,7 @@ async def test_run_that_connects_after_reporting_its_end_stays_done() -> None:
 @pytest.mark.parametrize("veto", ["find_run", "disable_of", "start_within_gap", "overlapping_run"])
 async def test_job_whose_veto_raises_is_missed_and_other_jobs_start(veto: str, caplog) -> None:
     """No server receives a claim for that job, and the fault is logged once."""
-    workers, history = {name: FakeJobWorker(name, answers=True) for name in NAMES}, history_in_memory()
+    workers, history = make_workers(), history_in_memory()
     query = getattr(history, veto)
 
     def faulty_query(subject, argument):
@@ -189,7 +194,7 @@ async def test_job_whose_veto_raises_is_missed_and_other_jobs_start(veto: str, c
 
 async def test_failing_run_listener_does_not_affect_claim() -> None:
     """The listeners only serve the display."""
-    jobs = make_coordinator({name: FakeJobWorker(name, answers=True) for name in NAMES})
+    jobs = make_coordinator()
     jobs.runs.run_listeners.append(lambda _runs, _now: 1 // 0)
     async with asyncio.timeout(WAIT_TIMEOUT_S):
         claim = await jobs.claim(claim_request("report"))
@@ -199,7 +204,7 @@ async def test_failing_run_listener_does_not_affect_claim() -> None:
 async def test_upkeep_task_revives_connected_run_and_counts_its_result() -> None:
     """Neither the upkeep nor the display needs the coordinator's task."""
     history = history_in_memory()
-    jobs = make_coordinator({name: FakeJobWorker(name, answers=True) for name in NAMES}, history)
+    jobs = make_coordinator(history=history)
     heartbeats = RedisHeartbeatSchedule(0, HEARTBEAT_NS)
     upkeep = JobHistoryUpkeep(
         node="a", history=history, runs=jobs.runs, cluster=LEADING_CLUSTER, heartbeats=heartbeats
@@ -220,7 +225,7 @@ async def test_upkeep_task_revives_connected_run_and_counts_its_result() -> None
 
 async def test_reply_and_decision_do_not_touch_claims_of_other_jobs(monkeypatch: pytest.MonkeyPatch) -> None:
     """Otherwise the work would grow with the square of the calls that wait together."""
-    workers = {name: FakeJobWorker(name, answers=False) for name in NAMES}
+    workers = make_workers(answers=False)
     jobs = make_coordinator(workers, lease_ms=3_600_000)
     waiting = asyncio.create_task(jobs.claim(claim_request("waiting")))
     await eventually(lambda: all(worker.claims for worker in workers.values()))
@@ -243,7 +248,7 @@ async def test_reply_and_decision_do_not_touch_claims_of_other_jobs(monkeypatch:
 
 async def test_cancelled_claim_wakes_the_next_claim_of_its_job() -> None:
     """With this lease, the next claim would not wake by itself for minutes."""
-    workers = {name: FakeJobWorker(name, answers=False) for name in NAMES}
+    workers = make_workers(answers=False)
     jobs = make_coordinator(workers, lease_ms=3_600_000)
     request = replace(claim_request("report"), wait_ms=3_600_000)
     first, second = (asyncio.create_task(jobs.claim(replace(request, nonce=nonce))) for nonce in "12")

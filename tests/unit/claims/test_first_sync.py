@@ -10,7 +10,7 @@ from leader.job_history.store import JobHistoryStore
 from leader.model.job_status import JobDisableRecord
 from tests.support.fake_job_history import InMemoryRecords, no_crontabs
 from tests.support.polling import WAIT_TIMEOUT_S, eventually
-from tests.unit.claims.test_coordinator import NAMES, FakeJobWorker, claim_request, make_coordinator
+from tests.unit.claims.test_coordinator import claim_request, make_coordinator
 
 KEY = record_key(("report", "default"))
 DISABLED = JobDisableRecord(0, None, "maintenance", "root", "a")
@@ -29,7 +29,7 @@ class UnsyncedHistory(JobHistoryStore):
 async def test_job_starts_if_first_sync_lifts_its_disable_record() -> None:
     """The job was enabled while this agent was down."""
     history = UnsyncedHistory()
-    jobs = make_coordinator({name: FakeJobWorker(name, answers=True) for name in NAMES}, history)
+    jobs = make_coordinator(history=history)
     claim = asyncio.create_task(jobs.claim(replace(claim_request("report"), wait_ms=120_000)))
     await eventually(lambda: claim.done() or bool(jobs.pending_nonces()))
 
@@ -42,7 +42,7 @@ async def test_job_starts_if_first_sync_lifts_its_disable_record() -> None:
 
 async def test_job_is_skipped_as_disabled_if_wait_ends_before_first_sync() -> None:
     """A missed run would raise an alert about a job that is probably still disabled."""
-    jobs = make_coordinator({name: FakeJobWorker(name, answers=True) for name in NAMES}, UnsyncedHistory())
+    jobs = make_coordinator(history=UnsyncedHistory())
     async with asyncio.timeout(WAIT_TIMEOUT_S):
         claim = await jobs.claim(replace(claim_request("report"), wait_ms=50))
     assert claim.decision is JobClaimDecision.DISABLED

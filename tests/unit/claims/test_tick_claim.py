@@ -454,6 +454,16 @@ def test_interrupted_run_is_claimed_again_only_if_reruns_are_allowed() -> None:
         assert driver.claimer.decision is JobClaimDecision.TAKEN
 
 
+@pytest.mark.parametrize("state", [RunState.DONE, RunState.FAILED, RunState.STOPPED])
+def test_finished_run_is_not_rerun_after_its_node_has_died(state: RunState) -> None:
+    """The node's death did not interrupt it."""
+    driver = ClaimDriver(claim_request(reruns=True), leads=True)
+    driver.alive = frozenset("a")
+    driver.step()
+    assert driver.answer(NAMES, RunOperationVerdict.HOLDER, other_run(state)) == []
+    assert driver.claimer.decision is JobClaimDecision.TAKEN
+
+
 def test_call_with_reruns_waits_while_other_run_may_be_interrupted() -> None:
     """The call returns when that run has ended."""
     driver = ClaimDriver(claim_request(reruns=True), leads=False)

@@ -10,13 +10,15 @@ import pytest
 from tests.e2e.terminal import on_terminal
 from tests.support.polling import WAIT_TIMEOUT_S, until
 
-IGNORES_SIGTERM = """
-import signal
-from leader.base.clock import now_ns
-from leader.jobs.supervisor import ForegroundJobRunner
-from leader.base.clock import MILLISECOND_NS
+IMPORTS = """
+import os, signal
 from leader.api.lease_policy import NEVER_NS, JobStopPolicy
+from leader.base.clock import MILLISECOND_NS, now_ns
+from leader.jobs.processes import JobCommand, spawn
+from leader.jobs.supervisor import ForegroundJobRunner, SignalPipe
+"""
 
+IGNORES_SIGTERM = """
 margin_ns = 30_000 * MILLISECOND_NS
 judge = JobStopPolicy(now_ns(), NEVER_NS, grace_ns=margin_ns + 100 * MILLISECOND_NS, margin_ns=margin_ns)
 judge.ends_by_ns = now_ns() + 100 * MILLISECOND_NS
@@ -25,11 +27,6 @@ print(ended.status, ended.stop_reason)
 """
 
 BLOCKS_ALL_SIGNALS = """
-import signal
-from leader.base.clock import now_ns
-from leader.jobs.supervisor import ForegroundJobRunner
-from leader.api.lease_policy import NEVER_NS, JobStopPolicy
-
 signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
 judge = JobStopPolicy(now_ns(), NEVER_NS)
 print(ForegroundJobRunner("leader once", frozenset(), judge).run(["sh", "-c", "exit 3"], {}).exit_code)
@@ -38,7 +35,7 @@ print(ForegroundJobRunner("leader once", frozenset(), judge).run(["sh", "-c", "e
 
 def output_of(program: str) -> str:
     """Run a Python program and return its output."""
-    command = [sys.executable, "-c", program]
+    command = [sys.executable, "-c", IMPORTS + program]
     return subprocess.run(command, capture_output=True, text=True, check=True, timeout=WAIT_TIMEOUT_S).stdout
 
 
@@ -52,12 +49,21 @@ def test_command_exit_is_detected_with_all_signals_blocked() -> None:
     assert output_of(BLOCKS_ALL_SIGNALS) == "3\n"
 
 
-SIGNAL_BEFORE_START = """
-import os, signal
-from leader.base.clock import now_ns
-from leader.jobs.supervisor import ForegroundJobRunner, SignalPipe
-from leader.api.lease_policy import NEVER_NS, JobStopPolicy
+KILLS_SUPERVISOR = """
+runner = ForegroundJobRunner("leader once", frozenset(), JobStopPolicy(now_ns(), NEVER_NS))
+# The signal is forwarded only after the supervisor has reported the start.
+job = f"trap 'kill -KILL $PPID' USR1; kill -USR1 {os.getpid()}; while sleep 0.05 || true; do :; done 2>&-"
+ended = runner.run(["sh", "-c", job], {})
+print(ended.exit_code, ended.stop_reason, runner.has_survivors())
+"""
 
+
+def test_command_is_killed_when_its_supervisor_dies() -> None:
+    """Nothing would stop it at the end of the lease."""
+    assert output_of(KILLS_SUPERVISOR) == "137 its supervisor was killed False\n"
+
+
+SIGNAL_BEFORE_START = """
 runner = ForegroundJobRunner("leader once", frozenset(), JobStopPolicy(now_ns(), NEVER_NS))
 with SignalPipe({signal.SIGTERM}) as signals:
     os.kill(os.getpid(), signal.SIGTERM)
@@ -65,9 +71,6 @@ with SignalPipe({signal.SIGTERM}) as signals:
 """
 
 SIGNAL_BEFORE_EXEC = """
-import os, signal
-from leader.jobs.processes import JobCommand, spawn
-
 signal.signal(signal.SIGTERM, signal.SIG_IGN)  # as the supervisor does
 os.register_at_fork(after_in_child=lambda: os.kill(os.getpid(), signal.SIGTERM))
 print(os.waitpid(spawn(JobCommand("leader once", ("true",), {}, None), frozenset()), 0)[1])
@@ -85,11 +88,6 @@ def test_signal_between_fork_and_exec_ends_command() -> None:
 
 
 INTERACTIVE = """
-import os
-from leader.base.clock import now_ns
-from leader.jobs.supervisor import ForegroundJobRunner
-from leader.api.lease_policy import NEVER_NS, JobStopPolicy
-
 job = "echo started; read x <gate; echo resumed; read x <gate2; read x; echo got-$x"
 before = len(os.listdir("/proc/self/fd"))
 ForegroundJobRunner("leader once", frozenset(), JobStopPolicy(now_ns(), NEVER_NS)).run(["sh", "-c", job], {})
@@ -101,7 +99,7 @@ print("leaked", len(os.listdir("/proc/self/fd")) - before)
 @pytest.mark.parametrize("suspends_again", [False, True])
 def test_terminal_ownership_follows_shell_job_control(tmp_path, suspends_again):
     """After Ctrl-Z and `bg` the shell keeps the terminal; after `fg` the job can read from it again."""
-    (tmp_path / "job.py").write_text(INTERACTIVE)
+    (tmp_path / "job.py").write_text(IMPORTS + INTERACTIVE)
     for name in ("gate", "gate2"):
         os.mkfifo(tmp_path / name)
     with on_terminal(["/bin/bash", "--norc"], {"PATH": os.defpath, "HISTFILE": ""}) as terminal:

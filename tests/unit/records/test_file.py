@@ -48,3 +48,39 @@ async def test_change_while_loading_does_not_replace_the_saved_version(tmp_path:
     writer.cancel()
     loaded = ReplicatedRecordDiskCopy(path, list).load()
     assert list(filter(None, loaded)) == [record("key", 2), record("key", 3)]
+
+
+async def test_torn_last_line_is_no_damage_after_append_while_loading(tmp_path: Path) -> None:
+    """The append puts the torn line in the middle of the file, before the reader gets there."""
+    path = tmp_path / "records"
+    saved = [record(str(number)) for number in range(READ_CHUNK_BYTES // 10)]
+    path.write_text(as_lines(*saved) + "notes/torn 0001")
+    file = ReplicatedRecordDiskCopy(path, list)
+    loading = file.load()
+    assert next(loading) is None  # the first chunk has been read
+
+    writer = asyncio.create_task(file.run())
+    file.add(record("new"))
+    await file.flush()
+    writer.cancel()
+    assert path.read_text().endswith(as_lines(record("new")))
+
+    loaded = list(filter(None, loading))
+    assert file.problem == ""
+    assert loaded == saved
+
+
+async def test_write_error_is_reported_until_a_rewrite_saves_all_records(tmp_path: Path) -> None:
+    """The record of the failed write is not lost."""
+    path, records = tmp_path / "state/records", [record("first"), record("second")]
+    file = ReplicatedRecordDiskCopy(path, lambda: records)
+    assert list(file.load()) == []
+    writer = asyncio.create_task(file.run())
+    file.add(records[0])
+    await file.flush()
+    assert "cannot be saved" in file.problem
+    path.parent.mkdir()
+    file.add(records[1])
+    await file.flush()
+    writer.cancel()
+    assert (file.problem, path.read_text()) == ("", as_lines(*records))

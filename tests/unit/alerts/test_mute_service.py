@@ -1,0 +1,51 @@
+"""Setting and ending mutes."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from leader.alerts.mute_service import MuteService
+from leader.base.event_bus import AgentEventBus
+from leader.errors import Refused
+from leader.model.mutes import MAX_MUTED_JOBS
+from leader.model.schedule import HOUR_MS
+from leader.server.peers import PeerCredentials
+from tests.support.fake_job_history import InMemoryRecords
+
+ROOT = PeerCredentials(pid=7, uid=0, gid=0, groups=frozenset())
+
+
+class ConfirmingRecords(InMemoryRecords):
+    """Shared records whose servers confirm every change."""
+
+    async def sync_before_change(self):
+        pass
+
+    async def commit_change(self):
+        return ""
+
+
+@pytest.fixture
+def service():
+    """Return the service of a cluster without older agents."""
+    return MuteService(ConfirmingRecords(), AgentEventBus("a"), SimpleNamespace(nodes_without=lambda _: ()))
+
+
+@pytest.mark.parametrize(
+    ("job", "remaining"), [("backup", ["", "sync"]), ("", []), ("other", ["", "backup", "sync"])]
+)
+async def test_unmute_ends_the_mute_of_one_job_or_all_mutes(service, job, remaining):
+    """The empty name is that of the cluster."""
+    for muted in ("", "backup", "sync"):
+        await service.mute(muted, HOUR_MS, "upgrade", ROOT)
+    result = await service.unmute(job, ROOT)
+    assert [mute.job for mute in result.mutes] == remaining
+    assert result.changed == (job != "other")
+
+
+async def test_max_of_muted_jobs_refuses_only_a_further_job(service):
+    """A muted job can be extended, and the cluster can be muted."""
+    for job in (*(f"job-{number}" for number in range(MAX_MUTED_JOBS)), "job-0", ""):
+        await service.mute(job, HOUR_MS, "", ROOT)
+    with pytest.raises(Refused, match="at most"):
+        await service.mute("further", HOUR_MS, "", ROOT)

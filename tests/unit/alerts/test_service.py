@@ -1,0 +1,34 @@
+"""The choice of the nodes that send alerts, and test alerts."""
+
+import pytest
+
+from leader.membership.entry import NOTIFICATIONS
+from tests.unit.agent.offline_agent import offline_agent, register_node_b
+
+
+@pytest.mark.parametrize(
+    ("has_failed", "other_age_ms", "senders"),
+    [(False, 0, {"a", "b"}), (True, 0, {"b"}), (True, 3_600_000, {"a", "b"})],
+    ids=["healthy", "replaced", "other node is dead"],
+)
+async def test_node_whose_alerts_failed_sends_only_if_no_other_can(
+    tmp_path, has_failed, other_age_ms, senders
+):
+    """The others have chosen another sender, so each alert would arrive twice."""
+    with offline_agent(tmp_path, jobs={"on_trouble": ["true"]}) as agent:
+        register_node_b(agent, other_age_ms, features=(NOTIFICATIONS,))
+        service = agent.features.alerts.require()
+        if has_failed:
+            agent.features.alerts.scope.fail(RuntimeError("planted fault"))
+        assert service.state().notifiers == senders
+
+
+async def test_test_alert_tries_every_command_and_warns_of_a_missing_program(tmp_path):
+    """A failing command does not keep the alert from the next one."""
+    commands = ["/missing/pager", f'echo "$LEADER_TEXT" >{tmp_path}/alert']
+    with offline_agent(tmp_path, jobs={"on_trouble": commands}) as agent:
+        failure, success = await agent.features.alerts.require().send_test()
+        assert failure.startswith("exited with 127")
+        assert success == ""
+        assert "test alert from a" in (tmp_path / "alert").read_text()
+        assert "lacks the program pager" in agent.status.view().untold

@@ -1,0 +1,102 @@
+"""Syncing shared records with a fake server. `tests/integration/test_shared_records.py` has real ones."""
+
+import asyncio
+from contextlib import asynccontextmanager
+from types import SimpleNamespace
+
+import pytest
+
+from leader.base.clock import MILLISECOND_NS
+from leader.election.rules.quorum import JointQuorum
+from leader.errors import Refused
+from leader.records import store as store_module
+from leader.records.model import ReplicatedTableSchema, SharedRecord
+from leader.records.store import SharedRecordStore
+from leader.redis_client.error_replies import RedisProblemKind
+from leader.redis_client.problems import RedisNoReplyError, RedisProblem
+from tests.support.polling import WAIT_TIMEOUT_S, eventually
+from tests.unit.records.test_file import as_lines, record
+
+PATH = "notes/key"
+ABSENT = SharedRecord(PATH, "", "")
+
+
+class FakeServer:
+    """A Redis server with room for the record at `PATH`."""
+
+    stored = ABSENT
+    is_failing = False
+
+    async def read_stamps(self, _instance):
+        if self.is_failing:
+            raise RedisNoReplyError(RedisProblem(RedisProblemKind.TIMEOUT, "no reply"))
+        return {PATH: self.stored.stamp} if self.stored.stamp else {}
+
+    async def call(self, _instance, requests, _page_chars):
+        ((operation, sent),) = requests
+        if operation == "write" and sent.stamp > self.stored.stamp:
+            self.stored = sent
+        elif operation == "delete" and sent.stamp == self.stored.stamp:
+            self.stored = ABSENT
+        return [self.stored]
+
+
+@pytest.fixture
+def server(monkeypatch):
+    """Return the store's only server."""
+    server = FakeServer()
+    monkeypatch.setattr(store_module, "read_record_stamps", server.read_stamps)
+    monkeypatch.setattr(store_module, "call_records", server.call)
+    return server
+
+
+@asynccontextmanager
+async def running_store(directory):
+    """Provide a store whose file has version 2 of the record, and its table."""
+    (directory / "records").write_text(as_lines(record("key", 2)))
+    store = SharedRecordStore(
+        directory / "records",
+        [SimpleNamespace(name="1")],
+        JointQuorum((("1",),)),
+        lease_ns=10 * MILLISECOND_NS,
+        responding=lambda: ["1"],
+        has_older_agent=lambda: False,
+    )
+    table = store.table(ReplicatedTableSchema("notes", 3, 100, str, str))
+    task = asyncio.create_task(store.run())
+    yield store, table
+    assert task.cancel(), task.exception()
+
+
+@pytest.mark.parametrize(
+    ("stored", "version"),
+    [(ABSENT, 2), (record("key", 1), 2), (record("key", 3), 3), (record("key", 3)._replace(text="["), 2)],
+    ids=["absent", "older", "newer", "corrupt"],
+)
+async def test_sync_leaves_the_newest_intact_version_on_both_sides(tmp_path, server, stored, version):
+    """A server that was restored from a backup must not keep its old copy."""
+    server.stored = stored
+    async with running_store(tmp_path) as (store, table):
+        assert await store.wait_replicated(WAIT_TIMEOUT_S)
+    assert server.stored == table.records["key"] == record("key", version)
+
+
+async def test_first_sync_is_given_up_if_the_servers_keep_failing(tmp_path, server):
+    """Otherwise no job would ever start."""
+    server.is_failing = True
+    async with running_store(tmp_path) as (store, _):
+        await eventually(lambda: store.is_first_sync_over)
+        assert not store.has_synced
+        server.is_failing = False
+        await eventually(lambda: store.has_synced)
+
+
+async def test_operator_change_without_a_majority_is_refused_or_gets_a_warning(tmp_path, server, monkeypatch):
+    """The warning is for a majority that is lost after the change has been made."""
+    monkeypatch.setattr(store_module, "WRITE_TIMEOUT_S", 0.01)
+    server.is_failing = True
+    async with running_store(tmp_path) as (store, _):
+        await store.loaded.wait()
+        with pytest.raises(Refused, match="no majority"):
+            await store.sync_before_change()
+        assert "no majority" in await store.commit_change()
