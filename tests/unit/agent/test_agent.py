@@ -1,10 +1,13 @@
-"""The eligibility and the startup phase of an agent."""
+"""The eligibility, the start and the end of an agent."""
 
+import asyncio
 from pathlib import Path
 
 from leader.base import clock
 from leader.election.rules.coordinator import ElectionWithdrawn
 from leader.election.rules.events import LeadershipEndCause
+from leader.election.shutdown import ShutdownPlan
+from tests.support.polling import WAIT_TIMEOUT_S
 from tests.unit.agent.offline_agent import offline_agent, register_node_b
 
 
@@ -29,3 +32,12 @@ async def test_agent_is_starting_until_it_has_read_the_records_and_the_nodes(age
     assert not agent.status.is_starting()
     worker.replied_at = None
     assert not agent.status.is_starting()
+
+
+async def test_follower_stops_without_waiting_for_replication(agent, monkeypatch) -> None:
+    """Only a leader has a checkpoint that its successor needs."""
+    monkeypatch.setattr("leader.agent.agent.FINAL_REPLICATION_TIMEOUT_S", 3600)
+    monkeypatch.setattr(agent.records, "has_majority", lambda: True)
+    agent.shutdown_signal.trigger(ShutdownPlan("it was stopped"))
+    await asyncio.wait_for(agent.run(), WAIT_TIMEOUT_S)
+    assert not agent.records.replicated().is_set()

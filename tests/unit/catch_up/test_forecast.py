@@ -37,7 +37,7 @@ def test_missed_run_is_given_up_only_for_a_lasting_reason(monkeypatch, changes, 
     node = NodeCronSnapshot("a", status, CrontabInventory(lines=(line,)))
     history = SimpleNamespace(
         has_synced=fact("has_synced", True),
-        get=lambda _: history_of(entry("missed", 0)),
+        get=lambda _: history_of(entry("missed", 1500)),  # cron calls a job after its scheduled time
         cancels_late_run=lambda *_: fact("is_cancelled", False),
     )
     planner = LateRunPlanner(
@@ -51,5 +51,5 @@ def test_missed_run_is_given_up_only_for_a_lasting_reason(monkeypatch, changes, 
         doubt=lambda _: fact("doubt", ""),
     )
     forecast = planner.forecast(KEY)
-    assert forecast.outcome == outcome
+    assert (forecast.tick_ms, forecast.outcome) == (TICK_MS, outcome)
     assert reason in forecast.reason

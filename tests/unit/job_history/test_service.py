@@ -1,7 +1,8 @@
-"""The facts that `leader job clear` and `leader job logs` report, on an agent that is not connected."""
+"""`leader job clear`, `logs` and `stop`, on an agent that is not connected."""
 
 import os
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -14,6 +15,7 @@ from leader.server.peers import PeerCredentials
 from tests.unit.agent.offline_agent import offline_agent
 
 KEY = "backup", "default"
+PEER = PeerCredentials(pid=os.getpid(), uid=os.getuid(), gid=os.getgid(), groups=frozenset())
 
 
 @pytest.fixture
@@ -64,7 +66,17 @@ async def test_only_a_started_run_counts_as_a_later_failure_without_output(
     service: JobManagementService, later: str, *, is_last: bool
 ) -> None:
     """A missed run has no output that could be lacking."""
-    peer = PeerCredentials(pid=os.getpid(), uid=os.getuid(), gid=os.getgid(), groups=frozenset())
-    service.store_output(record(service, "failed", 10), b"disk full", peer, truncated=False)
+    service.store_output(record(service, "failed", 10), b"disk full", PEER, truncated=False)
     record(service, later, 5)
-    assert service.output(service.jobs_named(KEY[0]), peer).is_last_failure == is_last
+    assert service.output(service.jobs_named(KEY[0]), PEER).is_last_failure == is_last
+
+
+async def test_stop_reaches_only_the_run_of_the_chosen_election(service, monkeypatch) -> None:
+    """It works without a Redis server for this node's own runs, but with a warning."""
+    monkeypatch.setattr("leader.records.store.WRITE_TIMEOUT_S", 0)
+    chosen = record(service, "running", 10)
+    namesake = replace(chosen, election="other", nonce="namesake")
+    service.history.record(namesake, DEFAULT_GAP_MS)
+    jobs = [job for job in service.jobs_named(KEY[0]) if job.election == chosen.election]
+    assert "no majority" in await service.stop(jobs, PEER)
+    assert [run for run in (chosen, namesake) if service.run_control.is_stop_requested(run)] == [chosen]

@@ -1,11 +1,16 @@
 """The time in which a leader's cron was broken counts as time without a leader."""
 
+from types import SimpleNamespace
+
 import pytest
 
-from leader.missed_runs.gaps import LeaderCronOutageTracker, LeaderlessPeriod
-from leader.model.cron_readiness import CronReadiness
+from leader.base import clock
+from leader.missed_runs.gap_observer import GapObserver
+from leader.missed_runs.gaps import LastKnownLeader, LeaderCronOutageTracker, LeaderlessPeriod
+from leader.model.cron_readiness import CronReadiness, CronReadinessReport
 from leader.model.inventory import CrontabInventory, GuardedCrontabLine, NodeCronSnapshot
 from leader.model.schedule import Schedule
+from tests.unit.agent.offline_agent import offline_agent, register_node_b
 
 NEVER = 1000
 ONCE_LINE = GuardedCrontabLine("job", schedule=Schedule("1,5 * * * *", 1 << 1 | 1 << 5))
@@ -58,3 +63,17 @@ def outage_starts_s(states_of_a: dict[int, str], unfit_known_s: int) -> list[flo
             periods.append(period)
     assert {period.until_ms for period in periods} <= {315_000}
     return [period.since_ms / 1000 for period in periods]
+
+
+async def test_successor_extends_the_gap_by_the_cron_fault_that_the_leader_published(tmp_path):
+    """The leader's lease was valid meanwhile, so only its entry shows that no job could start."""
+    with offline_agent(tmp_path) as agent:
+        leaders = {"default": LastKnownLeader(1, "b", clock.wall_ms())}
+        cron = SimpleNamespace(current=OWN)
+        observer = GapObserver(agent.config, agent.driver, cron, agent.registry, leaders)
+        register_node_b(agent, readiness={"default": CronReadinessReport(CronReadiness.NO_DAEMON)})
+        observer.observe()
+        gained = {"event": "gained", "election": "default", "term": 2, "resumed": False}
+        observer.on_event(gained, is_reloaded=False)
+        observer.observe()
+    assert [period.cron_fault for _, period in observer.pending] == [CronReadiness.NO_DAEMON]

@@ -205,3 +205,15 @@ def test_alert_of_deregistered_node_stays_open_while_the_node_may_be_restarting(
     deregistered = replace(state, alive={"a", "c"}, inventories={n: state.inventories[n] for n in "ac"})
     assert find_resolution(replace(deregistered, recently_seen={"a", "b", "c"}), problem) is None
     assert find_resolution(replace(deregistered, recently_seen={"a", "c"}), problem) == "removed"
+
+
+def test_rejection_in_one_election_does_not_limit_that_of_another_node() -> None:
+    """Only a node itself knows which of its elections are affected."""
+    state = healthy_state()
+    state = with_view(state, elections=(replace(state.view.elections[0], barred="other settings"),))
+    state = with_node(state, "b", roles={"default": "candidate", "db": "candidate"})
+    state = replace(state, conditions=dict.fromkeys("ab", NodeConditions(rejection="other-configuration")))
+    barred = {
+        (problem.node, problem.election) for problem in find_problems(state) if problem.kind == "barred"
+    }
+    assert barred == {("a", "default"), ("b", "default"), ("b", "db")}
