@@ -52,7 +52,7 @@ def test_command_exit_is_detected_with_all_signals_blocked() -> None:
 KILLS_SUPERVISOR = """
 runner = ForegroundJobRunner("leader once", frozenset(), JobStopPolicy(now_ns(), NEVER_NS))
 # The signal is forwarded only after the supervisor has reported the start.
-job = f"trap 'kill -KILL $PPID' USR1; kill -USR1 {os.getpid()}; while sleep 0.05 || true; do :; done 2>&-"
+job = f"trap 'kill -KILL $PPID; sleep 100' USR1; kill -USR1 {os.getpid()}; sleep 100 & wait"
 ended = runner.run(["sh", "-c", job], {})
 print(ended.exit_code, ended.stop_reason, runner.has_survivors())
 """
