@@ -1,4 +1,4 @@
-"""Scripted changes that cron overlooks, and ordinary ones that must raise no alert.
+"""Scripted changes that cron overlooks, after which nothing may start late.
 
 Most move the backup from minute 2 to minute 3. A cron that overlooks that starts it at minute 2.
 """
@@ -10,9 +10,14 @@ from leader.model.schedule import HOUR_MS
 from tests.simulation.deploy_cluster import DeployCluster
 from tests.simulation.deploy_cron import SPOOL_FILE, SYSTEM_FILE, DeployMethod
 from tests.simulation.deploy_machine import CrontabEntry
-from tests.simulation.deploy_scenarios import BACKUP, MOVED, REPORT, Scenario, collect_scenarios
+from tests.simulation.deploy_scenarios import BACKUP, MOVED, Scenario
 from tests.simulation.promises import InvariantViolation
+from tests.simulation.scenario_mutants import ONCE, OWED, collect_scenarios, kills
 
+LINES = "leader/catch_up/owed_lines.py"
+TRACKER = "leader/inventory/reload_tracker.py"
+VERSIONS = "leader/inventory/crontab_versions.py"
+MODEL = "leader/model/inventory.py"
 RENAME, COPY, LINK_SWAP, FIXED_TIME = DeployMethod
 
 
@@ -52,19 +57,21 @@ class ReloadScenario(Scenario):
         if self.a.has_alert or self.a.had_alert != had_alert:
             raise InvariantViolation("alert", f"an alert was {'not ' * (not self.a.had_alert)}raised")
 
-
-def _overlooked(dialect: CronDialect, method: DeployMethod, file: str = SYSTEM_FILE) -> ReloadScenario:
-    cluster = ReloadScenario(dialect, method, file)
-    cluster.deploy(MOVED)
-    return cluster
+    @classmethod
+    def moved(cls, dialect: CronDialect, method: DeployMethod, file: str = SYSTEM_FILE) -> "ReloadScenario":
+        """Return a scenario in which the backup has just been moved to minute 3."""
+        cluster = cls(dialect, method, file)
+        cluster.deploy(MOVED)
+        return cluster
 
 
 # Changes that cron overlooks.
 
 
+@kills("cronie watches links", OWED, VERSIONS, "status.is_link if", "False if")
 def link_is_swapped_under_cronie() -> None:
     """No event occurs in /etc/cron.d. The forecast names the file."""
-    cluster = _overlooked(CRONIE, LINK_SWAP)
+    cluster = ReloadScenario.moved(CRONIE, LINK_SWAP)
     cluster.expect_only_the_old_start()
     agent = cluster.a.node.agent
     with agent.loop.installed():
@@ -72,6 +79,7 @@ def link_is_swapped_under_cronie() -> None:
     assert f"cron on A may not have reloaded {SYSTEM_FILE}" in forecast.reason
 
 
+@kills("an unloaded line is owed", ONCE, LINES, " and not inventory.unloaded_path(line)")
 def link_swap_renames_the_job() -> None:
     """A line without a name has the release folder in its command."""
     cluster = ReloadScenario(CRONIE, LINK_SWAP)
@@ -79,23 +87,37 @@ def link_swap_renames_the_job() -> None:
     cluster.expect_only_the_old_start()
 
 
+@kills(
+    "Debian's cron watches spool files",
+    OWED,
+    VERSIONS,
+    "CRONIE.name else directory in CRON_SPOOLS",
+    "CRONIE.name else False",
+)
 def spool_file_is_overwritten_under_debians_cron() -> None:
     """The spool directory keeps its time."""
-    _overlooked(DEBIAN, COPY, SPOOL_FILE).expect_only_the_old_start()
+    ReloadScenario.moved(DEBIAN, COPY, SPOOL_FILE).expect_only_the_old_start()
 
 
+@kills("BusyBox has the triggers of Debian's cron", OWED, VERSIONS, "cron.name == BUSYBOX.name", "False")
 def spool_file_is_overwritten_under_busybox() -> None:
     """A change in /etc/cron.d is no trigger for it."""
-    cluster = _overlooked(BUSYBOX, COPY, SPOOL_FILE)
+    cluster = ReloadScenario.moved(BUSYBOX, COPY, SPOOL_FILE)
     cluster.a.touch_directory(SYSTEM_FILE)
     cluster.expect_only_the_old_start()
 
 
+@kills(
+    "cron compares no mtime", OWED, TRACKER, "mtime_ns is not None and lines.mtime_ns == mtime_ns", "False"
+)
 def new_file_has_the_same_mtime() -> None:
     """Cron looks at the file, and keeps its lines."""
-    _overlooked(DEBIAN, FIXED_TIME).expect_only_the_old_start()
+    ReloadScenario.moved(DEBIAN, FIXED_TIME).expect_only_the_old_start()
 
 
+@kills(
+    "cron sees every version", OWED, TRACKER, " and until_ms - checked_ms > MINUTE_MS + MAX_CHECK_DELAY_MS"
+)
 def file_is_missing_for_seconds_and_returns_with_the_same_mtime() -> None:
     """The agent sees that it is gone, but cron does not."""
     cluster = ReloadScenario(DEBIAN, FIXED_TIME)
@@ -105,6 +127,7 @@ def file_is_missing_for_seconds_and_returns_with_the_same_mtime() -> None:
     cluster.expect_only_the_old_start()
 
 
+@kills("the time zone marks no line", OWED, MODEL, "line.zone == self.zone", "False")
 def time_zone_changes_under_cronie() -> None:
     """The line is then due a minute later."""
     cluster = ReloadScenario(CRONIE, RENAME)
@@ -112,6 +135,7 @@ def time_zone_changes_under_cronie() -> None:
     cluster.expect_only_the_old_start()
 
 
+@kills("cron checks exactly on the minute", OWED, VERSIONS, " - MAX_CHECK_DELAY_MS")
 def link_is_swapped_just_after_crons_check() -> None:
     """A trigger in the first moment of a minute does not cover the rest of that minute."""
     cluster = ReloadScenario(CRONIE, LINK_SWAP)
@@ -121,6 +145,7 @@ def link_is_swapped_just_after_crons_check() -> None:
     cluster.expect_only_the_old_start()
 
 
+@kills("a trigger before cron's start counts", OWED, TRACKER, " and version.trigger_ms > loaded_ms")
 def link_is_swapped_just_after_crons_start() -> None:
     """A trigger from before the start causes no check."""
     cluster = ReloadScenario(CRONIE, LINK_SWAP)
@@ -144,6 +169,7 @@ def _two_versions_between_scans(method: DeployMethod, *, restarts_cron: bool) ->
     cluster.expect_only_the_old_start()
 
 
+@kills("a new file has no earlier version", OWED, TRACKER, "return name != LOCALTIME and", "return False and")
 def new_link_is_swapped_before_the_next_scan() -> None:
     """Cron checks its files in between."""
     _two_versions_between_scans(LINK_SWAP, restarts_cron=False)
@@ -154,6 +180,7 @@ def new_file_with_a_fixed_mtime_is_replaced_before_the_next_scan() -> None:
     _two_versions_between_scans(FIXED_TIME, restarts_cron=True)
 
 
+@kills("a job is marked only in its old file", OWED, TRACKER, "line.job in old_jobs", "False")
 def job_moves_to_another_file() -> None:
     """Cron keeps the old line, and the new one is due during an outage."""
     cluster = ReloadScenario(DEBIAN, FIXED_TIME)
@@ -165,13 +192,21 @@ def job_moves_to_another_file() -> None:
     cluster.expect_only_the_old_start()
 
 
+@kills(
+    "only the last version counts",
+    OWED,
+    TRACKER,
+    "*last.settled(loaded_ms, version.changed_ms).earlier, last.lines",
+    "last.lines,",
+)
 def harmless_deploy_follows_an_overlooked_one() -> None:
     """Cron still has the first version."""
-    cluster = _overlooked(CRONIE, LINK_SWAP)
+    cluster = ReloadScenario.moved(CRONIE, LINK_SWAP)
     cluster.deploy(MOVED, at_s=90)
     cluster.expect_only_the_old_start()
 
 
+@kills("a mark ends when cron stops", OWED, TRACKER, " or name in last.unloaded")
 def cron_stops_after_the_old_line_has_run() -> None:
     """The machine shuts down, and is off at the new time."""
     cluster = ReloadScenario(CRONIE, LINK_SWAP)
@@ -186,9 +221,10 @@ def cron_stops_after_the_old_line_has_run() -> None:
     cluster.finish(on_schedule=1, minute=6)
 
 
+@kills("a clock step moves cron's start", OWED, TRACKER, "known.identity == last.process.identity", "False")
 def clock_is_stepped_after_an_overlooked_change() -> None:
     """The computed start of cron then lies after the change."""
-    cluster = _overlooked(CRONIE, LINK_SWAP)
+    cluster = ReloadScenario.moved(CRONIE, LINK_SWAP)
     cluster.a.cron.started_ms += HOUR_MS
     cluster.a.notify_agent()
     cluster.expect_only_the_old_start()
@@ -199,7 +235,7 @@ def clock_is_stepped_after_an_overlooked_change() -> None:
 
 def agent_restarts_after_an_overlooked_change() -> None:
     """The mark survives."""
-    cluster = _overlooked(CRONIE, LINK_SWAP)
+    cluster = ReloadScenario.moved(CRONIE, LINK_SWAP)
     cluster.restart_agent()
     cluster.expect_only_the_old_start()
 
@@ -213,11 +249,19 @@ def _first_start_after_a_change(dialect: CronDialect, method: DeployMethod) -> N
     cluster.expect_only_the_old_start()
 
 
+@kills(
+    "the first scan is trusted",
+    OWED,
+    TRACKER,
+    "self._has_unseen_versions(name, file, known, now_ms)",
+    "False",
+)
 def agent_first_starts_after_a_link_swap() -> None:
     """It has no earlier scan."""
     _first_start_after_a_change(CRONIE, LINK_SWAP)
 
 
+@kills("no mtime looks fixed", OWED, TRACKER, "mtime_ns < MAX_FIXED_MTIME_NS", "False")
 def agent_first_starts_after_a_change_with_a_fixed_mtime() -> None:
     """Only the age of the mtime shows that it is fixed."""
     _first_start_after_a_change(DEBIAN, FIXED_TIME)
@@ -240,154 +284,29 @@ def _rollback_while_the_agent_is_stopped(*, restarts_cron: bool) -> None:
     cluster.finish(on_schedule=1, minute=6)
 
 
+@kills("a stopped agent misses no rollback", OWED, TRACKER, "not self._is_first_scan and ")
+@kills(
+    "cron never reloads while the agent is stopped",
+    OWED,
+    TRACKER,
+    "return is_changed and",
+    "return False and",
+)
 def cron_reloads_while_the_agent_is_stopped() -> None:
     """The file has the lines of the last scan again."""
     _rollback_while_the_agent_is_stopped(restarts_cron=False)
 
 
+@kills(
+    "cron never restarts while the agent is stopped",
+    OWED,
+    TRACKER,
+    "process.identity != self.state.process.identity",
+    "last is None",
+)
 def cron_restarts_while_the_agent_is_stopped() -> None:
     """The saved versions are those of another process."""
     _rollback_while_the_agent_is_stopped(restarts_cron=True)
 
 
-# Changes that must not end catching up.
-
-
-def link_swap_keeps_the_lines() -> None:
-    """The agent also restarts afterwards."""
-    cluster = ReloadScenario(CRONIE, LINK_SWAP)
-    cluster.deploy(BACKUP)
-    cluster.restart_agent()
-    cluster.expect_catch_up(2)
-
-
-def link_swap_keeps_the_lines_and_a_setting_changes_the_scan() -> None:
-    """A line that the agent lists from now on has been in both versions of the file."""
-    cluster = ReloadScenario(CRONIE, LINK_SWAP)
-    cluster.deploy(BACKUP)
-    file = cluster.a.disk.files[SYSTEM_FILE]
-    cluster.a.disk.files[SYSTEM_FILE] = cluster.a.cron.table[SYSTEM_FILE] = replace(
-        file, entries=(BACKUP, REPORT)
-    )
-    cluster.a.notify_agent()
-    cluster.expect_catch_up(2)
-
-
-def link_swap_keeps_the_lines_just_after_a_restart_of_cron() -> None:
-    """One scan finds both."""
-    cluster = ReloadScenario(CRONIE, LINK_SWAP)
-    cluster.a.restart_cron()
-    cluster.deploy(BACKUP, at_s=1)
-    cluster.expect_catch_up(2)
-
-
-def link_is_swapped_in_the_minute_of_a_trigger() -> None:
-    """Cron acts on the trigger only when the next minute begins."""
-    cluster = ReloadScenario(CRONIE, LINK_SWAP)
-    cluster.run_until(0, 10)
-    cluster.a.touch_directory(SYSTEM_FILE)
-    cluster.deploy(MOVED)
-    cluster.expect_catch_up(3)
-
-
-def _noticed(dialect: CronDialect, method: DeployMethod, file: str = SYSTEM_FILE) -> None:
-    cluster = ReloadScenario(dialect, method, file)
-    cluster.deploy(MOVED)
-    cluster.expect_catch_up(3)
-
-
-def crontab_is_edited_under_debians_cron() -> None:
-    """crontab(1) renames a new file into the spool."""
-    _noticed(DEBIAN, RENAME, SPOOL_FILE)
-
-
-def link_is_swapped_under_debians_cron() -> None:
-    """It compares the mtime of the link's target."""
-    _noticed(DEBIAN, LINK_SWAP)
-
-
-def spool_file_is_overwritten_under_cronie() -> None:
-    """That causes an event."""
-    _noticed(CRONIE, COPY, SPOOL_FILE)
-
-
-def new_file_has_the_same_mtime_under_busybox() -> None:
-    """It compares no mtime of a file."""
-    _noticed(BUSYBOX, FIXED_TIME, SPOOL_FILE)
-
-
-def spool_file_is_overwritten_before_busyboxs_first_check() -> None:
-    """That check reads all files."""
-    cluster = ReloadScenario(BUSYBOX, COPY, SPOOL_FILE)
-    cluster.a.restart_cron()
-    cluster.deploy(MOVED)
-    cluster.expect_catch_up(3)
-
-
-def link_is_swapped_while_cron_is_stopped() -> None:
-    """The next process loads the new lines."""
-    cluster = ReloadScenario(CRONIE, LINK_SWAP)
-    cluster.set_cron(runs=False)
-    cluster.deploy(MOVED)
-    cluster.set_cron(runs=True)
-    cluster.expect_catch_up(3)
-
-
-def packages_are_upgraded() -> None:
-    """Cron restarts, tzdata links the zone again, and the agent starts without an earlier scan."""
-    cluster = ReloadScenario(CRONIE, RENAME)
-    cluster.a.restart_cron()
-    cluster.run_until(0, 5)
-    cluster.a.link_zone(0)
-    cluster.a.saved_table = None
-    cluster.restart_agent()
-    cluster.expect_catch_up(2)
-
-
-def machine_boots_with_a_clock_that_is_behind() -> None:
-    """Its files seem to have changed after the start of cron."""
-    cluster = ReloadScenario(CRONIE, LINK_SWAP)
-    cluster.power_off()
-    cluster.a.disk.write(SYSTEM_FILE, (BACKUP,), LINK_SWAP, cluster.a.now_ms + HOUR_MS)
-    cluster.a.boot()
-    cluster.expect_catch_up(2)
-
-
-# The end of a mark.
-
-
-def cron_restarts_after_an_overlooked_change() -> None:
-    """The alert ends, and the new line is owed."""
-    cluster = _overlooked(CRONIE, LINK_SWAP)
-    cluster.a.restart_cron()
-    cluster.expect_catch_up(3, had_alert=True)
-
-
-def another_crontab_changes_after_an_overlooked_change() -> None:
-    """Cron then looks at all files."""
-    cluster = _overlooked(DEBIAN, COPY, SPOOL_FILE)
-    cluster.a.touch_directory(SYSTEM_FILE)
-    cluster.expect_catch_up(3, had_alert=True)
-
-
-def harmless_link_swap_follows_a_reload() -> None:
-    """Cron has dropped the first version."""
-    cluster = _overlooked(CRONIE, LINK_SWAP)
-    cluster.a.touch_directory(SYSTEM_FILE)
-    cluster.deploy(MOVED, at_s=100)
-    cluster.expect_catch_up(3, had_alert=True)
-
-
-def busybox_rereads_its_files_after_an_hour() -> None:
-    """The agent is stopped meanwhile, which keeps the scenario short."""
-    cluster = _overlooked(BUSYBOX, COPY, SPOOL_FILE)
-    cluster.a.node.crash()
-    cluster.run_until(61)
-    cluster.a.node.start()
-    cluster.run_until(61, 10)
-    assert cluster.a.cron.entries == cluster.a.crontab
-    if cluster.a.has_alert:
-        raise InvariantViolation("alert", "the alert has not ended")
-
-
-SCENARIOS, broken_promise = collect_scenarios(globals())
+SCENARIOS, MUTANTS, broken_promise = collect_scenarios(globals())

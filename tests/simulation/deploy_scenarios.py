@@ -1,6 +1,5 @@
 """Scripted deploys and outages. Each raises `InvariantViolation` if a rule is broken, and has no excuse."""
 
-from collections.abc import Callable, Mapping
 from dataclasses import replace
 
 from leader.model.inventory import CronGuardCommand
@@ -9,7 +8,11 @@ from tests.simulation.deploy_cluster import DeployCluster
 from tests.simulation.deploy_machine import Crontab, CrontabEntry, Machine
 from tests.simulation.network import SHARED, MessageHold
 from tests.simulation.promises import InvariantViolation
+from tests.simulation.scenario_mutants import CAUGHT_UP, ONCE, OWED, collect_scenarios, kills
 
+SERVICE = "leader/catch_up/service.py"
+LINES = "leader/catch_up/owed_lines.py"
+RECORDER = "leader/catch_up/owed_line_recorder.py"
 BACKUP, REPORT = CrontabEntry("backup", 2), CrontabEntry("report", 30)
 RENAMED, MOVED = replace(BACKUP, name="db-backup"), replace(BACKUP, minute=3)
 PLAIN = replace(BACKUP, guard=CronGuardCommand.IS_LEADER)
@@ -65,11 +68,16 @@ def _slow_deploy(old: CrontabEntry, new: CrontabEntry) -> None:
     cluster.finish(on_schedule=1, minute=new.minute + 3)
 
 
+@kills(
+    "every recorded miss is owed", ONCE, RECORDER, "record is not None and record.owes(line, tick_ms)", "True"
+)
+@kills("a line has no name", ONCE, LINES, "line.job, ")
 def job_is_renamed() -> None:
     """An edit of the command of a line without a name has the same effect."""
     _slow_deploy(BACKUP, RENAMED)
 
 
+@kills("a line has no schedule", OWED, LINES, "*times, ")
 def job_is_moved() -> None:
     """The job has run at its old time."""
     _slow_deploy(BACKUP, MOVED)
@@ -80,6 +88,7 @@ def is_leader_becomes_leader_once() -> None:
     _slow_deploy(PLAIN, BACKUP)
 
 
+@kills("a line has no guard", OWED, LINES, "line.guard, ")
 def guard_changes_after_a_miss() -> None:
     """The line is another one, although its name is the same."""
     cluster = Scenario((replace(BACKUP, guard=CronGuardCommand.ONCE),))
@@ -90,6 +99,7 @@ def guard_changes_after_a_miss() -> None:
     cluster.finish()
 
 
+@kills("a line has no zone", OWED, LINES, ", *offsets)", ")")
 def hosts_have_different_time_zones() -> None:
     """The next leader's line was due a minute after the job had run."""
     cluster = Scenario(followers=(replace(BACKUP, zone_minutes=-1),))
@@ -98,6 +108,13 @@ def hosts_have_different_time_zones() -> None:
     cluster.finish(on_schedule=1, minute=6)
 
 
+@kills(
+    "a new line is dated by its file",
+    OWED,
+    LINES,
+    "OwedLine(revision, now_ms)",
+    "OwedLine(revision, now_ms - 10 * MINUTE_MS)",
+)
 def machines_are_replaced_from_an_image() -> None:
     """The image moves the job, and adds another whose time has just passed."""
     cluster = Scenario()
@@ -110,6 +127,7 @@ def machines_are_replaced_from_an_image() -> None:
     assert not cluster.starts("purge")
 
 
+@kills("a leader keeps a line that it lacks", OWED, LINES, "keys() == scanned", "keys() >= scanned")
 def line_is_commented_out_while_a_node_is_down() -> None:
     """The line is restored after its time."""
     cluster = Scenario()
@@ -121,6 +139,13 @@ def line_is_commented_out_while_a_node_is_down() -> None:
     cluster.finish()
 
 
+@kills(
+    "the last leader ignores edits during an outage",
+    OWED,
+    RECORDER,
+    "scanned & record.lines.keys()",
+    "record.lines.keys()",
+)
 def line_is_commented_out_during_an_outage() -> None:
     """The last leader records that, although it no longer leads."""
     cluster = Scenario()
@@ -132,6 +157,7 @@ def line_is_commented_out_during_an_outage() -> None:
     cluster.finish()
 
 
+@kills("a line needs no age", OWED, LINES, " - MIN_LINE_AGE_MS")
 def line_is_added_within_the_minute_before_its_time() -> None:
     """Another node's clock may have been past that time."""
     cluster = Scenario((REPORT,))
@@ -143,6 +169,7 @@ def line_is_added_within_the_minute_before_its_time() -> None:
     cluster.finish()
 
 
+@kills("a failed scan erases nothing", ONCE, LINES, " if inventory.are_lines_reliable else ()")
 def job_is_renamed_while_scans_fail() -> None:
     """The rename is undone before a scan succeeds."""
     cluster = Scenario()
@@ -154,6 +181,7 @@ def job_is_renamed_while_scans_fail() -> None:
     cluster.finish(on_schedule=1)
 
 
+@kills("a merge undoes an erasure", ONCE, LINES, "elif entry.added > opposite.revision:", "else:")
 def node_returns_with_an_old_crontab() -> None:
     """Its copy of the record still has the old line."""
     cluster = Scenario()
@@ -165,6 +193,13 @@ def node_returns_with_an_old_crontab() -> None:
     cluster.finish(on_schedule=1)
 
 
+@kills(
+    "a node reports on a run that was not owed",
+    ONCE,
+    SERVICE,
+    "self._planner.is_owed_by_any_line(key)",
+    "True",
+)
 def node_returns_and_misses_the_erasure() -> None:
     """After a loss of all data, the former leaders' reports reach it, but their record does not."""
     cluster = Scenario()
@@ -181,6 +216,7 @@ def node_returns_and_misses_the_erasure() -> None:
     cluster.finish(on_schedule=1)
 
 
+@kills("a new leader writes only changes", ONCE, LINES, "term <= self.revision.term and ")
 def leader_has_not_heard_of_an_addition() -> None:
     """Only A has the record of the new line, and B's scan matches the copy that B has."""
     cluster = Scenario((PLAIN, REPORT))
@@ -197,6 +233,13 @@ def leader_has_not_heard_of_an_addition() -> None:
     cluster.finish(on_schedule=1)
 
 
+@kills(
+    "a former leader's scan ends unrecorded",
+    ONCE,
+    RECORDER,
+    "return self._with_former_leaders_scan(election, record, scanned)",
+    "return record",
+)
 def leader_hands_over_before_it_notices_an_edit() -> None:
     """Cron has run the edit, and the successor has recorded the old line by the time of the scan."""
     cluster = Scenario()
@@ -211,6 +254,7 @@ def leader_hands_over_before_it_notices_an_edit() -> None:
     cluster.finish(on_schedule=1)
 
 
+@kills("a leader records only at heartbeats", ONCE, RECORDER, 'event["event"] == "gained"', "False")
 def leadership_is_shorter_than_a_heartbeat() -> None:
     """B leads just long enough for its waiting call to start the job under the new name."""
     cluster = Scenario()
@@ -223,6 +267,7 @@ def leadership_is_shorter_than_a_heartbeat() -> None:
     cluster.finish(on_schedule=1)
 
 
+@kills("a clock step corrects no date", OWED, RECORDER, "abs(step_ms) >= DEFAULT_GAP_MS", "False")
 def line_is_recorded_by_a_clock_that_is_behind() -> None:
     """The line is added after its time, and the clock is corrected later."""
     cluster = Scenario((REPORT,))
@@ -241,6 +286,13 @@ def _add_older_machine(cluster: Scenario) -> Machine:
     return machine
 
 
+@kills(
+    "a live older candidate erases nothing",
+    ONCE,
+    RECORDER,
+    "older and not self._cluster.alive().isdisjoint(older)",
+    "False",
+)
 def older_leader_is_upgraded_after_its_run() -> None:
     """It has run the job under another name, and has the usual line by its first record."""
     cluster = Scenario()
@@ -254,6 +306,7 @@ def older_leader_is_upgraded_after_its_run() -> None:
     cluster.finish(on_schedule=1)
 
 
+@kills("a dead older candidate erases nothing", ONCE, RECORDER, "entry.since_ms > seen_ms", "True")
 def older_node_leads_while_the_others_are_off() -> None:
     """Only its entry in the registry is left."""
     cluster = Scenario()
@@ -269,6 +322,7 @@ def older_node_leads_while_the_others_are_off() -> None:
 # Runs that must be caught up.
 
 
+@kills("any change renews all lines", CAUGHT_UP, LINES, "self.lines.get(key, new_entry)", "new_entry")
 def another_line_changes() -> None:
     """Cron is down everywhere meanwhile."""
     cluster = Scenario((BACKUP, REPORT))
@@ -279,6 +333,7 @@ def another_line_changes() -> None:
     cluster.finish(late=1)
 
 
+@kills("a leader decides before its first scan", CAUGHT_UP, RECORDER, "None if inventory is None else ")
 def leader_wins_before_its_first_scan_has_ended() -> None:
     """Until then it neither has nor lacks the line."""
     cluster = Scenario()
@@ -289,6 +344,13 @@ def leader_wins_before_its_first_scan_has_ended() -> None:
     cluster.finish(late=1)
 
 
+@kills(
+    "a leader decides before it has read the record",
+    CAUGHT_UP,
+    RECORDER,
+    "not leadership.synced.is_set()",
+    "False",
+)
 def new_machine_wins_before_it_has_read_the_record() -> None:
     """All machines were replaced while the servers stayed up."""
     cluster = Scenario()
@@ -319,26 +381,4 @@ def clock_is_stepped_by_seconds_after_the_boot() -> None:
     cluster.finish(late=1)
 
 
-def collect_scenarios(
-    module: Mapping[str, object],
-) -> tuple[dict[str, Callable[[], None]], Callable[[str], str]]:
-    """Return the scenarios among a module's globals, and a function that runs one of them."""
-    scenarios = {
-        name: scenario
-        for name, scenario in module.items()
-        if getattr(scenario, "__module__", "") == module["__name__"] and name.islower()
-        if not name.startswith("_") and scenario is not collect_scenarios
-    }
-
-    def broken_promise(name: str) -> str:
-        """Run a scenario, and return the name of the promise that it breaks, or an empty string."""
-        try:
-            scenarios[name]()
-        except InvariantViolation as broken:
-            return broken.promise
-        return ""
-
-    return scenarios, broken_promise
-
-
-SCENARIOS, broken_promise = collect_scenarios(globals())
+SCENARIOS, MUTANTS, broken_promise = collect_scenarios(globals())

@@ -1,6 +1,6 @@
 """Mutants of the code around a claim: the coordinator's gates, the tracking of runs and their reports.
 
-Those that need a late start are in `catch_up_mutants.py`.
+Those that need a late start are in `catch_up_*scenarios.py`.
 """
 
 from functools import partial

@@ -2,11 +2,13 @@
 
 import pytest
 
-from tests.simulation.catch_up_mutants import CATCH_UP_MUTANTS
-from tests.simulation.catch_up_scenarios import SCENARIOS
+from tests.simulation import catch_up_claim_scenarios, catch_up_scenarios
 from tests.simulation.catch_up_seeds import MUST_HAPPEN, run_seed
 from tests.simulation.loader import ROOT, load
 from tests.simulation.mutants import Mutant
+
+SCENARIOS = catch_up_scenarios.SCENARIOS | catch_up_claim_scenarios.SCENARIOS
+MUTANTS = catch_up_scenarios.MUTANTS + catch_up_claim_scenarios.MUTANTS
 
 
 @pytest.mark.parametrize("name", SCENARIOS)
@@ -17,11 +19,11 @@ def test_scenario_has_the_expected_starts(name: str) -> None:
 
 def test_every_mutant_still_matches_the_source() -> None:
     """A stale mutant is noticed without the slow tests."""
-    assert not [m.name for m in CATCH_UP_MUTANTS if (ROOT / m.file).read_text().count(m.old) != 1]
+    assert not [m.name for m in MUTANTS if (ROOT / m.file).read_text().count(m.old) != 1]
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("mutant", CATCH_UP_MUTANTS, ids=lambda mutant: mutant.name)
+@pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
 def test_scenario_kills_its_mutant(mutant: Mutant) -> None:
     """The expected promise must break; a crash does not count."""
     assert load(mutant, mutant.seeds).broken_promise(mutant.story) == mutant.rule
