@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
+from zoneinfo import ZoneInfo
 
 from tests.virtual.harness import shell
 from tests.virtual.harness.process import Process, current_process, sleep
@@ -84,6 +85,8 @@ class Cron:
 
     def __init__(self, machine) -> None:
         self.process: Process | None = None
+        self.time_zone = ""
+        """The daemon's `TZ`. Set it before a start. Without one, it uses UTC."""
         self._machine = machine
         self._table: dict[str, tuple[int, list[Entry]]] = {}
         """The mtime and entries of each loaded file."""
@@ -116,16 +119,21 @@ class Cron:
     def _run(self) -> None:
         machine = self._machine
         self._load()
-        last = machine.wall_ns() // MINUTE_NS
+        last = self._local_minute()
         while True:
             sleep((-machine.wall_ns() % MINUTE_NS) / 1e9 + WAKE_S + machine.loop.random.uniform(0, 0.1))
             self._load()
-            now = machine.wall_ns() // MINUTE_NS
+            now = self._local_minute()
             for entry in self._due_entries(last, now):
                 command = [entry.variables["SHELL"], "-c", entry.command]
                 current_process().spawn(partial(shell.run, command), machine.environment | entry.variables)
             # After a small step back, the fixed times until `last` have already run.
             last = now if last - now > MAX_JUMP_MINUTES else max(last, now)
+
+    def _local_minute(self) -> int:
+        """Return the minute of the local time. So the end of summer time is like a step of the clock."""
+        now = datetime.fromtimestamp(self._machine.wall_ns() // 10**9, ZoneInfo(self.time_zone or "UTC"))
+        return int(now.replace(tzinfo=UTC).timestamp()) // 60
 
     def _due_entries(self, last: int, now: int) -> list[Entry]:
         entries = [entry for _, entries in self._table.values() for entry in entries]

@@ -71,6 +71,10 @@ class Machine:
         assert process.result == 0, f"{command} exited with {process.result} on {self}: {process.output}"
         return process.output
 
+    def terminal_output(self, command: str) -> str:
+        """Like `output_of`, on a wide terminal without colours."""
+        return self.output_of(f"sh -c {shlex.quote(f'TERM=dumb COLUMNS=300 {command}')}")
+
     def call(self, function: Callable[[], object]):
         """Call a blocking function, such as one of the library's, in a process of this machine."""
         return self.cluster.wait_for_process(Process(self, function, self.environment)).result

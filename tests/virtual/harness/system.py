@@ -90,6 +90,9 @@ class _ProcessStream(io.TextIOBase):
     def __init__(self, name: str) -> None:
         self._name = name
 
+    def isatty(self) -> bool:
+        return "TERM" in os.environ
+
     def write(self, text: str) -> int:
         process = current_process()
         return (getattr(process, self._name) if process else sys.__stderr__).write(text)
