@@ -6,6 +6,7 @@ import pytest
 
 from leader.demo.local_servers import LocalRedisServers
 from tests.integration.instances_on_servers import PROGRAMS, LeaseTestClient, lease_client, servers
+from tests.integration.long_leases import ENDLESS_LEASE_S, RESTART_LEASE_S, long_lease_cluster
 from tests.support.agents import Cluster, Settings, quorum_of, short_directory
 
 
@@ -32,6 +33,27 @@ def cluster(shared_cluster: Cluster, quorum: LocalRedisServers) -> Cluster:
     quorum.start()
     shared_cluster.settle()
     return shared_cluster
+
+
+@pytest.fixture
+def long_lease() -> Iterator[Cluster]:
+    """Run a new leader and a follower, whose lease outlasts a stall."""
+    with long_lease_cluster() as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def restart_lease() -> Iterator[Cluster]:
+    """Run a new leader and a follower, whose lease outlasts a slow restart of the agent."""
+    with long_lease_cluster(lease_s=RESTART_LEASE_S) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def endless_lease() -> Iterator[Cluster]:
+    """Run a new leader and a follower, which can take over only after a release."""
+    with long_lease_cluster(lease_s=ENDLESS_LEASE_S) as cluster:
+        yield cluster
 
 
 @pytest.fixture(scope="module")

@@ -74,7 +74,7 @@ class ThreadWorker(Worker):
     """A worker that uses `Client`."""
 
     def _work(self) -> None:
-        client = Client(self._socket)
+        client = Client(self._socket, WAIT_TIMEOUT_S)
         with client.run_while_leader(grace=self._grace, on_loss=self.reasons.append) as lead:
             self.term = lead.term
             self.began.set()
@@ -93,7 +93,7 @@ class TaskWorker(Worker):
         asyncio.run(self._task())
 
     async def _task(self) -> None:
-        client = AsyncClient(self._socket)
+        client = AsyncClient(self._socket, WAIT_TIMEOUT_S)
         async with client.run_while_leader(grace=self._grace) as lead:
             self.term = lead.term
             self.began.set()

@@ -118,6 +118,10 @@ class Cluster:
     def __exit__(self, kind: object = None, *_: object) -> None:
         if kind is None:
             self._hand_over()
+        self.kill()
+
+    def kill(self) -> None:
+        """Kill all agents and commands."""
         self.group.close()
         for node in self.nodes.values():
             node.kill()
@@ -200,7 +204,7 @@ class Cluster:
             ready = {entry["name"] for entry in entries if self._is_ready(entry, lease_ms)}
             if not (ready >= self.nodes.keys() and self._nodes_see_each_other()):
                 raise LookupError(f"not all nodes are ready and see each other: {entries}")
-            if not self._all_listen():
+            if not self.all_listen():
                 raise LookupError("not all nodes are subscribed to all servers")
             return leader
 
@@ -226,7 +230,7 @@ class Cluster:
         """Return all agents' logs."""
         return "\n".join(f"{node}:\n{node.log()}" for node in self.nodes.values())
 
-    def _all_listen(self) -> bool:
+    def all_listen(self) -> bool:
         """Return whether every node is subscribed to every instance's notifications."""
         channel = f"leader:{CLUSTER}:0"
         count = len(self.quorum.urls) if self.quorum else 0

@@ -8,6 +8,7 @@ from typing import Any
 from leader.api.async_client import AsyncClient
 from leader.api.client import Client
 from leader.api.once import ClaimedTick
+from tests.support.polling import WAIT_TIMEOUT_S
 
 Body = Callable[[ClaimedTick | None], object]
 Block = Callable[..., None]
@@ -16,7 +17,7 @@ Block = Callable[..., None]
 
 def in_thread(path: Path, body: Body, job: str = "report", **said: Any) -> None:
     """Call `body` inside `Client.once`."""
-    with Client(path).once(job, **said) as tick:
+    with Client(path, WAIT_TIMEOUT_S).once(job, **said) as tick:
         body(tick)
 
 
@@ -24,7 +25,7 @@ def in_task(path: Path, body: Body, job: str = "report", **said: Any) -> None:
     """Call `body` inside `AsyncClient.once`, in a thread so that it may block."""
 
     async def work() -> None:
-        async with AsyncClient(path).once(job, **said) as tick:
+        async with AsyncClient(path, WAIT_TIMEOUT_S).once(job, **said) as tick:
             await asyncio.to_thread(body, tick)
 
     asyncio.run(work())

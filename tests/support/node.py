@@ -8,10 +8,12 @@ import os
 import signal
 import sys
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
+
+import psutil
 
 from leader.api.client import Client
 from leader.api.transport import send_request
@@ -40,6 +42,9 @@ LEASE_MS = 2000
 LEASE_S = LEASE_MS / 1000
 HEARTBEAT_S = LEASE_S / 3
 LEASE_VALIDITY_S = LEASE_S * 0.9
+REQUEST_TIMEOUT_S = 10.0
+"""Outlasts a stall of the machine, unlike the product's default of 1 s."""
+SUSPENDED_TIMEOUT_S = 1.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,7 +187,7 @@ class Node:
 
     # Queries and commands.
 
-    def client(self, timeout_s: float = 1.0) -> Client:
+    def client(self, timeout_s: float = REQUEST_TIMEOUT_S) -> Client:
         """Return a client for this node's agent."""
         return Client(self.socket, timeout_s)
 
@@ -191,16 +196,23 @@ class Node:
         assert self.process is not None
         assert self.process.poll() is None, f"the agent of {self} has ended:\n{self.log()}"
         try:
-            return bool(self.client().status())
+            return bool(self.client(self._poll_timeout_s()).status())
         except AgentUnreachable:
             return False
 
-    def leadership(self, election: str = "default", timeout_s: float = 1.0) -> LeadershipStatus | None:
+    def leadership(self, election: str = "default", timeout_s: float = 0) -> LeadershipStatus | None:
         """Return an election's status, or None if the agent is unreachable or the election is unknown."""
         try:
-            return self.client(timeout_s).leadership(election)
+            return self.client(timeout_s or self._poll_timeout_s()).leadership(election)
         except (AgentUnreachable, UnknownElection):
             return None
+
+    def _poll_timeout_s(self) -> float:
+        """Return the default timeout of a poll. It is short for a suspended agent, which cannot respond."""
+        with suppress(psutil.NoSuchProcess):
+            if self.runs and psutil.Process(self.pid).status() == psutil.STATUS_STOPPED:
+                return SUSPENDED_TIMEOUT_S
+        return REQUEST_TIMEOUT_S
 
     def leads(self, election: str = "default") -> bool:
         """Return whether the agent reports that this node leads."""
@@ -214,7 +226,7 @@ class Node:
 
     def status(self) -> dict[str, Any]:
         """Return the agent's full status."""
-        return dict(self.client(5.0).status())
+        return dict(self.client().status())
 
     def votes(self, election: str = "default") -> list[dict[str, Any]]:
         """Return each instance's record as this node last saw it."""
@@ -246,6 +258,10 @@ class Node:
     def run(self, *arguments: str, within_s: float = WAIT_TIMEOUT_S) -> ProcessResult:
         """Run `leader` with these arguments on this node, and return its result."""
         return run(self.command(*arguments), self._full_environment(), within_s)
+
+    def query(self, command: str, *arguments: str) -> ProcessResult:
+        """Run a command such as `is-leader` or `status`, with a timeout that outlasts a stall."""
+        return self.run(command, "--timeout", f"{REQUEST_TIMEOUT_S:g}s", *arguments)
 
     def begin(self, *arguments: str, output: Path = Path(os.devnull)) -> Process:
         """Start `leader` in the background, writing to `output`. It is killed when the cluster stops."""

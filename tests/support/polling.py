@@ -10,8 +10,8 @@ from leader.errors import AgentUnreachable
 
 T = TypeVar("T")
 
-WAIT_TIMEOUT_S = 30.0
-"""A generous timeout, so that a loaded machine does not fail a test."""
+WAIT_TIMEOUT_S = 60.0
+"""Only catches hangs. It covers a failover with a long lease, on a loaded machine."""
 
 POLL_S = 0.02
 NS_PER_S = 1_000_000_000

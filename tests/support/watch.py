@@ -15,6 +15,7 @@ from tests.support.agents import Node, term_of
 
 NS_PER_MS = 1_000_000
 PAUSE_S = 0.02
+POLL_TIMEOUT_S = 1.0
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -83,7 +84,7 @@ class LeaderMonitor:
     def _ask(self, node: Node) -> None:
         while not self._ended.wait(PAUSE_S):
             asked = now_ns()
-            answer = node.leadership(self._election)
+            answer = node.leadership(self._election, POLL_TIMEOUT_S)
             received = now_ns()
             if answer is None:
                 self.unknown += 1
