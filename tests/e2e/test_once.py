@@ -22,15 +22,12 @@ import pytest
 
 from leader.demo.local_servers import LocalRedisServers
 from tests.e2e.terminal import on_terminal
-from tests.e2e.timeouts import STABLE_LEASE
+from tests.integration.long_leases import long_lease_cluster
 from tests.support.agents import (
     CLUSTER,
     PROJECT,
     Cluster,
     Node,
-    Settings,
-    quorum_of,
-    short_directory,
     term_of,
 )
 from tests.support.job_api import request
@@ -38,8 +35,8 @@ from tests.support.polling import until
 
 pytestmark = [pytest.mark.xdist_group("once"), pytest.mark.timeout(180)]
 UNDECIDED, SKIPPED = 75, 9
-LONG_WAIT = ("--wait", "35s")
-"""The maximum for the default gap. The default wait may be too short for an agent's start and an election."""
+LONG_WAIT = ("--gap", "2m", "--wait", "1m")
+"""The default wait may be too short for an agent's start and an election."""
 SLOW_MODULES = {"typer", "rich", "redis", "asyncio", "argparse", "http.client", "psutil", "h11", "threading"}
 SLOW_MODULES |= {
     "dataclasses",
@@ -56,18 +53,16 @@ SLOW_MODULES |= {
 
 
 @pytest.fixture(scope="module")
-def quorum() -> Iterator[LocalRedisServers]:
-    """Run three Redis servers."""
-    with quorum_of(3) as servers:
-        yield servers
-
-
-@pytest.fixture(scope="module")
-def shared(quorum: LocalRedisServers) -> Iterator[Cluster]:
+def shared() -> Iterator[Cluster]:
     """Run three agents that this file's tests share."""
-    settings = Settings(quorum.urls, STABLE_LEASE, more='[api]\ngroup = "games"\n[jobs]\nusers = ["daemon"]')
-    with short_directory() as directory, Cluster(directory, settings, quorum=quorum) as cluster:
+    with long_lease_cluster("abc", more='[api]\ngroup = "games"\n[jobs]\nusers = ["daemon"]') as cluster:
         yield cluster
+
+
+@pytest.fixture
+def quorum(shared: Cluster) -> LocalRedisServers:
+    """Return the cluster's servers."""
+    return shared.quorum
 
 
 @pytest.fixture
@@ -106,7 +101,7 @@ def finish(process: "subprocess.Popen[str]") -> tuple[int, str, str]:
 
 def run_history(node: Node, job: str) -> list[dict[str, Any]]:
     """Return a job's recent runs as this node shows them."""
-    shown = json.loads(node.run("jobs", "--json").output)["jobs"]
+    shown = json.loads(node.query("jobs", "--json").output)["jobs"]
     return next((list(entry["runs"]) for entry in shown if entry["job"] == job), [])
 
 
@@ -174,7 +169,7 @@ def test_interactive_call_on_follower_names_leader_and_records_no_missed_run(
         terminal.shows(f"{leader} leads default, so this waits for {job} to be called there")
         assert terminal.ends() == UNDECIDED
         assert "no node has started this job within 2s" in terminal.output
-    assert all(job not in node.run("jobs").output for node in (leader, other))
+    assert all(job not in node.query("jobs").output for node in (leader, other))
 
 
 def test_tick_during_failover_runs_once_on_next_leader(cluster: Cluster, job: str) -> None:
@@ -320,10 +315,10 @@ def test_run_stopped_by_step_down_is_reported_as_hand_over(
     options = "--stop-on-loss", "--max-run", "999999999w"
     process = start(leader, job, "sh", "-c", f": >{ready}; exec sleep 1000", options=options)
     until(ready.exists, "the job runs")
-    leader.run("step-down")
+    leader.client().step_down()
     assert finish(process)[0] == UNDECIDED
     successor = cluster.wait_for_leader(other_than=leader)
-    until(lambda: "hand-over" in successor.run("jobs", job).output.split(), "the successor lists the cause")
+    until(lambda: "hand-over" in successor.query("jobs", job).output.split(), "the successor lists the cause")
 
 
 def test_job_exceeding_max_run_is_stopped(cluster: Cluster, job: str) -> None:
@@ -341,7 +336,7 @@ def test_job_exceeding_max_run_is_stopped(cluster: Cluster, job: str) -> None:
         return [problem["message"] for problem in request(follower, "/v1/problems")[1]["problems"]]
 
     until(lambda: message in problems(), "the follower names the cause")
-    until(lambda: "time-limit" in follower.run("jobs", job).output.split(), "the follower lists the cause")
+    until(lambda: "time-limit" in follower.query("jobs", job).output.split(), "the follower lists the cause")
 
 
 def test_overlap_skip_skips_tick_while_previous_run_is_active(cluster: Cluster, job: str) -> None:

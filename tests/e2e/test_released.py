@@ -18,16 +18,17 @@ import pytest
 
 from leader import __version__
 from tests.e2e.released import RELEASES, RELEASES_WITH_RECORDS, Release, install_release
-from tests.e2e.timeouts import LONG_TIMEOUT, STABLE_LEASE
+from tests.e2e.timeouts import LONG_TIMEOUT
+from tests.integration.long_leases import unstarted_cluster
 from tests.samples.stored import SAMPLES
-from tests.support.agents import PROJECT, Cluster, Node, Settings, quorum_of, short_directory, term_of
+from tests.support.agents import PROJECT, Cluster, Node, term_of
 from tests.support.polling import WAIT_TIMEOUT_S, until
 from tests.support.watch import LeaderMonitor
 
 pytestmark = [
     pytest.mark.xdist_group("released"),
     pytest.mark.needs("git"),
-    pytest.mark.timeout(180),
+    pytest.mark.timeout(300),
 ]
 CURRENT = (sys.executable, "-m", "leader")
 SURFACE = PROJECT / "tests/e2e/surface.py"
@@ -117,7 +118,7 @@ EXIT_CODES: dict[tuple[str, ...], int] = {
     ("once", "a b", "--", "true"): 2,
     ("fence", "/proc/none", "--term", "1", "--", "true"): 1,
     ("step-down",): 1,
-    ("health",): 0,
+    ("health", *LONG_TIMEOUT): 0,
     ("config", "check", "--config", "/nowhere"): 78,
 }
 """Expected exit codes on a follower, within the gap after `report` was started on another node."""
@@ -140,7 +141,7 @@ ROUTES = {
 
 LIBRARY = """
 import leader
-client = leader.Client()
+client = leader.Client(timeout=20)
 with client.once("library"):
     print(client.is_leader(), client.leadership().term, client.status()["node"])
 """
@@ -163,8 +164,8 @@ def surfaces(release: Release) -> tuple[dict[str, Any], dict[str, Any]]:
 @pytest.fixture
 def cluster(release: Release) -> Iterator[Cluster]:
     """Three nodes of the released version; the last finds its package where an upgrade replaces it."""
-    with quorum_of(3) as quorum, short_directory() as directory:
-        nodes = Cluster(directory, Settings(quorum.urls, STABLE_LEASE), quorum=quorum)
+    with unstarted_cluster("abc") as nodes:
+        directory = nodes.directory
         for node in nodes.nodes.values():
             node.program = release.command
         (directory / "package").symlink_to(release.library)

@@ -1,18 +1,20 @@
 """`leader run -- CMD`: the command's environment, streams, signals and exit code."""
 
+import re
 import signal
 import socket
 import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import AbstractContextManager
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from tests.e2e.terminal import INTERRUPT, on_terminal
-from tests.support.agents import PROJECT, Node, Settings, quorum_of, term_of
-from tests.support.lone import standalone_node
+from tests.integration.long_leases import long_lease_cluster
+from tests.support.agents import PROJECT, Node, ProcessResult, term_of
 from tests.support.polling import until
 from tests.support.processes import running
 
@@ -22,14 +24,9 @@ STOPPED = 75
 
 @pytest.fixture(scope="module")
 def leader() -> Iterator[Node]:
-    """Run a leader with the default lease, so that it keeps its term throughout."""
-    with (
-        quorum_of(3) as quorum,
-        standalone_node(Settings(quorum.urls, lease="10s", elections={"default": 1, "o": 0})) as node,
-    ):
-        node.start()
-        until(node.leads, "the node leads")
-        yield node
+    """Run a leader that only observes the election `o`."""
+    with long_lease_cluster("a", elections={"default": 1, "o": 0}) as cluster:
+        yield cluster.wait_for_leader()
 
 
 def start(
@@ -42,9 +39,20 @@ def start(
     )
 
 
+def without_stalls(stderr: str) -> str:
+    """Drop the notice that `leader run` prints if a stall of the machine outlasts its first request."""
+    return re.sub(r"leader run: waiting to lead: .* did not answer in time: .*\n", "", stderr)
+
+
+def run(node: Node, *words: str) -> ProcessResult:
+    """Run `leader run` with these arguments to its end."""
+    ended = node.run("run", *words)
+    return replace(ended, stderr=without_stalls(ended.stderr))
+
+
 def test_run_sets_fencing_token_in_command_environment(leader: Node) -> None:
     """It also sets the election, node, cluster and socket."""
-    ended = leader.run("run", "--", "sh", "-c", "env | grep ^LEADER_ | sort")
+    ended = run(leader, "--", "sh", "-c", "env | grep ^LEADER_ | sort")
     assert (ended.code, ended.stderr) == (0, "")
     assert (
         dict(line.split("=", 1) for line in ended.output.splitlines()).items()
@@ -73,7 +81,7 @@ def test_run_passes_through_exit_code_of_command(leader: Node, command: list[str
 
     Source: consul#947: the job's own exit code was lost.
     """
-    ended = leader.run("run", "--", *command)
+    ended = run(leader, "--", *command)
     assert (ended.code, ended.output, ended.stderr) == (code, "", "")
 
 
@@ -89,7 +97,7 @@ def test_missing_or_non_executable_command_exits_127_or_126(
     leader: Node, word: str, code: int, why: str
 ) -> None:
     """These are the shell's codes. The error is one line."""
-    ended = leader.run("run", "--", word)
+    ended = run(leader, "--", word)
     assert ended.code == code
     assert ended.stderr.startswith(f"leader run: {word!r} cannot be run: {why}")
     assert ended.stderr.count("\n") == 1
@@ -102,27 +110,28 @@ def test_script_without_shebang_is_run_by_shell(leader: Node, tmp_path: Path) ->
     script.chmod(0o755)
     for words in (["run"], ["once", "report"]):
         ended = leader.run(*words, "--", str(script), "3")
-        assert (ended.code, ended.output, ended.stderr) == (7, "default 3\n", "")
+        assert (ended.code, ended.output, without_stalls(ended.stderr)) == (7, "default 3\n", "")
 
 
 @pytest.mark.parametrize(
     ("words", "told"),
     [
-        (["--grace", "6s", "--", "true"], "--grace 6s is more than half of the lease, 10s"),
+        (["--grace", "11s", "--", "true"], "--grace 11s is more than half of the lease, 20s"),
         (["nope", "--", "true"], "there is no election 'nope' here; there is: default, o"),
     ],
 )
 def test_run_exits_2_if_its_options_do_not_fit_the_agent(leader: Node, words: list[str], told: str) -> None:
     """Nothing is started."""
-    ended = leader.run("run", *words)
+    ended = run(leader, *words)
     assert (ended.code, ended.output) == (2, "")
     assert told in ended.stderr
     assert ended.stderr.count("\n") == 1
 
 
+@pytest.mark.timing
 def test_run_on_follower_exits_75_after_timeout(leader: Node) -> None:
     """One line names the leader, or says that there is none."""
-    ended = leader.run("run", "o", "--timeout", "300ms", "--", "touch", str(leader.directory / "started"))
+    ended = run(leader, "o", "--timeout", "300ms", "--", "touch", str(leader.directory / "started"))
     assert ended.code == STOPPED
     assert ended.stderr == "leader run: the command was not started: a does not lead o; nobody does\n"
     assert not (leader.directory / "started").exists()
@@ -130,7 +139,7 @@ def test_run_on_follower_exits_75_after_timeout(leader: Node) -> None:
 
 def test_run_without_agent_retries_and_exits_75_after_timeout(leader: Node) -> None:
     """The agent may be restarting."""
-    ended = leader.run("run", "--timeout", "300ms", "--socket", "/nowhere/leader.sock", "--", "true")
+    ended = run(leader, "--timeout", "300ms", "--socket", "/nowhere/leader.sock", "--", "true")
     assert ended.code == STOPPED
     assert "the command was not started: no agent has a socket at /nowhere/leader.sock" in ended.stderr
 
@@ -150,7 +159,7 @@ def test_command_inherits_standard_streams_and_arguments(leader: Node) -> None:
     ) as process:
         output, errors = process.communicate("x" * 3_000_000)
     assert output == f"{'x' * 3_000_000}1001\n"
-    assert errors == "err\n"
+    assert without_stalls(errors) == "err\n"
 
 
 @pytest.mark.parametrize("closed", ["<&-", ">&-", "<&- >&-", "<&- >&- 2>&-"])
@@ -163,11 +172,12 @@ def test_run_works_with_closed_standard_streams(leader: Node, closed: str) -> No
     assert done.returncode == 7
 
 
+@pytest.mark.timing
 def test_run_with_zero_timeout_tries_once(leader: Node) -> None:
     """`--timeout 0s` works like `flock -n`."""
-    ended = leader.run("run", "--timeout", "0s", "--", "echo", "ran")
+    ended = run(leader, "--timeout", "0s", "--", "echo", "ran")
     assert (ended.code, ended.output, ended.stderr) == (0, "ran\n", "")
-    ended = leader.run("run", "o", "--timeout", "0s", "--", "echo", "ran")
+    ended = run(leader, "o", "--timeout", "0s", "--", "echo", "ran")
     assert (ended.code, ended.output) == (STOPPED, "")
     assert ended.stderr == "leader run: the command was not started: a does not lead o; nobody does\n"
 
@@ -184,7 +194,7 @@ def test_command_gets_sigpipe_when_its_reader_exits(leader: Node) -> None:
         timeout=30,
         check=False,
     )
-    assert (done.stdout, done.stderr) == ("y\n", "")
+    assert (done.stdout, without_stalls(done.stderr)) == ("y\n", "")
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGUSR1])
@@ -199,7 +209,7 @@ def test_run_forwards_signals_to_command(leader: Node, number: signal.Signals) -
         assert process.stdout.readline() == "ready\n"
         process.send_signal(number)
         output, errors = process.communicate(timeout=30)
-    assert (process.returncode, output, errors) == (9, "got\n", "")
+    assert (process.returncode, output, without_stalls(errors)) == (9, "got\n", "")
 
 
 def test_ctrl_c_while_waiting_to_lead_exits_130(leader: Node) -> None:
@@ -213,7 +223,7 @@ def test_ctrl_c_while_waiting_to_lead_exits_130(leader: Node) -> None:
             process.send_signal(signal.SIGINT)
             _, errors = process.communicate(timeout=30)
             asked.close()
-    assert (process.returncode, errors) == (130, "")
+    assert (process.returncode, without_stalls(errors)) == (130, "")
 
 
 def test_run_gives_terminal_to_command(leader: Node) -> None:

@@ -11,14 +11,14 @@ from pathlib import Path
 
 import pytest
 
-from leader.api.client import Client
 from tests.e2e.terminal import SIZE, on_terminal
 from tests.e2e.timeouts import LONG_TIMEOUT
-from tests.support.agents import PROJECT, Cluster, Node, ProcessResult, Settings, quorum_of, short_directory
+from tests.integration.long_leases import long_lease_cluster
+from tests.support.agents import PROJECT, Cluster, Node, ProcessResult, Settings
 from tests.support.polling import until
 from tests.support.schemas import check
 
-pytestmark = pytest.mark.xdist_group("agents")
+pytestmark = pytest.mark.xdist_group("status")
 
 SLOW_MODULES = {"typer", "rich", "asyncio", "subprocess", "redis", "h11", "psutil"}
 SLOW_MODULES |= {"threading", "ssl", "pathlib", "shutil", "urllib.parse"}
@@ -28,16 +28,12 @@ ELECTIONS = {"default": 100, "reports": 50}
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
-    """Run two agents with two elections on three servers.
+    """Run two agents with two elections.
 
-    A Redis request times out after a tenth of the lease. With a short lease, a busy machine would make
-    an agent report, correctly, that it sees no majority.
+    A Redis request times out after a tenth of the lease. If a stall outlasted that, an agent would report,
+    correctly, that it sees no majority.
     """
-    with (
-        quorum_of(3) as quorum,
-        short_directory() as directory,
-        Cluster(directory, Settings(quorum.urls, "10s", elections=ELECTIONS), "ab") as cluster,
-    ):
+    with long_lease_cluster(lease_s=40, elections=ELECTIONS) as cluster:
         yield cluster
 
 
@@ -53,11 +49,6 @@ def candidate(cluster: Cluster, leader: Node) -> Node:
     return cluster.others(leader)[0]
 
 
-def run_status(node: Node, *arguments: str) -> ProcessResult:
-    """Run `leader status` with a long timeout."""
-    return node.run("status", *arguments, *LONG_TIMEOUT)
-
-
 def is_one_line_error(ended: ProcessResult) -> bool:
     """Return whether the only output is one line on stderr."""
     return not ended.output and ended.stderr.startswith("leader: ") and ended.stderr.count("\n") == 1
@@ -66,14 +57,14 @@ def is_one_line_error(ended: ProcessResult) -> bool:
 def test_status_json_matches_schema(leader: Node, candidate: Node) -> None:
     """On both nodes, every field is present with its type, and there are no others."""
     for node in (leader, candidate):
-        said = run_status(node, "--json")
+        said = node.query("status", "--json")
         assert said.code == 0
         check(json.loads(said.output), "status")
 
 
 def test_election_status_json_matches_schema(leader: Node) -> None:
     """It has the same form as an election in the full status."""
-    said = json.loads(run_status(leader, "reports", "--json").output)
+    said = json.loads(leader.query("status", "reports", "--json").output)
     check(said, "status", "election")
     assert said["election"] == "reports"
 
@@ -84,13 +75,13 @@ def test_status_without_majority_matches_schema_and_shows_leader_as_unknown(clus
     alone.start()
     try:
         until(lambda: all(alone.problems().values()), "every server has failed to respond")
-        said = json.loads(run_status(alone, "--json").output)
+        said = json.loads(alone.query("status", "--json").output)
         check(said, "status")
         assert said["tolerates"] == -1
-        told = run_status(alone).output
+        told = alone.query("status").output
         assert "no majority" in told.splitlines()[1]
         assert "who leads default is unknown: this node sees no majority" in told
-        assert "nobody" not in told + run_status(alone, "default").output
+        assert "nobody" not in told + alone.query("status", "default").output
         asked = alone.run("is-leader", "-v", *LONG_TIMEOUT)
         who = "who does is unknown: this node sees no majority"
         assert (asked.code, asked.output) == (1, f"alone does not lead default; {who}\n")
@@ -120,8 +111,8 @@ def test_newly_started_node_is_not_shown_as_cut_off(cluster: Cluster, leader: No
 
 def test_status_json_matches_api_response(leader: Node) -> None:
     """The command adds and omits nothing. Only ages differ between two requests."""
-    said = json.loads(run_status(leader, "--json").output)
-    asked = Client(leader.socket, 5).status()
+    said = json.loads(leader.query("status", "--json").output)
+    asked = leader.client().status()
     assert said.keys() == asked.keys()
     assert [said[name] for name in ("cluster", "node", "version", "majority")] == [
         asked[name] for name in ("cluster", "node", "version", "majority")
@@ -131,7 +122,7 @@ def test_status_json_matches_api_response(leader: Node) -> None:
 def test_piped_status_names_leader_on_every_node(leader: Node, candidate: Node) -> None:
     """It is plain text, with the leader and this node's role in the election's line."""
     for node, role in ((leader, "holder"), (candidate, "candidate")):
-        said = run_status(node)
+        said = node.query("status")
         (line,) = (line for line in said.output.splitlines() if line.startswith("default "))
         assert line.split()[1] == leader.name
         assert line.split()[3] == role
@@ -145,7 +136,7 @@ def test_election_status_explains_leader_takeover_and_votes(leader: Node, candid
         lambda: [vote["holder"] for vote in candidate.votes()] == [leader.name] * 3,
         "the candidate has seen all three votes",
     )
-    first, second, third, *rest = run_status(candidate, "default").output.splitlines()
+    first, second, third, *rest = candidate.query("status", "default").output.splitlines()
     assert first.startswith(f"election default: {leader.name} leads with term ")
     assert second.startswith(f"this node, {candidate.name}, does not lead it; it has been a candidate")
     assert second.endswith(f": {leader.name} leads")
@@ -158,7 +149,7 @@ def test_election_status_ranks_both_nodes(leader: Node, candidate: Node) -> None
     both = {leader.name, candidate.name}
 
     def rows() -> list[list[str]] | None:
-        said = run_status(candidate, "default").output
+        said = candidate.query("status", "default").output
         found = [line.split() for line in said[said.index("RANK") :].splitlines()[1:]]
         return found if {row[1] for row in found if row[:1] in (["1"], ["2"], ["3"])} == both else None
 
