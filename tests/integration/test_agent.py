@@ -2,6 +2,7 @@
 
 import signal
 import time
+from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
 
@@ -10,14 +11,32 @@ import pytest
 from leader.base.clock import now_ns
 from leader.demo.local_servers import LocalRedisServers
 from leader.election.rules import successors
-from tests.support.agents import HEARTBEAT_S, LEASE_S, LEASE_VALIDITY_S, Cluster, Node, term_of
+from tests.integration.long_leases import long_lease_cluster, unstarted_cluster
+from tests.support.agents import Cluster, Node, term_of
 from tests.support.notices import LeaseSubscriber
 from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, always, until
 from tests.support.watch import LeaderMonitor
 
-pytestmark = pytest.mark.xdist_group("agents")
+pytestmark = [pytest.mark.xdist_group("agent"), pytest.mark.timeout(240)]  # they wait, so they start first
+LEASE_S = 10
+"""Outlasts a stall, and is shorter than `LONG_LEASE_S` because many of these tests wait for it to expire."""
+HEARTBEAT_S = LEASE_S / 3
+LEASE_VALIDITY_S = LEASE_S * 0.9
 SLACK_S = 2.0
 """The delay that a busy machine may add to a failover. The benchmarks measure the real speed."""
+
+
+@pytest.fixture
+def cluster() -> Iterator[Cluster]:
+    """Run three new agents."""
+    with long_lease_cluster("abc", LEASE_S) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def quorum(cluster: Cluster) -> LocalRedisServers:
+    """Return the cluster's servers."""
+    return cluster.quorum
 
 
 def holder_for(node: Node) -> str:
@@ -35,9 +54,10 @@ def test_exactly_one_node_leads_and_all_nodes_agree(cluster: Cluster) -> None:
     assert watch.leaders() == [leader.name]
     answers = [node.leadership(timeout_s=WAIT_TIMEOUT_S) for node in cluster.nodes.values()]
     assert {(answer.holder, answer.term) for answer in answers if answer} == {(leader.name, term_of(leader))}
-    assert [node.run("is-leader").code for node in (leader, *cluster.others(leader))] == [0, 1, 1]
+    assert [node.query("is-leader").code for node in (leader, *cluster.others(leader))] == [0, 1, 1]
 
 
+@pytest.mark.timing
 def test_failover_after_sigkill_takes_at_most_a_lease_and_a_heartbeat(cluster: Cluster) -> None:
     """The successor has a higher term."""
     leader = cluster.settle()
@@ -148,15 +168,17 @@ def test_agent_shuts_down_although_all_servers_hang(cluster: Cluster, quorum: Lo
     cluster.wait_for_leader(other_than=leader)
 
 
-def test_second_signal_ends_the_agent_immediately(cluster: Cluster, quorum: LocalRedisServers) -> None:
+def test_second_signal_ends_the_agent_immediately() -> None:
     """It does not wait for hung servers or for a hook, as the first signal does."""
-    settings = replace(cluster.settings, elections={"signalled": 100})
-    with cluster.added("s", settings) as node:
+    with unstarted_cluster("s", LEASE_S) as cluster:
+        node, quorum = cluster.nodes["s"], cluster.quorum
         # Redis requests time out quickly. The hook keeps the agent running until the second signal.
         hook = f"while [ -e {node.directory} ]; do sleep 0.05; done"
-        node.configure(replace(settings, more=f'on_lost = ["{hook}"]\nhook_timeout = "1h"'))
+        node.configure(
+            replace(node.settings, more=f'[elections.default]\non_lost = ["{hook}"]\nhook_timeout = "1h"')
+        )
         node.start()
-        cluster.wait_for_leader("signalled")
+        cluster.wait_for_leader()
         for index in range(3):
             quorum.hang(index)
         try:
@@ -189,7 +211,7 @@ def test_leadership_ends_without_majority_and_returns_with_it(
         until(leader.denies_leadership, f"{leader} gives up")
         until(lambda: not any(holder_for(node) for node in cluster.nodes.values()), "no node names a leader")
         assert (max(claim.until for claim in watch.claims) - gone_at) / NS_PER_S <= LEASE_VALIDITY_S
-        assert [node.run("is-leader").code for node in cluster.nodes.values()] == [1, 1, 1]
+        assert [node.query("is-leader").code for node in cluster.nodes.values()] == [1, 1, 1]
         reason = "1 of 3 Redis servers respond, at least 1 more must"
         until(lambda: reason in leader.reason(), "the status explains why")
         until(lambda: leader.get("/readyz") == 503, "the node is not ready")

@@ -5,18 +5,33 @@ import os
 import shutil
 import signal
 import socket
+from collections.abc import Iterator
+from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from leader.demo.local_servers import LocalRedisServers
-from tests.support.agents import Cluster, Node, ProcessResult, Settings, quorum_of, term_of
+from tests.integration.long_leases import long_lease_cluster, unstarted_cluster
+from tests.support.agents import Cluster, Node, ProcessResult, term_of
 from tests.support.crowd import PollingClients
-from tests.support.lone import standalone_node
 from tests.support.polling import until
 
 pytestmark = pytest.mark.xdist_group("agent-process")
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[Cluster]:
+    """Run three agents that the tests share."""
+    with long_lease_cluster("abc") as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def lone() -> Iterator[Cluster]:
+    """Provide one node, `a`, on new servers, without starting its agent."""
+    with unstarted_cluster("a") as cluster:
+        yield cluster
 
 
 # A second agent.
@@ -75,17 +90,18 @@ def test_stale_socket_of_killed_agent_is_replaced(cluster: Cluster) -> None:
     node = cluster.others(cluster.settle())[0]
     node.kill()
     assert node.socket.exists()
-    asked = node.run("is-leader")
+    asked = node.query("is-leader")
     assert asked.code == 3
     assert "no agent listens" in asked.stderr
     node.start()
-    assert node.run("is-leader").code == 1
+    assert node.query("is-leader").code == 1
 
 
 @pytest.mark.parametrize("what", ["socket", "directory"])
 def test_deleted_socket_or_runtime_directory_is_recreated(what: str) -> None:
     """Clients are served again, and a later reload resumes the same term."""
-    with quorum_of(1) as quorum, standalone_node(Settings(quorum.urls, "3s")) as node:
+    with unstarted_cluster("a") as cluster:
+        node = cluster.nodes["a"]
         runtime = node.directory / "run"
         node.environment["LEADER_RUNTIME_DIR"] = str(runtime)
         node.socket = runtime / "leader.sock"
@@ -117,7 +133,11 @@ def test_is_leader_has_a_distinct_exit_code_for_each_result(cluster: Cluster) ->
     """
     leader = cluster.settle()
     (follower, _) = cluster.others(leader)
-    codes = [leader.run("is-leader").code, follower.run("is-leader").code, leader.run("is-leader", "x").code]
+    codes = [
+        leader.query("is-leader").code,
+        follower.query("is-leader").code,
+        leader.query("is-leader", "x").code,
+    ]
     with follower.paused():
         codes.append(follower.run("is-leader", "--timeout", "300ms").code)
     assert codes == [0, 1, 2, 3]
@@ -126,11 +146,11 @@ def test_is_leader_has_a_distinct_exit_code_for_each_result(cluster: Cluster) ->
 # Several elections, observers.
 
 
-def test_each_of_several_elections_has_one_leader(cluster: Cluster, quorum: LocalRedisServers) -> None:
+def test_each_of_several_elections_has_one_leader() -> None:
     """Elections share the agents and servers, but are otherwise independent."""
     names = ["red", "green", "blue"]
-    settings = replace(cluster.settings, elections=dict.fromkeys(names, 100))
-    with cluster.added("x", settings) as x, cluster.added("y", settings) as y:
+    with unstarted_cluster("xy", elections=dict.fromkeys(names, 100)) as cluster:
+        x, y = cluster.nodes.values()
         x.start()
         y.start()
         leaders = {name: cluster.wait_for_leader(name) for name in names}
@@ -142,16 +162,14 @@ def test_each_of_several_elections_has_one_leader(cluster: Cluster, quorum: Loca
         gone.stop()
         for name in led:
             assert cluster.wait_for_leader(name, other_than=gone).name in "xy"
-    assert quorum.execute(0, "EXISTS", "leader:test:election:red") == b":1\r\n"
+        assert cluster.quorum.execute(0, "EXISTS", "leader:test:election:red") == b":1\r\n"
 
 
-def test_observer_never_leads(cluster: Cluster) -> None:
+def test_observer_never_leads() -> None:
     """A node with priority 0 knows the leader, but does not take over even when it is alone."""
-    settings = replace(cluster.settings, elections={"watched": 0})
-    with (
-        cluster.added("o", settings) as observer,
-        cluster.added("z", replace(settings, elections={"watched": 1})) as candidate,
-    ):
+    with unstarted_cluster("o", elections={"watched": 0}) as cluster:
+        observer = cluster.nodes["o"]
+        candidate = cluster.add("z", replace(cluster.settings, elections={"watched": 1}))
         observer.start()
         candidate.start()
         assert cluster.wait_for_leader("watched") is candidate
@@ -160,24 +178,23 @@ def test_observer_never_leads(cluster: Cluster) -> None:
         )
         candidate.stop()
         until(lambda: (a := observer.leadership("watched")) and not a.holder, "nobody leads")
-        assert observer.run("is-leader", "watched").code == 1
+        assert observer.query("is-leader", "watched").code == 1
         assert observer.reason("watched") == "this node only observes: its priority is 0"
 
 
 # The log, and the service manager.
 
 
-def test_json_log_has_one_object_per_line(cluster: Cluster) -> None:
+def test_json_log_has_one_object_per_line(lone: Cluster) -> None:
     """Each has a time, a level, a message and the event's fields."""
-    settings = replace(cluster.settings, elections={"logged": 100})
-    with cluster.added("j", settings) as node:
-        node.start("--log", "json")
-        until(lambda: node.leads("logged"), "the node leads")
-        node.stop()
-        lines = [json.loads(line) for line in node.log().splitlines()]
+    node = lone.nodes["a"]
+    node.start("--log", "json")
+    until(node.leads, "the node leads")
+    node.stop()
+    lines = [json.loads(line) for line in node.log().splitlines()]
     assert all({"time", "level", "message"} <= line.keys() for line in lines)
     (gained,) = [line for line in lines if line["message"] == "this node leads"]
-    assert (gained["election"], gained["resumed"]) == ("logged", False)
+    assert (gained["election"], gained["resumed"]) == ("default", False)
     (lost,) = [line for line in lines if line["message"] == "this node no longer leads"]
     assert (lost["level"], lost["reason"]) == ("warning", "this node's agent is stopping")
 
@@ -222,66 +239,55 @@ class FakeSystemd:
         self._socket.close()
 
 
-def test_systemd_is_notified_of_ready_watchdog_reload_and_stop(cluster: Cluster) -> None:
+@pytest.fixture
+def systemd(lone: Cluster) -> Iterator[FakeSystemd]:
+    """Receive the notifications of the lone node's agent."""
+    path = lone.directory / "notify"
+    lone.nodes["a"].environment |= {"NOTIFY_SOCKET": str(path), "WATCHDOG_USEC": "300000"}
+    with closing(FakeSystemd(path)) as systemd:
+        yield systemd
+
+
+def test_systemd_is_notified_of_ready_watchdog_reload_and_stop(lone: Cluster, systemd: FakeSystemd) -> None:
     """READY is sent once the socket responds, and WATCHDOG for as long as the agent is alive."""
-    with cluster.added("n", replace(cluster.settings, elections={"managed": 100})) as node:
-        systemd = FakeSystemd(node.directory / "notify")
-        node.environment |= {"NOTIFY_SOCKET": str(node.directory / "notify"), "WATCHDOG_USEC": "300000"}
-        try:
-            node.start(wait=False)
-            systemd.wait_for("READY=1")
-            assert node.status()
-            systemd.wait_for("WATCHDOG=1")
-            systemd.wait_for("WATCHDOG=1")
-            node.signal(signal.SIGHUP)
-            systemd.wait_for("RELOADING=1")
-            assert systemd.received[0].startswith("MONOTONIC_USEC=")
-            systemd.wait_for("READY=1")
-            systemd.wait_for("WATCHDOG=1")
-            node.signal(signal.SIGTERM)
-            systemd.wait_for("STOPPING=1")
-            assert node.wait() == 0
-        finally:
-            systemd.close()
+    node = lone.nodes["a"]
+    node.start(wait=False)
+    systemd.wait_for("READY=1")
+    assert node.status()
+    systemd.wait_for("WATCHDOG=1")
+    systemd.wait_for("WATCHDOG=1")
+    node.signal(signal.SIGHUP)
+    systemd.wait_for("RELOADING=1")
+    assert systemd.received[0].startswith("MONOTONIC_USEC=")
+    systemd.wait_for("READY=1")
+    systemd.wait_for("WATCHDOG=1")
+    node.signal(signal.SIGTERM)
+    systemd.wait_for("STOPPING=1")
+    assert node.wait() == 0
 
 
-def test_slow_shutdown_extends_the_systemd_timeout(cluster: Cluster) -> None:
+def test_slow_shutdown_extends_the_systemd_timeout(lone: Cluster, systemd: FakeSystemd) -> None:
     """Otherwise systemd would kill the agent and the hook that it waits for."""
-    settings = replace(cluster.settings, elections={"slow": 100})
-    with cluster.added("n", settings) as node:
-        ends = node.directory / "ends"
-        os.mkfifo(ends)
-        node.configure(replace(settings, more=f'on_lost = ["read line <{ends}"]'))
-        systemd = FakeSystemd(node.directory / "notify")
-        node.environment |= {"NOTIFY_SOCKET": str(node.directory / "notify"), "WATCHDOG_USEC": "300000"}
-        try:
-            node.start()
-            until(lambda: node.leads("slow"), "the node leads")
-            node.signal(signal.SIGTERM)
-            for _ in range(3):
-                systemd.wait_for("EXTEND_TIMEOUT_USEC=30000000")
-            ends.write_text("now\n")
-            assert node.wait() == 0
-        finally:
-            systemd.close()
+    node, ends = lone.nodes["a"], lone.directory / "ends"
+    os.mkfifo(ends)
+    hook = f'[elections.default]\non_lost = ["read line <{ends}"]\nhook_timeout = "1h"'
+    node.configure(replace(lone.settings, more=hook))
+    node.start()
+    until(node.leads, "the node leads")
+    node.signal(signal.SIGTERM)
+    for _ in range(3):
+        systemd.wait_for("EXTEND_TIMEOUT_USEC=30000000")
+    ends.write_text("now\n")
+    assert node.wait() == 0
 
 
-def test_systemd_watchdog_is_notified_during_a_redis_outage(
-    cluster: Cluster, quorum: LocalRedisServers
-) -> None:
+def test_systemd_watchdog_is_notified_during_a_redis_outage(lone: Cluster, systemd: FakeSystemd) -> None:
     """A Redis outage is no reason to restart the agent."""
-    with cluster.added("n", replace(cluster.settings, elections={"managed": 100})) as node:
-        systemd = FakeSystemd(node.directory / "notify")
-        node.environment |= {"NOTIFY_SOCKET": str(node.directory / "notify"), "WATCHDOG_USEC": "300000"}
-        try:
-            node.start()
-            for index in range(3):
-                quorum.hang(index)
-            until(lambda: all(node.problems().values()), "no instance answers")
-            for _ in range(3):
-                systemd.wait_for("WATCHDOG=1")
-            assert node.run("status").code == 0
-        finally:
-            for index in range(3):
-                quorum.resume(index)
-            systemd.close()
+    node = lone.nodes["a"]
+    node.start()
+    for index in range(3):
+        lone.quorum.hang(index)
+    until(lambda: all(node.problems().values()), "no instance answers")
+    for _ in range(3):
+        systemd.wait_for("WATCHDOG=1")
+    assert node.query("status").code == 0

@@ -5,19 +5,27 @@ The agent goes on wherever it safely can.
 
 import subprocess
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 import pytest
 
-from leader.demo.local_servers import LocalRedisServers
+from tests.e2e.timeouts import LONG_TIMEOUT
 from tests.faults.wall import wall
+from tests.integration.long_leases import LONG_LEASE_S, long_lease_cluster
 from tests.support.agents import CLUSTER, LEASE_S, Cluster, Node, Settings, quorum_of, record_of, term_of
 from tests.support.lone import only_error_line, standalone_node
 from tests.support.polling import always, until
 
 pytestmark = pytest.mark.xdist_group("bad-input")
 BAD_CONFIGURATION, UNKNOWN, WRONG_USAGE = 78, 3, 2
+
+
+@pytest.fixture(scope="module")
+def pair() -> Iterator[Cluster]:
+    """Run two agents on TCP servers. Each test first lets them settle."""
+    with long_lease_cluster(transport="tcp") as cluster:
+        yield cluster
 
 
 # The configuration.
@@ -73,7 +81,7 @@ def test_server_listed_under_two_addresses_exits_78() -> None:
     # The servers are not shared, because other tests leave a lease on those.
     with quorum_of(2, transport="tcp") as quorum, wall(quorum.urls[:1]) as proxies:
         urls = [*quorum.urls, proxies.urls[0]]
-        with standalone_node(Settings(urls)) as node:
+        with standalone_node(Settings(urls, f"{LONG_LEASE_S}s")) as node:
             ended = node.run_agent()
         assert record_of(quorum, 0).get("state") != "held"
     assert ended.code == BAD_CONFIGURATION
@@ -86,9 +94,7 @@ def test_server_listed_under_two_addresses_exits_78() -> None:
 
 
 @pytest.mark.parametrize("difference", ["lease", "list"])
-def test_node_with_different_quorum_settings_cannot_lead_and_says_why(
-    pair: Cluster, shared_tcp: LocalRedisServers, difference: str
-) -> None:
+def test_node_with_different_quorum_settings_cannot_lead_and_says_why(pair: Cluster, difference: str) -> None:
     """With another lease or server list, it names the node whose settings apply, and disturbs no leader.
 
     Source: symfony docs#8847: nodes with different lists of servers, and nothing noticed.
@@ -96,7 +102,7 @@ def test_node_with_different_quorum_settings_cannot_lead_and_says_why(
     leader = pair.settle()
     term = term_of(leader)
     others = {
-        "lease": replace(pair.settings, lease="3s"),
+        "lease": replace(pair.settings, lease="30s"),
         "list": replace(pair.settings, urls=pair.settings.urls[:2]),
     }
     odd = pair.add("odd", others[difference])
@@ -106,10 +112,11 @@ def test_node_with_different_quorum_settings_cannot_lead_and_says_why(
             lambda: text if "different server list, lease or generation" in (text := odd.reason()) else "",
             "the status shows the reason",
         )
-        assert f"written by node {leader.name}: compare with `leader quorum`" in reason
-        until(lambda: reason in " ".join(odd.run("status", "default").output.split()), "the status shows it")
+        remedy = f"written by node {leader.name}: compare with `leader quorum`"
+        assert remedy in reason
+        until(lambda: remedy in " ".join(odd.query("status", "default").output.split()), "it is printed")
         always(lambda: not odd.leads(), "the node does not lead", LEASE_S * 2)
-        assert odd.run("is-leader").code == 1
+        assert odd.query("is-leader").code == 1
         odd.wait_for_log("this node cannot become leader")
         (told,) = [line for line in odd.log().splitlines() if "this node cannot become leader" in line]
         assert f"has a different server list, lease or generation, written by node {leader.name}" in told
@@ -117,13 +124,13 @@ def test_node_with_different_quorum_settings_cannot_lead_and_says_why(
         # With two servers, one request timeout is CRITICAL for a moment.
         until(
             lambda: (
-                (checked := odd.run("health")).code == 1
+                (checked := odd.query("health")).code == 1
                 and "odd cannot become leader: Redis server" in checked.output
             ),
             "the health check warns",
         )
         entry = ("HGET", f"leader:{CLUSTER}:about", "odd")
-        until(lambda: b'"contends":false' in shared_tcp.execute(0, *entry), "nobody names it as a successor")
+        until(lambda: b'"contends":false' in pair.quorum.execute(0, *entry), "nobody names it as a successor")
     finally:
         pair.remove(odd)
     assert leader.leads()
@@ -137,7 +144,7 @@ def test_unknown_election_exits_2_and_lists_existing_elections(pair: Cluster) ->
     """A typo in a crontab must not look like "another node leads"."""
     node = pair.settle()
     for command in ("is-leader", "status", "wait"):
-        ended = node.run(command, "reprots")
+        ended = node.query(command, "reprots")
         assert ended.code == WRONG_USAGE
         assert "there is: default" in only_error_line(ended)
 
@@ -210,6 +217,7 @@ def run_is_leader_as_nobody(node: Node) -> "subprocess.CompletedProcess[str]":
             f"import leader.fastpath, leader.base.durations, leader.errors; {drop} {ask}",
             "--socket",
             str(node.socket),
+            *LONG_TIMEOUT,
         ],
         capture_output=True,
         text=True,

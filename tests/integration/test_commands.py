@@ -1,17 +1,25 @@
 """`leader wait`, `leader quorum` and `leader --version` against a running cluster."""
 
+from collections.abc import Iterator
 from dataclasses import replace
 
 import pytest
 
 from leader import __version__
-from leader.demo.local_servers import LocalRedisServers
+from tests.integration.long_leases import LONG_LEASE_S, long_lease_cluster
 from tests.support.agents import Cluster
 from tests.support.lone import only_error_line
 from tests.support.ports import free_port
 
 pytestmark = pytest.mark.xdist_group("commands")
 REACHED, TIMED_OUT, REFUSED, NO_ANSWER = 0, 1, 1, 3
+
+
+@pytest.fixture(scope="module")
+def pair() -> Iterator[Cluster]:
+    """Run two agents on TCP servers. Each test first lets them settle."""
+    with long_lease_cluster(transport="tcp") as cluster:
+        yield cluster
 
 
 def test_version_prints_the_package_version(pair: Cluster) -> None:
@@ -26,7 +34,7 @@ def test_wait_reports_its_result_by_exit_code_only(pair: Cluster) -> None:
     (follower,) = pair.others(leader)
     for node, options, code in (
         (leader, (), REACHED),
-        (follower, ("--timeout", "1s"), TIMED_OUT),  # the agent must respond once within this time
+        (follower, ("--timeout", "5s"), TIMED_OUT),  # the agent must respond once within this time
         (follower, ("--any",), REACHED),
     ):
         asked = node.run("wait", *options)
@@ -45,9 +53,8 @@ def test_wait_exits_3_if_no_agent_appears_before_the_timeout(pair: Cluster) -> N
         follower.start()
 
 
-def test_quorum_lists_server_generations_and_registered_nodes(
-    pair: Cluster, shared_tcp: LocalRedisServers
-) -> None:
+@pytest.mark.timing
+def test_quorum_lists_server_generations_and_registered_nodes(pair: Cluster) -> None:
     """It queries the servers directly, so it also works without an agent."""
     leader = pair.settle()
     asked = leader.run("quorum", "--config", str(leader.config))
@@ -57,9 +64,11 @@ def test_quorum_lists_server_generations_and_registered_nodes(
         "generation 1: no change is under way",
         "generation 2 may begin",
     )
-    for url, line in zip(shared_tcp.urls, lines, strict=False):
+    for url, line in zip(pair.quorum.urls, lines, strict=False):
         address = url.removeprefix("redis://")
-        assert line.startswith(f"Redis server {address}: keeps generation 1 (lease 2s), written by ")
+        assert line.startswith(
+            f"Redis server {address}: keeps generation 1 (lease {LONG_LEASE_S}s), written by "
+        )
     assert [line.split(",")[0] for line in lines[3:]] == [
         "node a: runs generation 1",
         "node b: runs generation 1",
@@ -79,6 +88,7 @@ def test_quorum_reports_an_unreachable_server_in_one_line(pair: Cluster) -> None
     assert verdict.startswith("generation 2 may not begin yet: 0 of 1 Redis server stores")
 
 
+@pytest.mark.timing
 def test_purge_is_refused_while_agents_run(pair: Cluster) -> None:
     """It would delete a leader's lease. The error names the running agents."""
     leader = pair.settle()
@@ -88,21 +98,16 @@ def test_purge_is_refused_while_agents_run(pair: Cluster) -> None:
     assert leader.leads()
 
 
-def test_lease_can_be_changed_by_stop_purge_and_restart(pair: Cluster, shared_tcp: LocalRedisServers) -> None:
+@pytest.mark.timing
+def test_lease_can_be_changed_by_stop_purge_and_restart(long_lease: Cluster) -> None:
     """This is the manual's procedure for clusters that can be without a leader for a while."""
-    leader = pair.settle()
-    for node in pair.nodes.values():
+    leader = long_lease.wait_for_leader()
+    for node in long_lease.nodes.values():
         node.stop()
     purged = leader.run("quorum", "--purge", "--config", str(leader.config))
     assert (purged.code, purged.stderr) == (0, "")
-    assert shared_tcp.execute(0, "DBSIZE") == b":0\r\n"
-    try:
-        for node in pair.nodes.values():
-            node.configure(replace(pair.settings, lease="1s"))
-            node.start()
-        assert pair.wait_for_leader().status()["lease_ms"] == 1000
-    finally:
-        for node in pair.nodes.values():
-            node.stop()
-            node.configure(pair.settings)
-        leader.run("quorum", "--purge", "--config", str(leader.config))
+    assert long_lease.quorum.execute(0, "DBSIZE") == b":0\r\n"
+    for node in long_lease.nodes.values():
+        node.configure(replace(long_lease.settings, lease="5s"))
+        node.start()
+    assert long_lease.wait_for_leader().status()["lease_ms"] == 5000

@@ -161,7 +161,7 @@ async def test_lease_from_a_previous_server_process_allows_no_claim(
 async def test_server_clock_estimate_expires_after_one_lease(server: LocalRedisServers) -> None:
     """Ages of runs would be wrong by as much as the two hosts' clocks have drifted apart meanwhile."""
     server.flush(0)
-    async with lease_client(server.urls[0], configuration=replace(CONFIGURATION, lease_ms=2000)) as client:
+    async with lease_client(server.urls[0], configuration=replace(CONFIGURATION, lease_ms=5000)) as client:
         assert client.instance.wall_ms() == 0
         await client.ask(ObserveLease())
         assert client.instance.wall_ms() > 0

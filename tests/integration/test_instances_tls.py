@@ -12,8 +12,6 @@ from leader.redis_client.endpoint import RedisCredentials
 from leader.redis_client.error_replies import RedisProblemKind
 from leader.redis_client.problems import RedisNoReplyError, RedisProblem
 from tests.integration.instances_on_servers import (
-    NS_PER_MS,
-    TIMEOUT_NS,
     lease_client,
     servers,
     short_directory,
@@ -46,13 +44,11 @@ async def can_vote(url: str, credentials: RedisCredentials) -> bool:
         return (await client.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
 
 
-async def connection_problem(
-    url: str, credentials: RedisCredentials, timeout_ns: int = TIMEOUT_NS
-) -> RedisProblem:
+async def connection_problem(url: str, credentials: RedisCredentials) -> RedisProblem:
     """Send a request that must fail, and return the problem."""
     async with lease_client(url, credentials=credentials) as client:
         with pytest.raises(RedisNoReplyError) as unanswered:
-            await client.send(timeout_ns=timeout_ns)
+            await client.send()
         return unanswered.value.problem
 
 
@@ -188,9 +184,7 @@ async def test_tls_connection_to_plaintext_port_is_reported(authority: Authority
     """The message suggests the correct URL scheme."""
     with servers("redis", transport="tcp") as quorum:
         url = quorum.urls[0].replace("redis://", "rediss://")
-        problem = await connection_problem(
-            url, RedisCredentials(ca_file=authority.ca_file), 2_000 * NS_PER_MS
-        )
+        problem = await connection_problem(url, RedisCredentials(ca_file=authority.ca_file))
         assert problem.kind is RedisProblemKind.PLAIN_PORT  # it waits for the end of a line, and says nothing
         assert "redis:// instead of rediss://" in problem.message
 

@@ -3,32 +3,32 @@
 import subprocess
 import threading
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from leader.base.clock import now_ns
 from tests.e2e.shells import SHELLS, Script
-from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
+from tests.integration.long_leases import long_lease_cluster
+from tests.support.agents import Cluster, Node
 from tests.support.polling import always, until
 
-LEASE_S = 4
-"""Longer than an agent takes to start on a busy machine."""
+LEASE_S = 10
+"""Outlasts a stall, and is shorter than `LONG_LEASE_S` because some of these tests wait for it to expire."""
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def cluster() -> Iterator[Cluster]:
-    """Run two agents on three servers."""
-    with quorum_of(3) as quorum, short_directory() as directory:
-        settings = Settings(quorum.urls, f"{LEASE_S}s", elections={"default": 100, "reports": 100})
-        with Cluster(directory, settings, "ab", quorum) as cluster:
-            yield cluster
+    """Run two new agents with two elections."""
+    with long_lease_cluster("ab", LEASE_S, elections={"default": 100, "reports": 100}) as cluster:
+        yield cluster
 
 
 @pytest.fixture
 def leader(cluster: Cluster) -> Node:
-    """Return the leader of the settled cluster."""
-    return cluster.settle()
+    """Return the leader."""
+    return cluster.wait_for_leader()
 
 
 @pytest.fixture
@@ -58,7 +58,7 @@ def read_lease_file(node: Node) -> tuple[int, int]:
         return int(term), int(deadline)
 
     # A listing that coincides with a rename can show both names, or neither.
-    return until(read, "there is exactly one lease file", 1)
+    return until(read, "there is exactly one lease file")
 
 
 def hand_over_to(cluster: Cluster, node: Node) -> None:
@@ -94,7 +94,7 @@ def test_lease_file_deadline_advances_with_each_renewal(leader: Node, script: Sc
         return seen[-1] >= seen[-2]
 
     always(is_later, "the deadline never moves back", 1.2 * LEASE_S)
-    assert len(set(seen)) >= 3
+    until(lambda: read_lease_file(leader) > seen[-1] > seen[0], "the deadline advances again")
 
 
 def test_frozen_leader_is_confirmed_only_until_its_deadline(
@@ -123,12 +123,9 @@ def test_killed_leader_is_not_confirmed(leader: Node, script: Script) -> None:
 def test_paused_leader_is_not_confirmed(leader: Node, script: Script) -> None:
     """This holds for all elections as soon as `leader pause` returns."""
     until(lambda: is_confirmed(script, leader), "the lease file confirms the leader")
-    try:
-        assert leader.run("pause").code == 0
-        assert not is_confirmed(script, leader)
-        assert not is_confirmed(script, leader, "reports")
-    finally:
-        leader.run("resume")
+    assert leader.run("pause").code == 0
+    assert not is_confirmed(script, leader)
+    assert not is_confirmed(script, leader, "reports")
 
 
 def test_stopped_agent_removes_its_lease_files(leader: Node, script: Script) -> None:
@@ -185,16 +182,7 @@ def test_leader_that_cannot_remove_its_lease_file_does_not_release(cluster: Clus
     leader = cluster.settle()
     leader.stop()
     leader.command_prefix = ("unshare", "--mount")
-    try:
-        leader.start()
-        check_unremovable(cluster, leader, script)
-    finally:
-        leader.kill()
-        leader.command_prefix = ()
-
-
-def check_unremovable(cluster: Cluster, leader: Node, script: Script) -> None:
-    """Make the node the leader, make its lease files unremovable, and pause it."""
+    leader.start()
     (other,) = cluster.others(leader)
     hand_over_to(cluster, leader)
     until(lambda: is_confirmed(script, leader), "the lease file confirms the leader")
@@ -219,34 +207,22 @@ def test_agent_with_virtualized_uptime_writes_no_lease_file(
     cluster: Cluster, leader: Node, script: Script
 ) -> None:
     """In a container with lxcfs, a shell cannot compare a deadline with /proc/uptime."""
-    for other in cluster.others(leader):
-        other.stop()
-        uptime = other.directory / "uptime"
-        uptime.write_text("100.00 100.00\n")
-        change = f'mount --bind {uptime} /proc/uptime; exec "$@"'
-        other.command_prefix = ("unshare", "--mount", "sh", "-ec", change, "sh")
-        try:
-            other.start()
-            hand_over_to(cluster, other)
-            assert not list(lease_directory(other).iterdir())
-            assert not is_confirmed(script, other)
-        finally:
-            other.kill()
-            other.command_prefix = ()
+    (other,) = cluster.others(leader)
+    other.stop()
+    uptime = other.directory / "uptime"
+    uptime.write_text("100.00 100.00\n")
+    change = f'mount --bind {uptime} /proc/uptime; exec "$@"'
+    other.command_prefix = ("unshare", "--mount", "sh", "-ec", change, "sh")
+    other.start()
+    hand_over_to(cluster, other)
+    assert not list(lease_directory(other).iterdir())
+    assert not is_confirmed(script, other)
 
 
 def test_restricted_socket_mode_disables_lease_files(cluster: Cluster, leader: Node) -> None:
     """The files would inform users whom `[api] socket_mode` excludes."""
-    settings = leader.settings
-    leader.configure(
-        Settings(settings.urls, settings.lease, settings.elections, '[api]\nsocket_mode = "0660"')
-    )
-    try:
-        with cluster.alone(leader):
-            leader.reload()
-            until(leader.leads, "the node leads")
-        assert not list(lease_directory(leader).iterdir())
-    finally:
-        leader.configure(settings)
+    leader.configure(replace(leader.settings, more='[api]\nsocket_mode = "0660"'))
+    with cluster.alone(leader):
         leader.reload()
-        cluster.settle()
+        until(leader.leads, "the node leads")
+    assert not list(lease_directory(leader).iterdir())

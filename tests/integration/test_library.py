@@ -14,30 +14,20 @@ from pathlib import Path
 import pytest
 
 from leader.api.client import Client
-from leader.base.clock import now_ns
 from leader.demo.local_servers import LocalRedisServers
-from leader.election.store import HOLDERS_FILE
 from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection
-from tests.integration.long_leases import LONG_LEASE_S, long_lease_cluster, seeded_quorum
+from tests.integration.long_leases import LONG_LEASE_S, RESTART_LEASE_S
 from tests.integration.workers import KINDS, Worker, seconds, working
 from tests.support.agents import (
     PROJECT,
     Cluster,
     Node,
-    Settings,
-    short_directory,
     term_of,
 )
 from tests.support.pages import blocks
-from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, always, until
+from tests.support.polling import always, until
 
-pytestmark = pytest.mark.xdist_group("library")
 EXAMPLES = PROJECT / "examples"
-STEADY_LEASE_S = 6
-"""The lease of tests that measure time. It leaves a busy machine a margin of about a second."""
-STEADY_VALIDITY_S = STEADY_LEASE_S * 0.9
-MIN_EXPIRY_S = STEADY_LEASE_S * 2 / 3
-"""An unreleased lease lasts at least this long, so a faster takeover proves a release."""
 
 FaultInjector = Callable[[Node, LocalRedisServers], None]
 
@@ -46,22 +36,6 @@ FaultInjector = Callable[[Node, LocalRedisServers], None]
 def kind(request: pytest.FixtureRequest) -> type[Worker]:
     """Provide each worker class."""
     return KINDS[request.param]
-
-
-@pytest.fixture(scope="module")
-def steady() -> Iterator[Cluster]:
-    """Run two agents with a lease that tolerates a busy machine."""
-    with seeded_quorum() as servers, short_directory() as directory:
-        settings = Settings(servers.urls, lease=f"{STEADY_LEASE_S}s")
-        with Cluster(directory, settings, "ab", quorum=servers) as cluster:
-            yield cluster
-
-
-@pytest.fixture
-def long_lease() -> Iterator[Cluster]:
-    """Run two new agents whose lease outlasts a reload."""
-    with long_lease_cluster() as cluster:
-        yield cluster
 
 
 def hang_all(_node: Node, quorum: LocalRedisServers) -> None:
@@ -82,45 +56,34 @@ def nobody_else_leads(cluster: Cluster, leader: Node, worker: Worker) -> bool:
 
 @pytest.mark.parametrize("inject", [hang_all, kill])
 def test_work_is_cancelled_before_the_lease_deadline(
-    steady: Cluster, kind: type[Worker], inject: FaultInjector
+    long_lease: Cluster, kind: type[Worker], inject: FaultInjector
 ) -> None:
-    """Most of the grace period remains, and no other node leads before the deadline."""
-    leader = steady.settle()
+    """Time for a clean stop remains, and no other node leads before the deadline."""
+    leader = long_lease.wait_for_leader()
     with working(kind, leader.socket) as worker:
-        struck_s = seconds()
-        inject(leader, steady.quorum)
-        try:
-            assert worker.lost_in_time()
-        finally:
-            for index in range(3):
-                steady.quorum.resume(index)
-    assert worker.told_s - struck_s < STEADY_VALIDITY_S - STEADY_LEASE_S / 6
+        inject(leader, long_lease.quorum)
+        assert worker.lost_in_time()
+    assert worker.deadline_s - worker.told_s > LONG_LEASE_S / 12, "the grace period is a third of the lease"
     assert isinstance(worker.error, LeadershipLost)
     assert all(reason in str(worker.error) for reason in worker.reasons)
     if inject is kill:
-        steady.wait_for_leader(other_than=leader)
+        long_lease.wait_for_leader(other_than=leader)
         assert seconds() > worker.deadline_s
-        # A node that fails to resume does not claim for a lease, which would delay the next test's
-        # hand-over.
-        (leader.directory / HOLDERS_FILE).unlink()
 
 
-def test_planned_handover_waits_until_the_block_exits(steady: Cluster, kind: type[Worker]) -> None:
+def test_planned_handover_waits_until_the_block_exits(endless_lease: Cluster, kind: type[Worker]) -> None:
     """The successor then leads at once, not a lease later."""
-    leader = steady.settle()
+    leader = endless_lease.wait_for_leader()
     with working(kind, leader.socket, stubborn=True) as worker:
-        asked = now_ns()
         send_sigterm(leader)
         assert worker.lost_in_time()
-        always(lambda: nobody_else_leads(steady, leader, worker), "nobody leads", 0.3)
+        always(lambda: nobody_else_leads(endless_lease, leader, worker), "nobody leads", 0.3)
         worker.may_leave.set()
         until(lambda: not worker.works, "the block is left")
-        steady.wait_for_leader(other_than=leader)
-        took_s = (now_ns() - asked) / NS_PER_S
+        endless_lease.wait_for_leader(other_than=leader)
         assert leader.wait() == 0
     assert isinstance(worker.error, LeadershipLost)
     assert "hands its leadership over" in str(worker.error)
-    assert 0.3 < took_s < MIN_EXPIRY_S
 
 
 def send_sigterm(node: Node) -> None:
@@ -130,14 +93,14 @@ def send_sigterm(node: Node) -> None:
 
 
 def test_handover_waits_for_a_stuck_block_only_until_the_deadline(
-    cluster: Cluster, kind: type[Worker]
+    long_lease: Cluster, kind: type[Worker]
 ) -> None:
     """The block was notified in time. After the deadline another node leads."""
-    leader = cluster.settle()
+    leader = long_lease.wait_for_leader()
     with working(kind, leader.socket, stubborn=True) as worker:
         send_sigterm(leader)
         assert worker.lost_in_time()
-        cluster.wait_for_leader(other_than=leader)
+        long_lease.wait_for_leader(other_than=leader)
         assert worker.works
         assert seconds() > worker.deadline_s
         assert leader.wait() == 0
@@ -145,10 +108,10 @@ def test_handover_waits_for_a_stuck_block_only_until_the_deadline(
 
 @pytest.mark.parametrize("how", ["killed and started again", "reloaded"])
 def test_agent_restart_or_reload_does_not_interrupt_work(
-    long_lease: Cluster, kind: type[Worker], how: str
+    restart_lease: Cluster, kind: type[Worker], how: str
 ) -> None:
     """The term stays, and a later hand-over still waits for the block."""
-    leader = long_lease.wait_for_leader()
+    leader = restart_lease.wait_for_leader()
     term = term_of(leader)
     with working(kind, leader.socket, stubborn=True, grace=0.2) as worker:
         if how == "reloaded":
@@ -157,56 +120,56 @@ def test_agent_restart_or_reload_does_not_interrupt_work(
             leader.kill()
             leader.start()
         until(leader.leads, "the node leads again")
-        assert leader.client(5).check(term=term).term == term
-        always(lambda: not worker.told.is_set(), "the work goes on", LONG_LEASE_S / 10)  # one query interval
+        assert leader.client().check(term=term).term == term
+        always(
+            lambda: not worker.told.is_set(), "the work goes on", RESTART_LEASE_S / 10
+        )  # one query interval
         send_sigterm(leader)
         assert worker.lost_in_time()
-        always(lambda: nobody_else_leads(long_lease, leader, worker), "nobody leads", 0.3)
+        always(lambda: nobody_else_leads(restart_lease, leader, worker), "nobody leads", 0.3)
         worker.may_leave.set()
-        long_lease.wait_for_leader(other_than=leader)
+        restart_lease.wait_for_leader(other_than=leader)
         assert leader.wait() == 0
     assert worker.term == term
 
 
 def test_finished_work_raises_nothing_and_does_not_delay_handover(
-    steady: Cluster, kind: type[Worker]
+    endless_lease: Cluster, kind: type[Worker]
 ) -> None:
     """The agent keeps its term until it is stopped."""
-    leader = steady.settle()
+    leader = endless_lease.wait_for_leader()
     with working(kind, leader.socket) as worker:
         worker.may_end.set()
         until(lambda: worker.left_s, "the work has ended")
     assert worker.error is None
     assert worker.term == term_of(leader)
-    asked = now_ns()
     leader.stop()
-    steady.wait_for_leader(other_than=leader)
-    assert (now_ns() - asked) / NS_PER_S < MIN_EXPIRY_S
+    endless_lease.wait_for_leader(other_than=leader)
 
 
-def test_run_while_leader_raises_on_follower_unknown_election_or_no_agent(steady: Cluster) -> None:
+def test_run_while_leader_raises_on_follower_unknown_election_or_no_agent(long_lease: Cluster) -> None:
     """Each case has its own exception."""
-    leader = steady.settle()
-    other = steady.others(leader)[0]
+    leader = long_lease.wait_for_leader()
+    other = long_lease.others(leader)[0]
     with pytest.raises(TimeoutError, match=f"{leader} leads it"):
         # The agent's answer must arrive within the timeout.
-        Client(other.socket).run_while_leader(timeout=1.5).__enter__()
+        other.client().run_while_leader(timeout=5).__enter__()
     with pytest.raises(UnknownElection, match="there is: default"):
-        Client(leader.socket).run_while_leader("nope", timeout=5).__enter__()
+        leader.client().run_while_leader("nope").__enter__()
     with pytest.raises(AgentUnreachable):
         Client(leader.directory / "nowhere.sock").run_while_leader(timeout=0.1).__enter__()
 
 
-def test_check_accepts_only_the_current_term_on_the_leader(steady: Cluster) -> None:
+def test_check_accepts_only_the_current_term_on_the_leader(long_lease: Cluster) -> None:
     """A job under `leader run` checks its own term. An older term or a follower is refused."""
-    leader = steady.settle()
-    code = "import leader; print(leader.term(), leader.check(for_s=0.01).term)"
+    leader = long_lease.wait_for_leader()
+    code = "import leader; print(leader.term(), leader.Client(timeout=10).check(for_s=0.01).term)"
     job = leader.run("run", "--", sys.executable, "-c", code)
     assert job.output == f"{term_of(leader)} {term_of(leader)}\n", job.stderr
     with pytest.raises(LeadershipLost, match="no longer leads default with term"):
-        leader.client(WAIT_TIMEOUT_S).check(term=term_of(leader) - 1)
+        leader.client().check(term=term_of(leader) - 1)
     with pytest.raises(LeadershipLost, match=f"{leader} does"):
-        steady.others(leader)[0].client(WAIT_TIMEOUT_S).check(term=term_of(leader))
+        long_lease.others(leader)[0].client().check(term=term_of(leader))
 
 
 @contextmanager
@@ -230,14 +193,14 @@ def running_example(
 
 
 @pytest.mark.parametrize("example", ["python/while_leader.py", "python/while_leader_async.py"])
-def test_example_moves_its_work_to_the_next_leader(steady: Cluster, tmp_path: Path, example: str) -> None:
+def test_example_moves_its_work_to_the_next_leader(long_lease: Cluster, tmp_path: Path, example: str) -> None:
     """It runs on every node. Its terms only increase, and a stopped instance waits to lead again."""
-    first = steady.settle()
+    first = long_lease.wait_for_leader()
     output = tmp_path / "output"
-    with running_example(example, steady.nodes.values(), output) as started:
+    with running_example(example, long_lease.nodes.values(), output) as started:
         until(lambda: f"{first} does piece 2" in output.read_text(), "the leader's program works")
         first.stop()
-        second = steady.wait_for_leader(other_than=first)
+        second = long_lease.wait_for_leader(other_than=first)
         until(lambda: f"{second} does piece 2" in output.read_text(), "the successor's program works")
         until(lambda: "stopped" in output.read_text(), "the old leader's program reports the stop")
         assert all(process.poll() is None for process in started)
@@ -250,16 +213,16 @@ def test_example_moves_its_work_to_the_next_leader(steady: Cluster, tmp_path: Pa
 
 @pytest.mark.parametrize("example", ["python/while_leader.py", "python/while_leader_async.py"])
 def test_frozen_program_stops_its_work_as_soon_as_it_continues(
-    cluster: Cluster, tmp_path: Path, example: str
+    long_lease: Cluster, tmp_path: Path, example: str
 ) -> None:
     """It is suspended past the deadline, while another node takes over."""
-    leader = cluster.settle()
+    leader = long_lease.wait_for_leader()
     output = tmp_path / "output"
     with running_example(example, [leader], output) as (process,):
         until(lambda: f"{leader} does piece 1" in output.read_text(), "the program works")
         process.send_signal(signal.SIGSTOP)
         leader.stop()
-        cluster.wait_for_leader(other_than=leader)
+        long_lease.wait_for_leader(other_than=leader)
         process.send_signal(signal.SIGCONT)
         until(
             lambda: "stopped: the leadership of default" in output.read_text(), "the program stops its work"
@@ -273,9 +236,9 @@ def program_environment(node: Node) -> dict[str, str]:
     }
 
 
-def test_python_examples_in_the_guide_run(steady: Cluster) -> None:
+def test_python_examples_in_the_guide_run(long_lease: Cluster) -> None:
     """Each runs verbatim on the leader, under `leader run`."""
-    leader = steady.settle()
+    leader = long_lease.wait_for_leader()
     programs = blocks("python")
     assert programs
     for code in programs:

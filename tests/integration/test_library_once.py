@@ -15,25 +15,28 @@ from typing import Any
 import pytest
 
 from leader.api.once import ClaimedTick
-from leader.demo.local_servers import LocalRedisServers
-from tests.integration.long_leases import seed_released_lease
-from tests.support.agents import PROJECT, Cluster, Node, Settings, short_directory, term_of
+from tests.integration.long_leases import long_lease_cluster
+from tests.support.agents import PROJECT, Cluster, Node, term_of
 from tests.support.blocks import BLOCKS, Block
 from tests.support.polling import WAIT_TIMEOUT_S, always, until
 
 pytestmark = pytest.mark.xdist_group("library-once")
-LEASE_S = 4
 RETURN_S = 6
 """Longer than an agent waits for a run's program to reconnect."""
 
 
 @pytest.fixture(scope="module")
-def shared_cluster(quorum: LocalRedisServers) -> Iterator[Cluster]:
-    """Run three agents whose term survives a stall of a second."""
-    seed_released_lease(quorum)
-    settings = Settings(quorum.urls, f"{LEASE_S}s")
-    with short_directory() as directory, Cluster(directory, settings, quorum=quorum) as cluster:
+def shared_cluster() -> Iterator[Cluster]:
+    """Run three agents that the tests share."""
+    with long_lease_cluster("abc") as cluster:
         yield cluster
+
+
+@pytest.fixture
+def cluster(shared_cluster: Cluster) -> Cluster:
+    """Return the shared cluster once it has recovered from the previous test."""
+    shared_cluster.settle()
+    return shared_cluster
 
 
 @pytest.fixture(params=BLOCKS)
@@ -50,7 +53,7 @@ def job(request: pytest.FixtureRequest) -> str:
 
 def runs_of(node: Node, job: str) -> list[dict[str, Any]]:
     """Return a job's recent runs as this node shows them."""
-    return [run for entry in node.client(5).jobs(job) for run in entry["runs"]]
+    return [run for entry in node.client().jobs(job) for run in entry["runs"]]
 
 
 def states(node: Node, job: str) -> list[str]:
@@ -58,11 +61,11 @@ def states(node: Node, job: str) -> list[str]:
     return [run["state"] for run in runs_of(node, job)]
 
 
-def call_concurrently(nodes: list[Node], block: Block, job: str) -> list[ClaimedTick | None]:
+def call_concurrently(nodes: list[Node], block: Block, job: str, **options: Any) -> list[ClaimedTick | None]:
     """Run the block on these nodes concurrently, and return the tick that each received."""
     given: list[ClaimedTick | None] = []
     with ThreadPoolExecutor(len(nodes)) as pool:
-        for ended in [pool.submit(block, node.socket, given.append, job) for node in nodes]:
+        for ended in [pool.submit(block, node.socket, given.append, job, **options) for node in nodes]:
             ended.result(WAIT_TIMEOUT_S)
     return given
 
@@ -146,7 +149,7 @@ def test_block_called_without_a_leader_runs_on_the_next_leader(
     """The remaining nodes wait, and one of them runs it."""
     leader = cluster.wait_for_leader()
     leader.kill()
-    given = call_concurrently(cluster.others(leader), block, job)
+    given = call_concurrently(cluster.others(leader), block, job, gap=120, wait=60)
     (tick,) = [tick for tick in given if tick is not None]
     assert tick.node != leader.name
     assert states(cluster.wait_for_leader(), job) == ["done"]
@@ -211,6 +214,7 @@ def test_unprivileged_user_is_refused_with_a_remedy(cluster: Cluster, job: str) 
     assert not runs_of(leader, job)
 
 
+@pytest.mark.timing
 def test_example_runs_on_one_node_per_tick(cluster: Cluster) -> None:
     """It runs on every node, and its output must match the job history.
 

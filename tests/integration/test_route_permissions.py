@@ -8,10 +8,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from leader.demo.local_servers import LocalRedisServers
 from leader.job_history.routes import ACTIONS
-from tests.integration.long_leases import seed_released_lease
-from tests.support.agents import PROJECT, Cluster, Node, Settings, short_directory
+from tests.integration.long_leases import long_lease_cluster
+from tests.support.agents import PROJECT, Cluster, Node
 from tests.support.job_api import run_job
 from tests.support.polling import until
 
@@ -54,15 +53,11 @@ def post(node: Node, uid: int, path: str, body: object = None) -> tuple[int, str
 
 
 @pytest.fixture(scope="module")
-def shared_cluster(quorum: LocalRedisServers) -> Iterator[Cluster]:
+def cluster() -> Iterator[Cluster]:
     """Run two agents with an API group and a job user."""
-    seed_released_lease(quorum)
     more = f'[api]\ngroup = "{API_GROUP.gr_name}"\n[jobs]\nkeep_output = true\nusers = ["nobody"]'
-    with (
-        short_directory() as directory,
-        Cluster(directory, Settings(quorum.urls, "10s", more=more), "ab") as cluster,
-    ):
-        for path in (directory, *(node.directory for node in cluster.nodes.values())):
+    with long_lease_cluster(more=more) as cluster:
+        for path in (cluster.directory, *(node.directory for node in cluster.nodes.values())):
             path.chmod(0o755)
         yield cluster
 
@@ -70,7 +65,7 @@ def shared_cluster(quorum: LocalRedisServers) -> Iterator[Cluster]:
 @pytest.fixture
 def leader(cluster: Cluster) -> Node:
     """Return the leader, once it has stored the output of a failed job of root."""
-    node = cluster.wait_for_leader()
+    node = cluster.settle()
     run_job(node, "report", 1, b"secret")
     until(lambda: "secret" in post(node, 0, "/v1/jobs/report/logs")[1], "root can read the output")
     return node

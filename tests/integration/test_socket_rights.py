@@ -10,9 +10,9 @@ from dataclasses import replace
 
 import pytest
 
-from leader.demo.local_servers import LocalRedisServers
-from tests.integration.long_leases import seed_released_lease
-from tests.support.agents import PROJECT, Cluster, Node, ProcessResult, Settings, short_directory
+from tests.e2e.timeouts import LONG_TIMEOUT
+from tests.integration.long_leases import long_lease_cluster
+from tests.support.agents import PROJECT, Node, ProcessResult, Settings
 from tests.support.polling import WAIT_TIMEOUT_S, until
 from tests.support.ports import fetch, free_port
 
@@ -42,14 +42,11 @@ def run_as_nobody(node: Node, *words: str, groups: str = "") -> ProcessResult:
 
 
 @pytest.fixture(scope="module")
-def node(quorum: LocalRedisServers) -> Iterator[Node]:
+def node() -> Iterator[Node]:
     """Run a leader whose API group does not include the user nobody."""
-    seed_released_lease(quorum)
-    settings = Settings(quorum.urls, "10s", more=f'[api]\ngroup = "{GROUP.gr_name}"')
-    with short_directory() as directory:
-        directory.chmod(0o755)
-        with Cluster(directory, settings, "a") as cluster:
-            yield cluster.wait_for_leader()
+    with long_lease_cluster("a", more=f'[api]\ngroup = "{GROUP.gr_name}"') as cluster:
+        cluster.directory.chmod(0o755)
+        yield cluster.wait_for_leader()
 
 
 def reload(node: Node, settings: Settings) -> None:
@@ -62,10 +59,10 @@ def reload(node: Node, settings: Settings) -> None:
 def test_any_user_may_read_and_only_the_group_may_write(node: Node) -> None:
     """This is the default mode. A refusal is one line with a remedy."""
     assert socket_permissions(node) == (0o666, 0, GROUP.gr_gid)
-    assert run_as_nobody(node, "is-leader") == ProcessResult(0, "")
-    for words in ("status", "history"):
-        ended = run_as_nobody(node, *words.split())
-        assert (ended.code, ended.stderr) == (0, ""), words
+    assert run_as_nobody(node, "is-leader", *LONG_TIMEOUT) == ProcessResult(0, "")
+    for command in ("status", "history"):
+        ended = run_as_nobody(node, command, *LONG_TIMEOUT)
+        assert (ended.code, ended.stderr) == (0, ""), command
     for words in ("pause", "step-down", "once report -- /bin/true"):
         ended = run_as_nobody(node, *words.split())
         assert ended.code != 0
@@ -87,7 +84,7 @@ def test_socket_mode_0660_restricts_reads_to_the_group(node: Node) -> None:
         assert ended.code == 3
         assert "this user may not open" in ended.stderr
         assert "[api] socket_mode" in ended.stderr
-        assert run_as_nobody(node, "is-leader", groups=GROUP.gr_name).code == 0
+        assert run_as_nobody(node, "is-leader", *LONG_TIMEOUT, groups=GROUP.gr_name).code == 0
     finally:
         reload(node, before)
     assert socket_permissions(node) == (0o666, 0, GROUP.gr_gid)

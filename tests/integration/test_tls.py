@@ -9,6 +9,7 @@ import pytest
 
 from leader.demo.local_servers import LocalRedisServers
 from tests.integration.instances_on_servers import servers
+from tests.integration.long_leases import LONG_LEASE_S
 from tests.integration.tls_servers import tls_options
 from tests.support.agents import CLUSTER, Cluster, Node, Settings, short_directory
 from tests.support.certificates import Authority
@@ -70,6 +71,7 @@ def faulty_servers(ours: Authority) -> Iterator[dict[str, str]]:
         }
 
 
+@pytest.mark.timing
 def test_each_tls_fault_is_reported_and_healthy_servers_elect_a_leader() -> None:
     """Status and doctor each report every fault in one line, and all healthy servers vote."""
     with contextlib.ExitStack() as stack:
@@ -123,7 +125,9 @@ def test_agents_with_client_certificates_lead_and_hand_over() -> None:
         files = f'ca_file = "{ours.ca_file}"\ncert_file = "{cert}"\nkey_file = "{key}"'
         urls = [f"rediss://localhost:{server.port}" for server in strict]
         directory = stack.enter_context(short_directory())
-        with Cluster(directory, Settings(urls, more=f"[quorum.tls]\n{files}"), "ab") as cluster:
+        with Cluster(
+            directory, Settings(urls, f"{LONG_LEASE_S}s", more=f"[quorum.tls]\n{files}"), "ab"
+        ) as cluster:
             leader = cluster.wait_for_leader()
             channel = f"leader:{CLUSTER}:0"
             for server in strict:

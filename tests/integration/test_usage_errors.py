@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.e2e.timeouts import LONG_TIMEOUT
 from tests.support.fake_server import fake_unix_server
 from tests.support.lone import only_error_line
 from tests.support.processes import ProcessResult, run
@@ -131,4 +132,4 @@ def test_unexpected_response_on_the_socket_exits_3(
 ) -> None:
     """The peer is another program, a failing agent, or an agent of another version."""
     with fake_unix_server(tmp_path / "leader.sock", response):
-        assert_one_line_error(run_leader(tmp_path, command), UNREACHABLE, fact)
+        assert_one_line_error(run_leader(tmp_path, command, *LONG_TIMEOUT), UNREACHABLE, fact)
