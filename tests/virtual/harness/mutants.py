@@ -18,13 +18,16 @@ def mutated(file: str, old: str, new: str) -> Iterator[None]:
     assert source.count(old) == 1, f"{file} has {old!r} {source.count(old)} times"
     before, after = dict(_functions(ast.parse(source))), dict(_functions(ast.parse(source.replace(old, new))))
     (name,) = (name for name in before if before[name] != after[name])
-    function = _find_function(importlib.import_module(file.removesuffix(".py").replace("/", ".")), name)
+    decorated = _find_function(importlib.import_module(file.removesuffix(".py").replace("/", ".")), name)
+    function, clear_cache = inspect.unwrap(decorated), getattr(decorated, "cache_clear", lambda: None)
     codes = _nested_codes(compile(source.replace(old, new), str(PROJECT / file), "exec"))
     original, function.__code__ = function.__code__, next(code for code in codes if code.co_qualname == name)
+    clear_cache()
     try:
         yield
     finally:
         function.__code__ = original
+        clear_cache()
 
 
 def _functions(scope: ast.Module | ast.ClassDef, prefix: str = "") -> Iterator[tuple[str, str]]:
@@ -40,7 +43,7 @@ def _find_function(owner: object, qualified_name: str) -> FunctionType:
         owner = inspect.getattr_static(owner, name)
     if isinstance(owner, property | cached_property):
         owner = owner.fget if isinstance(owner, property) else owner.func
-    return inspect.unwrap(owner)
+    return owner
 
 
 def _nested_codes(code: CodeType) -> Iterator[CodeType]:
