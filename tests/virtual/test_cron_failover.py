@@ -1,0 +1,242 @@
+"""Leadership follows cron. The nodes a, b and c have descending priorities, so a leads first."""
+
+import pytest
+
+from leader.api.guard import HandoverGuardConnection
+from leader.base.clock import MINUTE_NS, now_ns
+from tests.virtual.failover import (
+    BOTH_LINES,
+    IS_LEADER_LINE,
+    findings,
+    json_output,
+    leaders,
+    older_registry_entry,
+    set_election_option,
+    start_ranked,
+    starts,
+    status_entry,
+)
+
+TWO_NODES, THREE_NODES = dict.fromkeys("ab", BOTH_LINES), dict.fromkeys("abc", BOTH_LINES)
+NO_DAEMON = "cron is not running on a"
+NO_LINES = "no crontab on a has a job of election default"
+SILENT = "cron on a did not start a due job of election default"
+
+
+def assert_cause_is_shown(machine, cause):
+    """Check that status, history and doctor say why a has handed over."""
+    assert cause in [entry["reason"] for entry in json_output(machine, "status")["nodes"]]
+    ended = json_output(machine, "history")["leaderships"][1]
+    assert (ended["node"], ended["cause"], ended["reason"]) == ("a", "unfit", cause)
+    assert findings(machine, "node-cron-not-ready") == cause
+    for command in ("status", "status default", "history"):
+        assert cause in " ".join(machine.run(f"leader {command}").output.split())
+
+
+def assert_handover_is_blocked(leader, reason):
+    """Check that the first leader still leads, and that another node knows why."""
+    assert leaders(leader) == leader.name
+    assert reason in status_entry(leader, seen_by=leader.cluster.followers()[0])["reason"]
+
+
+@pytest.mark.parametrize("cause", [NO_DAEMON, NO_LINES], ids=["dead cron", "missing crontab"])
+def test_leadership_moves_to_a_working_cron_and_returns_after_the_repair(cluster, cause):
+    """Preemption waits for the repair. A single trial command does not block the hand-over."""
+    a, b, c = start_ranked(cluster, THREE_NODES)
+    cluster.wait_until("02:01:30")
+    a.output_of("leader once trial -- trial")
+    break_cron = a.cron.stop if cause == NO_DAEMON else a.remove_crontab
+    break_cron()
+    cluster.wait_for(b.leads, within_s=15)
+    cluster.wait_until("02:03:10")
+    assert_cause_is_shown(c, cause)
+
+    a.write_crontab(BOTH_LINES)
+    a.cron.restart()
+    cluster.wait_until("02:04:10")
+    assert leaders(c) == "a b a"
+    assert starts(cluster, "sync") == starts(cluster, "report")
+    assert starts(cluster, "sync") == ["02:01 a", "02:02 b", "02:03 b", "02:04 a"]
+
+
+def test_hung_cron_loses_no_once_run(cluster):
+    """Its node ranks last, also after a reload, until a minute after a new cron has called."""
+    a, b = start_ranked(cluster, TWO_NODES)
+    a.cron.hang()
+    cluster.wait_until("02:01:30")
+    assert starts(cluster, "sync") == ["02:01 b"]
+    a.reload_agent()
+    cluster.wait_until("02:02:30")
+    assert_cause_is_shown(b, SILENT)
+
+    a.cron.restart()
+    cluster.wait_until("02:05:10")
+    assert starts(cluster, "sync") == ["02:01 b", "02:02 b", "02:03 b", "02:04 b", "02:05 a"]
+
+
+@pytest.mark.slow
+def test_second_hung_cron_causes_no_handover_for_ten_minutes(cluster):
+    """The cause of the silence may be the same on every node."""
+    a, b, c = start_ranked(cluster, THREE_NODES)
+    a.cron.hang()
+    cluster.wait_until("02:01:30")
+    b.cron.hang()
+    cluster.wait_until("02:02:30")
+    assert leaders(c) == "a b"
+    assert "in the last 10 minutes" in status_entry(b, seen_by=c)["reason"]
+    cluster.wait_until("02:12:30")
+    assert leaders(c) == "a b c"
+    assert starts(cluster, "sync")[-1] == "02:12 c"
+
+
+def test_leader_with_the_only_crontab_stays_and_alerts_while_its_cron_hangs(cluster):
+    """The next call of a new cron ends the fault."""
+    a, _ = start_ranked(cluster, {"a": BOTH_LINES, "b": ""})
+    a.cron.hang()
+    cluster.wait_until("02:03:30")
+    assert_handover_is_blocked(a, "no other node is ready")
+    assert any(SILENT in notification.text for notification in cluster.alerts.take())
+    a.cron.restart()
+    cluster.wait_until("02:04:15")
+    assert not status_entry(a, seen_by=a)["reason"]
+
+
+def test_routine_cron_changes_do_not_move_the_leadership(cluster):
+    """Restart cron, replace the crontab, call a job on a follower, and deploy a changed line leader last."""
+    a, b = start_ranked(cluster, TWO_NODES)
+    cluster.wait_until("02:01:15")
+    a.cron.stop()
+    cluster.wait(seconds=5)
+    a.cron.start()
+    cluster.wait(seconds=10)
+    a.remove_crontab()
+    cluster.wait(seconds=5)
+    a.write_crontab(BOTH_LINES)
+    b.run("leader once manual --wait 1s -- manual")
+    for machine in (b, a):
+        machine.write_crontab(BOTH_LINES.replace("-- sync", "-- sync --verbose"))
+        cluster.wait(minutes=1)
+    assert leaders(a) == "a"
+    assert starts(cluster, "sync") == ["02:01 a", "02:02 a", "02:03 a"]
+    assert not cluster.job("manual").starts
+
+
+def test_successor_must_have_been_ready_for_30_seconds(cluster):
+    """Its crontab arrives while the leader's cron is down."""
+    a, b = start_ranked(cluster, {"a": BOTH_LINES, "b": ""}, election="")
+    a.cron.stop()
+    cluster.wait_until("02:01:10")
+    b.write_crontab(BOTH_LINES)
+    cluster.wait(seconds=29)
+    assert a.leads()
+    cluster.wait_for(b.leads, within_s=16)
+
+
+def test_node_without_crontab_loses_the_election_after_a_crash(cluster):
+    """It has the higher priority."""
+    a, _, c = start_ranked(cluster, THREE_NODES | {"b": ""})
+    a.agent.kill()
+    cluster.wait_until("02:01:10")
+    assert leaders(c) == "a c"
+
+
+def test_operator_can_choose_a_node_without_crontab(cluster):
+    """The command warns. The choice outlasts a reload, and the agent through which it was made."""
+    a, b, c = start_ranked(cluster, THREE_NODES | {"a": ""})
+    cluster.wait_for(b.leads)
+    assert NO_LINES in b.output_of("leader step-down --to a")
+    b.stop_agent()
+    cluster.wait_until("02:01:30")
+    a.reload_agent()
+    cluster.wait_until("02:02:30")
+    assert a.leads()
+    assert "an operator chose it" in status_entry(a, seen_by=c)["reason"]
+    assert NO_LINES in findings(c, "leader-cron-not-ready")
+
+
+# A hand-over that could do harm.
+
+
+def test_hooks_block_the_handover_and_an_alert_says_so(cluster):
+    """A change of leader would run them."""
+    a, b = start_ranked(cluster, TWO_NODES, election='on_gained = ["true"]')
+    a.cron.stop()
+    cluster.wait_until("02:02:30")
+    assert_handover_is_blocked(a, "hooks")
+    assert NO_DAEMON in findings(b, "leader-cron-not-ready")
+    assert any(NO_DAEMON in notification.text for notification in cluster.alerts.take())
+
+
+def test_guarded_work_blocks_the_handover_until_it_ends(cluster):
+    """`leader run` holds such a connection while its command runs."""
+    a, b = start_ranked(cluster, TWO_NODES)
+    guard = a.call(lambda: HandoverGuardConnection(str(a.socket), "default", now_ns() + MINUTE_NS))
+    a.cron.stop()
+    cluster.wait_until("02:01:10")
+    assert_handover_is_blocked(a, "`leader run`")
+    guard.close()
+    cluster.wait_for(b.leads, within_s=10)
+
+
+def test_timer_job_blocks_the_handover_until_the_successor_calls_it_too(cluster):
+    """The job is in no crontab, and its second call shows that it recurs."""
+    a, b = start_ranked(cluster, TWO_NODES)
+    a.output_of("leader once timer -- timer")
+    cluster.wait_until("02:01:30")
+    a.output_of("leader once timer -- timer")
+    a.cron.stop()
+    cluster.wait_until("02:02:10")
+    assert_handover_is_blocked(a, "has never called (timer)")
+    b.begin("leader once timer -- timer")
+    cluster.wait_for(b.leads, within_s=10)
+
+
+def test_older_candidate_blocks_the_handover(cluster):
+    """Version 0.1 publishes no cron readiness, and would hand the leadership straight back."""
+    with older_registry_entry("b", readiness=None):
+        a, b, c = start_ranked(cluster, THREE_NODES)
+        a.cron.stop()
+        cluster.wait_until("02:01:20")
+        assert_handover_is_blocked(a, "older version")
+        b.stop_agent()
+        cluster.wait_for(c.leads, within_s=20)
+
+
+# No evidence.
+
+
+def test_leader_without_a_crontab_scan_stays(cluster):
+    """`is-leader` lines make no calls, so nothing shows that its cron is down."""
+    a, _ = start_ranked(cluster, dict.fromkeys("ab", IS_LEADER_LINE), unscanned="a")
+    a.cron.stop()
+    cluster.wait_until("02:01:30")
+    assert leaders(a) == "a"
+
+
+def test_node_without_a_crontab_scan_is_no_successor(cluster):
+    """The last node is the only one that is known to be ready."""
+    a, _, c = start_ranked(cluster, THREE_NODES, unscanned="b", election="")
+    a.cron.stop()
+    cluster.wait_until("02:01:30")
+    assert leaders(c) == "a c"
+
+
+def test_only_priorities_count_in_an_election_without_cron_jobs(cluster):
+    """Neither an unknown cron nor the line of a user who may not run jobs makes the leader rank last."""
+    unprivileged = IS_LEADER_LINE.replace("root", "nobody")
+    a, _, _ = start_ranked(cluster, {"a": "", "b": unprivileged, "c": ""}, unscanned="c")
+    a.cron.stop()
+    a.output_of("leader step-down")
+    cluster.wait_until("02:02:30")
+    assert a.leads()
+    assert len(leaders(a).split()) == 3
+    assert not any(entry["reason"] for entry in a.get("/v1/status")["nodes"])
+
+
+def test_leader_stays_without_cron_if_follow_cron_is_off(cluster):
+    """The option takes effect with a reload."""
+    a, _ = start_ranked(cluster, TWO_NODES)
+    set_election_option(a, "follow_cron = false")
+    a.cron.stop()
+    cluster.wait_until("02:01:30")
+    assert leaders(a) == "a"

@@ -1,0 +1,67 @@
+"""Agents scan their crontabs and share their inventories."""
+
+from leader.redis_client.keyspace import inventory_keys
+from tests.support.agents import CLUSTER
+from tests.support.schemas import check
+from tests.virtual.failover import findings, start_ranked
+
+KEY, INDEX_KEY = inventory_keys(CLUSTER)
+LINE = "@daily root leader once report -- report hunter2\n"
+
+
+def inventory_of(machine, seen_by) -> dict:
+    """Return a machine's inventory, merged with its cron status."""
+    document = seen_by.get("/v1/inventory")
+    check(document, "inventory")
+    (status,) = (status for status in document["nodes"] if status["name"] == machine.name)
+    return status | document["inventories"][status["inventory"]]
+
+
+def test_nodes_share_inventories_and_doctor_checks_them(cluster):
+    """An edit in place reaches the other node, and commands never reach Redis."""
+    a, b = start_ranked(cluster, {"a": LINE, "b": f"{LINE}@daily nobody leader is-leader && true\n"})
+    assert [line["job"] for line in inventory_of(a, seen_by=b)["lines"]] == ["report"]
+    stored = cluster.servers[0].execute("HGETALL", KEY)
+    assert ("report" in stored, "hunter2" in stored) == (True, False)
+
+    with (a.root / "etc/cron.d/jobs").open("a") as file:
+        file.write("@daily root leader once $JOB -- true\n")
+    for machine, zone in ((a, "Etc/UTC"), (b, "Asia/Tokyo")):
+        (machine.root / "etc/localtime").symlink_to(f"/usr/share/zoneinfo/{zone}")
+    cluster.wait(seconds=20)
+    assert not inventory_of(a, seen_by=b)["complete"]
+    assert "on a: the guard at /etc/cron.d/jobs:2" in findings(b, "crontab-inventory-incomplete")
+    assert "/etc/cron.d/jobs:2 on b: the user nobody" in findings(b, "crontab-user-unprotected")
+    assert "a (Etc/UTC); b (Asia/Tokyo)" in findings(b, "node-time-zones")
+
+
+def test_failure_is_reported_although_only_an_unpermitted_user_has_a_line(cluster):
+    """Such a line can work through sudo. The job is not removed."""
+    (a,) = start_ranked(cluster, {"a": "@daily nobody sudo leader once backup -- false\n"})
+    assert [line["may_claim"] for line in inventory_of(a, seen_by=a)["lines"]] == [False]
+    assert a.run("leader once backup -- false").result == 1
+    cluster.wait_for(lambda: any(problem["job"] for problem in a.get("/v1/problems")["problems"]))
+
+
+def test_stored_inventories_are_restored_repaired_and_garbage_collected(cluster):
+    """The servers end up with exactly the inventories in use."""
+    (a,) = start_ranked(cluster, {"a": LINE})
+    digest = inventory_of(a, seen_by=a)["inventory"]
+
+    def replies(*command) -> set[str]:
+        return {server.execute(*command).strip() for server in cluster.servers}
+
+    assert replies("HEXISTS", KEY, digest) == {":1"}
+    replies("FLUSHALL")
+    cluster.wait_for(lambda: replies("HEXISTS", KEY, digest) == {":1"})
+
+    replies("HSET", KEY, digest, "corrupt")
+    cluster.crontabs["jobs"] = ""
+    b = cluster.add_machine("b")
+    cluster.wait(minutes=1)
+    assert inventory_of(a, seen_by=b)["lines"]
+
+    a.remove_crontab()
+    cluster.wait(minutes=2)
+    assert replies("HEXISTS", KEY, digest) == replies("HEXISTS", INDEX_KEY, digest) == {":0"}
+    assert replies("HLEN", KEY) == {":1"}

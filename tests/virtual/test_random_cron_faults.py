@@ -1,0 +1,197 @@
+"""Seeded faults of cron, agents and machines, judged by the starts and by the reports of lost runs."""
+
+import re
+from collections import Counter
+from collections.abc import Callable
+from contextlib import nullcontext
+from dataclasses import replace
+from datetime import datetime
+from functools import partial
+from random import Random
+from shutil import rmtree
+
+import pytest
+
+from leader.base.clock import utc_iso
+from leader.missed_runs.gaps import MAX_CALL_DELAY_MS
+from leader.model.schedule import MINUTE_MS
+from tests.virtual.failover import BOTH_LINES, leaders, older_registry_entry, start_ranked
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600), pytest.mark.parametrize("seed", range(6))]
+CRONTABS = dict.fromkeys("abc", BOTH_LINES)
+REPORT_EVENT = re.compile(r"scheduled jobs may not have run.* since=(\S+) until=(\S+)")
+
+
+def remove_crontab(machine) -> None:
+    """Remove the crontab, if it is still there."""
+    if (machine.root / "etc/cron.d/jobs").exists():
+        machine.remove_crontab()
+
+
+def repair_cron(machine) -> None:
+    """End all faults of a machine's cron."""
+    machine.write_crontab(BOTH_LINES)
+    machine.cron.restart()
+
+
+def test_once_runs_resume_after_each_cron_fault_and_leadership_does_not_flap(cluster, seed):
+    """One machine's cron always works. Only one cron hangs, since silence causes few hand-overs."""
+    random = Random(seed)
+    machines = start_ranked(cluster, CRONTABS, election=f"preempt = {random.choice(('true', 'false'))}")
+    for machine in machines:
+        machine.configure(replace(machine.settings, elections={"default": random.choice((50, 100, 200))}))
+        machine.reload_agent()
+    healthy, *others = random.sample(machines, 3)
+    faults = [
+        lambda machine: machine.cron.hang(),
+        lambda machine: machine.cron.stop(),
+        lambda machine: (machine.agent.kill(), cluster.wait(seconds=15), machine.start_agent()),
+        lambda _: cluster.leader().run("leader step-down"),
+        remove_crontab,
+        repair_cron,
+    ]
+    cluster.wait(minutes=1)
+    for fault in random.sample(faults, len(faults)):
+        cluster.wait(seconds=random.uniform(0, 60))
+        terms, leader = len(leaders(healthy).split()), cluster.leader()
+        fault(random.choice(others) if leader is healthy else leader)
+        cluster.wait(minutes=2)
+        # At most a failover or step-down, a hand-over to a ready node, and a preemption.
+        assert len(leaders(healthy).split()) - terms <= 3
+        assert cluster.wall_ms() - cluster.job("sync").starts[-1].at_ms <= MINUTE_MS
+    assert max(Counter(cluster.job("sync").minutes).values()) == 1
+
+
+# Overlapping faults. Each function starts one, and returns its repair.
+
+
+def crash_agent(machine) -> Callable:
+    """Kill the agent."""
+    machine.agent.kill()
+    return partial(start_machine, machine)
+
+
+def start_machine(machine) -> None:
+    """Start the machine or its agent, unless the repair of another fault has done that."""
+    if not machine.is_on:
+        machine.boot()
+    elif not machine.agent.is_running:
+        machine.start_agent()
+
+
+def cut_power(machine, *, is_cluster_wide=False, is_replaced=False) -> Callable:
+    """Switch machines off. A replacement has an empty state directory and a new crontab."""
+    machines = machine.cluster.machines if is_cluster_wide else [machine]
+    for each in machines:
+        each.power_off()
+
+    def repair() -> None:
+        for each in machines:
+            if is_replaced and not each.is_on:
+                rmtree(each.state)
+                each.write_crontab(BOTH_LINES)
+            start_machine(each)
+
+    return repair
+
+
+def cut_links(machine) -> Callable:
+    """Cut a machine off from all servers."""
+    machine.cut_links()
+    return machine.repair_links
+
+
+def stop_majority(machine) -> Callable:
+    """Kill two servers, which return empty."""
+    servers = machine.cluster.servers[:2]
+    for server in servers:
+        server.kill()
+    return lambda: [server.start() for server in servers]
+
+
+def stop_cron(machine) -> Callable:
+    """Stop the cron daemon."""
+    machine.cron.stop()
+    return lambda: machine.is_on and machine.cron.restart()
+
+
+def lose_crontab(machine) -> Callable:
+    """Remove the crontab."""
+    remove_crontab(machine)
+    return partial(machine.write_crontab, BOTH_LINES)
+
+
+def force_step_down(machine) -> Callable:
+    """Hand over without waiting for a due line."""
+    if machine.is_on:
+        machine.begin("leader step-down --force")
+    return lambda: None
+
+
+OBSERVABLE_FAULTS = [cut_links, stop_majority, stop_cron, lose_crontab, force_step_down]
+DOWNTIMES = [
+    crash_agent,
+    cut_power,
+    partial(cut_power, is_cluster_wide=True),
+    partial(cut_power, is_cluster_wide=True, is_replaced=True),
+]
+
+
+def play_faults(cluster, random, faults) -> None:
+    """Start each fault within two minutes, often near a full minute, and repair it 5 to 70 s later."""
+    now_ms, leader, steps = cluster.wall_ms(), cluster.leader(), []
+    for fault in faults:
+        near_minute_s = 60 + -now_ms % MINUTE_MS / 1000 + random.uniform(-12, 12)
+        at_s = random.choice((random.uniform(0, 120), near_minute_s))
+        steps.append((at_s, partial(fault, random.choice([leader] * 6 + cluster.machines)), True))
+    while steps:
+        steps.sort(key=lambda step: step[0])
+        at_s, action, is_fault = steps.pop(0)
+        cluster.wait(seconds=max(0, at_s - (cluster.wall_ms() - now_ms) / 1000))
+        repair = action()
+        if is_fault:
+            steps.append((at_s + random.uniform(5, 70), repair, False))
+    cluster.wait(minutes=1)
+
+
+def play_routine_work(cluster, random) -> None:
+    """Step down, reload, restart, and add another line, in any order."""
+    added = f"*/{random.randint(2, 30)} * * * * root leader is-leader && added\n"
+    operations = [
+        lambda: cluster.leader().output_of("leader step-down"),
+        lambda: cluster.leader().reload_agent(),
+        lambda: cluster.leader().restart_agent(),
+        lambda: cluster.write_crontab(BOTH_LINES + added),
+    ]
+    for operation in random.sample(operations, len(operations)):
+        operation()
+        cluster.wait(seconds=random.uniform(25, 40))
+
+
+def outcomes(cluster, since_ms: int) -> dict[str, tuple[int, bool]]:
+    """Return, for each minute since a time, how often the `is-leader` job started and if it was reported."""
+    periods = [
+        [datetime.fromisoformat(time).timestamp() * 1000 for time in period]
+        for period in REPORT_EVENT.findall(cluster.describe())
+    ]
+    counts, results = Counter(cluster.job("report").minutes), {}
+    for due_ms in range(since_ms + -since_ms % MINUTE_MS, cluster.wall_ms() - 15_000, MINUTE_MS):
+        minute = utc_iso(due_ms)[11:16]
+        results[minute] = counts[minute], any(a - MAX_CALL_DELAY_MS < due_ms <= b for a, b in periods)
+    return results
+
+
+def test_each_lost_is_leader_run_is_reported_and_routine_work_loses_none(cluster, seed):
+    """In one seed a node has version 0.2, so there is no checkpoint, and only observed gaps are reported."""
+    random, has_older_node = Random(seed), seed == 0
+    faults = OBSERVABLE_FAULTS if has_older_node else OBSERVABLE_FAULTS + DOWNTIMES
+    with older_registry_entry("c", features=[]) if has_older_node else nullcontext():
+        start_ranked(cluster, CRONTABS, election="")
+        cluster.wait(minutes=1)
+        for _ in range(2):
+            since_ms = cluster.wall_ms()
+            play_faults(cluster, random, random.sample(faults, 3))
+            assert (0, False) not in outcomes(cluster, since_ms).values(), outcomes(cluster, since_ms)
+            since_ms = cluster.wall_ms()
+            play_routine_work(cluster, random)
+            assert set(outcomes(cluster, since_ms).values()) == {(1, False)}, outcomes(cluster, since_ms)
