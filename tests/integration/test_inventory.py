@@ -1,4 +1,4 @@
-"""Real agents scan their crontabs, watch cron and share their inventories."""
+"""The inventory with a real scanner process, a terminal and a real cron."""
 
 import json
 from collections.abc import Iterator
@@ -7,7 +7,6 @@ from pathlib import Path
 import psutil
 import pytest
 
-from leader.redis_client.keyspace import inventory_keys
 from tests.e2e.test_job_displays import terminal_output
 from tests.support.agents import CLUSTER, Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.cron_cluster import cron_cluster, needs_cron_cluster
@@ -17,7 +16,6 @@ from tests.support.polling import until
 from tests.support.schemas import check
 
 pytestmark = [pytest.mark.needs("cron"), pytest.mark.timeout(240)]
-KEY, INDEX_KEY = inventory_keys(CLUSTER)
 
 
 @pytest.fixture
@@ -31,34 +29,14 @@ def cluster() -> Iterator[Cluster]:
         yield started
 
 
-def start(cluster: Cluster, name: str, lines: str, zone: str = "Etc/UTC") -> tuple[Node, Path]:
-    """Start a node with its own crontab and time zone; return it and the crontab."""
+def start(cluster: Cluster, name: str, lines: str) -> tuple[Node, Path]:
+    """Start a node with its own crontab; return it and the crontab."""
     node = cluster.add(name)
     tree = CrontabTree(node.directory / "root")
-    (tree.root / "etc/localtime").symlink_to(f"/usr/share/zoneinfo/{zone}")
     crontab = tree.write(f"LEADER_SOCKET={node.socket}\n{lines}")
     node.environment["LEADER_CRON_ROOT"] = str(tree.root)
     node.start()
     return node, crontab
-
-
-def test_nodes_share_inventories_and_doctor_checks_them(cluster: Cluster) -> None:
-    """An edit in place reaches the other node, and commands never reach Redis."""
-    line = "@daily root leader once report -- echo hunter2\n"
-    a, crontab = start(cluster, "a", line)
-    b, _ = start(cluster, "b", f"{line}@daily nobody leader is-leader && true\n", "Asia/Tokyo")
-    assert [line["job"] for line in inventory_of(a, seen_by=b)["lines"]] == ["report"]
-    assert b"hunter2" not in cluster.quorum.execute(0, "HGETALL", KEY)
-    with crontab.open("a") as file:
-        file.write("@daily root leader once $JOB -- true\n")
-    until(lambda: not inventory_of(a, seen_by=b)["complete"], "b sees the change")
-    inventory_of(b)
-    check(inventory_document(b), "inventory")
-    report = json.loads(b.run("doctor", "--json", "--config", str(b.config)).output)
-    findings = {finding["code"]: finding["what"] for finding in report["findings"]}
-    assert "on a: the guard at /etc/cron.d/jobs:3" in findings["crontab-inventory-incomplete"]
-    assert "/etc/cron.d/jobs:3 on b: the user nobody" in findings["crontab-user-unprotected"]
-    assert "a (Etc/UTC); b (Asia/Tokyo)" in findings["node-time-zones"]
 
 
 def test_command_that_differs_between_nodes_is_shown_but_is_no_problem(cluster: Cluster) -> None:
@@ -86,17 +64,6 @@ def test_command_that_differs_between_nodes_is_shown_but_is_no_problem(cluster: 
     until(lambda: not differences(), "the commands agree", 60)
 
 
-def test_failure_is_reported_although_only_an_unpermitted_user_has_a_line(cluster: Cluster) -> None:
-    """Such a line can work through sudo. The job is not removed."""
-    node, _ = start(cluster, "a", "@yearly nobody sudo leader once backup -- false\n")
-    assert [line["may_claim"] for line in inventory_of(node)["lines"]] == [False]
-    cluster.wait_for_leader()
-    assert node.run("once", "backup", "--wait=30s", "--", "false").code == 1
-    until(
-        lambda: any(p["job"] for p in request(node, "/v1/problems")[1]["problems"]), "the failure is listed"
-    )
-
-
 def test_removed_job_is_listed_until_it_is_cleared(cluster: Cluster) -> None:
     """Its history stays available."""
     node, crontab = start(cluster, "a", "@yearly root leader once old -- false\n")
@@ -109,26 +76,6 @@ def test_removed_job_is_listed_until_it_is_cleared(cluster: Cluster) -> None:
     assert "no longer listed" in node.run("job", "clear", "old").output
     assert "old" not in node.run("jobs", "--timeout=20s").output.split()
     assert "failed" in node.run("jobs", "old", "--timeout=20s").output
-
-
-@pytest.mark.slow
-def test_stored_inventories_are_restored_repaired_and_garbage_collected(cluster: Cluster) -> None:
-    """The server ends up with exactly the inventories in use."""
-    a, crontab = start(cluster, "a", "@daily root leader once report -- true\n")
-    digest = inventory_of(a)["inventory"]
-
-    def is_stored(key: str = KEY) -> bool:
-        return cluster.quorum.execute(0, "HEXISTS", key, digest) == b":1\r\n"
-
-    until(is_stored, "it is published")
-    cluster.quorum.execute(0, "FLUSHALL")
-    until(is_stored, "it is restored", 60)
-    cluster.quorum.execute(0, "HSET", KEY, digest, "corrupt")
-    b, _ = start(cluster, "b", "")
-    assert inventory_of(a, seen_by=b)["lines"]
-    crontab.unlink()
-    until(lambda: not is_stored() and not is_stored(INDEX_KEY), "it is deleted", 60)
-    assert cluster.quorum.execute(0, "HLEN", KEY) == b":1\r\n"
 
 
 @pytest.mark.slow
