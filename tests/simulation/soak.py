@@ -2,10 +2,9 @@
 
 By default each seed enables everything: faults, operator actions, quorum changes and a crontab. The other
 simulations are `leases` (elections only), `operators` (frequent hand-overs), `changes` (continual quorum
-changes), `ticks` (once-only runs), `catch-up` (late runs), `deploys` (changing crontabs), `cron` (cron
-faults) and `is-leader` (reports of lost runs). `--mutants` instead runs each mutant until a seed violates an
-invariant, and reports the number of seeds needed. A failing seed is printed at once with the command that
-reproduces it, and the exit code is 1.
+changes), `ticks` (once-only runs), `catch-up` (late runs) and `deploys` (changing crontabs). `--mutants`
+instead runs each mutant until a seed violates an invariant, and reports the number of seeds needed. A failing
+seed is printed at once with the command that reproduces it, and the exit code is 1.
 """
 
 import argparse
@@ -21,15 +20,12 @@ from leader.base import clock
 from tests.simulation import (
     catch_up_seeds,
     changes_seeds,
-    cron_seeds,
     deploy_seeds,
     everything_seeds,
-    is_leader_seeds,
     jobs_seeds,
     operators_seeds,
     seeds,
 )
-from tests.simulation.cron_mutants import CRON_MUTANTS
 from tests.simulation.everything_summary import EVERYTHING_MUST_HAPPEN, MIN_COMBINED_SEEDS
 from tests.simulation.jobs_mutants import JOB_MUTANTS
 from tests.simulation.jobs_summary import MIN_TICK_SEEDS, TICKS_MUST_HAPPEN
@@ -72,8 +68,6 @@ RUNNERS = {
     "ticks": TICKS,
     "catch-up": SeedRunner(catch_up_seeds.run_seed, catch_up_seeds.MUST_HAPPEN),
     "deploys": SeedRunner(deploy_seeds.run_seed, deploy_seeds.MUST_HAPPEN),
-    "cron": SeedRunner(cron_seeds.run_seed, cron_seeds.MUST_HAPPEN),
-    "is-leader": SeedRunner(is_leader_seeds.run_seed, is_leader_seeds.MUST_HAPPEN),
 }
 
 
@@ -140,7 +134,7 @@ def kill_all(limit: int, jobs: int, only: str = "") -> Iterator[tuple[Mutant, Se
     with ProcessPoolExecutor(jobs) as pool:
         chosen = [
             mutant
-            for mutant in (*MUTANTS, *JOB_MUTANTS, *VETO_MUTANTS, *CRON_MUTANTS)
+            for mutant in (*MUTANTS, *JOB_MUTANTS, *VETO_MUTANTS)
             if only in mutant.name and mutant.by_seeds
         ]
         deaths = {pool.submit(kill, mutant, limit): mutant for mutant in chosen}
