@@ -1,19 +1,15 @@
-"""The inventory with a real scanner process, a terminal and a real cron."""
+"""The inventory with a real scanner process and a real cron."""
 
-import json
 from collections.abc import Iterator
 from pathlib import Path
 
 import psutil
 import pytest
 
-from tests.e2e.test_job_displays import terminal_output
 from tests.support.agents import CLUSTER, Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.cron_cluster import cron_cluster, needs_cron_cluster
 from tests.support.inventories import CrontabTree, inventory_document, inventory_of
-from tests.support.job_api import request, status_of
 from tests.support.polling import until
-from tests.support.schemas import check
 
 pytestmark = [pytest.mark.needs("cron"), pytest.mark.timeout(240)]
 
@@ -37,45 +33,6 @@ def start(cluster: Cluster, name: str, lines: str) -> tuple[Node, Path]:
     node.environment["LEADER_CRON_ROOT"] = str(tree.root)
     node.start()
     return node, crontab
-
-
-def test_command_that_differs_between_nodes_is_shown_but_is_no_problem(cluster: Cluster) -> None:
-    """The difference ends when the second node gets the corrected line too."""
-    lines = "@daily root leader once clean -- keep {} days\n@daily root leader once same -- true\n"
-    a, _ = start(cluster, "a", lines.format(30))
-    b, crontab = start(cluster, "b", lines.format(3))
-
-    def differences() -> list[dict]:
-        document = request(a, "/v1/annotations")[1]
-        check(document, "annotations")
-        return document["command_differences"]
-
-    (difference,) = until(differences, "a has both inventories", 60)
-    assert (difference["job"], difference["groups"]) == ("clean", [["a"], ["b"]])
-    listing = terminal_output(a, "jobs", "--timeout=20s")
-    assert ("clean *" in listing, "same *" in listing) == (True, False)
-    assert "differ between (a) and (b)" in terminal_output(a, "jobs", "clean", "--timeout=20s")
-    assert "*" not in a.run("jobs", "--timeout=20s").output
-    report = json.loads(a.run("doctor", "--json", "--timeout=20s", "--config", str(a.config)).output)
-    (note,) = (finding for finding in report["findings"] if finding["code"] == "crontab-command-differs")
-    assert (note["severity"], "clean" in note["what"]) == ("info", True)
-    assert not any(problem["job"] for problem in request(a, "/v1/problems")[1]["problems"])
-    crontab.write_text(f"LEADER_SOCKET={b.socket}\n{lines.format(30)}")
-    until(lambda: not differences(), "the commands agree", 60)
-
-
-def test_removed_job_is_listed_until_it_is_cleared(cluster: Cluster) -> None:
-    """Its history stays available."""
-    node, crontab = start(cluster, "a", "@yearly root leader once old -- false\n")
-    inventory_of(node)
-    cluster.wait_for_leader()
-    assert node.run("once", "old", "--wait=30s", "--", "false").code == 1
-    crontab.unlink()
-    until(lambda: status_of(node, "old")["removed"], "the job is removed", 60)
-    assert "removed" in terminal_output(node, "jobs", "--timeout=20s")
-    assert "no longer listed" in node.run("job", "clear", "old").output
-    assert "old" not in node.run("jobs", "--timeout=20s").output.split()
-    assert "failed" in node.run("jobs", "old", "--timeout=20s").output
 
 
 @pytest.mark.slow

@@ -3,7 +3,7 @@
 from leader.redis_client.keyspace import inventory_keys
 from tests.support.agents import CLUSTER
 from tests.support.schemas import check
-from tests.virtual.failover import findings, start_ranked
+from tests.virtual.failover import findings, json_output, start_ranked
 
 KEY, INDEX_KEY = inventory_keys(CLUSTER)
 LINE = "@daily root leader once report -- report hunter2\n"
@@ -33,6 +33,37 @@ def test_nodes_share_inventories_and_doctor_checks_them(cluster):
     assert "on a: the guard at /etc/cron.d/jobs:2" in findings(b, "crontab-inventory-incomplete")
     assert "/etc/cron.d/jobs:2 on b: the user nobody" in findings(b, "crontab-user-unprotected")
     assert "a (Etc/UTC); b (Asia/Tokyo)" in findings(b, "node-time-zones")
+
+
+def test_command_that_differs_between_nodes_is_shown_but_is_no_problem(cluster):
+    """The difference ends when the second node gets the corrected line too."""
+    lines = "@daily root leader once clean -- keep {} days\n@daily root leader once same -- true\n"
+    a, b = start_ranked(cluster, {"a": lines.format(30), "b": lines.format(3)})
+    document = a.get("/v1/annotations")
+    check(document, "annotations")
+    (difference,) = document["command_differences"]
+    assert (difference["job"], difference["groups"]) == ("clean", [["a"], ["b"]])
+    listing = a.terminal_output("leader jobs")
+    assert ("clean *" in listing, "same *" in listing) == (True, False)
+    assert "differ between (a) and (b)" in a.terminal_output("leader jobs clean")
+    assert "*" not in a.output_of("leader jobs")
+    (note,) = (f for f in json_output(a, "doctor")["findings"] if f["code"] == "crontab-command-differs")
+    assert (note["severity"], "clean" in note["what"]) == ("info", True)
+    assert not any(problem["job"] for problem in a.get("/v1/problems")["problems"])
+    b.write_crontab(lines.format(30))
+    cluster.wait_for(lambda: not a.get("/v1/annotations")["command_differences"])
+
+
+def test_removed_job_is_listed_until_it_is_cleared(cluster):
+    """Its history stays available."""
+    (a,) = start_ranked(cluster, {"a": "@daily root leader once old -- false\n"})
+    assert a.run("leader once old -- false").result == 1
+    a.remove_crontab()
+    cluster.wait_for(lambda: a.get("/v1/job-status/old")["jobs"][0]["removed"])
+    assert "removed" in a.terminal_output("leader jobs")
+    assert "no longer listed" in a.output_of("leader job clear old")
+    assert "old" not in a.output_of("leader jobs").split()
+    assert "failed" in a.run("leader jobs old").output
 
 
 def test_failure_is_reported_although_only_an_unpermitted_user_has_a_line(cluster):
