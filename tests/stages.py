@@ -48,6 +48,8 @@ EVERYDAY = [
     "integration/test_instances_verdicts.py",
     "integration/test_shared_records.py",
     "e2e/test_is_leader.py",
+    "virtual/test_cron_failover.py::test_hung_cron_loses_no_once_run",
+    "virtual/test_handover.py::test_stop_waits_for_the_due_line",
 ]
 """About three minutes. To add a story in virtual time, list `virtual/FILE` or `virtual/FILE::TEST`."""
 
