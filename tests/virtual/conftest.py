@@ -15,9 +15,15 @@ def seed(pytestconfig: pytest.Config) -> int:
 
 
 @pytest.fixture
-def cluster(seed: int) -> Iterator[VirtualCluster]:
-    """Provide three Redis servers. The test calls `start` to get its machines."""
-    with quorum_of(3, save=True) as servers, short_directory() as directory:
+def server_count() -> int:
+    """Provide the number of Redis servers. A file can override it to get spares beyond the quorum's three."""
+    return 3
+
+
+@pytest.fixture
+def cluster(seed: int, server_count: int) -> Iterator[VirtualCluster]:
+    """Provide the Redis servers. The test calls `start` to get its machines."""
+    with quorum_of(server_count, save=True) as servers, short_directory() as directory:
         virtual_cluster = VirtualCluster(directory, servers, seed)
         yield virtual_cluster
         virtual_cluster.close()

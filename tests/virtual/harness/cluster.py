@@ -58,7 +58,7 @@ class VirtualCluster:
         `launcher` installs the crontab that starts late runs. Other options are those of `Settings`.
         """
         on_trouble = "" if "on_trouble" in jobs else f"on_trouble = {json.dumps([self.alerts.command])}"
-        urls = [server.url for server in self.servers]
+        urls = [server.url for server in self.servers[:3]]
         more = f"[jobs]\n{on_trouble}\n{jobs}\n{more}"
         self.settings = Settings(urls, **{"lease": "10s", "more": more, **settings})
         self.crontabs = {"jobs": crontab, "leader-catch-up": LAUNCHER_CRONTAB if launcher else ""}

@@ -18,6 +18,7 @@ from collections.abc import MutableMapping
 from contextlib import suppress
 
 import psutil
+from rich.status import Status
 
 from leader import fastpath
 from leader.api import claims
@@ -160,6 +161,7 @@ class _BlockingQueue(asyncio.Queue):
 replace(queue, "SimpleQueue", _BlockingQueue)
 replaces(threading.Thread, "start")(lambda thread: current_process().start_thread(thread.run))
 replaces(threading.Thread, "join")(lambda _thread, _timeout_s=None: None)
+replaces(Status, "start")(lambda _spinner: None)  # its thread would wait in real time
 
 
 @replaces(asyncio, "run")
