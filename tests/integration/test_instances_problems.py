@@ -64,7 +64,10 @@ async def test_redis_cluster_node_does_not_vote(program: str) -> None:
     port = free_port_below(50_000)
     with servers(program, options=("--port", str(port), "--cluster-enabled", "yes")) as quorum:
         async with lease_client(quorum.urls[0]) as client:
-            assert (await refusal_problem(client)).kind is RedisProblemKind.CLUSTER
+            problem = await refusal_problem(client)
+    assert problem.kind is RedisProblemKind.CLUSTER
+    assert "is a node of a Redis Cluster" in str(problem)
+    assert "list an independent server instead" in str(problem)
 
 
 @pytest.mark.parametrize(
