@@ -2,7 +2,6 @@
 
 import json
 import os
-import re
 from dataclasses import replace
 from pathlib import Path
 
@@ -16,7 +15,7 @@ from leader.election.wire import registration_digest
 from leader.membership.entry import NodeRegistryEntry, encode
 from leader.redis_client.error_replies import MINIMAL_ACL
 from tests.e2e.terminal import on_terminal
-from tests.support.agents import CLUSTER, HEARTBEAT_S, Cluster, Node, Settings, quorum_of, short_directory
+from tests.support.agents import CLUSTER, Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.lone import standalone_node
 from tests.support.polling import until
 
@@ -35,32 +34,13 @@ def run_doctor(node: Node, *options: str) -> Findings:
     """Run the doctor on this node, and return its findings by code, without those about the host."""
     asked = node.run("doctor", "--json", "--config", str(node.config), *options)
     assert asked.stderr == ""
-    return findings_by_code(asked.output)
-
-
-def findings_by_code(output: str) -> Findings:
-    """Parse the doctor's JSON output, leaving out the findings about the host."""
     found: Findings = {}
-    for finding in json.loads(output)["findings"]:
+    for finding in json.loads(asked.output)["findings"]:
         # These clusters have no alert command, and often no spare.
         is_off_by_choice = (finding["code"], finding["severity"]) == ("safeguard-off", "info")
         if not (finding["code"].startswith(HOST_FINDINGS) or is_off_by_choice):
             found.setdefault(finding["code"], []).append(finding)
     return found
-
-
-def test_healthy_cluster_has_no_findings_and_lists_the_checks() -> None:
-    """Two agents run on three servers."""
-    with quorum_of() as quorum, short_directory() as directory:
-        with Cluster(directory, Settings(quorum.urls, LEASE), "ab", quorum) as cluster:
-            node = cluster.settle()
-            (other,) = cluster.others(node)
-            asked = node.run("doctor", "--json", "--config", str(node.config))
-            assert findings_by_code(asked.output) == {}
-            instances, nodes, *others, safeguards = json.loads(asked.output)["checked"]
-            assert instances.startswith("3 Redis servers (slowest answer ")
-            assert (nodes, others) == (f"other nodes: {other}", ["the agent", "this machine"])
-            assert "spare leader" in safeguards
 
 
 def test_doctor_shows_progress_on_a_terminal() -> None:
@@ -193,24 +173,6 @@ def test_differences_between_registered_nodes_are_reported() -> None:
         assert 'cluster = "…" in the file of stranger' in found["node-unknown"][0]["remedy"]
 
 
-def test_cluster_name_typo_is_reported_by_log_status_and_doctor() -> None:
-    """The stray node leads a cluster of its own. The two correct nodes report nothing."""
-    with quorum_of() as quorum, short_directory() as directory:
-        with Cluster(directory, Settings(quorum.urls), "ab", quorum) as cluster:
-            stray = cluster.add("c")
-            stray.config.write_text(stray.config.read_text().replace(f'"{CLUSTER}"', '"typo"'))
-            stray.start()
-            leader = cluster.wait_for_leader()
-            alone = f"this node is alone in cluster typo, and its Redis servers also serve {CLUSTER}"
-            stray.wait_for_log(alone)
-            assert alone in stray.run("status").output
-            until(stray.leads, "the stray node also leads")
-            told = run_doctor(stray)["node-other-cluster"][0]
-            assert told["what"].endswith(f"cluster typo, and its Redis servers also serve {CLUSTER}")
-            assert leader.status()["other_clusters"] == []
-            assert "node-other-cluster" not in run_doctor(leader)
-
-
 def test_other_clusters_are_not_reported_without_pubsub_permission() -> None:
     """The minimal ACL lacks that permission, and must still cause no finding."""
     with quorum_of() as quorum, short_directory() as directory:
@@ -240,42 +202,6 @@ def register(quorum: LocalRedisServers, node: str, entry: NodeRegistryEntry, ago
     quorum.execute(
         1, "HSET", f"leader:{CLUSTER}:nodes", node, f"{wall_ms() - ago_ms}:{registration_digest(text)}"
     )
-
-
-def test_duplicate_node_name_and_unapplied_configuration_are_reported() -> None:
-    """A machine is cloned, and the file gets a new lease and priority without a reload."""
-    with quorum_of() as quorum, short_directory() as here, short_directory() as there:
-        settings = Settings(quorum.urls, "2s")
-        with Cluster(here, settings, "a") as cluster:
-            node = cluster.wait_for_leader()
-            with Cluster(there, settings, "a") as clone:
-                offset_heartbeats(quorum, clone.nodes["a"])
-                node.configure(replace(settings, lease="3s", elections={"default": 7}))
-                found = run_doctor(node)
-            assert found.keys() == {
-                "node-twin",
-                "agent-configuration",
-                "instance-other-configuration",
-            }
-            assert "node.name" in found["node-twin"][0]["remedy"]
-            told = found["agent-configuration"][0]["what"]
-            assert f"pid {node.pid}" in told
-            assert "lease 2s there, 3s in the file" in told
-            assert "default 100 there, default 7 in the file" in told
-            assert "(generation 1, lease 2s)" in found["instance-other-configuration"][0]["remedy"]
-
-
-def offset_heartbeats(quorum: LocalRedisServers, clone: Node) -> None:
-    """Make the clone register between two heartbeats of the original agent."""
-    began_ms = wall_ms()
-
-    def between() -> bool:
-        reply = quorum.execute(0, "HGETALL", f"leader:{CLUSTER}:nodes").decode()
-        written_ms = max(int(stamp) for stamp in re.findall(r"(\d+):\w", reply))
-        return wall_ms() - began_ms > HEARTBEAT_S * 1500 and 200 < wall_ms() - written_ms < 400
-
-    with clone.paused():
-        until(between, "the twin registered a moment ago")
 
 
 def test_invalid_configuration_exits_78_and_other_checks_still_run() -> None:

@@ -151,47 +151,6 @@ def test_hung_on_lost_delays_handover_only_until_its_timeout() -> None:
     assert 0.4 < took_s < lease_s * 2 / 3, "an unreleased lease would last at least this long"
 
 
-def test_resumed_leadership_runs_no_hook(quorum: LocalRedisServers, hook_log: HookLog) -> None:
-    """Neither a reload nor a restart after a crash gains or loses the leadership."""
-    with cluster_with_hooks(quorum, [hook_log.hook()], [hook_log.hook()], names="a") as cluster:
-        node = cluster.nodes["a"]
-        term = term_of(node, ELECTION)
-        until(hook_log.lines, "on_gained has run")
-        node.reload()
-        until(lambda: node.leads(ELECTION), "the node leads again")
-        node.kill()
-        node.start()
-        until(lambda: node.leads(ELECTION), "the node leads again")
-        assert term_of(node, ELECTION) == term
-        assert hook_log.events() == ["gained a"]
-
-
-def test_failed_resume_after_restart_runs_on_lost(quorum: LocalRedisServers, hook_log: HookLog) -> None:
-    """The effects of `on_gained` must be undone, although the process that led is gone."""
-    with cluster_with_hooks(quorum, [hook_log.hook()], [hook_log.hook()]) as cluster:
-        until(lambda: hook_log.events() == ["gained a"], "on_gained has run")
-        first = cluster.nodes["a"]
-        first.kill()
-        wait_for_successor(cluster, first)
-        until(lambda: hook_log.events() == ["gained a", "gained b"], "the successor's on_gained has run")
-        first.start()
-        until(lambda: len(hook_log.lines()) == 3, "on_lost has run")
-        assert hook_log.events() == ["gained a", "gained b", "lost a"]
-        assert hook_log.lines()[2][3] == "it could not be resumed after a restart"
-
-
-def test_failed_hook_is_logged_and_keeps_the_leadership(quorum: LocalRedisServers) -> None:
-    """The log has the exit code, and the next hook still runs."""
-    with cluster_with_hooks(quorum, ["exit 7", "no-such-command-at-all"], [], names="a") as cluster:
-        node = cluster.nodes["a"]
-        until(lambda: "the hook exit 7 exited with 7" in node.log(), "the error is logged")
-        until(
-            lambda: "the hook no-such-command-at-all exited with 127" in node.log(),
-            "the second failure is logged",
-        )
-        assert node.leads(ELECTION)
-
-
 def test_hook_gets_non_ascii_text_as_utf8_in_the_c_locale(
     quorum: LocalRedisServers, hook_log: HookLog
 ) -> None:

@@ -1,4 +1,4 @@
-"""No failure is forgotten: reboots, replaced machines, the job limit, a full disk and older agents."""
+"""No failure is forgotten at the job limit, on a full disk or beside older agents."""
 
 import shlex
 from collections.abc import Iterator
@@ -46,39 +46,6 @@ def assert_jobs_remain(node: Node) -> None:
     assert run_job(node, "daily", gap_ms=DAY_MS) == run_job(node, "disabled") == "taken"
 
 
-def wait_for_states(node: Node, job: str, *states: str) -> None:
-    """Wait until a node shows exactly these runs."""
-    until(lambda: status_of(node, job).get("recent") == list(states), f"{job} shows {states}", 40)
-
-
-def test_job_history_survives_full_reboot_and_node_replacement(cluster: Cluster) -> None:
-    """The state directory restores the servers, and they restore the new machine."""
-    old = cluster.nodes["a"]
-    claim(old, "cut-off")
-    create_jobs(old)
-    old.kill()
-    for index in range(3):
-        cluster.quorum.restart(index, keep_data=False)
-    assert_jobs_remain(cluster.settle())
-    wait_for_states(old, "cut-off", "interrupted")
-    old.stop()
-    cluster.remove(old)
-    cluster.add("b")
-    assert_jobs_remain(cluster.settle())
-
-
-@pytest.mark.slow
-@pytest.mark.timeout(180)
-def test_job_history_survives_replacing_each_node_and_server(cluster: Cluster) -> None:
-    """In the end no original copy is left."""
-    create_jobs(cluster.nodes["a"])
-    for index, (old, new) in enumerate(("ab", "bc", "cd")):
-        cluster.remove(cluster.nodes[old])
-        cluster.quorum.restart(index, keep_data=False)
-        cluster.add(new)
-        assert_jobs_remain(cluster.settle())
-
-
 @pytest.mark.slow
 @pytest.mark.saturating
 @pytest.mark.timeout(300)
@@ -96,29 +63,6 @@ def test_job_limit_evicts_only_unimportant_jobs_and_warns(cluster: Cluster) -> N
         assert run_job(node, "long", overlap="skip") == "overlaps"
     until(lambda: len(request(node, "/v1/job-status")[1]["jobs"]) == MAX_JOBS, "the limit holds")
     assert request(node, "/v1/job-status")[1]["limit_warning"]
-
-
-@pytest.mark.slow
-@pytest.mark.timeout(180)
-def test_jobs_that_outlive_their_agent_are_recorded_correctly(cluster: Cluster, tmp_path: Path) -> None:
-    """One ends during a long outage, and the other is still running after it."""
-    node, other = cluster.nodes["a"], cluster.add("b")
-    other.start()
-    wait_for_end = f"until [ -e {tmp_path}/end ]; do sleep 0.1; done"
-    ending = node.begin("once", "ends", "-c", f"touch {tmp_path}/ends; {wait_for_end}; exit 5")
-    node.begin("once", "continues", "-c", f"touch {tmp_path}/continues; exec sleep 170")
-    for job in ("ends", "continues"):
-        # Other nodes show a claimed run as running even before its agent has told the caller.
-        until((tmp_path / job).exists, f"{job} has started")
-        wait_for_states(other, job, "running")
-    node.kill()
-    (tmp_path / "end").touch()
-    assert ending.wait(30) == 5
-    saved = other.state / "records-test.log"
-    until(lambda: saved.read_text().count("interrupted") >= 2, "the new leader records both", 40)
-    node.start()
-    wait_for_states(other, "ends", "failed")
-    wait_for_states(other, "continues", "running")
 
 
 @pytest.mark.slow

@@ -1,0 +1,61 @@
+"""What `leader doctor` finds out by watching other agents. `integration/test_doctor.py` has server faults."""
+
+import json
+from dataclasses import replace
+
+from tests.virtual.agent_views import TWO_NODES
+
+
+def findings(machine):
+    """Return the doctor's findings by code, except those about the real machine that runs the test."""
+    document = json.loads(machine.run("leader doctor --json").output)
+    return {each["code"]: each for each in document["findings"] if not each["code"].startswith("host-")}
+
+
+def move_to_cluster_typo(machine):
+    """Restart the agent with a wrong cluster name, and wait until it leads there."""
+    machine.config.write_text(machine.config.read_text().replace('"test"', '"typo"'))
+    machine.restart_agent()
+    machine.cluster.wait(seconds=30)
+    assert machine.leads()
+
+
+def test_healthy_cluster_has_no_findings_and_lists_the_checks(cluster):
+    """Two agents run on three servers."""
+    cluster.start(names=TWO_NODES)
+    web1 = cluster.machines[0]
+    assert findings(web1) == {}
+    servers, *others, safeguards = json.loads(web1.run("leader doctor --json").output)["checked"]
+    assert servers.startswith("3 Redis servers (slowest answer ")
+    assert others == ["other nodes: web2", "the agent", "this machine"]
+    assert "spare leader" in safeguards
+
+
+def test_cluster_name_typo_is_reported_by_log_status_and_doctor(cluster):
+    """The stray node leads a cluster of its own. The two correct nodes report nothing."""
+    cluster.start()
+    web1, _, stray = cluster.machines
+    move_to_cluster_typo(stray)
+    message = "in cluster typo, and its Redis servers also serve test"
+    assert f"alone {message}" in stray.log
+    assert f"alone {message}" in stray.run("leader status").output
+    assert findings(stray)["node-other-cluster"]["what"].endswith(message)
+    assert web1.get("/v1/status")["other_clusters"] == []
+    assert "node-other-cluster" not in findings(web1)
+
+
+def test_duplicate_node_name_and_unapplied_configuration_are_reported(cluster):
+    """A machine is cloned, and the file gets a new lease and priority without a reload."""
+    cluster.start(names=TWO_NODES)
+    web1, clone = cluster.machines
+    clone.config.write_text(web1.config.read_text())
+    clone.restart_agent()
+    cluster.wait(seconds=10)
+    web1.configure(replace(cluster.settings, lease="15s", elections={"default": 7}))
+    found = findings(web1)
+    del found["safeguard-off"]  # under one name, the clone is no spare leader
+    assert found.keys() == {"node-twin", "agent-configuration", "instance-other-configuration"}
+    assert "node.name" in found["node-twin"]["remedy"]
+    assert "lease 10s there, 15s in the file" in found["agent-configuration"]["what"]
+    assert "default 100 there, default 7 in the file" in found["agent-configuration"]["what"]
+    assert "(generation 1, lease 10s)" in found["instance-other-configuration"]["remedy"]
