@@ -60,11 +60,6 @@ class LeaderMonitor:
         names = [claim.node for claim in self.claims]
         return names[:1] + [after for before, after in pairwise(names) if before != after]
 
-    def longest_gap_ns(self) -> int:
-        """Return the longest interval between two consecutive claims."""
-        claims = self.claims
-        return max((after.since - before.since for before, after in pairwise(claims)), default=0)
-
     def check(self) -> None:
         """Raise AssertionError if two nodes led at once or a term decreased."""
         claims = [cut for claim in self.claims if (cut := self._cut(claim))]
