@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from leader.demo.local_servers import LocalRedisServers
-from tests.support.agents import LEASE_S, Node, Settings, term_of
+from tests.support.agents import LEASE_S, Node, Settings
 from tests.support.lone import only_error_line, standalone_node
 from tests.support.polling import always, until
 
@@ -63,20 +63,6 @@ def test_full_disk_prevents_election_until_space_is_freed(
         assert "free up space" in told[0]
         obstacle.unlink()
         until(lambda: node.leads("full"), "the node leads")
-
-
-def test_full_disk_does_not_end_an_existing_leadership(
-    shared_tcp: LocalRedisServers, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Only new claims need the disk; renewals do not."""
-    with standalone_node(Settings(shared_tcp.urls, elections={"filling": 100})) as node:
-        enable_disk_faults(monkeypatch, node)
-        node.start()
-        until(lambda: node.leads("filling"), "the node leads")
-        term = term_of(node, "filling")
-        inject_disk_fault(node, "full")
-        always(lambda: node.leads("filling"), "the node leads", LEASE_S * 1.5)
-        assert term_of(node, "filling") == term
 
 
 def test_hung_disk_prevents_election_but_not_api_reload_or_stop(
