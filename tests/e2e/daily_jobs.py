@@ -3,16 +3,13 @@
 import json
 import sys
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
-from pathlib import Path
 
 from leader.alerts.notifications import NOTIFICATION_TIMEOUT_S
 from leader.base.clock import utc_iso
-from tests.support.cron_cluster import MINUTE_S, CronCluster, CronNode, cron_cluster
-from tests.support.job_api import request, status_of
+from tests.support.cron_cluster import MINUTE_S, CronCluster, CronNode
+from tests.support.job_api import status_of
 from tests.support.node import CLUSTER, PROJECT
 from tests.support.polling import until
 from tests.support.receivers import SHORT_DELAYS_SCRIPT
@@ -29,7 +26,6 @@ LAUNCH = "job", "catch-up", "--timeout=20s"
 LEAD_MINUTES = 20
 """How long after the cluster's start the job backup is due."""
 LATE_START_TIMEOUT_S = 150
-LATE_MESSAGE = "backup missed its scheduled run, and started"
 
 
 def agent_script(*, waits_for_signal: bool = False) -> str:
@@ -55,21 +51,24 @@ class DailyJobs:
         self.cluster = cluster
         self.minute = cluster.next_minute() + LEAD_MINUTES
         self.tick_ms = self.minute * MINUTE_S * 1000
-        self.agent = AGENT
         self.crontab = "SHELL=/usr/bin/leader-once\n"
         self.add_line("backup", command=f"echo $LEADER_TICK > {cluster.directory}/tick; record backup")
 
-    def add_line(self, job: str, setting: str = "6h", *, command: str = "", minutes_before: int = 0) -> None:
+    def add_line(self, job: str, *, command: str = "", minutes_before: int = 0) -> None:
         """Add a daily line to the crontab that `prepare` installs."""
         due = time.localtime((self.minute - minutes_before) * MINUTE_S)
-        settings = f"LEADER_JOB={job}" + (f" LEADER_CATCH_UP={setting}" if setting else "")
+        settings = f"LEADER_JOB={job} LEADER_CATCH_UP=6h"
         self.crontab += f"{due.tm_min} {due.tm_hour} * * * root {settings}; {command or f'record {job}'}\n"
+
+    def shorten_alert_delays(self) -> None:
+        """Avoid a wait of eight minutes for an alert. A released agent cannot run in virtual time."""
+        for node in self.cluster.nodes.values():
+            node.program = sys.executable, "-c", AGENT
 
     def prepare(self, node: CronNode, *, has_launcher: bool = True) -> None:
         """Install the crontabs and an alert command."""
         command = f'echo "$LEADER_TEXT" >> {self.cluster.directory}/messages'
         node.configure(replace(self.cluster.settings, more=f"[jobs]\non_trouble = {json.dumps([command])}"))
-        node.program = sys.executable, "-c", self.agent
         node.write_crontab(self.crontab)
         if has_launcher:
             node.write_crontab(LAUNCHER, "leader-catch-up")
@@ -107,11 +106,15 @@ class DailyJobs:
             if node.runs:
                 node.start_cron()
 
-    def skip_to_the_launchers(self) -> None:
-        """Wait until every node has the miss, and then shorten the wait for cron's next minute."""
-        # Moving the clocks kills the agents, which must not lose a miss that they are still recording.
+    def wait_for_miss(self, job: str) -> None:
+        """Wait until every node lists the job's only run as missed."""
         for node in self.cluster.nodes.values():
-            until(lambda node=node: status_of(node, "backup").get("recent") == ["missed"], "the miss", 90)
+            until(lambda node=node: status_of(node, job).get("recent") == ["missed"], "the miss", 90)
+
+    def skip_to_the_launchers(self) -> None:
+        """Shorten the wait for cron's next minute."""
+        # Moving the clocks kills the agents, which must not lose a miss that they are still recording.
+        self.wait_for_miss("backup")
         self.skip_the_run()
 
     def messages(self) -> list[str]:
@@ -121,7 +124,7 @@ class DailyJobs:
         return [line for line in lines if line.startswith("backup ")]
 
     def assert_one_late_start(self) -> None:
-        """Wait for the late start, and check its time, its history, its message and that it stays alone."""
+        """Wait for the late start, and check its time, its history and that it stays alone."""
         cluster = self.cluster
         until(lambda: cluster.runs("backup"), "the late start", LATE_START_TIMEOUT_S)
         leader = cluster.nodes[cluster.runs("backup")[0].node]
@@ -129,12 +132,10 @@ class DailyJobs:
         assert (cluster.directory / "tick").read_text().strip() == utc_iso(self.tick_ms)
         header, row = leader.run("jobs", "backup").output.splitlines()[-2:]
         assert dict(zip(header.split(), row.split(), strict=True))["LATE"] != "-"
-        until(lambda: any(LATE_MESSAGE in line for line in self.messages()), "the message", 60)
         for node in cluster.nodes.values():
             if node.runs and "PYTHONPATH" not in node.environment:
                 assert node.run(*LAUNCH).code == 0
         assert len(cluster.runs("backup")) == 1
-        assert [line for line in self.messages() if "was missed" not in line] == self.messages()[-1:]
 
 
 def saved(node: CronNode, pattern: str) -> str:
@@ -158,40 +159,3 @@ def owed_line_count(node: CronNode) -> int:
     *lines, _ = saved(node, "records-*.log").split("\n")
     texts = [line.split(" ", 2)[2] for line in lines if line.startswith("owed-lines/")]
     return len(json.loads(texts[-1])["lines"]) if texts else 0
-
-
-def obstacles(node: CronNode) -> dict[str, str]:
-    """Return the reason why each missed run waits, by job."""
-    return {run["job"]: run["obstacle"] for run in request(node, "/v1/catch-up")[1].get("missed_runs", ())}
-
-
-def stamp_of(node: CronNode, job: str) -> Path:
-    """Return the path of the stamp of the node's launcher."""
-    return node.machine.directory / f"lib/leader-catch-up/{job}:default"
-
-
-def holds_majority(node: CronNode) -> bool:
-    """Return whether most servers name the node. After a data loss it briefly leads without them."""
-    votes = node.votes()
-    return 2 * sum((vote["state"], vote["holder"]) == ("held", node.name) for vote in votes) > len(votes)
-
-
-def wait_until_startable(cluster: CronCluster, names: list[str]) -> CronNode:
-    """Return the node that may start all these jobs late."""
-
-    def find() -> CronNode | None:
-        expected = dict.fromkeys(names, "").items()
-        ready = (node for node in cluster.nodes.values() if expected <= obstacles(node).items())
-        return next(filter(holds_majority, ready), None)
-
-    return until(find, f"{names} may start late", 90)
-
-
-@contextmanager
-def daily_cluster(names: str = "abc") -> Iterator[CronCluster]:
-    """Yield booted nodes that are not started yet."""
-    with cron_cluster(names=names, lease="10s") as cluster:
-        yield cluster
-        # Pytest shows this only after a failure.
-        for node in cluster.nodes.values():
-            print(node.log(), node.run("jobs").output, obstacles(node) if node.runs else "")  # noqa: T201

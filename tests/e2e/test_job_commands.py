@@ -1,6 +1,5 @@
-"""`leader job`, and the messages of `leader once` on a terminal."""
+"""`leader job` and `leader once` where they need real processes, users, signals or a terminal."""
 
-import json
 import os
 import pty
 import pwd
@@ -24,7 +23,6 @@ from tests.support.agents import Cluster, Node, Settings, quorum_of, short_direc
 from tests.support.inventories import CrontabTree, inventory_of
 from tests.support.job_api import operate, run_job, status_of
 from tests.support.polling import until
-from tests.support.schemas import check
 
 pytestmark = [pytest.mark.xdist_group("job-commands"), pytest.mark.timeout(180)]
 CRONTAB = r"""LEADER_SOCKET={socket}
@@ -32,40 +30,33 @@ PATH={bin}:/usr/bin:/bin
 GREETING=hello
 @yearly {user} cd /usr && leader once report -c 'echo $GREETING $PWD 5\% $LEADER_STATE_DIR; cat'%one%two
 @yearly {user} env -i {bin}/leader once hidden --socket {socket} -- false >/dev/null 2>&1 || true
-@yearly {user} leader once twice -- echo first
-@monthly {user} leader once twice -- echo second
-@yearly {user} leader once left -- true && leader once right -- true
 @yearly {user} leader once slow --overlap skip --stop-on-loss -c 'echo started; exec sleep 60'
-@yearly {user} false && leader once never -- true
-@yearly {user} leader is-leader && true
-@yearly {user} leader once percent -- date +%F
 SHELL={bin}/leader-once
 @yearly {user} printf '\033[2J\377'
 """
 GENERATED = job_name_for_line(current_user(), "default", rb"printf '\033[2J\377'")
-PLAIN = job_name_for_line(current_user(), "default", b"leader is-leader && true")
+NOBODY, DAEMON = 65_534, 1
 
 
 @pytest.fixture(scope="module")
 def agents() -> Iterator[Cluster]:
-    """Two agents with the same crontab. With a shorter lease, a stall would stop the job `slow`."""
+    """One agent with the crontab. With a shorter lease, a stall would stop the job `slow`."""
     with quorum_of(1) as quorum, short_directory() as directory:
-        cluster = Cluster(directory, Settings(quorum.urls, "10s", more="[jobs]\nkeep_output = true"), "ab")
-        for node in cluster.nodes.values():
-            tree = CrontabTree(node.directory / "root")
-            tree.write(
-                CRONTAB.format(socket=node.socket, bin=Path(sys.executable).parent, user=current_user())
-            )
-            node.environment["LEADER_CRON_ROOT"] = str(tree.root)
+        directory.chmod(0o755)
+        jobs = '[jobs]\nkeep_output = true\nusers = ["nobody", "daemon"]'
+        cluster = Cluster(directory, Settings(quorum.urls, "10s", more=jobs), "a")
+        node = cluster.nodes["a"]
+        tree = CrontabTree(node.directory / "root")
+        tree.write(CRONTAB.format(socket=node.socket, bin=Path(sys.executable).parent, user=current_user()))
+        node.environment["LEADER_CRON_ROOT"] = str(tree.root)
         with cluster:
-            for node in cluster.nodes.values():
-                inventory_of(node)
+            inventory_of(node)
             yield cluster
 
 
 @pytest.fixture
 def leader(agents: Cluster) -> Node:
-    """Return the leader, once the follower knows it."""
+    """Return the node once it leads."""
     return agents.settle(instances=1)
 
 
@@ -77,21 +68,6 @@ def on_terminal(node: Node, *arguments: str) -> str:
         subprocess.run(node.command(*arguments), env=environment, stdout=writer, stderr=writer, check=True)
         writer.write(b"\0")
         return b"".join(iter(lambda: reader.read(1), b"\0")).decode()
-
-
-def test_job_failure_is_read_and_cleared_on_follower(agents: Cluster, leader: Node) -> None:
-    """A manual run is referred to the leader."""
-    (follower,) = agents.others(leader)
-    leader.run("once", "backup", "-c", r"printf '\033[31mdisk full' >&2; exit 3")
-    until(lambda: status_of(follower, "backup").get("has_output"), "the output arrives")
-    logs = follower.run("job", "logs", "backup")
-    assert (logs.code, logs.output) == (0, "\\x1b[31mdisk full\n")
-    assert f"backup failed on {leader} with exit code 3" in logs.stderr
-    check(json.loads(follower.run("job", "logs", "backup", "--json").output), "job-status", "output")
-    assert "is cleared" in follower.run("job", "clear", "backup").output
-    assert "did you mean backup" in follower.run("job", "logs", "bakcup").stderr
-    referral = follower.run("job", "run", "report").stderr
-    assert f"{leader} leads default, so run this there: leader job run report" in referral
 
 
 def test_manual_run_gets_cron_environment_and_input(leader: Node) -> None:
@@ -106,11 +82,6 @@ def test_crontab_line_cannot_hide_manual_run_or_its_failure(leader: Node) -> Non
     """This one clears the environment, and discards the output and the exit code."""
     assert leader.run("job", "run", "hidden").code == 1
     assert [run["manual"] for run in status_of(leader, "hidden")["runs"]] == [True]
-
-
-def test_line_option_selects_one_of_several_crontab_lines(leader: Node) -> None:
-    """The location is the one that the error message lists."""
-    assert leader.run("job", "run", "twice", "--line", "/etc/cron.d/jobs:7").output == "second\n"
 
 
 def test_manual_run_respects_overlap_and_stops_on_sigterm(leader: Node, tmp_path: Path) -> None:
@@ -144,28 +115,31 @@ def test_once_explains_skip_only_on_terminal(leader: Node) -> None:
     assert "it is disabled" in on_terminal(leader, "once", "repeat", "--gap", "0s", "--", "false")
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("arguments", "code", "message"),
-    [
-        (("disable", "rep ort"), 2, "did you mean report"),
-        (("run", ""), 2, "there is no job"),
-        (("clear", "report", "--election", "other"), 2, "it is in default"),
-        (("disable", "report", "--for", "0s"), 2, "--for is zero"),
-        (("run", "twice"), 2, "/etc/cron.d/jobs:6, /etc/cron.d/jobs:7"),
-        (("run", "right"), 2, "also runs left"),
-        (("run", PLAIN), 1, "is-leader"),
-        (("run", "percent"), 1, "leader doctor"),
-        (("run", "never"), 75, "without starting never"),
-    ],
-)
-def test_job_command_errors_have_exit_code_and_explanation(
-    leader: Node, arguments: tuple[str, ...], code: int, message: str
-) -> None:
-    """No job runs."""
-    result = leader.run("job", *arguments)
-    assert (result.code, result.output) == (code, "")
-    assert message in result.stderr
+@pytest.mark.needs("root", "curl")
+def test_only_operators_change_jobs_and_job_user_can_read_output(leader: Node) -> None:
+    """Other users and web pages get nothing."""
+
+    def post(uid: int, action: str, body: str = "{}", *options: str) -> int:
+        command = ["curl", "-so", "/dev/null", "-w", "%{http_code}", "--unix-socket", str(leader.socket)]
+        command += ["-d", body, *options, f"http://localhost/v1/jobs/private/{action}"]
+        return int(subprocess.check_output(command, user=uid, group=uid, extra_groups=()))
+
+    assert post(NOBODY, "end", '{"nonce": "n", "state": "failed", "output": "c2VjcmV0"}') == 200
+    assert [post(uid, "logs") for uid in (0, NOBODY, DAEMON)] == [200, 200, 403]
+    assert post(0, "logs", "{}", "-H", "Origin: http://localhost") == 403
+    assert {post(NOBODY, action) for action in ("disable", "enable", "clear")} == {403}
+    public = f"{status_of(leader, 'private')} {leader.status()} {leader.log()}"
+    assert not any(text in public for text in ("secret", "c2VjcmV0"))
+
+
+def test_library_reports_its_result_after_the_agent_restarts(leader: Node) -> None:
+    """The block has long returned by then."""
+    with leader.client(10).once("library") as tick:
+        assert tick is not None
+        leader.kill()
+    leader.start()
+    inventory_of(leader)  # the other tests need it
+    until(lambda: status_of(leader, "library").get("recent") == ["done"], "the result arrives")
 
 
 @pytest.mark.parametrize(

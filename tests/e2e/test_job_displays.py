@@ -14,7 +14,7 @@ from tests.e2e.test_top import top_of
 from tests.e2e.timeouts import LONG_TIMEOUT
 from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.example_jobs import install_crontab, record_runs
-from tests.support.job_api import request, run_job, status_of
+from tests.support.job_api import run_job, status_of
 from tests.support.polling import until
 
 pytestmark = [
@@ -74,26 +74,6 @@ def test_commands_and_status_page_show_same_jobs(leader: Node) -> None:
     unknown = leader.run("jobs", "backup")
     assert unknown.code == 1
     assert "did you mean db-backup?" in unknown.stderr
-
-
-def test_trend_counts_more_runs_than_history_holds_and_survives_restart(node: Node) -> None:
-    """The route, the terminal and the page show the same totals."""
-
-    def run_count() -> int:
-        trends = request(node, "/v1/job-trend/frequent")[1]["trends"]
-        return sum(day["done"] + day["failed"] for trend in trends for day in trend["days"])
-
-    node.start()
-    until(node.leads, "the agent leads")
-    for number in range(15):
-        assert run_job(node, "frequent", int(number == 1), gap_ms=0) == "yours"
-    until(lambda: run_count() == 15, "all runs are counted")
-    node.stop()
-    node.start()
-    until(lambda: run_count() == 15, "the totals are loaded")
-    page = send_request(str(node.socket), "/?job=frequent", now_ns() + MINUTE_NS)[1].decode()
-    for text in (terminal_output(node, "jobs", "frequent"), page):
-        assert "15 runs, 1 failed, 0 missed" in text
 
 
 @pytest.mark.needs("tmux")

@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from leader.alerts.notifications import NOTIFICATION_TIMEOUT_S
 from leader.base.clock import SECOND_NS, now_ns, wall_ms
 from leader.jobs.crontab_shell import current_user
 from tests.chaos.clocks import WallClock, compiled_shim
@@ -18,7 +17,6 @@ from tests.support.inventories import CrontabTree
 from tests.support.job_api import request
 from tests.support.polling import until
 from tests.support.processes import running
-from tests.support.receivers import SHORT_DELAYS_SCRIPT
 
 pytestmark = [pytest.mark.slow, pytest.mark.saturating, pytest.mark.needs("gcc"), pytest.mark.timeout(700)]
 PROGRAMS = Path(sys.executable).parent
@@ -29,9 +27,6 @@ LAUNCH_INTERVAL_NS = 20 * SECOND_NS
 """Shorter than cron's minute, so that more launchers overlap."""
 TIMEOUT_S = 480
 BUSY_LOOP = f"import time\nend = time.monotonic() + {TIMEOUT_S}\nwhile time.monotonic() < end: pass"
-AGENT = SHORT_DELAYS_SCRIPT.format(
-    minute_ms=5000, boot_minutes=10**12, timeout_s=NOTIFICATION_TIMEOUT_S, waits_for_signal=False
-)
 
 
 @pytest.fixture
@@ -100,12 +95,10 @@ def test_hundred_missed_runs_start_once_and_in_order_on_a_busy_core(
     for node in cluster.nodes.values():
         install_jobs(node, runs_file, now_s)
         node.environment |= clock.environment
-        node.program = sys.executable, "-c", AGENT
+        node.program = (str(PROGRAMS / "leader"),)
     with cluster, ExitStack() as load:
         leader = miss_all_runs(cluster, clock)
         term = leader.client(10).leadership().term
-        for node in cluster.nodes.values():
-            node.program = (str(PROGRAMS / "leader"),)
         for _ in range(2):
             load.enter_context(running([sys.executable, "-c", BUSY_LOOP]))
         started_ns, launchers = now_ns(), []

@@ -1,4 +1,4 @@
-"""The missed runs of one crontab start in order, and every node tells what will happen to each."""
+"""The order and forecast of late runs if a scan or the detection of a miss is slow, or a launcher refuses."""
 
 from dataclasses import replace
 
@@ -17,34 +17,11 @@ def miss_all(crontab: Crontab, until_minute: float = 4.5) -> Scenario:
     return cluster
 
 
-def delay_s(cluster: Scenario, minute: float = 8) -> float:
-    """Start the crons, and return how long after the dump the upload starts."""
-    cluster.set_cron(runs=True)
-    cluster.run_until(minute)
-    [dump], [upload] = cluster.starts("dump"), cluster.starts("upload")
-    return (upload.at_ms - dump.at_ms) / 1000
-
-
 def forecast(machine: Machine, job: str) -> tuple[str, str]:
     """Return the outcome and the reason that a machine gives for a job's missed run."""
     with machine.node.agent.loop.installed():
         result = machine.node.agent.catch_up.forecast((job, "default"))
     return result.outcome, result.reason
-
-
-def test_later_run_waits_for_the_end_of_the_earlier_one() -> None:
-    """The time in which cron was down does not count as a refusal of the dump."""
-    assert 40 < delay_s(miss_all((UPLOAD, DUMP), until_minute=9), minute=11) < 60
-
-
-def test_later_run_waits_no_longer_than_the_difference_of_their_times() -> None:
-    """Cron would not have waited for a slow dump either."""
-    assert 119 < delay_s(miss_all((replace(DUMP, duration_s=600), UPLOAD))) < 140
-
-
-def test_run_of_another_crontab_does_not_wait() -> None:
-    """Only the lines of one file are taken to depend on each other."""
-    assert abs(delay_s(miss_all((DUMP, replace(UPLOAD, file="/etc/crontab"))), minute=5)) < 1
 
 
 def test_later_run_waits_for_an_earlier_one_whose_miss_is_recorded_later() -> None:
@@ -56,7 +33,9 @@ def test_later_run_waits_for_an_earlier_one_whose_miss_is_recorded_later() -> No
     cluster.set_cron(runs=True)
     cluster.run_until(5)
     cluster.undetected_jobs.clear()
-    assert delay_s(cluster, minute=7) > 40
+    cluster.run_until(7)
+    [dump], [upload] = cluster.starts("dump"), cluster.starts("upload")
+    assert upload.at_ms - dump.at_ms > 40_000
 
 
 def test_refused_run_holds_up_later_ones_for_three_minutes_and_is_explained() -> None:
@@ -87,22 +66,6 @@ def test_launcher_keeps_its_signal_during_a_scan() -> None:
     cluster.a.install(cluster.a.crontab)
     cluster.run_until(3, 25)
     assert "catch-up" in files
-
-
-def test_follower_names_the_node_that_may_have_started_the_run() -> None:
-    """It reaches the leader's decision from the shared data."""
-    cluster = Scenario((DUMP,))
-    cluster.power_off()
-    cluster.lose_all_data()
-    cluster.run_until(1, 30)
-    cluster.a.boot()
-    cluster.b.boot()
-    cluster.run_until(3)
-    expected = (
-        LateRunOutcome.WAITS,
-        "the Redis servers have lost data, and C may have started it, so C must come back first",
-    )
-    assert forecast(cluster.a, "dump") == forecast(cluster.b, "dump") == expected
 
 
 def test_run_from_before_the_cluster_existed_stays_missed_without_a_claim_of_lost_data() -> None:

@@ -1,0 +1,52 @@
+"""What the stories about jobs ask of an agent, and two outages that they share."""
+
+from tests.support.schemas import check
+
+ONE_NODE, TWO_NODES = ["web1"], ["web1", "web2"]
+KEEP_OUTPUT = "keep_output = true"
+UNDECIDED = 75
+"""The exit code of a guard that has not run its job to the end."""
+
+
+def job_status(machine, job: str) -> dict:
+    """Return a job's entry in `/v1/job-status`."""
+    document = machine.get(f"/v1/job-status/{job}")
+    check(document, "job-status")
+    return document["jobs"][0]
+
+
+def recent(machine, job: str) -> list[str]:
+    """Return the results of a job's runs, newest first."""
+    return job_status(machine, job)["recent"]
+
+
+def forecast(machine, job: str) -> str:
+    """Return the forecast for a job's missed run as "OUTCOME: REASON", or "" if there is none."""
+    document = machine.get(f"/v1/annotations/{job}")
+    check(document, "annotations")
+    return "".join(f"{each['outcome']}: {each['reason']}" for each in document["forecasts"])
+
+
+def start_counts(cluster, *jobs: str) -> dict[str, int]:
+    """Return how often each job has started."""
+    return {job: len(cluster.job(job).starts) for job in jobs}
+
+
+def stop_services_until(cluster, time: str) -> None:
+    """Stop cron and the agents for a while. The Redis servers keep their data."""
+    for machine in cluster.machines:
+        machine.cron.stop()
+        machine.stop_agent()
+    cluster.wait_until(time)
+    for machine in cluster.machines:
+        machine.cron.start()
+        machine.start_agent()
+
+
+def stop_majority_until(cluster, time: str) -> None:
+    """Kill two Redis servers for a while. They return empty."""
+    for server in cluster.servers[1:]:
+        server.kill()
+    cluster.wait_until(time)
+    for server in cluster.servers[1:]:
+        server.start()
