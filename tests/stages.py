@@ -41,6 +41,8 @@ EVERYDAY = [
     "simulation/test_catch_up.py",
     "simulation/test_jobs.py",
     "simulation/test_seeds.py",
+    "virtual/test_catch_up.py::test_run_starts_late_after_all_machines_were_replaced",
+    "virtual/test_job_control.py::test_disabled_job_is_skipped_*",
     "integration/test_agent.py",
     "integration/test_conformance.py",
     "integration/test_health.py",
