@@ -5,10 +5,8 @@ from datetime import date
 import pytest
 
 from tests.simulation.test_deploys import TRUSTS_THE_SCAN
-from tests.support.agents import quorum_of
 from tests.support.node import CLUSTER
 from tests.virtual.harness.mutants import mutated
-from tests.virtual.harness.network import RedisServer
 from tests.virtual.job_helpers import (
     ONE_NODE,
     TWO_NODES,
@@ -111,6 +109,7 @@ def test_runs_around_the_end_of_summer_time_start_once(cluster):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("server_count", [6])
 def test_missed_runs_start_once_after_all_servers_are_replaced(cluster):
     """Before `leader quorum --set`, early starts late and backup is missed. During it, joint is missed."""
     cluster.start(daily("early") + daily("backup", at="20 2") + daily("joint", at="40 2"), TWO_NODES)
@@ -121,23 +120,21 @@ def test_missed_runs_start_once_after_all_servers_are_replaced(cluster):
     cluster.wait(minutes=1.5)
     assert (recent(web1, "early"), recent(web1, "backup")) == (["done"], ["missed"])
 
-    with quorum_of(6) as servers:  # a server's index decides its address
-        old, new = list(cluster.servers), [RedisServer(cluster, servers, index) for index in (3, 4, 5)]
-        cluster.servers += new
-        set_servers = f"leader quorum --set {' '.join(server.url for server in new)}"
-        assert "run the same command on web2" in web1.run(set_servers).output
-        stop_services_until(cluster, "02:50")
-        cluster.wait(minutes=1.5)
-        assert "run the same command on web1" in web2.run(set_servers).output
-        web1.output_of(set_servers)
-        for server in old:
-            server.kill()
+    old, new = cluster.servers[:3], cluster.servers[3:]
+    set_servers = f"leader quorum --set {' '.join(server.url for server in new)}"
+    assert "run the same command on web2" in web1.run(set_servers).output
+    stop_services_until(cluster, "02:50")
+    cluster.wait(minutes=1.5)
+    assert "run the same command on web1" in web2.run(set_servers).output
+    web1.output_of(set_servers)
+    for server in old:
+        server.kill()
 
-        # The new servers' data epochs are younger than both runs, so each node's start report is needed.
-        for _ in range(2):
-            cluster.wait(minutes=1)
-            remove_stamps(cluster.leader())
-            cluster.leader().output_of(LAUNCH)
-            assert set(start_counts(cluster, "early", "backup", "joint").values()) == {1}
-        for path in ("owed-lines/default", "start-reports/web1", "history/early:default"):
-            assert new[0].execute("HEXISTS", f"leader:{CLUSTER}:records", path) == ":1\r\n"
+    # The new servers' data epochs are younger than both runs, so each node's start report is needed.
+    for _ in range(2):
+        cluster.wait(minutes=1)
+        remove_stamps(cluster.leader())
+        cluster.leader().output_of(LAUNCH)
+        assert set(start_counts(cluster, "early", "backup", "joint").values()) == {1}
+    for path in ("owed-lines/default", "start-reports/web1", "history/early:default"):
+        assert new[0].execute("HEXISTS", f"leader:{CLUSTER}:records", path) == ":1\r\n"

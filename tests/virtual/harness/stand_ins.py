@@ -31,7 +31,6 @@ from leader.jobs import claimed_run, output_relay, start, supervisor
 from leader.model.inventory import CronDaemonObservation, CrontabScanSettings
 from leader.reconfigure import local_agent
 from leader.redis_client.script import LuaScript
-from leader.tui.progress import ProgressDisplay
 from tests.virtual.harness import shell
 from tests.virtual.harness.network import TIME_COMMAND
 from tests.virtual.harness.patches import product_modules, replace, replaces
@@ -59,7 +58,6 @@ replaces(store, "boot_id")(lambda: current_process().machine.boot_id)
 replaces(store, "machine_id")(lambda: current_process().machine.name)
 replaces(lease_files, "process_marker")(lambda: "")  # no lease files: they need /proc
 replaces(daemon, "cron_time_zone")(lambda: current_process().machine.cron.time_zone)
-replaces(ProgressDisplay, "__enter__")(lambda display: display)  # no spinner: its thread would block
 replaces(crontabs, "shell_syntax_error")(lambda _shell, _line: "")
 
 
