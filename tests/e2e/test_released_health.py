@@ -1,6 +1,7 @@
 """A cluster that is healthy on the latest release stays so during a rolling upgrade, and sends no alert."""
 
 import json
+import sys
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
@@ -15,12 +16,12 @@ from tests.support.cron_cluster import cron_cluster, needs_cron_cluster
 from tests.support.inventories import inventory_of
 from tests.support.job_api import request
 from tests.support.polling import always, until
-from tests.support.receivers import start_with_short_minutes
+from tests.support.receivers import WITHOUT_LONG_ALERT_DELAYS
 
-pytestmark = [pytest.mark.slow, pytest.mark.needs("git"), needs_cron_cluster, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.slow, pytest.mark.needs("git"), needs_cron_cluster, pytest.mark.timeout(600)]
 LINE = "0 0 29 2 * root leader once rare -- true\n"
-ALERT_DELAY_S = 12
-"""The upgraded agents have minutes of one second, so this exceeds the longest alert delay."""
+ALERT_DELAY_S = 100
+"""Longer than an upgraded agent takes to send any alert, since its long delays are removed."""
 
 
 @dataclass(frozen=True)
@@ -92,7 +93,6 @@ def test_healthy_cluster_stays_healthy_during_and_after_upgrade(name: str, tmp_p
             services.callback(node.begin("run", "--", "sleep", "600").wait, 30)
 
         seed_released_lease(cluster.quorum)
-        current = cluster.nodes["a"].program
         for node in cluster.nodes.values():
             node.program = release.command
         leader = cluster.start()
@@ -111,8 +111,8 @@ def test_healthy_cluster_stays_healthy_during_and_after_upgrade(name: str, tmp_p
 
         for node in (*followers, leader):
             node.kill()  # the next agent resumes the leadership, as after a reload
-            node.program = current
-            start_with_short_minutes(node)
+            node.program = sys.executable, "-c", WITHOUT_LONG_ALERT_DELAYS
+            node.start()
             assert node.status()["version"] == __version__
             assert_healthy(cluster, paused, ALERT_DELAY_S)
         if deployment.has_other_work:

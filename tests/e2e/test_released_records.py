@@ -21,12 +21,12 @@ from tests.support.example_jobs import install_crontab
 from tests.support.inventories import inventory_of
 from tests.support.job_api import claim, request, run_job, status_of
 from tests.support.polling import WAIT_TIMEOUT_S, until
-from tests.support.receivers import Receiver, receiver, start_with_short_minutes
+from tests.support.receivers import ALERT_TIMEOUT_S, Receiver, receiver
 
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.needs("git", "root", "curl"),
-    pytest.mark.timeout(240),
+    pytest.mark.timeout(480),
 ]
 RETRY_OPTIONS = "--retries", "1", "--retry-delay", "0"
 both_directions = pytest.mark.parametrize("names", [("old", "new"), ("new", "old")], ids="-to-".join)
@@ -70,7 +70,6 @@ def cluster(request: pytest.FixtureRequest, release: Release, pager: Receiver) -
     ):
         seed_released_lease(quorum)
         cluster.add("new")
-        # Unlike `Node.program`, this also selects the release in `start_with_short_minutes`.
         cluster.add("old").environment |= {"PYTHONPATH": str(release.library), "PYTHONSAFEPATH": "1"}
         yield cluster
 
@@ -165,7 +164,7 @@ def test_released_agent_keeps_retried_stopped_and_forced_runs_without_alert(
     """It leads during the forced runs, so it would send any alert. A new term would end the retries."""
     new, old = cluster.nodes["new"], cluster.nodes["old"]
     for node in (new, old):
-        start_with_short_minutes(node)
+        node.start()
     hand_over(cluster, new)
 
     def run_and_stop(job: str, *options: str) -> None:
@@ -184,7 +183,7 @@ def test_released_agent_keeps_retried_stopped_and_forced_runs_without_alert(
         wait_for_history(old, job, state)
     # The alert about a later failure shows that no earlier one is pending.
     run_job(old, "marker", 1)
-    until(lambda: "marker" in pager.heard[-1], "the marker's alert arrives")
+    until(lambda: "marker" in pager.heard[-1], "the marker's alert arrives", ALERT_TIMEOUT_S)
     assert [job for job in results if job in "".join(pager.heard)] == []
     # The released agent rewrites each history, which must keep the earlier run.
     for job, state in results.items():
@@ -261,16 +260,14 @@ def test_alert_is_resolved_but_not_repeated_by_the_other_version(
 ) -> None:
     """The leader sends the notifications, so the sender changes between the failure and the recovery."""
     first, second = (cluster.nodes[name] for name in names)
-    for node in (first, second):
-        start_with_short_minutes(node, 3)
     hand_over(cluster, first)
     run_job(first, "pay", 3)
     # Delivery is at least once: until the next sender has the record of it, a repeat would be correct.
     records = second.state / "records-test.log"
-    until(lambda: records.exists() and '"deliveries":{"' in records.read_text(), "the delivery is recorded")
+    until(lambda: '"deliveries":{"' in records.read_text(), "the delivery is recorded", ALERT_TIMEOUT_S)
     hand_over(cluster, second)
     run_job(second, "pay")
-    until(lambda: "pay has recovered" in pager.heard[-1], "the recovery arrives", 60)
+    until(lambda: "pay has recovered" in pager.heard[-1], "the recovery arrives", ALERT_TIMEOUT_S)
     alert, recovery = pager.heard
     assert f"pay failed on {first}" in alert
     assert "failed on" not in recovery

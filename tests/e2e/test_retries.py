@@ -24,7 +24,7 @@ from tests.support.inventories import inventory_of
 from tests.support.job_api import operate, request, run_job, status_of
 from tests.support.polling import WAIT_TIMEOUT_S, until
 from tests.support.processes import PROJECT, Process, running
-from tests.support.receivers import program_with_short_minutes, start_with_short_minutes
+from tests.support.receivers import ALERT_TIMEOUT_S
 
 pytestmark = [pytest.mark.xdist_group("retries"), pytest.mark.timeout(180)]
 STOPPED = 75
@@ -64,9 +64,9 @@ def agents() -> Iterator[Cluster]:
     """
     with new_cluster("ab", "60s") as cluster:
         first, second = cluster.nodes.values()
-        start_with_short_minutes(first)
+        first.start()
         cluster.wait_for_leader()
-        start_with_short_minutes(second)
+        second.start()
         first.reload()  # otherwise it would find the other node only at its next heartbeat
         yield cluster
 
@@ -121,17 +121,7 @@ def finished_status(node: Node, job: str) -> dict[str, Any]:
     return status_of(node, job)
 
 
-def alerts_so_far(cluster: Cluster, leader: Node, job: str) -> str:
-    """Return the alerts up to a failure that happens now, which shows that earlier ones were delivered."""
-    alerts, marker = cluster.directory / "alerts", f"marker-{os.urandom(4).hex()}"
-    assert leader.run("once", marker, "--", "false").code == 1
-    until(lambda: marker in alerts.read_text(), "the marker's alert arrives")
-    return "\n".join(line for line in alerts.read_text().splitlines() if job in line)
-
-
-def test_job_that_succeeds_on_third_attempt_is_one_run_without_alert(
-    agents: Cluster, leader: Node, follower: Node
-) -> None:
+def test_job_that_succeeds_on_third_attempt_is_one_run(leader: Node, follower: Node) -> None:
     """Each attempt gets its number and the line's input, and the guard adds nothing to cron's mail."""
     settings = "LEADER_JOB=flaky LEADER_RETRIES=5 LEADER_RETRY_DELAY=10ms"
     result = run_line(
@@ -143,19 +133,15 @@ def test_job_that_succeeds_on_third_attempt_is_one_run_without_alert(
     until(lambda: attempt_counts(follower, "flaky") == [3], "the follower knows of 3 attempts")
     header, row = follower.run("jobs", "flaky", LONG_TIMEOUT).output.splitlines()
     assert dict(zip(header.split(), row.split(), strict=True))["ATTEMPTS"] == "3"
-    assert alerts_so_far(agents, leader, "flaky") == ""
 
 
-def test_job_that_fails_every_attempt_sends_one_alert_and_keeps_last_output(
-    agents: Cluster, leader: Node
-) -> None:
+def test_job_that_fails_every_attempt_keeps_last_output(leader: Node) -> None:
     """The last attempt's exit code is the run's."""
     line = "echo attempt $LEADER_ATTEMPT; exit $((10 + LEADER_ATTEMPT))"
     result = leader.run("once", "broken", "--retries", "2", "--retry-delay", "0", "-c", line)
     assert (result.code, result.output) == (13, "attempt 1\nattempt 2\nattempt 3\n")
     assert operate(leader, "broken", "logs")["text"] == "attempt 3\n"
-    (alert,) = alerts_so_far(agents, leader, "broken").splitlines()
-    assert "exit code 13" in alert
+    assert finished_status(leader, "broken")["failure"]["code"] == 13
 
 
 def test_time_limit_applies_to_each_attempt(leader: Node) -> None:
@@ -214,7 +200,7 @@ def test_retry_waits_for_restarted_agent(leader: Node, tmp_path: Path) -> None:
     options = "--manual", "--retries", "1", "--retry-delay", "0"
     guard = leader.begin("once", "restarted", *options, "-c", line, output=output)
     until(lambda: "retrying in" in output.read_text() and not leader.runs, "the first attempt fails")
-    start_with_short_minutes(leader)
+    leader.start()
     assert guard.wait(WAIT_TIMEOUT_S) == 0, output.read_text()
 
 
@@ -284,8 +270,8 @@ def test_outside_retry_gets_exit_code_of_failed_run_only_on_its_node(leader: Nod
 
 
 @pytest.mark.parametrize("options", [(), ("--stop-on-loss",), ("--retries", "1", "--retry-delay", "0")])
-def test_job_stop_on_follower_ends_run_without_alert_or_retry(
-    agents: Cluster, leader: Node, follower: Node, tmp_path: Path, options: tuple[str, ...]
+def test_job_stop_on_follower_ends_run_without_failure_or_retry(
+    leader: Node, follower: Node, tmp_path: Path, options: tuple[str, ...]
 ) -> None:
     """The command gets SIGTERM first."""
     job, output = f"stopped{len(options)}", tmp_path / "output"
@@ -300,7 +286,6 @@ def test_job_stop_on_follower_ends_run_without_alert_or_retry(
     assert output.read_text().count("started") == 1
     status = finished_status(follower, job)
     assert (status["last_result"]["state"], status["failure"]) == ("stopped", None)
-    assert alerts_so_far(agents, leader, job) == ""
     assert follower.run("job", "stop", job, LONG_TIMEOUT).output == f"{job} is not running\n"
 
 
@@ -361,9 +346,7 @@ def test_job_list_shows_line_that_the_leader_lacks() -> None:
 
 @pytest.mark.slow
 @pytest.mark.needs("root", "setpriv")
-def test_run_that_survives_being_killed_stays_running_and_raises_alert(
-    agents: Cluster, leader: Node, tmp_path: Path
-) -> None:
+def test_run_that_survives_being_killed_stays_running_and_is_stuck(leader: Node, tmp_path: Path) -> None:
     """Without CAP_KILL, the guard cannot signal another user's process, as with an ordinary user's `sudo`.
 
     A stop request takes the place of a time limit, which could pass before the command has changed its user.
@@ -371,7 +354,7 @@ def test_run_that_survives_being_killed_stays_running_and_raises_alert(
     as_nobody = "setpriv --reuid=65534 --regid=65534 --clear-groups"
     command = leader.command("once", "unkillable", "-c", f"{as_nobody} sh -c 'echo started; exec cat'; true")
     without_kill = ["setpriv", "--bounding-set=-kill", "--inh-caps=-kill", "--", *command]
-    output, alerts = tmp_path / "output", agents.directory / "alerts"
+    output = tmp_path / "output"
     with (
         output.open("w") as file,
         running(
@@ -381,7 +364,7 @@ def test_run_that_survives_being_killed_stays_running_and_raises_alert(
         until(lambda: "started" in output.read_text(), "the command runs as another user")
         result = leader.run("job", "stop", "unkillable", "--wait", "0", LONG_TIMEOUT)
         assert (result.code, "is still running" in result.stderr) == (1, True), result
-        until(lambda: "unkillable is stuck" in alerts.read_text(), "the survivor is reported", 90)
+        until(lambda: "unkillable is stuck" in str(request(leader, "/v1/problems")), "it is reported", 90)
         assert run_job(leader, "unkillable", overlap="skip") == "overlaps"
         guard.stdin.close()  # this ends `cat`
         assert guard.wait(WAIT_TIMEOUT_S) == STOPPED
@@ -422,7 +405,7 @@ def test_forced_run_works_without_majority_and_is_recorded_later(tmp_path: Path)
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
+@pytest.mark.timeout(420)
 @needs_cron_cluster
 def test_retries_under_real_cron_alert_only_after_last_attempt() -> None:
     """Cron calls two daily jobs on three nodes. One succeeds on its third attempt, and the other never."""
@@ -432,7 +415,6 @@ def test_retries_under_real_cron_alert_only_after_last_attempt() -> None:
         due = time.strftime("%M %H * * * root", time.localtime(minute * MINUTE_S))
         for node in cluster.nodes.values():
             node.configure(replace(cluster.settings, more=jobs_table(cluster.directory)))
-            node.program = program_with_short_minutes(2)
             node.write_crontab(
                 "SHELL=/usr/bin/leader-once\nLEADER_RETRIES=2\nLEADER_RETRY_DELAY=200ms\n"
                 f'{due} LEADER_JOB=flaky; record flaky; [ "$LEADER_ATTEMPT $(cat)" = "3 input" ]%input\n'
@@ -447,8 +429,8 @@ def test_retries_under_real_cron_alert_only_after_last_attempt() -> None:
             assert finished_status(follower, job)["recent"] == [state]
         until(lambda: status_of(follower, "broken")["has_output"], "the follower has the output")
         assert follower.run("job", "logs", "broken", LONG_TIMEOUT).output == "attempt 3\n"
-        assert alerts_so_far(cluster, leader, "flaky") == ""
-        (alert,) = alerts_so_far(cluster, leader, "broken").splitlines()
-        assert "exit code 3" in alert
+        alerts = until((cluster.directory / "alerts").read_text, "the alert arrives", ALERT_TIMEOUT_S)
+        (alert,) = alerts.splitlines()
+        assert f"broken failed on {leader} with exit code 3" in alert
         for job in ("flaky", "broken"):
             assert [run.node for run in cluster.runs(job)] == [leader.name] * 3

@@ -18,7 +18,7 @@ from tests.support.certificates import Authority
 from tests.support.examples import example
 from tests.support.mail import Mailbox
 from tests.support.polling import until
-from tests.support.receivers import Receiver, receiver, short_alert_delays
+from tests.support.receivers import ALERT_TIMEOUT_S, Receiver, receiver
 
 pytestmark = [pytest.mark.xdist_group("examples"), pytest.mark.needs("curl", "python3")]
 NTFY, SLACK, TEAMS, MAIL = (
@@ -39,6 +39,7 @@ def chat() -> Iterator[Receiver]:
         yield found
 
 
+@pytest.mark.timeout(300)
 def test_each_receiver_is_notified_of_failed_job(chat: Receiver, mailbox: Mailbox, tmp_path: Path) -> None:
     """The formats are a line for a pager, a chat message, a card and a mail."""
     secret = tmp_path / "url"
@@ -51,9 +52,10 @@ def test_each_receiver_is_notified_of_failed_job(chat: Receiver, mailbox: Mailbo
     commands.append(f"{MAIL} ops@example.org smtp://{mailbox.address}")
     with quorum_of(3) as quorum, short_directory() as directory:
         settings = Settings(quorum.urls, more=f"[jobs]\non_trouble = {json.dumps(commands)}")
-        with short_alert_delays(Cluster(directory, settings, "a", quorum)) as leader:
+        with Cluster(directory, settings, "a", quorum) as cluster:
+            leader = cluster.settle()
             assert leader.run("once", "report", "--", "false").code == 1
-            until(lambda: len(chat.heard) == 3 and letters(), f"all are notified:\n{leader.log()}")
+            until(lambda: len(chat.heard) == 3 and letters(), "all are notified", ALERT_TIMEOUT_S)
     summary, slack, teams = sorted(chat.heard)  # the commands run concurrently
     assert summary.startswith("report failed on a with exit code 1 at 20")
     text = json.loads(slack)["text"]

@@ -35,6 +35,19 @@ from leader.__main__ import main
 main()
 """
 
+ALERT_TIMEOUT_S = 180
+"""How long to wait for a notification from a real agent, which holds it back for 60 to 75 s."""
+WITHOUT_LONG_ALERT_DELAYS = """
+from leader.alerts.engine import ALERT_DELAY_MINUTES
+ALERT_DELAY_MINUTES.update({kind: 0.2 for kind, minutes in ALERT_DELAY_MINUTES.items() if minutes > 1})
+from leader.__main__ import main
+main()
+"""
+"""The `leader` program with 12 s in place of the alert delays of 5 and 10 minutes.
+
+It is only for tests with a released version, which cannot run in virtual time.
+"""
+
 
 class Receiver:
     """The received notifications, in order. Unless `status` is 200, they are rejected and not stored."""

@@ -1,0 +1,129 @@
+"""Alerts and mutes in a cluster of one released agent and one current agent."""
+
+import json
+import sys
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from tests.e2e.released import Release, install_release
+from tests.integration.long_leases import LONG_LEASE_S, seeded_quorum
+from tests.support.agents import Cluster, Node, Settings, short_directory
+from tests.support.job_api import request, run_job
+from tests.support.polling import always, until
+from tests.support.receivers import ALERT_TIMEOUT_S, WITHOUT_LONG_ALERT_DELAYS
+
+pytestmark = [pytest.mark.slow, pytest.mark.needs("git"), pytest.mark.timeout(720)]
+
+
+@dataclass
+class MixedCluster:
+    """Two nodes whose agents have not started. An alert command fails if the file `refuses-NODE` exists."""
+
+    cluster: Cluster
+    release: Release
+    old: Node
+    new: Node
+
+    def start(self, leader: Node) -> None:
+        """Start both agents, so that this one leads."""
+        leader.start()
+        until(leader.leads, f"{leader} leads")
+        self.cluster.settle()
+
+    def alerts(self, text: str = "") -> list[str]:
+        """Return the delivered lines that contain a text."""
+        return [line for line in (self.cluster.directory / "alerts").read_text().splitlines() if text in line]
+
+    def wait_for_alert(self, text: str) -> None:
+        until(lambda: self.alerts(text), f"{text!r} arrives", ALERT_TIMEOUT_S)
+
+
+@pytest.fixture
+def mixed(commit: str, tmp_path: Path) -> Iterator[MixedCluster]:
+    """Provide the cluster, with the release that the test's parameter names."""
+    release = install_release(tmp_path, commit)
+    with seeded_quorum() as quorum, short_directory() as directory:
+        command = f'test ! -e {directory}/refuses-$LEADER_NODE && echo "$LEADER_TEXT" >>{directory}/alerts'
+        settings = Settings(
+            quorum.urls, f"{LONG_LEASE_S}s", more=f"[jobs]\non_trouble = {json.dumps([command])}"
+        )
+        with Cluster(directory, settings, "", quorum) as cluster:
+            old, new = cluster.add("old"), cluster.add("new")
+            old.program = release.command
+            yield MixedCluster(cluster, release, old, new)
+
+
+def problem_kinds(node: Node) -> list[str]:
+    """Return the kinds of the problems that a node lists."""
+    return [problem["kind"] for problem in request(node, "/v1/problems")[1]["problems"]]
+
+
+@pytest.mark.parametrize("commit", ["c08ba84"])
+def test_health_and_test_alert_handle_an_agent_without_alerts(mixed: MixedCluster) -> None:
+    """`leader health` applies the problem rules itself."""
+    node = mixed.old
+    node.configure(Settings(node.settings.urls, "4s"))
+    node.start()
+    node.program = mixed.new.program
+    until(node.leads, "the node leads")
+    assert node.run("health").code == 0
+    run_job(node, "pay", 3)
+    assert "WARNING - job pay failed on old" in node.run("health").output
+    assert "older version" in node.run("config", "test-alert").stderr
+
+
+@pytest.mark.parametrize("commit", ["f38bcfb"])
+def test_node_takes_over_from_released_leader_whose_command_fails(mixed: MixedCluster) -> None:
+    """The released agent publishes no failure. It stops its retries once the alert is delivered."""
+    (mixed.cluster.directory / "refuses-old").touch()
+    mixed.start(leader=mixed.old)
+    run_job(mixed.old, "pay", 1)
+    until(lambda: "undelivered" in problem_kinds(mixed.old), "its delivery fails", ALERT_TIMEOUT_S)
+    mixed.wait_for_alert("pay failed")
+    until(lambda: "undelivered" not in problem_kinds(mixed.old), "the released agent sees the delivery")
+    assert len(mixed.alerts("pay failed")) == 1
+
+
+@pytest.mark.parametrize("commit", ["d89e9ed2"])
+def test_released_node_ignores_the_mute_and_no_alert_is_lost_or_repeated(mixed: MixedCluster) -> None:
+    """Once it leads, it sends the held alerts. It leaves the mute's record alone."""
+    old, new = mixed.old, mixed.new
+
+    def fail_job(job: str) -> None:
+        run_job(new, job, 3)
+        until(lambda: f"{job} failed" in (old.state / "records-test.log").read_text(), "the alert is raised")
+
+    mixed.start(leader=new)
+    assert "too old" in new.run("mute", "--for", "2h", f"--socket={old.socket}").stderr
+    assert "older version of leader on old ignores mutes" in new.run("mute", "--for", "2h").stderr
+    fail_job("pay")
+    assert new.run("step-down", "--force", "--to", "old").code == 0
+    mixed.wait_for_alert("pay failed on new")
+    assert mixed.cluster.quorum.execute(0, "HEXISTS", "leader:test:records", "mutes/cluster") == b":1\r\n"
+
+    assert new.run("step-down", "--force", "--to", "new", f"--socket={old.socket}").code == 0
+    until(new.leads, "the new node leads")
+    run_job(new, "pay")
+    fail_job("mail")
+    assert new.run("mute", "--off").code == 0
+    mixed.wait_for_alert("mail failed on new")
+    mixed.wait_for_alert("pay has recovered")
+    assert len(mixed.alerts()) == 3
+
+
+@pytest.mark.parametrize("commit", ["d89e9ed2"])
+def test_refused_file_is_alerted_once_beside_an_older_leader(mixed: MixedCluster) -> None:
+    """The older node would send and resolve the alert if it could see it."""
+    node, text = mixed.new, "configuration file on new"
+    node.program = sys.executable, "-c", WITHOUT_LONG_ALERT_DELAYS
+    mixed.start(leader=mixed.old)
+    node.config.write_text(f"no_such_key = 1\n{node.config.read_text()}")
+    mixed.wait_for_alert(text)
+    mixed.release.check_schema(request(node, "/v1/problems")[1], "problems")
+    always(lambda: len(mixed.alerts(text)) == 1, "it is neither resolved nor repeated", 90)
+    node.configure(node.settings)
+    mixed.wait_for_alert("resolved: ")
+    assert [line.startswith("resolved") for line in mixed.alerts(text)] == [False, True]

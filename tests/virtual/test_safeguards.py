@@ -1,0 +1,117 @@
+"""A safeguard that is off is visible on the other node, and its remedy ends the problem."""
+
+from dataclasses import replace
+
+import pytest
+
+from tests.virtual.alerting import (
+    RARE,
+    TWO_NODES,
+    document,
+    expect_after,
+    health,
+    on_trouble,
+    problem_kinds,
+    run_job,
+)
+
+UNRESOLVED_LINE = "0 0 29 2 * root leader once $JOB -- rare\n"
+
+
+def safeguard(machine, name):
+    """Return one safeguard as an agent reports it."""
+    return next(entry for entry in document(machine, "safeguards")["safeguards"] if entry["name"] == name)
+
+
+@pytest.mark.slow
+def test_missing_alert_program_is_reported_before_any_alert_needs_it(cluster):
+    """Only web2 lacks the program. Installing it ends the warning without a reload."""
+    cluster.start(names=TWO_NODES, jobs=on_trouble("notify"))
+    web1, web2 = cluster.machines
+
+    def install_program(machine) -> None:
+        (machine.root / "notify").touch(0o755)
+        (machine.root / "notify").write_text(f"#!/bin/sh\n{cluster.alerts.command}\n")
+
+    install_program(web1)
+    for machine in cluster.machines:
+        machine.environment["PATH"] = f"{machine.root}:/usr/bin:/bin"
+        machine.restart_agent()
+    cluster.wait(seconds=15)
+    for machine in cluster.machines:
+        assert "by web2: on_trouble command 1 lacks the program notify" in health(machine)
+    assert "WARNING safeguard-off: alert delivery is off" in web2.run("leader doctor").output
+    cluster.wait(minutes=13)
+    cluster.alerts.expect("alerts cannot be delivered by web2")
+    install_program(web2)
+    cluster.wait(minutes=3)
+    cluster.alerts.expect("resolved: alerts cannot be delivered by web2")
+    assert safeguard(web1, "alert-delivery")["state"] == "on"
+
+
+@pytest.mark.slow
+def test_spare_with_an_edited_lease_is_shown_as_rejected_and_alerted(cluster):
+    """The servers refuse a node whose settings differ."""
+    cluster.start(names=TWO_NODES)
+    leader, (follower,) = cluster.leader(), cluster.followers()
+    assert safeguard(leader, "spare-leader")["state"] == "on"
+    follower.stop_agent()
+    follower.configure(replace(cluster.settings, lease="5s"))
+    follower.start_agent()
+    expect_after(cluster, 10, f"{follower} cannot become leader")
+    assert problem_kinds(leader) == ["barred"]
+    status = leader.run("leader status").output
+    assert any(line.startswith(f"{follower} ") and " rejected " in line for line in status.splitlines())
+    assert f"spare leader is off: the Redis servers reject {follower}" in status
+
+    follower.stop_agent()
+    follower.configure(cluster.settings)
+    follower.start_agent()
+    expect_after(cluster, 1, f"resolved: {follower} cannot become leader")
+    assert safeguard(leader, "spare-leader")["state"] == "on"
+
+
+@pytest.mark.slow
+def test_unfinished_quorum_change_is_alerted_and_visible_on_the_forgotten_node(cluster):
+    """Only the follower has the file of the change's first step."""
+    cluster.start(names=TWO_NODES)
+    leader, (follower,) = cluster.leader(), cluster.followers()
+    follower.configure(replace(cluster.settings, lease="12s", generation=2, previous=cluster.settings))
+    follower.reload_agent()
+    expect_after(cluster, 10, f"continue it on {follower}")
+    assert f"continue it on {follower} (leader quorum --ssh USER@{leader})" in health(leader)
+    follower.configure(cluster.settings)
+    follower.reload_agent()
+    cluster.wait_for(lambda: not problem_kinds(leader))
+
+
+@pytest.mark.slow
+def test_scan_that_is_no_longer_complete_is_alerted_also_after_a_crash(cluster):
+    """The scan of web2 was never complete, which is only displayed."""
+    cluster.start(RARE, ["web1"])
+    cluster.crontabs["jobs"] += UNRESOLVED_LINE
+    web1, web2 = cluster.leader(), cluster.add_machine("web2")
+    cluster.wait(minutes=1)
+    assert (safeguard(web1, "missed-run-detection")["state"], problem_kinds(web1)) == ("off", [])
+    web1.write_crontab(RARE + UNRESOLVED_LINE)
+    expect_after(
+        cluster, 10, "the crontab scan on web1 is no longer complete: the guard at /etc/cron.d/jobs:2"
+    )
+    web1.agent.kill()
+    web1.start_agent()
+    expect_after(cluster, 1)
+    assert problem_kinds(web1) == problem_kinds(web2) == ["scan-incomplete"]
+    web1.write_crontab(RARE)
+    expect_after(cluster, 1, "resolved: the crontab scan on web1")
+
+
+def test_follower_shows_what_blocks_the_cron_failover_of_the_leader(cluster):
+    """Hooks are a choice, so nothing warns."""
+    cluster.start(names=TWO_NODES, more='[elections.default]\non_gained = ["true"]\n')
+    leader, (follower,) = cluster.leader(), cluster.followers()
+    assert safeguard(follower, "cron-failover")["state"] == "unused"
+    run_job(leader, "report")
+    cluster.wait_for(lambda: safeguard(follower, "cron-failover")["state"] == "off")
+    (reason,) = safeguard(follower, "cron-failover")["reasons"]
+    assert (reason["nodes"], "hooks" in reason["message"]) == ([leader.name], True)
+    assert follower.run("leader health").result == 0
