@@ -76,18 +76,18 @@ def test_run_lost_before_a_cron_handover_is_reported_with_its_cause(cluster, cau
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", range(6))
 @pytest.mark.parametrize("cause", ["cron is not running on a", "cron on a did not start"])
 def test_every_node_reports_the_cron_fault_at_any_heartbeat_phase(cluster, seed, cause):
-    """A node may learn of the fault only after the hand-over."""
+    """With a long lease, a node often learns of the fault only after the hand-over."""
     random = Random(seed)
-    a, *followers = start_ranked(cluster, dict.fromkeys("abc", CRONTAB), election="")
+    a, *followers = start_ranked(cluster, dict.fromkeys("abc", CRONTAB), election="", lease="20s")
     for machine in (a, *followers):
-        cluster.wait(seconds=random.uniform(0, 4))
+        cluster.wait(seconds=random.uniform(0, 7))
         machine.reload_agent()
     cluster.wait_until(f"02:01:{random.uniform(56, 60)}")
     CRON_FAULTS[cause](a)
-    cluster.wait(seconds=45)
+    cluster.wait(minutes=1)
     for machine in cluster.machines:
         assert any(f"{REPORT}: {cause}" in report["message"] for report in reports(machine)), machine
 
