@@ -182,8 +182,8 @@ def outcomes(cluster, since_ms: int) -> dict[str, tuple[int, bool]]:
 
 
 def test_each_lost_is_leader_run_is_reported_and_routine_work_loses_none(cluster, seed):
-    """In one seed a node has version 0.2, so there is no checkpoint, and only observed gaps are reported."""
-    random, has_older_node = Random(seed), seed == 0
+    """In some seeds a node has version 0.2. Then there is no checkpoint, and only observed gaps count."""
+    random, has_older_node = Random(seed), seed % 3 == 1
     faults = OBSERVABLE_FAULTS if has_older_node else OBSERVABLE_FAULTS + DOWNTIMES
     with older_registry_entry("c", features=[]) if has_older_node else nullcontext():
         start_ranked(cluster, CRONTABS, election="")
