@@ -1,4 +1,4 @@
-"""Retries, `leader job stop` and `leader job run --force`, with real agents and processes."""
+"""Retries, `leader job stop` and forced runs with real processes. `virtual/test_retries.py` has the rest."""
 
 import json
 import os
@@ -7,23 +7,19 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from leader.jobs.crontab_shell import current_user
-from tests.integration.long_leases import seed_released_lease
+from tests.integration.long_leases import long_lease_cluster, seed_released_lease
 from tests.support import processes
-from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
+from tests.support.agents import Cluster, Node
 from tests.support.cron_cluster import MINUTE_S, cron_cluster, needs_cron_cluster
-from tests.support.example_jobs import install_crontab
-from tests.support.inventories import inventory_of
 from tests.support.job_api import operate, request, run_job, status_of
 from tests.support.polling import WAIT_TIMEOUT_S, until
-from tests.support.processes import PROJECT, Process, running
+from tests.support.processes import PROJECT, running
 from tests.support.receivers import ALERT_TIMEOUT_S
 
 pytestmark = [pytest.mark.xdist_group("retries"), pytest.mark.timeout(180)]
@@ -31,28 +27,12 @@ STOPPED = 75
 LONG_TIMEOUT = f"--timeout={WAIT_TIMEOUT_S:g}s"
 """An option for commands whose default timeout a busy machine can exceed."""
 LEADER_ONCE = [sys.executable, "-c", "from leader.__main__ import shell; shell()"]
-CRONTAB = f"""SHELL={Path(sys.executable).parent}/leader-once
-@yearly {current_user()} LEADER_JOB=urgent echo "ran on $LEADER_NODE in term $LEADER_TERM"
-@yearly {current_user()} LEADER_JOB=mistyped LEADER_MAX_RUN=4M true
-"""
 
 
 def jobs_table(directory: Path) -> str:
     """Return the configuration that keeps output, and appends alerts to the file `alerts`."""
     command = f'echo "$LEADER_TEXT" >> {directory}/alerts'
     return f"[jobs]\nkeep_output = true\non_trouble = {json.dumps([command])}"
-
-
-@contextmanager
-def new_cluster(names: str, lease: str) -> Iterator[Cluster]:
-    """Provide nodes whose agents have not started."""
-    with quorum_of(1) as quorum, short_directory() as directory:
-        seed_released_lease(quorum)
-        settings = Settings(quorum.urls, lease, more=jobs_table(directory))
-        with Cluster(directory, settings, "", quorum) as cluster:
-            for name in names:
-                cluster.add(name)
-            yield cluster
 
 
 @pytest.fixture(scope="module")
@@ -62,19 +42,15 @@ def agents() -> Iterator[Cluster]:
     A stall of 5/12 of the lease causes a new term, so the lease is long. There is no crontab, because the
     agents would take other tests' cron daemons for their own, and hand over when those start or stop.
     """
-    with new_cluster("ab", "60s") as cluster:
-        first, second = cluster.nodes.values()
-        first.start()
-        cluster.wait_for_leader()
-        second.start()
-        first.reload()  # otherwise it would find the other node only at its next heartbeat
+    with long_lease_cluster(lease_s=60, more="[jobs]\nkeep_output = true") as cluster:
+        cluster.nodes["a"].reload()  # otherwise it would find the other node only at its next heartbeat
         yield cluster
 
 
 @pytest.fixture
 def leader(agents: Cluster) -> Node:
     """Return the leader, once the follower knows it."""
-    return agents.settle(instances=1)
+    return agents.settle()
 
 
 @pytest.fixture
@@ -83,56 +59,10 @@ def follower(agents: Cluster, leader: Node) -> Node:
     return agents.others(leader)[0]
 
 
-def run_line(node: Node, line: str, stdin: bytes) -> subprocess.CompletedProcess[str]:
-    """Run a crontab line under `leader-once` as cron does, with its input in a closed pipe."""
-    reading, writing = os.pipe()
-    os.write(writing, stdin)
-    os.close(writing)
-    with os.fdopen(reading) as pipe:
-        return subprocess.run(
-            [*LEADER_ONCE, "-c", line],
-            env=node.base_environment(),
-            cwd=PROJECT,
-            stdin=pipe,
-            capture_output=True,
-            text=True,
-            check=False,
-            timeout=WAIT_TIMEOUT_S,
-        )
-
-
-def begin_failing_job(node: Node, job: str, output: Path) -> Process:
-    """Start a job whose first attempt fails, and return once its guard waits an hour for the retry."""
-    # A manual run announces its delay.
-    options = "--manual", "--retries", "1", "--retry-delay", "1h"
-    guard = node.begin("once", job, *options, "-c", "exit 3", output=output)
-    until(lambda: "retrying in" in output.read_text(), "the first attempt fails")
-    return guard
-
-
-def attempt_counts(node: Node, job: str) -> list[int]:
-    """Return the number of attempts of each retried run of the job."""
-    return list(request(node, f"/v1/job-attempts/{job}")[1]["attempts"].values())
-
-
 def finished_status(node: Node, job: str) -> dict[str, Any]:
     """Wait until a node knows that the job has a result and no running run."""
     until(lambda: status_of(node, job)["last_result"] and not status_of(node, job)["running"], f"{job} ends")
     return status_of(node, job)
-
-
-def test_job_that_succeeds_on_third_attempt_is_one_run(leader: Node, follower: Node) -> None:
-    """Each attempt gets its number and the line's input, and the guard adds nothing to cron's mail."""
-    settings = "LEADER_JOB=flaky LEADER_RETRIES=5 LEADER_RETRY_DELAY=10ms"
-    result = run_line(
-        leader, f'{settings}; echo "$LEADER_ATTEMPT $(cat)"; [ $LEADER_ATTEMPT = 3 ]', b"input\n"
-    )
-    assert (result.returncode, result.stdout, result.stderr) == (0, "1 input\n2 input\n3 input\n", "")
-    (run,) = finished_status(follower, "flaky")["runs"]
-    assert run["state"] == "done"
-    until(lambda: attempt_counts(follower, "flaky") == [3], "the follower knows of 3 attempts")
-    header, row = follower.run("jobs", "flaky", LONG_TIMEOUT).output.splitlines()
-    assert dict(zip(header.split(), row.split(), strict=True))["ATTEMPTS"] == "3"
 
 
 def test_job_that_fails_every_attempt_keeps_last_output(leader: Node) -> None:
@@ -148,13 +78,16 @@ def test_time_limit_applies_to_each_attempt(leader: Node) -> None:
     """Both attempts hang, so a slow machine can only make the run longer."""
     options = "--retries", "1", "--retry-delay", "0", "--max-run", "500ms"
     assert leader.run("once", "hanging", *options, "-c", "exec sleep 600").code == STOPPED
-    assert attempt_counts(leader, "hanging") == [2]
+    assert list(request(leader, "/v1/job-attempts/hanging")[1]["attempts"].values()) == [2]
     assert finished_status(leader, "hanging")["last_result"]["duration_ms"] >= 2 * 500
 
 
 def test_run_counts_as_running_during_delay_and_sigterm_ends_it(leader: Node, tmp_path: Path) -> None:
     """The last failure is its result."""
-    guard = begin_failing_job(leader, "waiting", tmp_path / "output")
+    output = tmp_path / "output"
+    options = "--manual", "--retries", "1", "--retry-delay", "1h"  # a manual run announces its delay
+    guard = leader.begin("once", "waiting", *options, "-c", "exit 3", output=output)
+    until(lambda: "retrying in" in output.read_text(), "the first attempt fails")
     assert run_job(leader, "waiting", overlap="skip") == "overlaps"
     guard.send_signal(signal.SIGTERM)
     assert guard.wait(WAIT_TIMEOUT_S) == 3
@@ -170,38 +103,6 @@ def test_signal_during_attempt_prevents_retry(leader: Node, tmp_path: Path) -> N
     guard.send_signal(signal.SIGTERM)
     assert guard.wait(WAIT_TIMEOUT_S) == 128 + signal.SIGTERM
     assert output.read_text().count("started") == 1
-
-
-@pytest.mark.parametrize("cause", ["disabled", "later run", "handing over", "lost the leadership"])
-def test_cluster_event_ends_retries_before_delay_has_passed(
-    leader: Node, follower: Node, tmp_path: Path, cause: str
-) -> None:
-    """The delay is an hour, for which neither the alert nor a drain waits."""
-    job, output = cause.replace(" ", "-"), tmp_path / "output"
-    guard = begin_failing_job(leader, job, output)
-    if cause == "disabled":
-        until(lambda: status_of(follower, job), "the follower knows the job")
-        operate(follower, job, "disable")
-    elif cause == "later run":
-        assert run_job(leader, job) == "yours"
-    else:
-        # `leader step-down` gives its first queries only a second.
-        client = leader.client(WAIT_TIMEOUT_S)
-        client.step_down(to=follower.name, drain=cause == "handing over", timeout=WAIT_TIMEOUT_S)
-    assert guard.wait(WAIT_TIMEOUT_S) == 3
-    assert cause in output.read_text().partition("is not retried: ")[2]
-    assert cause in operate(leader, job, "logs")["text"]
-
-
-def test_retry_waits_for_restarted_agent(leader: Node, tmp_path: Path) -> None:
-    """The first attempt kills the agent, which then resumes its term."""
-    output = tmp_path / "output"
-    line = f"[ $LEADER_ATTEMPT = 2 ] || {{ kill -KILL {leader.pid}; exit 3; }}"
-    options = "--manual", "--retries", "1", "--retry-delay", "0"
-    guard = leader.begin("once", "restarted", *options, "-c", line, output=output)
-    until(lambda: "retrying in" in output.read_text() and not leader.runs, "the first attempt fails")
-    leader.start()
-    assert guard.wait(WAIT_TIMEOUT_S) == 0, output.read_text()
 
 
 def test_background_process_of_failed_attempt_prevents_retry(leader: Node, tmp_path: Path) -> None:
@@ -252,23 +153,6 @@ def test_input_from_open_pipe_is_passed_on_but_prevents_retry(leader: Node) -> N
         assert "its input cannot be read again" in guard.stderr.read()
 
 
-def test_short_gap_variable_makes_next_call_a_new_run(leader: Node) -> None:
-    """A scheduler with seconds calls `leader-once` more often than the default gap allows."""
-    lines = [f"LEADER_JOB=frequent LEADER_GAP={gap} echo ran" for gap in ("1h", "1h", "1ms")]
-    assert [run_line(leader, line, b"").stdout for line in lines] == ["ran\n", "", "ran\n"]
-
-
-def test_outside_retry_gets_exit_code_of_failed_run_only_on_its_node(leader: Node, follower: Node) -> None:
-    """With exit code 0, `Restart=on-failure` would take the job for done."""
-    assert leader.run("once", "upload", "-c", "exit 3").code == 3
-    retry = leader.run("once", "upload", "--", "echo", "ran")
-    assert (retry.code, retry.output) == (3, "")
-    assert "has just failed here" in retry.stderr
-    for node, options in ((follower, ()), (leader, ("--skipped-exit", "0"))):
-        result = node.run("once", "upload", *options, "--", "echo", "ran")
-        assert (result.code, result.output, result.stderr) == (0, "", "")
-
-
 @pytest.mark.parametrize("options", [(), ("--stop-on-loss",), ("--retries", "1", "--retry-delay", "0")])
 def test_job_stop_on_follower_ends_run_without_failure_or_retry(
     leader: Node, follower: Node, tmp_path: Path, options: tuple[str, ...]
@@ -289,15 +173,6 @@ def test_job_stop_on_follower_ends_run_without_failure_or_retry(
     assert follower.run("job", "stop", job, LONG_TIMEOUT).output == f"{job} is not running\n"
 
 
-def test_job_stop_during_retry_delay_records_cleared_stop(leader: Node, tmp_path: Path) -> None:
-    """The failed attempt raises no alert either."""
-    guard = begin_failing_job(leader, "abandoned", tmp_path / "output")
-    assert leader.run("job", "stop", "abandoned", LONG_TIMEOUT).code == 0
-    assert guard.wait(WAIT_TIMEOUT_S) == STOPPED
-    status = finished_status(leader, "abandoned")
-    assert (status["last_result"]["state"], status["failure"]) == ("stopped", None)
-
-
 def test_forced_run_on_follower_makes_one_attempt_in_term_0(leader: Node, follower: Node) -> None:
     """The command still gets LEADER_ATTEMPT, which a job with retries may rely on."""
     line = 'echo "$LEADER_TERM $LEADER_ATTEMPT"; exit 3'
@@ -306,42 +181,6 @@ def test_forced_run_on_follower_makes_one_attempt_in_term_0(leader: Node, follow
     assert "a forced run makes only one attempt" in result.stderr
     (run,) = finished_status(leader, "forced")["runs"]
     assert (run["state"], run["node"], run["manual"]) == ("failed", follower.name, True)
-
-
-def test_refused_line_is_listed_and_reported_by_name() -> None:
-    """The job has never run, so only the scan knows it."""
-    with new_cluster("a", "60s") as cluster:
-        node = cluster.nodes["a"]
-        install_crontab(node, CRONTAB)
-        node.start()
-
-        def is_reported() -> bool:
-            problems = request(node, "/v1/problems")[1]["problems"]
-            return any(problem["message"].startswith("mistyped cannot start on") for problem in problems)
-
-        until(is_reported, "the refused line is a problem")
-        rows = node.run("jobs", LONG_TIMEOUT).output.splitlines()
-        assert ["crontab" in row.split() for row in rows if row.startswith("mistyped")] == [True]
-
-
-@pytest.mark.slow
-def test_job_list_shows_line_that_the_leader_lacks() -> None:
-    """The follower is paused, so that the cron daemons of other tests cannot cause a hand-over."""
-    common = "@yearly root leader once common -- true\n"
-    with new_cluster("ab", "5s") as cluster:
-        leader, follower = cluster.nodes.values()
-        install_crontab(leader, common)
-        install_crontab(follower, f"{common}@yearly root leader once extra -- true\n")
-        leader.start()
-        until(leader.leads, "the first node leads")
-        follower.start()
-        assert follower.run("pause", LONG_TIMEOUT).code == 0
-
-        def missing_jobs(node: Node) -> list[str]:
-            rows = map(str.split, node.run("jobs", LONG_TIMEOUT).output.splitlines())
-            return [row[0] for row in rows if "not-on-leader" in row]
-
-        until(lambda: missing_jobs(leader) == missing_jobs(follower) == ["extra"], "both nodes show it")
 
 
 @pytest.mark.slow
@@ -369,39 +208,6 @@ def test_run_that_survives_being_killed_stays_running_and_is_stuck(leader: Node,
         guard.stdin.close()  # this ends `cat`
         assert guard.wait(WAIT_TIMEOUT_S) == STOPPED
     assert finished_status(leader, "unkillable")["last_result"]["state"] == "stopped"
-
-
-@pytest.mark.slow
-def test_forced_run_works_without_majority_and_is_recorded_later(tmp_path: Path) -> None:
-    """Each refusal names --force, and a run on this node can still be stopped."""
-    with new_cluster("ab", "5s") as cluster:
-        node, observer = cluster.nodes.values()
-        observer.configure(replace(cluster.settings, elections={"default": 0}))
-        for each in (node, observer):
-            install_crontab(each, CRONTAB)
-        cluster.settle(instances=1)
-        for each in (node, observer):
-            inventory_of(each)
-        assert "--force" in observer.run("job", "run", "urgent", LONG_TIMEOUT).stderr
-        cluster.quorum.kill(0)
-        until(node.denies_leadership, "the leadership ends")
-        for arguments in (
-            ("job", "run", "urgent", LONG_TIMEOUT),
-            ("once", "--manual", "urgent", "--", "true"),
-            ("once", "scheduled", "--wait", "0s", "--", "true"),
-        ):
-            refused = node.run(*arguments)
-            assert (refused.code != 0, "--force" in refused.stderr) == (True, True), refused
-        forced = node.run("job", "run", "urgent", "--force", LONG_TIMEOUT)
-        assert (forced.code, forced.output) == (0, f"ran on {node} in term 0\n"), forced.stderr
-        assert "another node may be running" in forced.stderr
-        guard = node.begin("once", "--force", "long", "--", "sleep", "600", output=tmp_path / "output")
-        until(lambda: status_of(node, "long")["running"], "the forced run starts")
-        assert node.run("job", "stop", "long", LONG_TIMEOUT).code == 0
-        assert guard.wait(WAIT_TIMEOUT_S) == STOPPED
-        cluster.quorum.restart(0, keep_data=False)
-        (run,) = finished_status(observer, "urgent")["runs"]
-        assert (run["state"], run["node"], run["manual"]) == ("done", node.name, True)
 
 
 @pytest.mark.slow

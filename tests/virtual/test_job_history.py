@@ -33,9 +33,18 @@ def test_job_that_never_ran_is_listed_with_its_line_on_another_node(cluster):
     (line,) = status["lines"]
     assert (status["recent"], line["number"], line["nodes"]) == ([], 2, [follower.name])
     assert status["next_run_ms"] > cluster.wall_ms()
-    assert "not-on-leader" in leader.output_of("leader jobs")
+    for rows in (machine.output_of("leader jobs").splitlines() for machine in cluster.machines):
+        assert [row.split()[0] for row in rows if "not-on-leader" in row] == ["extra"]
     leader.output_of("leader job disable extra")
     assert job_status(follower, "extra")["disabled"]
+
+
+def test_refused_line_is_listed_and_reported_by_name(cluster):
+    """The job has never run, so only the scan knows it."""
+    cluster.start("SHELL=/usr/bin/leader-once\n@yearly root LEADER_JOB=pay LEADER_MAX_RUN=4M pay\n", ONE_NODE)
+    assert any(message.startswith("pay cannot start on") for message in cluster.leader().problems())
+    _header, row = cluster.leader().run("leader jobs").stdout.getvalue().splitlines()
+    assert {"pay", "crontab"} <= set(row.split())
 
 
 def test_only_jobs_outside_the_crontabs_expire_or_count_as_removed(cluster):
