@@ -52,6 +52,8 @@ EVERYDAY = [
     "e2e/test_is_leader.py",
     "virtual/test_cron_failover.py::test_hung_cron_loses_no_once_run",
     "virtual/test_handover.py::test_stop_waits_for_the_due_line",
+    "virtual/test_leadership_history.py::test_history_distinguishes_*",
+    "virtual/test_leadership_history.py::test_follower_outage_*",
     "virtual/test_job_alerts.py::test_failing_job_gets_one_alert_and_one_recovery",
     "virtual/test_mute.py::test_mute_survives_a_power_cut_*",
 ]

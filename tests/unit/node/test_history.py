@@ -37,9 +37,20 @@ def frozen_clocks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(clock, "now_ns", lambda: 3600 * SECOND)
 
 
-def load_history(directory: Path, node: str = "a", cluster: str = "prod") -> LeadershipHistory:
+@pytest.fixture
+def recorded(history_file) -> LeadershipHistory:
+    """Return the empty history of node a."""
+    return LeadershipHistory(history_file, "a", "prod")
+
+
+def load_history(directory: Path) -> LeadershipHistory:
     """Load the history as a restarted agent would."""
-    return LeadershipHistory(LeadershipHistoryFile(directory), node, cluster)
+    return LeadershipHistory(LeadershipHistoryFile(directory), "a", "prod")
+
+
+def end_of(term: int, cause: str, reason: str = "the agent stopped", election: str = "default"):
+    """Build the end of a leadership, as its leader publishes it."""
+    return PublishedLeadershipEndCause(election, term, cause, reason)
 
 
 def held(node: str, term: int) -> LeaseHolder:
@@ -52,12 +63,11 @@ def causes(views: tuple[LeadershipPeriodView, ...]) -> list[tuple[int, str, str]
     return [(view.term, view.node, view.cause) for view in views]
 
 
-async def test_leadership_lasts_until_its_end_is_recorded(history_file: LeadershipHistoryFile) -> None:
+async def test_leadership_lasts_until_its_end_is_recorded(recorded):
     """The duration uses the monotonic clock. The next leader ends the gap."""
-    recorded = LeadershipHistory(history_file, "a", "prod")
     assert recorded.record_start("default", 5, "a", 0)
     assert recorded.leaderships(3 * SECOND)[0].lasted_ms == 3000
-    recorded.record_end(PublishedLeadershipEndCause("default", 5, "paused", "paused by root"), 7 * SECOND)
+    recorded.record_end(end_of(5, "paused", "paused by root"), 7 * SECOND)
     (view,) = recorded.leaderships(100 * SECOND)
     assert (view.lasted_ms, view.cause, view.reason, view.gap_ms) == (7000, "paused", "paused by root", None)
     recorded.record_holder("default", held("b", 6), 8 * SECOND)
@@ -65,13 +75,8 @@ async def test_leadership_lasts_until_its_end_is_recorded(history_file: Leadersh
 
 
 @pytest.mark.parametrize(("is_released", "cause"), [(True, "released"), (False, "expired")])
-async def test_end_cause_of_another_nodes_leadership_comes_from_lease_records(
-    history_file: LeadershipHistoryFile,
-    is_released: bool,  # noqa: FBT001  a parameter of the test
-    cause: str,
-) -> None:
+async def test_end_cause_of_another_nodes_leadership_comes_from_lease_records(recorded, is_released, cause):
     """The lease was released, or else it expired. A new leader is reported as a change only once."""
-    recorded = LeadershipHistory(history_file, "a", "prod")
     assert recorded.record_holder("default", held("b", 5), 0)
     assert not recorded.record_holder("default", held("b", 5), SECOND)
     if is_released:
@@ -81,32 +86,22 @@ async def test_end_cause_of_another_nodes_leadership_comes_from_lease_records(
     assert causes(recorded.leaderships(4 * SECOND)) == [(6, "c", ""), (5, "b", cause)]
 
 
-async def test_end_cause_reported_by_former_leader_overrides_observed_cause(
-    history_file: LeadershipHistoryFile,
-) -> None:
+async def test_end_cause_reported_by_former_leader_overrides_observed_cause(recorded):
     """The report may arrive before the leadership is observed. A report from another node is ignored."""
-    recorded = LeadershipHistory(history_file, "a", "prod")
     recorded.record_holder("default", held("b", 5), 0)
     recorded.record_holder("default", held("c", 6), SECOND)
     assert causes(recorded.leaderships(SECOND))[1] == (5, "b", "expired")
-    recorded.record_reported_end("c", PublishedLeadershipEndCause("default", 5, "frozen", "a lie"), SECOND)
+    recorded.record_reported_end("c", end_of(5, "frozen", "a lie"), SECOND)
     assert causes(recorded.leaderships(SECOND))[1] == (5, "b", "expired")
-    recorded.record_reported_end(
-        "b", PublishedLeadershipEndCause("default", 5, "frozen", "it stood still for 12.3 s"), SECOND
-    )
+    recorded.record_reported_end("b", end_of(5, "frozen", "it stood still for 12.3 s"), SECOND)
     assert causes(recorded.leaderships(SECOND))[1] == (5, "b", "frozen")
-    recorded.record_reported_end(
-        "d", PublishedLeadershipEndCause("default", 7, "unfit", "it was ill"), 2 * SECOND
-    )
+    recorded.record_reported_end("d", end_of(7, "unfit", "it was ill"), 2 * SECOND)
     recorded.record_holder("default", held("d", 7), 3 * SECOND)
     assert causes(recorded.leaderships(SECOND))[0] == (7, "d", "unfit")
 
 
-async def test_release_of_failed_claim_does_not_hide_earlier_release(
-    history_file: LeadershipHistoryFile,
-) -> None:
+async def test_release_of_failed_claim_does_not_hide_earlier_release(recorded):
     """Between two leaderships, other nodes may fail to claim and release the records that they took."""
-    recorded = LeadershipHistory(history_file, "a", "prod")
     recorded.record_holder("default", held("b", 5), 0)
     recorded.record_release("default", 5)
     recorded.record_release("default", 6)
@@ -115,9 +110,8 @@ async def test_release_of_failed_claim_does_not_hide_earlier_release(
 
 
 @pytest.mark.usefixtures("frozen_clocks")
-async def test_leadership_end_is_never_before_its_start(history_file: LeadershipHistoryFile) -> None:
+async def test_leadership_end_is_never_before_its_start(recorded):
     """The last renewal may precede this node's first observation of the records."""
-    recorded = LeadershipHistory(history_file, "a", "prod")
     now = clock.now_ns()
     recorded.record_holder("default", held("b", 5), now)
     recorded.record_holder("default", held("b", 5), now, LeaseRenewalObservation(now - 3600 * SECOND))
@@ -127,19 +121,15 @@ async def test_leadership_end_is_never_before_its_start(history_file: Leadership
     assert view.lasted_ms == 0
 
 
-async def test_holder_with_older_term_is_ignored(history_file: LeadershipHistoryFile) -> None:
+async def test_holder_with_older_term_is_ignored(recorded):
     """A majority that shows an older term is out of date."""
-    recorded = LeadershipHistory(history_file, "a", "prod")
     recorded.record_holder("default", held("b", 6), 0)
     assert not recorded.record_holder("default", held("c", 5), SECOND)
     assert causes(recorded.leaderships(SECOND)) == [(6, "b", "")]
 
 
-async def test_history_survives_restart_without_inventing_end_times(
-    history_file: LeadershipHistoryFile, tmp_path: Path
-) -> None:
+async def test_history_survives_restart_without_inventing_end_times(recorded, history_file, tmp_path):
     """A resumed leadership continues. The end time of one that ended during the restart is unknown."""
-    recorded = LeadershipHistory(history_file, "a", "prod")
     recorded.record_holder("default", held("b", 5), 0)
     recorded.record_start("reports", 9, "a", 0)
     recorded.record_incident("frozen", 1500, "this agent stalled for 1.5 s")
@@ -149,23 +139,15 @@ async def test_history_survives_restart_without_inventing_end_times(
     reloaded.record_start("reports", 9, "a", SECOND)
     reloaded.record_holder("default", held("c", 6), SECOND, BLIND)
     assert causes(reloaded.leaderships(SECOND)) == [(6, "c", ""), (9, "a", ""), (5, "b", "unseen")]
-    reloaded.record_reported_end(
-        "b", PublishedLeadershipEndCause("default", 5, "paused", "paused by root"), SECOND
-    )
+    reloaded.record_reported_end("b", end_of(5, "paused", "paused by root"), SECOND)
     assert reloaded.leaderships(SECOND)[2].cause == "paused"
     assert reloaded.leaderships(SECOND)[2].gap_ms is None
 
 
-async def test_leaderless_gap_is_unknown_if_agent_restarted_during_it(
-    history_file: LeadershipHistoryFile, tmp_path: Path
-) -> None:
+async def test_leaderless_gap_is_unknown_if_agent_restarted_during_it(recorded, history_file, tmp_path):
     """The agent sees the next leader only after the restart, not when that leadership began."""
-    recorded = LeadershipHistory(history_file, "a", "prod")
     recorded.record_start("default", 5, "a", 0)
-    recorded.record_end(
-        PublishedLeadershipEndCause("default", 5, "released", "this node's quorum configuration is changing"),
-        SECOND,
-    )
+    recorded.record_end(end_of(5, "released", "this node's quorum configuration is changing"), SECOND)
     history_file.close()
     reloaded = load_history(tmp_path)
     reloaded.record_holder("default", held("b", 6), 2 * SECOND, BLIND)
@@ -173,24 +155,8 @@ async def test_leaderless_gap_is_unknown_if_agent_restarted_during_it(
     assert reloaded.leaderships(2 * SECOND)[1].gap_ms is None
 
 
-async def test_leadership_observed_to_end_after_restart_is_marked_expired(
-    history_file: LeadershipHistoryFile, tmp_path: Path
-) -> None:
-    """The restarted agent saw the leadership continue, and saw its renewals stop."""
-    LeadershipHistory(history_file, "a", "prod").record_holder("default", held("b", 5), 0)
-    history_file.close()
-    reloaded = load_history(tmp_path)
-    reloaded.record_holder("default", held("b", 5), SECOND, LeaseRenewalObservation(SECOND, blind=True))
-    reloaded.record_holder("default", held("c", 6), 2 * SECOND, LeaseRenewalObservation(2 * SECOND))
-    assert causes(reloaded.leaderships(2 * SECOND)) == [(6, "c", ""), (5, "b", "expired")]
-    assert reloaded.leaderships(2 * SECOND)[1].gap_ms is not None
-
-
-async def test_leadership_marked_unseen_continues_when_observed_again(
-    history_file: LeadershipHistoryFile, tmp_path: Path
-) -> None:
+async def test_leadership_marked_unseen_continues_when_observed_again(recorded, history_file, tmp_path):
     """Its recorded end is removed, also from the file. A released leadership does not continue."""
-    recorded = LeadershipHistory(history_file, "a", "prod")
     recorded.record_holder("default", held("b", 5), 0)
     recorded.record_holder("default", None, 9 * SECOND, BLIND)
     assert causes(recorded.leaderships(9 * SECOND)) == [(5, "b", "unseen")]
@@ -205,22 +171,8 @@ async def test_leadership_marked_unseen_continues_when_observed_again(
     assert causes(recorded.leaderships(13 * SECOND)) == [(5, "b", "released")]
 
 
-async def test_own_leadership_not_resumed_after_restart_is_marked_expired(
-    history_file: LeadershipHistoryFile, tmp_path: Path
-) -> None:
-    """The former leader knows that its own downtime was the cause."""
-    LeadershipHistory(history_file, "a", "prod").record_start("default", 5, "a", 0)
-    history_file.close()
-    reloaded = load_history(tmp_path)
-    reloaded.record_holder("default", held("b", 6), SECOND)
-    assert causes(reloaded.leaderships(SECOND)) == [(6, "b", ""), (5, "a", "expired")]
-
-
-async def test_history_recorded_under_another_cluster_name_is_ignored(
-    history_file: LeadershipHistoryFile, tmp_path: Path
-) -> None:
+async def test_history_recorded_under_another_cluster_name_is_ignored(recorded, history_file, tmp_path):
     """Its terms may be higher and would hide the current leader. The earlier history is restored."""
-    recorded = LeadershipHistory(history_file, "a", "prod")
     recorded.record_holder("default", held("b", 5), 0)
     history_file.close()
     other_cluster_file = LeadershipHistoryFile(tmp_path)
@@ -232,11 +184,8 @@ async def test_history_recorded_under_another_cluster_name_is_ignored(
 
 
 @pytest.mark.usefixtures("frozen_clocks")
-async def test_start_of_leadership_first_seen_midway_is_derived_from_its_term(
-    history_file: LeadershipHistoryFile,
-) -> None:
+async def test_start_of_leadership_first_seen_midway_is_derived_from_its_term(recorded):
     """A term is usually the time of its claim. One that is not a time, or is in the future, is ignored."""
-    recorded = LeadershipHistory(history_file, "a", "prod")
     recorded.record_holder("default", held("b", clock.wall_ms() - 60_000), SECOND, BLIND)
     recorded.record_holder("others", held("b", clock.wall_ms() + 60_000), SECOND, BLIND)
     ahead, known = recorded.leaderships(SECOND)
@@ -282,9 +231,7 @@ async def test_history_and_its_file_are_bounded(
     recorded = LeadershipHistory(history_file, "a", "prod")
     for term in range(1, 100):
         recorded.record_start("default", term, "a", term)
-        recorded.record_end(
-            PublishedLeadershipEndCause("default", term, "released", "the agent stopped"), term
-        )
+        recorded.record_end(end_of(term, "released"), term)
         recorded.record_incident("frozen", term, "this agent stood still")
         history_file.close()
         length = len((tmp_path / FILE).read_text().splitlines())
@@ -296,52 +243,35 @@ async def test_history_and_its_file_are_bounded(
 
 
 @pytest.mark.usefixtures("frozen_clocks")
-async def test_all_recent_leadership_ends_are_published(history_file: LeadershipHistoryFile) -> None:
+async def test_all_recent_leadership_ends_are_published(recorded):
     """Their number does not matter. Of old ends, only the last few are published."""
-    recorded = LeadershipHistory(history_file, "a", "prod")
     for number in range(20):
         recorded.record_start(f"e{number}", 7, "a", 0)
-        recorded.record_end(
-            PublishedLeadershipEndCause(f"e{number}", 7, "frozen", "this node stood still for 12.3 s"), 0
-        )
+        recorded.record_end(end_of(7, "frozen", election=f"e{number}"), 0)
     assert len(recorded.own_ends()) == history.MIN_PUBLISHED_ENDS
     for number in range(20):
         recorded.record_start(f"e{number}", 8, "a", SECOND)
-        recorded.record_end(
-            PublishedLeadershipEndCause(f"e{number}", 8, "frozen", "this node stood still for 12.3 s"),
-            clock.now_ns(),
-        )
+        recorded.record_end(end_of(8, "frozen", election=f"e{number}"), clock.now_ns())
     assert {end.election for end in recorded.own_ends()} == {f"e{number}" for number in range(20)}
 
 
-async def test_published_leadership_ends_fit_registration_size_limit(
-    history_file: LeadershipHistoryFile,
-) -> None:
+async def test_published_leadership_ends_fit_registration_size_limit(recorded):
     """Other nodes ignore a node whose entry is too long, so only the newest ends are published, in full."""
-    recorded = LeadershipHistory(history_file, "a", "prod")
     for term in range(1, 900):
         recorded.record_start("default", term, "a", term)
-        recorded.record_end(
-            PublishedLeadershipEndCause("default", term, "clock-jumped", "the wall clock jumped " * 8),
-            clock.now_ns(),
-        )
+        recorded.record_end(end_of(term, "clock-jumped", "the wall clock jumped " * 8), clock.now_ns())
     published = recorded.own_ends()
     assert [end.term for end in published] == list(range(900 - len(published), 900))
     assert len(encode(replace(ENTRY, ended=published))) < MAX_REGISTRATION_CHARS
     assert len(published) > history.MIN_PUBLISHED_ENDS
 
 
-async def test_only_last_few_old_own_leadership_ends_are_published(
-    history_file: LeadershipHistoryFile, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_only_last_few_old_own_leadership_ends_are_published(recorded, monkeypatch):
     """The registry carries them at every heartbeat, so there are few. They survive encoding unchanged."""
-    recorded = LeadershipHistory(history_file, "a", "prod")
     monkeypatch.setattr(history, "RECENT_END_MS", 0)
     for term in range(1, 10):
         recorded.record_start("default", term, "a", term)
-        recorded.record_end(
-            PublishedLeadershipEndCause("default", term, "released", "the agent stopped"), term
-        )
+        recorded.record_end(end_of(term, "released"), term)
     recorded.record_holder("default", held("b", 20), 0)
     recorded.record_holder("default", held("c", 21), 0)
     published = recorded.own_ends()
@@ -394,6 +324,6 @@ async def test_reason_reported_by_another_node_names_that_node(history_file: Lea
     """Here, "this node" would mean the wrong one."""
     recorded = LeadershipHistory(history_file, "web2", "prod")
     recorded.record_start("default", 5, "web1", 0)
-    end = PublishedLeadershipEndCause("default", 5, "released", "this node's agent is stopping")
+    end = end_of(5, "released", "this node's agent is stopping")
     recorded.record_reported_end("web1", end, SECOND)
     assert recorded.leaderships(SECOND)[0].reason == "web1's agent is stopping"
