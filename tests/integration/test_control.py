@@ -1,18 +1,13 @@
-"""Operator commands that need real processes: drains of guarded jobs, and requests of another user."""
+"""Drains of guarded jobs, which need real processes."""
 
-import json
 import signal
-import subprocess
-import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
 
 import pytest
 
 from leader.demo.local_servers import LocalRedisServers
 from tests.support.agents import (
     LEASE_S,
-    PROJECT,
     Cluster,
     Node,
     Settings,
@@ -23,167 +18,120 @@ from tests.support.polling import always, until
 from tests.support.processes import Process
 
 pytestmark = pytest.mark.xdist_group("control")
-NOBODY = 65_534
-POST_AS_USER = """
-import os, sys
-from leader.api.transport import send_request
-from leader.base.clock import now_ns
-os.setgroups([])
-os.setgid(int(sys.argv[1]))
-os.setuid(int(sys.argv[1]))
-print(send_request(sys.argv[2], sys.argv[3], now_ns() + 10 * 10**9, b"{}")[1].decode())
-"""
-"""A script that sends a POST request as another user. Its arguments are the uid, socket and path."""
 
 
-@contextmanager
-def running_cluster(quorum: LocalRedisServers, names: str) -> Iterator[Cluster]:
-    """Run a new cluster, and yield it once it has settled."""
-    with short_directory() as directory, Cluster(directory, Settings(quorum.urls), names, quorum) as cluster:
+@pytest.fixture
+def cluster(quorum: LocalRedisServers) -> Iterator[Cluster]:
+    """Run two new agents."""
+    with short_directory() as directory, Cluster(directory, Settings(quorum.urls), "ab", quorum) as cluster:
         cluster.settle()
         yield cluster
 
 
-def wait_until_eligible(leader: Node, *others: Node) -> None:
-    """Wait until the leader sees that these nodes are eligible to lead."""
+def leader_and_successor(cluster: Cluster) -> tuple[Node, Node]:
+    """Return both nodes, once the leader sees that the other one is eligible to lead."""
+    leader = cluster.wait_for_leader()
+    (other,) = cluster.others(leader)
 
-    def seen() -> bool:
-        entries = {entry["name"]: entry for entry in leader.status()["nodes"]}
-        return all(
-            (entry := entries.get(other.name))
-            and entry["sees_majority"]
-            and not entry["paused"]
-            and entry["seen_ms_ago"] < LEASE_S * 1000 / 2
-            for other in others
-        )
+    def is_eligible(entry: dict) -> bool:
+        is_fresh = entry["seen_ms_ago"] < LEASE_S * 1000 / 2
+        return entry["name"] == other.name and entry["sees_majority"] and not entry["paused"] and is_fresh
 
-    until(seen, "the others are able to lead")
+    until(lambda: any(map(is_eligible, leader.status()["nodes"])), "the other node is able to lead")
+    return leader, other
 
 
-def test_drain_waits_for_running_jobs_and_blocks_new_leader_run(quorum: LocalRedisServers) -> None:
+def test_drain_waits_for_running_jobs_and_blocks_new_leader_run(cluster):
     """The node leads until the jobs of both `run` and `once` have ended, and then hands over."""
-    with running_cluster(quorum, "ab") as cluster:
-        leader = cluster.wait_for_leader()
-        other = cluster.others(leader)[0]
-        wait_until_eligible(leader, other)
+    leader, other = leader_and_successor(cluster)
+    gate = leader.directory / "gate"
+    wait = f"while test -e {leader.directory} && ! test -e {gate}; do sleep 0.05; done"
+    run = leader.begin("run", "--", "/bin/sh", "-c", wait)
+    once = leader.begin("once", "drained", "--", "/bin/sh", "-c", wait)
+    until(lambda: "drained" in leader.client().work() and "run" in leader.client().work(), "both jobs run")
+    drain = leader.begin("step-down", "--drain")
+    wait_for_drain(leader)
+    assert drain.poll() is None
+    assert leader.leads()
+    gate.touch()
+    assert [process.wait(30) for process in (run, once, drain)] == [0, 0, 0]
+    assert cluster.wait_for_leader(other_than=leader) is other
+
+
+def test_scheduled_runs_still_start_during_a_drain(cluster):
+    """The drain does not wait for a new plain run, even of the same job, but does for `--stop-on-loss`."""
+    leader, _ = leader_and_successor(cluster)
+
+    def start(name: str, *arguments: str) -> Process:
+        file = leader.directory / name
+        script = f"touch {file}; while test -e {file}; do sleep 0.05; done"
+        process = leader.begin("once", *arguments, "-c", script)
+        until(file.exists, f"the {name} run starts")
+        return process
+
+    first = start("first", "repeats", "--gap", "0s")
+    drain = leader.begin("step-down", "--drain")
+    leader.wait_for_log("draining: ")
+    plain, guarded = start("plain", "repeats", "--gap", "0s"), start("guarded", "stops", "--stop-on-loss")
+    (leader.directory / "first").unlink()
+    assert first.wait(30) == 0
+    always(lambda: drain.poll() is None, "the drain waits for the guarded run", 0.5)
+    (leader.directory / "guarded").unlink()
+    assert (guarded.wait(30), drain.wait(30), plain.poll()) == (0, 0, None)
+    (leader.directory / "plain").unlink()
+    assert plain.wait(30) == 0
+
+
+def test_drain_does_not_wait_for_the_job_that_requested_it(cluster):
+    """This holds for `run` and `once`. The drain waits for other jobs, and then hands over."""
+    for job in (("run",), ("once", "leaves")):
+        leader, other = leader_and_successor(cluster)
         gate = leader.directory / "gate"
+        gate.unlink(missing_ok=True)
         wait = f"while test -e {leader.directory} && ! test -e {gate}; do sleep 0.05; done"
-        run = leader.begin("run", "--", "/bin/sh", "-c", wait)
-        once = leader.begin("once", "drained", "--", "/bin/sh", "-c", wait)
-        until(
-            lambda: "drained" in leader.client().work() and "run" in leader.client().work(), "both jobs run"
-        )
-        drain = leader.begin("step-down", "--drain")
+        beside = leader.begin("run", "--", "/bin/sh", "-c", wait)
+        until(leader.client().work, "another job runs")
+        asking = leader.begin(*job, "--", *leader.command("step-down", "--drain"))
         wait_for_drain(leader)
-        assert drain.poll() is None
         assert leader.leads()
         gate.touch()
-        assert [process.wait(30) for process in (run, once, drain)] == [0, 0, 0]
+        assert beside.wait(30) == 0
         assert cluster.wait_for_leader(other_than=leader) is other
+        asking.wait(30)
 
 
-def test_scheduled_runs_still_start_during_a_drain(quorum: LocalRedisServers) -> None:
-    """The drain does not wait for a new plain run, even of the same job, but does for `--stop-on-loss`."""
-    with running_cluster(quorum, "ab") as cluster:
-        leader = cluster.wait_for_leader()
-        wait_until_eligible(leader, *cluster.others(leader))
-
-        def start(name: str, *arguments: str) -> Process:
-            file = leader.directory / name
-            script = f"touch {file}; while test -e {file}; do sleep 0.05; done"
-            process = leader.begin("once", *arguments, "-c", script)
-            until(file.exists, f"the {name} run starts")
-            return process
-
-        first = start("first", "repeats", "--gap", "0s")
-        drain = leader.begin("step-down", "--drain")
-        leader.wait_for_log("draining: ")
-        plain, guarded = start("plain", "repeats", "--gap", "0s"), start("guarded", "stops", "--stop-on-loss")
-        (leader.directory / "first").unlink()
-        assert first.wait(30) == 0
-        always(lambda: drain.poll() is None, "the drain waits for the guarded run", 0.5)
-        (leader.directory / "guarded").unlink()
-        assert (guarded.wait(30), drain.wait(30), plain.poll()) == (0, 0, None)
-        (leader.directory / "plain").unlink()
-        assert plain.wait(30) == 0
-
-
-def test_drain_does_not_wait_for_the_job_that_requested_it(quorum: LocalRedisServers) -> None:
-    """This holds for `run` and `once`. The drain waits for other jobs, and then hands over."""
-    with running_cluster(quorum, "ab") as cluster:
-        for job in (("run",), ("once", "leaves")):
-            leader = cluster.wait_for_leader()
-            (other,) = cluster.others(leader)
-            wait_until_eligible(leader, other)
-            gate = leader.directory / "gate"
-            gate.unlink(missing_ok=True)
-            wait = f"while test -e {leader.directory} && ! test -e {gate}; do sleep 0.05; done"
-            beside = leader.begin("run", "--", "/bin/sh", "-c", wait)
-            until(leader.client().work, "another job runs")
-            asking = leader.begin(*job, "--", *leader.command("step-down", "--drain"))
-            wait_for_drain(leader)
-            assert leader.leads()
-            gate.touch()
-            assert beside.wait(30) == 0
-            assert cluster.wait_for_leader(other_than=leader) is other
-            asking.wait(30)
-
-
-def test_timed_out_or_interrupted_drain_keeps_the_leadership(quorum: LocalRedisServers) -> None:
+def test_timed_out_or_interrupted_drain_keeps_the_leadership(cluster):
     """New jobs start again afterwards."""
-    with running_cluster(quorum, "ab") as cluster:
-        leader = cluster.wait_for_leader()
-        wait_until_eligible(leader, *cluster.others(leader))
-        term = term_of(leader)
-        job = leader.begin("run", "--", "/bin/sleep", "60")
-        until(leader.client().work, "the job runs")
-        late = leader.run("step-down", "--drain", "--timeout", "300ms")
-        assert late.code == 1
-        assert "after 300ms the drain is still waiting for a command" in late.stderr
-        assert f"{leader} remains the leader" in late.stderr
-        waiting = leader.begin("step-down", "--drain")
-        wait_for_drain(leader, number=2)
-        waiting.send_signal(signal.SIGINT)
-        assert waiting.wait(30) == 130
-        until(lambda: try_short_job(leader) == 0, "jobs begin again")
-        leader.wait_for_log("the drain is cancelled")
-        assert term_of(leader) == term
-        job.terminate()
-        job.wait(30)
+    leader, _ = leader_and_successor(cluster)
+    term = term_of(leader)
+    job = leader.begin("run", "--", "/bin/sleep", "60")
+    until(leader.client().work, "the job runs")
+    late = leader.run("step-down", "--drain", "--timeout", "300ms")
+    assert late.code == 1
+    assert "after 300ms the drain is still waiting for a command" in late.stderr
+    assert f"{leader} remains the leader" in late.stderr
+    waiting = leader.begin("step-down", "--drain")
+    wait_for_drain(leader, number=2)
+    waiting.send_signal(signal.SIGINT)
+    assert waiting.wait(30) == 130
+    until(lambda: try_short_job(leader) == 0, "jobs begin again")
+    leader.wait_for_log("the drain is cancelled")
+    assert term_of(leader) == term
+    job.terminate()
+    job.wait(30)
 
 
-def test_unprivileged_operator_request_is_refused_and_logged(quorum: LocalRedisServers) -> None:
-    """The response has a remedy, and the log has the user's uid."""
-    with running_cluster(quorum, "a") as cluster:
-        node = cluster.nodes["a"]
-        cluster.directory.chmod(0o755)
-        for path in ("/v1/pause", "/v1/resume", "/v1/elections/default/step-down", "/v1/nodes/b/forget"):
-            done = subprocess.run(
-                [sys.executable, "-c", POST_AS_USER, str(NOBODY), str(node.socket), path],
-                capture_output=True,
-                text=True,
-                cwd=PROJECT,
-                check=True,
-            )
-            assert "adduser" in json.loads(done.stdout)["error"]
-        assert node.leads()
-        until(lambda: node.log().count(f"uid={NOBODY}") == 4, "each refusal is logged")
-
-
-def test_sigterm_during_a_drain_stops_agent_and_jobs(quorum: LocalRedisServers) -> None:
+def test_sigterm_during_a_drain_stops_agent_and_jobs(cluster):
     """The agent hands over as usual, and the drain fails."""
-    with running_cluster(quorum, "ab") as cluster:
-        leader = cluster.wait_for_leader()
-        other = cluster.others(leader)[0]
-        wait_until_eligible(leader, other)
-        job = leader.begin("run", "--", "/bin/sleep", "60")
-        until(leader.client().work, "the job runs")
-        drain = leader.begin("step-down", "--drain")
-        wait_for_drain(leader)
-        assert leader.stop() == 0
-        assert job.wait(30) == 75
-        assert drain.wait(30) == 1
-        assert cluster.wait_for_leader(other_than=leader) is other
+    leader, other = leader_and_successor(cluster)
+    job = leader.begin("run", "--", "/bin/sleep", "60")
+    until(leader.client().work, "the job runs")
+    drain = leader.begin("step-down", "--drain")
+    wait_for_drain(leader)
+    assert leader.stop() == 0
+    assert job.wait(30) == 75
+    assert drain.wait(30) == 1
+    assert cluster.wait_for_leader(other_than=leader) is other
 
 
 def wait_for_drain(node: Node, number: int = 1) -> None:

@@ -73,30 +73,17 @@ def cluster(proxied_cluster: Cluster, proxies: ProxyGroup) -> Cluster:
     return proxied_cluster
 
 
-@pytest.mark.parametrize("inject", PERSISTENT_FAULTS.values(), ids=PERSISTENT_FAULTS.keys())
-def test_network_fault_at_a_minority_keeps_the_leadership(
-    cluster: Cluster, proxies: ProxyGroup, inject: FaultInjector
-) -> None:
-    """One server does not vote for a whole lease, and the leader and term stay without a gap."""
-    leader = cluster.settle()
-    term = term_of(leader)
-    with LeaderMonitor(cluster.nodes.values()) as watch:
-        inject(proxies, (0,))
-        until(lambda: next(iter(leader.problems().values())), "the server's problem is reported")
-        always(leader.leads, f"{leader} leads", LEASE_S)
-    assert watch.leaders() == [leader.name]
-    assert term_of(leader) == term
-
-
-@pytest.mark.parametrize("inject", TRANSIENT_FAULTS.values(), ids=TRANSIENT_FAULTS.keys())
-def test_transient_network_fault_at_all_servers_keeps_the_leadership(
-    cluster: Cluster, proxies: ProxyGroup, inject: FaultInjector
-) -> None:
+@pytest.mark.parametrize("name", PERSISTENT_FAULTS | TRANSIENT_FAULTS)
+def test_lasting_fault_at_one_server_or_transient_fault_at_all_keeps_the_leadership(cluster, proxies, name):
     """Closed or hung connections are reopened in time, and slow replies are awaited."""
     leader = cluster.settle()
     term = term_of(leader)
     with LeaderMonitor(cluster.nodes.values()) as watch:
-        inject(proxies, (0, 1, 2))
+        if name in PERSISTENT_FAULTS:
+            PERSISTENT_FAULTS[name](proxies, (0,))
+            until(lambda: next(iter(leader.problems().values())), "the server's problem is reported")
+        else:
+            TRANSIENT_FAULTS[name](proxies, (0, 1, 2))
         always(leader.leads, f"{leader} leads", LEASE_S)
     assert watch.leaders() == [leader.name]
     assert term_of(leader) == term

@@ -40,23 +40,34 @@ async def refusal_problem(client: LeaseTestClient) -> RedisProblem:
     return refused.value.problem
 
 
-async def test_writable_replica_does_not_vote(program: str) -> None:
-    """It accepts writes, so the script checks the server's role."""
-    with servers(program) as quorum:
-        admin(quorum, "REPLICAOF", "127.0.0.1", "1")
-        admin(quorum, "CONFIG", "SET", "replica-read-only", "no")
-        async with lease_client(quorum.urls[0]) as client:
-            assert (await refusal_problem(client)).kind is RedisProblemKind.REPLICA
+@pytest.fixture
+def quorum(program):
+    """Run one server."""
+    with servers(program) as one:
+        yield one
+
+
+@pytest.fixture
+async def client(quorum):
+    """Provide a client of that server, which connects at its first request."""
+    async with lease_client(quorum.urls[0]) as one:
+        yield one
+
+
+def agent_client(quorum, rights):
+    """Create the user `agent` with these ACL rules, and return the context of a client that logs in as it."""
+    admin(quorum, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *rights)
+    return lease_client(quorum.urls[0], credentials=AGENT)
+
+
+@pytest.mark.parametrize("setting", ["replica-read-only", "replica-serve-stale-data"])
+async def test_replica_does_not_vote(quorum, client, setting):
+    """A writable replica is found by the script. Without stale data, MASTERDOWN comes before the script."""
+    admin(quorum, "CONFIG", "SET", setting, "no")
+    admin(quorum, "REPLICAOF", "127.0.0.1", "1")
+    assert (await refusal_problem(client)).kind is RedisProblemKind.REPLICA
+    if setting == "replica-read-only":
         assert admin(quorum, "DBSIZE") == 0
-
-
-async def test_masterdown_error_is_reported_as_replica(program: str) -> None:
-    """MASTERDOWN comes before the script runs."""
-    with servers(program) as quorum:
-        admin(quorum, "CONFIG", "SET", "replica-serve-stale-data", "no")
-        admin(quorum, "REPLICAOF", "127.0.0.1", "1")
-        async with lease_client(quorum.urls[0]) as client:
-            assert (await refusal_problem(client)).kind is RedisProblemKind.REPLICA
 
 
 async def test_redis_cluster_node_does_not_vote(program: str) -> None:
@@ -95,17 +106,15 @@ async def test_out_of_memory_is_reported(program: str) -> None:
         assert admin(quorum, "DBSIZE") == 0
 
 
-async def test_failed_snapshot_is_reported(program: str) -> None:
+async def test_failed_snapshot_is_reported(client, quorum):
     """The data directory is gone, so the server refuses writes."""
-    with servers(program) as quorum:
-        admin(quorum, "CONFIG", "SET", "save", "3600 1")
-        shutil.rmtree(Path(quorum.urls[0].removeprefix("unix://")).with_suffix(""))
-        admin(quorum, "SET", "dirty", "1")
-        with contextlib.suppress(redis.ResponseError):
-            admin(quorum, "BGSAVE")
-        await eventually(lambda: "bgsave_status:err" in str(quorum.execute(0, "INFO", "persistence")))
-        async with lease_client(quorum.urls[0]) as client:
-            assert (await refusal_problem(client)).kind is RedisProblemKind.CANNOT_SAVE
+    admin(quorum, "CONFIG", "SET", "save", "3600 1")
+    shutil.rmtree(Path(quorum.urls[0].removeprefix("unix://")).with_suffix(""))
+    admin(quorum, "SET", "dirty", "1")
+    with contextlib.suppress(redis.ResponseError):
+        admin(quorum, "BGSAVE")
+    await eventually(lambda: "bgsave_status:err" in str(quorum.execute(0, "INFO", "persistence")))
+    assert (await refusal_problem(client)).kind is RedisProblemKind.CANNOT_SAVE
 
 
 async def test_too_few_replicas_is_reported(program: str) -> None:
@@ -133,115 +142,96 @@ async def test_busy_script_is_reported_until_it_is_killed(program: str) -> None:
             assert (await client.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
 
 
-async def test_max_clients_is_reported(program: str) -> None:
+async def test_max_clients_is_reported(quorum, client):
     """The server's error is read although it disconnects immediately."""
-    with servers(program) as quorum:
-        async with (
-            lease_client(quorum.urls[0], name="first") as first,
-            lease_client(quorum.urls[0]) as client,
-        ):
-            await first.send()
-            admin(quorum, "CONFIG", "SET", "maxclients", "1")
-            assert (await refusal_problem(client)).kind is RedisProblemKind.TOO_MANY_CLIENTS
+    async with lease_client(quorum.urls[0], name="first") as first:
+        await first.send()
+        admin(quorum, "CONFIG", "SET", "maxclients", "1")
+        assert (await refusal_problem(client)).kind is RedisProblemKind.TOO_MANY_CLIENTS
 
 
-async def test_invalid_database_number_is_reported(program: str) -> None:
+async def test_invalid_database_number_is_reported(quorum):
     """The number comes from the URL."""
-    with servers(program) as quorum:
-        async with lease_client(f"{quorum.urls[0]}?db=99") as client:
-            assert (await refusal_problem(client)).kind is RedisProblemKind.DATABASE
+    async with lease_client(f"{quorum.urls[0]}?db=99") as client:
+        assert (await refusal_problem(client)).kind is RedisProblemKind.DATABASE
 
 
-async def test_each_password_error_is_reported(program: str) -> None:
+async def test_each_password_error_is_reported(quorum):
     """The password is unneeded, missing or wrong. The correct one, given in the URL, works."""
-    with servers(program) as quorum:
-        url = quorum.urls[0]
-        async with lease_client(url, credentials=RedisCredentials(password=PASSWORD)) as client:
-            assert (await refusal_problem(client)).kind is RedisProblemKind.NO_PASSWORD_SET
-        admin(quorum, "CONFIG", "SET", "requirepass", PASSWORD)
-        async with lease_client(url) as client:
-            assert (await refusal_problem(client)).kind is RedisProblemKind.NOT_AUTHENTICATED
-        async with lease_client(url, credentials=RedisCredentials(password="wrong")) as client:
-            problem = await refusal_problem(client)
-            assert problem.kind is RedisProblemKind.WRONG_PASSWORD
-            assert "wrong" not in problem.message
-        async with lease_client(url.replace("unix://", f"unix://:{PASSWORD}@")) as client:
-            assert (await client.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
+    url = quorum.urls[0]
+    async with lease_client(url, credentials=RedisCredentials(password=PASSWORD)) as client:
+        assert (await refusal_problem(client)).kind is RedisProblemKind.NO_PASSWORD_SET
+    admin(quorum, "CONFIG", "SET", "requirepass", PASSWORD)
+    async with lease_client(url) as client:
+        assert (await refusal_problem(client)).kind is RedisProblemKind.NOT_AUTHENTICATED
+    async with lease_client(url, credentials=RedisCredentials(password="wrong")) as client:
+        problem = await refusal_problem(client)
+        assert problem.kind is RedisProblemKind.WRONG_PASSWORD
+        assert "wrong" not in problem.message
+    async with lease_client(url.replace("unix://", f"unix://:{PASSWORD}@")) as client:
+        assert (await client.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
 
 
 @pytest.mark.parametrize("right", ["+evalsha", "+script|load", "+hmget", "+hset", "+info", "+time"])
-async def test_missing_permission_is_reported_with_the_acl_rule_to_grant(program: str, right: str) -> None:
+async def test_missing_permission_is_reported_with_the_acl_rule_to_grant(quorum, right):
     """Running the suggested command fixes the problem."""
-    rights = [rule for rule in ACL.split() if rule != right]
-    with servers(program) as quorum:
-        admin(quorum, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *rights)
-        async with lease_client(quorum.urls[0], credentials=AGENT) as client:
-            message = (await refusal_problem(client)).message
-            assert message.endswith(f"ACL SETUSER agent {right}")
-            admin(quorum, *message.partition("there: ")[2].split())
-            await client.send(client.call(ObserveLease()), registration="me")
+    async with agent_client(quorum, [rule for rule in ACL.split() if rule != right]) as client:
+        message = (await refusal_problem(client)).message
+        assert message.endswith(f"ACL SETUSER agent {right}")
+        admin(quorum, *message.partition("there: ")[2].split())
+        await client.send(client.call(ObserveLease()), registration="me")
 
 
-async def test_server_votes_without_permission_to_read_the_registry(program: str) -> None:
+async def test_server_votes_without_permission_to_read_the_registry(quorum):
     """The error suggests the missing ACL rule."""
-    rights = [rule for rule in ACL.split() if rule != "+hgetall"]
-    with servers(program) as quorum:
-        admin(quorum, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *rights)
-        async with lease_client(quorum.urls[0], credentials=AGENT) as client:
-            with pytest.raises(RedisRefusalError, match="does not let user agent run HGETALL") as refused:
-                await client.registry()
-            await client.send(registration="me")
-            admin(quorum, *str(refused.value).partition("there: ")[2].split())
-            assert [entry.node for entry in await client.registry()] == ["n1"]
+    async with agent_client(quorum, [rule for rule in ACL.split() if rule != "+hgetall"]) as client:
+        with pytest.raises(RedisRefusalError, match="does not let user agent run HGETALL") as refused:
+            await client.registry()
+        await client.send(registration="me")
+        admin(quorum, *str(refused.value).partition("there: ")[2].split())
+        assert [entry.node for entry in await client.registry()] == ["n1"]
 
 
-async def test_missing_key_permission_is_reported(program: str) -> None:
+async def test_missing_key_permission_is_reported(quorum):
     """The suggested pattern covers all of the cluster's keys."""
-    with servers(program) as quorum:
-        admin(quorum, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *ACL.split(), "resetkeys")
-        async with lease_client(quorum.urls[0], credentials=AGENT) as client:
-            assert (await refusal_problem(client)).message.endswith("ACL SETUSER agent ~leader:test:*")
+    async with agent_client(quorum, [*ACL.split(), "resetkeys"]) as client:
+        assert (await refusal_problem(client)).message.endswith("ACL SETUSER agent ~leader:test:*")
 
 
 @pytest.mark.parametrize("without", ["resetchannels", "-publish"])
-async def test_server_votes_without_permission_to_publish(program: str, without: str) -> None:
+async def test_server_votes_without_permission_to_publish(quorum, without):
     """A lost notification only causes a delay."""
-    with servers(program) as quorum:
-        admin(quorum, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *ACL.split(), without)
-        async with lease_client(quorum.urls[0], credentials=AGENT) as client:
-            seen = await client.ask(ObserveLease())
-            answer = await client.ask(TakeLease(seen.record.version, holder(5), CONFIGURATION.lease_ms))
-            assert answer.verdict is LeaseVerdict.GRANTED
+    async with agent_client(quorum, [*ACL.split(), without]) as client:
+        seen = await client.ask(ObserveLease())
+        answer = await client.ask(TakeLease(seen.record.version, holder(5), CONFIGURATION.lease_ms))
+        assert answer.verdict is LeaseVerdict.GRANTED
 
 
 @pytest.mark.parametrize(
     ("without", "rule"), [("resetchannels", "&leader:test:*"), ("-subscribe", "+subscribe")]
 )
-async def test_server_votes_without_permission_to_subscribe(program: str, without: str, rule: str) -> None:
+async def test_server_votes_without_permission_to_subscribe(quorum, without, rule):
     """The subscription is retried until the permission is granted."""
-    with servers(program) as quorum:
-        admin(quorum, "ACL", "SETUSER", "agent", "on", f">{PASSWORD}", *ACL.split(), without)
-        async with lease_client(quorum.urls[0], credentials=AGENT) as client:
-            listening = asyncio.create_task(subscribe_to_cluster(client.instance, lambda _notice: None))
-            await eventually(lambda: b"agent" in quorum.execute(0, "ACL", "LOG"))
-            assert (await client.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
-            admin(quorum, "ACL", "SETUSER", "agent", rule)
-            await eventually(lambda: b"leader:test:0" in quorum.execute(0, "PUBSUB", "CHANNELS"))
-            await end(listening)
+    async with agent_client(quorum, [*ACL.split(), without]) as client:
+        listening = asyncio.create_task(subscribe_to_cluster(client.instance, lambda _notice: None))
+        await eventually(lambda: b"agent" in quorum.execute(0, "ACL", "LOG"))
+        assert (await client.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
+        admin(quorum, "ACL", "SETUSER", "agent", rule)
+        await eventually(lambda: b"leader:test:0" in quorum.execute(0, "PUBSUB", "CHANNELS"))
+        listening.cancel()
+        await asyncio.wait([listening])
 
 
-async def test_killed_server_votes_again_after_restart(program: str) -> None:
+async def test_killed_server_votes_again_after_restart(client, quorum):
     """While it is down, the connection is first lost and then refused."""
-    with servers(program) as quorum:
-        async with lease_client(quorum.urls[0]) as client:
-            await client.send()
-            quorum.kill(0)
-            with pytest.raises(RedisNoReplyError):
-                await client.send()
-            with pytest.raises(RedisNoReplyError, match="nothing is listening on the socket"):
-                await client.send()
-            quorum.restart(0, keep_data=False)
-            assert (await client.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
+    await client.send()
+    quorum.kill(0)
+    with pytest.raises(RedisNoReplyError):
+        await client.send()
+    with pytest.raises(RedisNoReplyError, match="nothing is listening on the socket"):
+        await client.send()
+    quorum.restart(0, keep_data=False)
+    assert (await client.ask(ObserveLease())).verdict is LeaseVerdict.OBSERVED
 
 
 def run_endless_script(url: str) -> None:
@@ -257,10 +247,3 @@ def free_port_below(limit: int) -> int:
             free_port(port=port + 10_000)
             return free_port(port=port)
     raise AssertionError("no free port")
-
-
-async def end(task: "asyncio.Task[None]") -> None:
-    """Cancel the task and wait for it."""
-    task.cancel()
-    with contextlib.suppress(asyncio.CancelledError):
-        await task

@@ -79,23 +79,28 @@ def ensure_leading(machine: Machine) -> Machine:
     return machine
 
 
-def test_leader_feeds_the_watchdog_and_disarms_it_on_handover(servers: LocalRedisServers) -> None:
-    """The timeout is 3 s for a lease of 4 s. The magic close is written only at the end."""
+@pytest.fixture
+def machine(servers: LocalRedisServers) -> Iterator[Machine]:
+    """Provide one machine, whose agent is not started yet."""
     with machines(servers) as made:
-        machine = ensure_leading(made["a"])
-        device, node = machine.device, machine.node
-        always(node.leads, "the node leads", LEASE_S)
-        assert device.timeout_s == TIMEOUT_S
-        assert b"V" not in device.written.rstrip(b"V")
-        assert len(device.gaps_ns) >= 2
-        assert max(device.gaps_ns) < TIMEOUT_S * NS_PER_S
-        answer = node.leadership()
-        assert answer is not None
-        assert answer.remaining_ms <= TIMEOUT_S * 1000 - LEASE_S * 100
-        node.wait_for_log(f"the watchdog {device.path} (Stand-in) is armed")
-        node.run("pause")
-        until(lambda: device.is_stopped, "the watchdog is disarmed")
-        assert device.reset_at is None
+        yield made["a"]
+
+
+def test_leader_feeds_the_watchdog_and_disarms_it_on_handover(machine):
+    """The timeout is 3 s for a lease of 4 s. The magic close is written only at the end."""
+    node, device = ensure_leading(machine).node, machine.device
+    always(node.leads, "the node leads", LEASE_S)
+    assert device.timeout_s == TIMEOUT_S
+    assert b"V" not in device.written.rstrip(b"V")
+    assert len(device.gaps_ns) >= 2
+    assert max(device.gaps_ns) < TIMEOUT_S * NS_PER_S
+    answer = node.leadership()
+    assert answer is not None
+    assert answer.remaining_ms <= TIMEOUT_S * 1000 - LEASE_S * 100
+    node.wait_for_log(f"the watchdog {device.path} (Stand-in) is armed")
+    node.run("pause")
+    until(lambda: device.is_stopped, "the watchdog is disarmed")
+    assert device.reset_at is None
 
 
 def test_frozen_leader_is_reset_before_another_node_leads(
@@ -173,74 +178,62 @@ def test_reload_keeps_the_watchdog_armed_unless_it_is_turned_off(
         assert device.reset_at is None
 
 
-def test_nowayout_watchdog_is_fed_until_the_agent_exits(
-    servers: LocalRedisServers,
-) -> None:
+def test_nowayout_watchdog_is_fed_until_the_agent_exits(machine):
     """It is also fed while the node does not lead. At exit, the log warns of the reset."""
-    with machines(servers) as made:
-        machine = made["a"]
-        machine.device.say("nowayout")
-        node, device = ensure_leading(machine).node, machine.device
-        node.run("pause")
-        until(lambda: "cannot be stopped (nowayout): it is kept alive" in node.log(), "the warning is logged")
-        count = len(device.written)
-        until(lambda: len(device.written) > count + 2, "the watchdog is fed")
-        assert max(device.gaps_ns) < TIMEOUT_S * NS_PER_S
-        assert node.stop() == 0
-        node.wait_for_log(f"keeps running, and resets this machine within {TIMEOUT_S} s")
-        until(lambda: device.reset_at, "the watchdog resets the machine")
-        assert b"V" not in device.written
+    machine.device.say("nowayout")
+    node, device = ensure_leading(machine).node, machine.device
+    node.run("pause")
+    until(lambda: "cannot be stopped (nowayout): it is kept alive" in node.log(), "the warning is logged")
+    count = len(device.written)
+    until(lambda: len(device.written) > count + 2, "the watchdog is fed")
+    assert max(device.gaps_ns) < TIMEOUT_S * NS_PER_S
+    assert node.stop() == 0
+    node.wait_for_log(f"keeps running, and resets this machine within {TIMEOUT_S} s")
+    until(lambda: device.reset_at, "the watchdog resets the machine")
+    assert b"V" not in device.written
 
 
-def test_nowayout_watchdog_is_fed_after_a_quorum_change(servers: LocalRedisServers) -> None:
+def test_nowayout_watchdog_is_fed_after_a_quorum_change(machine):
     """The leadership is handed over, and the new process keeps the device alive."""
-    with machines(servers) as made:
-        machine = made["a"]
-        machine.device.say("nowayout")
-        node = ensure_leading(machine).node
-        machine.device.spare()
-        old = node.settings
-        node.configure(Settings(old.urls, f"{LEASE_S + 1}s", more=old.more, generation=2, previous=old))
-        node.signal(signal.SIGHUP)
-        until(lambda: node.log().count("agent starts") == 2, "the agent has reloaded")
-        told = "cannot be stopped (nowayout): it is kept alive"
-        until(lambda: told in node.log().rpartition("agent starts")[2], "the warning is logged")
+    machine.device.say("nowayout")
+    node = ensure_leading(machine).node
+    machine.device.spare()
+    old = node.settings
+    node.configure(Settings(old.urls, f"{LEASE_S + 1}s", more=old.more, generation=2, previous=old))
+    node.signal(signal.SIGHUP)
+    until(lambda: node.log().count("agent starts") == 2, "the agent has reloaded")
+    told = "cannot be stopped (nowayout): it is kept alive"
+    until(lambda: told in node.log().rpartition("agent starts")[2], "the warning is logged")
 
 
-def test_missing_watchdog_prevents_leading_only_if_required(
-    servers: LocalRedisServers,
-) -> None:
+def test_missing_watchdog_prevents_leading_only_if_required(machine):
     """The node says why, and leads once the device exists. In automatic mode it leads without one."""
-    with machines(servers) as made:
-        machine, node = made["a"], made["a"].node
-        absent = machine.device.path.with_name("absent")
-        machine.configure(device=str(absent))
-        node.start()
-        why = f"the watchdog {absent} cannot be opened: it is not there"
-        until(lambda: node.reason() == f"unfit: {why}", "the status shows the reason")
-        assert why in node.run("status").output
-        assert "this node fails its health check: the watchdog" in node.run("health").output
-        assert node.run("doctor", "--config", str(node.config)).output.count(why) >= 1
-        machine.device.path.with_name("absent").symlink_to(machine.device.path)
-        ensure_leading(machine)
-        until(lambda: node.run("health").code == 0, "the node is healthy")
-        assert node.stop() == 0
-        absent.unlink()
-        machine.configure("automatic", device=str(absent))
-        ensure_leading(machine)
-        node.wait_for_log(f"{why}; this node leads without a watchdog")
+    node = machine.node
+    absent = machine.device.path.with_name("absent")
+    machine.configure(device=str(absent))
+    node.start()
+    why = f"the watchdog {absent} cannot be opened: it is not there"
+    until(lambda: node.reason() == f"unfit: {why}", "the status shows the reason")
+    assert why in node.run("status").output
+    assert "this node fails its health check: the watchdog" in node.run("health").output
+    assert node.run("doctor", "--config", str(node.config)).output.count(why) >= 1
+    machine.device.path.with_name("absent").symlink_to(machine.device.path)
+    ensure_leading(machine)
+    until(lambda: node.run("health").code == 0, "the node is healthy")
+    assert node.stop() == 0
+    absent.unlink()
+    machine.configure("automatic", device=str(absent))
+    ensure_leading(machine)
+    node.wait_for_log(f"{why}; this node leads without a watchdog")
 
 
-def test_failing_watchdog_is_detected_before_claiming_the_lease(
-    servers: LocalRedisServers,
-) -> None:
+def test_failing_watchdog_is_detected_before_claiming_the_lease(machine):
     """The device is armed and fed first, and /dev/full refuses the write."""
-    with machines(servers) as made:
-        machine, node = made["a"], made["a"].node
-        machine.configure(device="/dev/full")
-        node.start()
-        until(
-            lambda: "the watchdog /dev/full cannot be kept alive" in node.reason(),
-            "the status shows the reason",
-        )
-        assert "info    this node leads" not in node.log()
+    node = machine.node
+    machine.configure(device="/dev/full")
+    node.start()
+    until(
+        lambda: "the watchdog /dev/full cannot be kept alive" in node.reason(),
+        "the status shows the reason",
+    )
+    assert "info    this node leads" not in node.log()
