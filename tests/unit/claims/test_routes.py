@@ -11,28 +11,27 @@ from leader.claims.tick_claim import JobClaimDecision
 from leader.model.runs import RunState
 from leader.server.limits import HttpServerLimits
 from tests.support.polling import eventually
-from tests.unit.api.fakes import FakeSource, serving
+from tests.unit.api.fakes import serving
 from tests.unit.api.talking import json_exchange, json_request
 
 NONCE = "f" * 32
 
 
 @pytest.fixture
-def source() -> FakeSource:
-    """Return a fake agent that decides claims immediately."""
-    made = FakeSource()
-    made.decides.set()
-    return made
+async def source(path):
+    """Serve a fake agent that decides claims immediately."""
+    async with serving(path) as made:
+        made.decides.set()
+        yield made
 
 
-async def test_granted_claim_returns_term_tick_node_and_cluster(path: Path, source: FakeSource) -> None:
+async def test_granted_claim_returns_term_tick_node_and_cluster(source, path):
     """Omitted parameters get their defaults."""
-    async with serving(path, source):
-        status, said = await json_request(
-            path,
-            "/v1/jobs/report/claim",
-            {"nonce": NONCE, "tick_ms": 1_790_000_000_999, "called_at_ns": now_ns() - 250_000_000},
-        )
+    status, said = await json_request(
+        path,
+        "/v1/jobs/report/claim",
+        {"nonce": NONCE, "tick_ms": 1_790_000_000_999, "called_at_ns": now_ns() - 250_000_000},
+    )
     assert status == 200
     assert said["claim"] == "yours"
     assert (said["term"], said["tick"]) == (4610, "2026-09-21T14:13:20Z")
@@ -44,14 +43,11 @@ async def test_granted_claim_returns_term_tick_node_and_cluster(path: Path, sour
     assert request.has_catch_up  # an older guard does not say, so its call may be cron's
 
 
-async def test_late_claim_needs_a_late_nonce_and_gets_the_checked_term(
-    path: Path, source: FakeSource
-) -> None:
+async def test_late_claim_needs_a_late_nonce_and_gets_the_checked_term(source, path):
     """The caller can neither shorten the gap, ask for a rerun, nor bypass the check on another route."""
     late = {"nonce": f"leader.late-60-{NONCE}", "gap_ms": 1, "rerun_interrupted": True}
     requests = ("late", late), ("late", {"nonce": NONCE}), ("late", {}), ("claim", late)
-    async with serving(path, source):
-        statuses = [(await json_request(path, f"/v1/jobs/report/{to}", body))[0] for to, body in requests]
+    statuses = [(await json_request(path, f"/v1/jobs/report/{to}", body))[0] for to, body in requests]
     assert statuses == [200, 400, 400, 400]
     (request,) = source.wishes
     assert (request.checked_term, request.gap_ms, request.reruns_interrupted) == (source.term, 45_000, False)
@@ -67,33 +63,26 @@ async def test_late_claim_needs_a_late_nonce_and_gets_the_checked_term(
         (None, 503, "undecided"),
     ],
 )
-async def test_each_claim_decision_has_distinct_response(
-    path: Path, source: FakeSource, decision: JobClaimDecision | None, status: int, claim: str
-) -> None:
+async def test_each_claim_decision_has_distinct_response(source, path, decision, status, claim):
     """Scripts can tell them apart."""
     source.decision = decision
-    async with serving(path, source):
-        answered, said = await json_request(path, "/v1/jobs/report/claim", {"nonce": NONCE})
+    answered, said = await json_request(path, "/v1/jobs/report/claim", {"nonce": NONCE})
     assert (answered, said["claim"]) == (status, claim)
     assert ("error" in said) == (status == 503)
 
 
 @pytest.mark.parametrize(("wait_ms", "waited"), [(1500, "1s500ms"), (1999, "2s"), (40, "40ms")])
-async def test_missed_claim_error_states_rounded_wait_time(
-    path: Path, source: FakeSource, wait_ms: int, waited: str
-) -> None:
+async def test_missed_claim_error_states_rounded_wait_time(source, path, wait_ms, waited):
     """The command spends a few milliseconds of the wait time before it sends the claim."""
     source.decision = JobClaimDecision.MISSED
-    async with serving(path, source):
-        _, said = await json_request(path, "/v1/jobs/report/claim", {"nonce": NONCE, "wait_ms": wait_ms})
+    _, said = await json_request(path, "/v1/jobs/report/claim", {"nonce": NONCE, "wait_ms": wait_ms})
     assert str(said["error"]) == f"no node has started this job within {waited}: nobody leads default"
 
 
-async def test_missed_claim_without_wait_time_suggests_wait_or_gap(path: Path, source: FakeSource) -> None:
+async def test_missed_claim_without_wait_time_suggests_wait_or_gap(source, path):
     """A short --gap leaves no time to wait."""
     source.decision = JobClaimDecision.MISSED
-    async with serving(path, source):
-        _, said = await json_request(path, "/v1/jobs/report/claim", {"nonce": NONCE, "gap_ms": 10_000})
+    _, said = await json_request(path, "/v1/jobs/report/claim", {"nonce": NONCE, "gap_ms": 10_000})
     assert "; give it time with --wait, or with a --gap of more than 15s" in str(said["error"])
 
 
@@ -124,14 +113,14 @@ async def test_claims_over_waiting_limit_get_503(path: Path) -> None:
         assert (await json_request(path, "/v1/jobs/report/claim", {}))[0] == 200
 
 
-async def test_connection_is_reusable_after_claim(path: Path, source: FakeSource) -> None:
+@pytest.mark.usefixtures("source")
+async def test_connection_is_reusable_after_claim(path):
     """Keep-alive works as for every other response."""
-    async with serving(path, source):
-        reader, writer = await asyncio.open_unix_connection(path)
-        for _ in range(3):
-            status, _said = await json_exchange(reader, writer, "/v1/jobs/report/claim", {"nonce": NONCE})
-            assert status == 200
-        writer.close()
+    reader, writer = await asyncio.open_unix_connection(path)
+    for _ in range(3):
+        status, _said = await json_exchange(reader, writer, "/v1/jobs/report/claim", {"nonce": NONCE})
+        assert status == 200
+    writer.close()
 
 
 @pytest.mark.parametrize(
@@ -152,90 +141,74 @@ async def test_connection_is_reusable_after_claim(path: Path, source: FakeSource
         ("report/end", {"nonce": NONCE, "code": 256}, "code"),
     ],
 )
-async def test_invalid_job_request_body_gets_400(
-    path: Path, source: FakeSource, target: str, body: object, told: str
-) -> None:
+async def test_invalid_job_request_body_gets_400(source, path, target, body, told):
     """The request does not reach the agent."""
-    async with serving(path, source):
-        status, said = await json_request(path, f"/v1/jobs/{target}", body)
+    status, said = await json_request(path, f"/v1/jobs/{target}", body)
     assert status == 400
     assert told in said["error"]
     assert not source.wishes
     assert not source.ended
 
 
-async def test_claim_for_unknown_election_gets_404_with_existing_elections(
-    path: Path, source: FakeSource
-) -> None:
+@pytest.mark.usefixtures("source")
+async def test_claim_for_unknown_election_gets_404_with_existing_elections(path):
     """A leadership query gets the same response."""
-    async with serving(path, source):
-        status, said = await json_request(path, "/v1/jobs/report/claim", {"election": "nope"})
+    status, said = await json_request(path, "/v1/jobs/report/claim", {"election": "nope"})
     assert (status, said["elections"]) == (404, ["default", "reports"])
 
 
-async def test_unauthorized_job_request_gets_403_with_remedy(path: Path, source: FakeSource) -> None:
+async def test_unauthorized_job_request_gets_403_with_remedy(source, path):
     """Reading is still allowed."""
     source.forbidden = "adduser www-data leader"
-    async with serving(path, source):
-        for what in ("claim", "run", "end"):
-            assert await json_request(path, f"/v1/jobs/report/{what}") == (
-                403,
-                {"error": "adduser www-data leader"},
-            )
-        assert (await json_request(path, "/v1/jobs", method="GET"))[0] == 200
+    for what in ("claim", "run", "end"):
+        assert await json_request(path, f"/v1/jobs/report/{what}") == (
+            403,
+            {"error": "adduser www-data leader"},
+        )
+    assert (await json_request(path, "/v1/jobs", method="GET"))[0] == 200
 
 
-async def test_claim_with_get_method_gets_405(path: Path, source: FakeSource) -> None:
+@pytest.mark.usefixtures("source")
+async def test_claim_with_get_method_gets_405(path):
     """A crawler or link preview must not start anything."""
-    async with serving(path, source):
-        status, said = await json_request(path, "/v1/jobs/report/claim", method="GET")
+    status, said = await json_request(path, "/v1/jobs/report/claim", method="GET")
     assert status == 405
     assert "use POST" in said["error"]
 
 
-async def test_run_is_tracked_while_its_stream_is_open(path: Path, source: FakeSource) -> None:
+async def test_run_is_tracked_while_its_stream_is_open(source, path):
     """The agent knows the run and its age."""
-    async with serving(path, source):
-        reader, writer = await asyncio.open_unix_connection(path)
-        body = json.dumps({"nonce": NONCE, "term": 7, "called_at_ns": now_ns() - 12_000_000}).encode()
-        head = f"POST /v1/jobs/report/run HTTP/1.0\r\nContent-Length: {len(body)}\r\n\r\n"
-        writer.write(head.encode() + body)
-        assert (await reader.readline()).split()[1] == b"200"
-        (run,) = source.connected
-        assert (run.job, run.nonce, run.term) == ("report", NONCE, 7)
-        assert 12 <= run.age_ms < 30_000
-        writer.close()
-        await eventually(lambda: not source.connected)
+    reader, writer = await asyncio.open_unix_connection(path)
+    body = json.dumps({"nonce": NONCE, "term": 7, "called_at_ns": now_ns() - 12_000_000}).encode()
+    head = f"POST /v1/jobs/report/run HTTP/1.0\r\nContent-Length: {len(body)}\r\n\r\n"
+    writer.write(head.encode() + body)
+    assert (await reader.readline()).split()[1] == b"200"
+    (run,) = source.connected
+    assert (run.job, run.nonce, run.term) == ("report", NONCE, 7)
+    assert 12 <= run.age_ms < 30_000
+    writer.close()
+    await eventually(lambda: not source.connected)
 
 
 @pytest.mark.parametrize("writes", [True, False])
-async def test_run_end_response_says_whether_majority_recorded_it(
-    path: Path, source: FakeSource, *, writes: bool
-) -> None:
+async def test_run_end_response_says_whether_majority_recorded_it(source, path, writes):
     """It is 200 once written, or 202 after a timeout while the agent keeps retrying."""
     source.writes = writes
-    async with serving(path, source):
-        said = await json_request(path, "/v1/jobs/report/end", {"nonce": NONCE, "state": "failed", "code": 3})
+    said = await json_request(path, "/v1/jobs/report/end", {"nonce": NONCE, "state": "failed", "code": 3})
     assert said == ((200, {"recorded": True}) if writes else (202, {"recorded": False}))
     assert (source.ended[0].state, source.ended[0].code) == (RunState.FAILED, 3)
 
 
 @pytest.mark.parametrize(("is_resuming", "wait_ms"), [(True, 2000), (False, 0)])
-async def test_claim_without_wait_time_waits_only_while_agent_resumes(
-    path: Path, source: FakeSource, wait_ms: int, *, is_resuming: bool
-) -> None:
+async def test_claim_without_wait_time_waits_only_while_agent_resumes(source, path, wait_ms, is_resuming):
     """The wait is a fifth of the lease."""
     if is_resuming:
         source.resumed.clear()
-    async with serving(path, source):
-        await json_request(path, "/v1/jobs/report/claim", {"wait_ms": 0})
+    await json_request(path, "/v1/jobs/report/claim", {"wait_ms": 0})
     assert [request.wait_ms for request in source.wishes] == [wait_ms]
 
 
-async def test_run_end_passes_decoded_output_to_job_history(path: Path, source: FakeSource) -> None:
+async def test_run_end_passes_decoded_output_to_job_history(source, path):
     """The output is sent in base64."""
-    async with serving(path, source):
-        await json_request(
-            path, "/v1/jobs/report/end", {"nonce": NONCE, "state": "failed", "output": "b29wcw=="}
-        )
+    await json_request(path, "/v1/jobs/report/end", {"nonce": NONCE, "state": "failed", "output": "b29wcw=="})
     assert source.outputs == [(b"oops", False)]

@@ -26,9 +26,14 @@ def call_time_ms(cache: RunCache, nonce: str = "x") -> int:
     return known.since // NS_PER_MS
 
 
-def test_run_call_time_comes_from_each_servers_first_reply() -> None:
+@pytest.fixture
+def cache():
+    """Return an empty cache."""
+    return RunCache()
+
+
+def test_run_call_time_comes_from_each_servers_first_reply(cache):
     """If a server's clock is changed afterwards, the different age that it reports is ignored."""
-    cache = RunCache()
     for name in "123":
         cache.on_reply(name, [run(age_ms=10)], 100 * NS_PER_MS)
     for name in "12":
@@ -36,17 +41,15 @@ def test_run_call_time_comes_from_each_servers_first_reply() -> None:
     assert call_time_ms(cache) == 90
 
 
-def test_run_call_time_uses_median_of_server_reports() -> None:
+def test_run_call_time_uses_median_of_server_reports(cache):
     """The run predates the agent, and one wrong clock out of three does not change its time."""
-    cache = RunCache()
     for name, age_ms in (("1", 0), ("2", HOUR_MS), ("3", HOUR_MS + 5)):
         cache.on_reply(name, [run(age_ms=age_ms)], 2 * HOUR_MS * NS_PER_MS)
     assert call_time_ms(cache) == HOUR_MS
 
 
-def test_run_call_time_prefers_reply_to_notification() -> None:
+def test_run_call_time_prefers_reply_to_notification(cache):
     """A notification may have been delayed."""
-    cache = RunCache()
     cache.on_published(run(), 90 * NS_PER_MS)
     assert call_time_ms(cache) == 90
     cache.on_reply("1", [run(age_ms=80)], 100 * NS_PER_MS)
@@ -54,26 +57,23 @@ def test_run_call_time_prefers_reply_to_notification() -> None:
     assert call_time_ms(cache) == 20
 
 
-def test_run_call_time_is_never_after_its_first_notification() -> None:
+def test_run_call_time_is_never_after_its_first_notification(cache):
     """The only server's clock is set back before the first request."""
-    cache = RunCache()
     cache.on_published(run(), 90 * NS_PER_MS)
     cache.on_reply("1", [run(age_ms=-40_000)], 50_000 * NS_PER_MS)
     assert call_time_ms(cache) == 90
 
 
-def test_own_run_call_time_ignores_server_reports() -> None:
+def test_own_run_call_time_ignores_server_reports(cache):
     """A node knows the time of its own call."""
-    cache = RunCache()
     cache.on_reply("1", [run(age_ms=HOUR_MS)], 2 * HOUR_MS * NS_PER_MS)
     cache.add_own(run(), 5 * NS_PER_MS)
     cache.on_reply("2", [run(age_ms=HOUR_MS)], 3 * HOUR_MS * NS_PER_MS)
     assert call_time_ms(cache) == 5
 
 
-def test_cached_run_state_never_regresses() -> None:
+def test_cached_run_state_never_regresses(cache):
     """The order in which servers reply does not matter."""
-    cache = RunCache()
     for state in (RunState.RUNNING, RunState.FAILED, RunState.RUNNING, RunState.INTERRUPTED):
         cache.on_reply("1", [run(state=state)], 0)
     assert [known.run.state for known in cache.all()] == [RunState.FAILED]
@@ -86,9 +86,8 @@ def run_called_at(
     return replace(run(nonce, state, age_ms=tick_ms, job=job), tick_ms=tick_ms, node=node)
 
 
-def test_node_rewrites_only_its_own_starts_of_newest_tick() -> None:
+def test_node_rewrites_only_its_own_starts_of_newest_tick(cache):
     """Older, missed and other nodes' runs are not rewritten. A claim that lost its tick hides no start."""
-    cache = RunCache()
     runs = [
         run_called_at(HOUR_MS, "new"),
         run_called_at(HOUR_MS + 200, "gave-way", "b", state=RunState.TAKEN),
@@ -100,9 +99,8 @@ def test_node_rewrites_only_its_own_starts_of_newest_tick() -> None:
     assert [known.run.nonce for known in cache.runs_to_rewrite("b", ())] == ["gave-way", "theirs"]
 
 
-def test_node_rewrites_run_end_if_server_still_shows_it_running() -> None:
+def test_node_rewrites_run_end_if_server_still_shows_it_running(cache):
     """The server rolled back to older data. A claim that this agent never started is not written anywhere."""
-    cache = RunCache()
     cache.on_reply("1", [run_called_at(HOUR_MS, "claim", state=RunState.RUNNING), run_called_at(0, "old")], 0)
     assert cache.runs_to_rewrite("a", ()) == []
     older = run_called_at(0, "old", state=RunState.RUNNING)
@@ -110,9 +108,8 @@ def test_node_rewrites_run_end_if_server_still_shows_it_running() -> None:
 
 
 @pytest.mark.parametrize("later_state", [RunState.DONE, RunState.MISSED])
-def test_run_evicted_by_later_runs_is_not_rewritten(later_state: RunState) -> None:
+def test_run_evicted_by_later_runs_is_not_rewritten(cache, later_state):
     """The server would drop it at once, and the agent would repeat the write at every refresh."""
-    cache = RunCache()
     runs = [
         replace(run(str(n), later_state if n else RunState.DONE), tick_ms=n * 1000)
         for n in range(MAX_STORED_RUNS + 1)
@@ -124,27 +121,24 @@ def test_run_evicted_by_later_runs_is_not_rewritten(later_state: RunState) -> No
 
 
 @pytest.mark.parametrize(("own_tick_ms", "own_since_ms"), [(1000, 3000), (3000, 1000)])
-def test_one_wrong_clock_does_not_prevent_run_rewrite(own_tick_ms: int, own_since_ms: int) -> None:
+def test_one_wrong_clock_does_not_prevent_run_rewrite(cache, own_tick_ms, own_since_ms):
     """The stored runs look later by either the callers' clocks or the servers' clocks."""
-    cache = RunCache()
     stored = [replace(run(str(n), RunState.DONE), tick_ms=2000) for n in range(MAX_STORED_RUNS)]
     cache.on_reply("1", stored, 2000 * NS_PER_MS)
     cache.add_own(replace(run("own", RunState.DONE), tick_ms=own_tick_ms), own_since_ms * NS_PER_MS)
     assert [known.run.nonce for known in cache.runs_to_rewrite("a", stored)] == ["own"]
 
 
-def test_missed_run_is_dropped_when_no_server_stores_it() -> None:
+def test_missed_run_is_dropped_when_no_server_stores_it(cache):
     """The tick was started after all."""
-    cache = RunCache()
     cache.on_reply("1", [run("m", RunState.MISSED), run("n", RunState.MISSED), run("x")], 0)
     cache.forget_missed((), "another job")
     cache.forget_missed({"n"}, "j")
     assert {known.run.nonce for known in cache.all()} == {"n", "x"}
 
 
-def test_run_call_time_is_never_after_its_first_reply() -> None:
+def test_run_call_time_is_never_after_its_first_reply(cache):
     """A server whose clock was set back dates the run in the future, and it would seem to run until then."""
-    cache = RunCache()
     cache.on_reply("1", [run("x", RunState.RUNNING, age_ms=-HOUR_MS)], 5)
     assert [known.since for known in cache.all()] == [5]
     assert cache.orphaned_runs("a", (), 5) == []
@@ -152,9 +146,8 @@ def test_run_call_time_is_never_after_its_first_reply() -> None:
     assert cache.orphaned_runs("a", {"x"}, 6) == cache.orphaned_runs("b", (), 6) == []
 
 
-def test_run_cache_size_is_bounded() -> None:
+def test_run_cache_size_is_bounded(cache):
     """The runs and the jobs with the oldest calls are evicted."""
-    cache = RunCache()
     cache.on_reply("1", [run(str(n), age_ms=n) for n in range(MAX_CACHED_RUNS + 5)], 0)
     assert {known.run.nonce for known in cache.all()} == {str(n) for n in range(MAX_CACHED_RUNS)}
     cache.on_reply("1", [run("x", age_ms=100 + n, job=f"j{n}") for n in range(MAX_JOBS + 5)], 0)
@@ -162,17 +155,15 @@ def test_run_cache_size_is_bounded() -> None:
     assert cache.runs_of("j", "default")
 
 
-def test_job_is_dropped_with_its_last_cached_run() -> None:
+def test_job_is_dropped_with_its_last_cached_run(cache):
     """It then takes no space that another job needs."""
-    cache = RunCache()
     cache.on_reply("1", [run("m", RunState.MISSED, job="once-missed")], 0)
     cache.forget_missed(())
     assert cache.jobs() == []
 
 
-def test_job_is_found_running_again_after_an_idle_time():
+def test_job_is_found_running_again_after_an_idle_time(cache):
     """The index of active jobs drops a job when its run ends, but not when another node is asked for."""
-    cache = RunCache()
     for nonce in ("first", "second"):
         record = RunRecord("job", nonce, RunState.RUNNING, "a", "default", 1, 0)
         cache.on_published(record, 0)
@@ -182,9 +173,8 @@ def test_job_is_found_running_again_after_an_idle_time():
         assert cache.running("a") == []
 
 
-def test_missed_runs_and_starts_do_not_evict_each_other():
+def test_missed_runs_and_starts_do_not_evict_each_other(cache):
     """A job's missed run must show up in the status however often it has run before."""
-    cache = RunCache()
     for state in (RunState.DONE, RunState.MISSED):
         cache.on_reply("1", [run(f"{state}-{n}", state, age_ms=n) for n in range(2 * MAX_CACHED_RUNS)], 0)
     expected = {f"done-{n}" for n in range(MAX_CACHED_RUNS)} | {f"missed-{n}" for n in range(MAX_STORED_RUNS)}

@@ -28,6 +28,20 @@ from tests.unit.claims.claim_driver import (
 )
 
 
+def claiming_leader(**options) -> ClaimDriver:
+    """Return a call on the leader, which has sent its claims to all servers."""
+    driver = ClaimDriver(claim_request(**options), leads=True)
+    driver.confirm()
+    return driver
+
+
+def reading_follower(**options) -> ClaimDriver:
+    """Return a call on a follower, which has asked all servers for the job's runs."""
+    driver = ClaimDriver(claim_request(**options), leads=False)
+    driver.step()
+    return driver
+
+
 def test_leader_claims_tick_on_every_server_and_wins_with_majority() -> None:
     """The claim names the exact holder. It waits for the third reply, which may show a more recent start."""
     driver = ClaimDriver(claim_request(), leads=True)
@@ -55,8 +69,7 @@ def test_tick_claim_does_not_wait_for_unresponsive_server() -> None:
 
 def test_tick_claim_is_refused_if_one_server_has_a_recent_start() -> None:
     """This overrides a majority of grants, because those servers may have lost their data."""
-    driver = ClaimDriver(claim_request(), leads=True)
-    driver.confirm()
+    driver = claiming_leader()
     driver.answer("12", RunOperationVerdict.GRANTED)
     driver.answer("3", RunOperationVerdict.STARTED, other_run())
     assert driver.claimer.decision is JobClaimDecision.TAKEN
@@ -65,8 +78,7 @@ def test_tick_claim_is_refused_if_one_server_has_a_recent_start() -> None:
 
 def test_tick_grants_after_leadership_loss_need_confirmation_by_read() -> None:
     """The last reply arrives too late. The claim still wins if a majority then shows it as stored."""
-    driver = ClaimDriver(claim_request(), leads=True)
-    driver.confirm()
+    driver = claiming_leader()
     driver.answer("1", RunOperationVerdict.GRANTED)
     driver.holder = None
     requests = driver.answer("23", RunOperationVerdict.GRANTED)
@@ -78,8 +90,7 @@ def test_tick_grants_after_leadership_loss_need_confirmation_by_read() -> None:
 
 def test_tick_claim_already_stored_on_majority_wins_without_leadership() -> None:
     """The first reply was lost, and the agent was restarted."""
-    driver = ClaimDriver(claim_request(), leads=False)
-    driver.step()
+    driver = reading_follower()
     driver.answer("12", RunOperationVerdict.SEEN, claim_request().run(RunState.RUNNING, 7))
     assert not driver.is_decided()
     driver.answer("3", RunOperationVerdict.SEEN)
@@ -98,8 +109,7 @@ def test_follower_reads_runs_immediately_and_then_every_heartbeat() -> None:
 @pytest.mark.parametrize("before_ms", [0, 44_999, -44_999])
 def test_waiting_call_ends_when_server_shows_start_within_gap(before_ms: int) -> None:
     """Any state except "missed" counts as a start."""
-    driver = ClaimDriver(claim_request(), leads=False)
-    driver.step()
+    driver = reading_follower()
     driver.answer("12", RunOperationVerdict.SEEN, other_run(RunState.DONE, before_ms=before_ms))
     assert driver.claimer.decision is JobClaimDecision.TAKEN
 
@@ -107,8 +117,7 @@ def test_waiting_call_ends_when_server_shows_start_within_gap(before_ms: int) ->
 def test_run_notification_triggers_immediate_read_but_no_decision() -> None:
     """Only replies decide. A start of another tick triggers no read, however late its notification is."""
     for before_ms, asked, decision in ((0, NAMES, JobClaimDecision.TAKEN), (50_000, (), None)):
-        driver = ClaimDriver(claim_request(), leads=False)
-        driver.step()
+        driver = reading_follower()
         assert driver.answer(NAMES, RunOperationVerdict.SEEN) == []
         assert [request.instance for request in driver.notice(other_run(before_ms=before_ms))] == list(asked)
         assert not driver.is_decided()
@@ -158,8 +167,7 @@ def test_start_too_old_for_run_cache_is_still_checked() -> None:
 def test_tick_decision_ignores_server_clocks(age_ms: int) -> None:
     """All of them may be changed before this agent sees the start, so the two callers' clocks decide."""
     for before_ms, decision in ((2_000, JobClaimDecision.TAKEN), (60_000, JobClaimDecision.YOURS)):
-        driver = ClaimDriver(claim_request(), leads=True)
-        driver.confirm()
+        driver = claiming_leader()
         driver.answer(
             NAMES, RunOperationVerdict.GRANTED, replace(other_run(before_ms=before_ms), age_ms=age_ms)
         )
@@ -177,18 +185,9 @@ def test_start_seen_long_before_the_call_belongs_to_another_tick() -> None:
 
 def test_future_dated_start_first_seen_now_belongs_to_this_tick() -> None:
     """It was called before it was seen, whatever its node's clock shows."""
-    driver = ClaimDriver(claim_request(), leads=False)
-    driver.step()
+    driver = reading_follower()
     driver.answer(NAMES, RunOperationVerdict.SEEN, other_run(before_ms=-3_600_000))
     assert driver.claimer.decision is JobClaimDecision.TAKEN
-
-
-def test_same_job_name_in_another_election_does_not_block_tick_claim() -> None:
-    """It is a different job."""
-    driver = ClaimDriver(claim_request(), leads=True)
-    driver.confirm()
-    driver.answer(NAMES, RunOperationVerdict.GRANTED, replace(other_run(), election="reports"))
-    assert driver.claimer.decision is JobClaimDecision.YOURS
 
 
 @pytest.mark.parametrize(
@@ -197,8 +196,7 @@ def test_same_job_name_in_another_election_does_not_block_tick_claim() -> None:
 )
 def test_gap_is_measured_between_call_times(before_ms: int, decision: JobClaimDecision) -> None:
     """A late claim does not affect the next tick, and still belongs to its own tick."""
-    driver = ClaimDriver(claim_request(), leads=False)
-    driver.step()
+    driver = reading_follower()
     driver.answer(NAMES, RunOperationVerdict.SEEN)
     driver.now += 18_000 * NS_PER_MS
     driver.holder = HOLDER
@@ -220,19 +218,24 @@ def test_retried_call_keeps_its_original_call_time() -> None:
     assert request.operation.run.age_ms == 4_000
 
 
-@pytest.mark.parametrize("run", [other_run(before_ms=45_000), other_run(RunState.MISSED)])
-def test_start_outside_gap_or_missed_run_does_not_block_tick_claim(run: RunRecord) -> None:
-    """The first belongs to another tick, and the second is not a start."""
-    driver = ClaimDriver(claim_request(), leads=True)
-    driver.confirm()
+@pytest.mark.parametrize(
+    "run",
+    [
+        pytest.param(other_run(before_ms=45_000), id="another tick"),
+        pytest.param(other_run(RunState.MISSED), id="no start"),
+        pytest.param(replace(other_run(), election="reports"), id="a job of another election"),
+    ],
+)
+def test_run_that_is_no_start_of_this_tick_does_not_block_its_claim(run: RunRecord) -> None:
+    """The servers return it with their grants."""
+    driver = claiming_leader()
     driver.answer(NAMES, RunOperationVerdict.GRANTED, run)
     assert driver.claimer.decision is JobClaimDecision.YOURS
 
 
 def test_waiting_follower_claims_tick_immediately_on_becoming_leader() -> None:
     """It does not wait for the next heartbeat."""
-    driver = ClaimDriver(claim_request(), leads=False)
-    driver.step()
+    driver = reading_follower()
     driver.answer(NAMES, RunOperationVerdict.SEEN)
     driver.holder = HOLDER
     assert [type(request.operation) for request in driver.step()] == [ConfirmHolder] * 3
@@ -242,8 +245,7 @@ def test_waiting_follower_claims_tick_immediately_on_becoming_leader() -> None:
 
 def test_own_stored_tick_claim_counts_as_grant_after_leadership_resumes() -> None:
     """The agent was killed during its claim, and resumed its leadership while it was reading the runs."""
-    driver = ClaimDriver(claim_request(), leads=False)
-    driver.step()
+    driver = reading_follower()
     driver.holder = HOLDER
     driver.step()
     driver.answer("1", RunOperationVerdict.SEEN, claim_request().run(RunState.RUNNING, HOLDER.term))
@@ -258,8 +260,7 @@ def test_own_stored_tick_claim_counts_as_grant_after_leadership_resumes() -> Non
 def test_tick_claim_of_previous_process_keeps_its_term() -> None:
     """The job and the ledger both get the fencing token of the original claim."""
     for seen, decision in ((NAMES, JobClaimDecision.YOURS), ("1", JobClaimDecision.MISSED)):
-        driver = ClaimDriver(claim_request(wait_ms=0), leads=False)
-        driver.step()
+        driver = reading_follower(wait_ms=0)
         driver.answer(set(NAMES) - set(seen), RunOperationVerdict.SEEN)
         driver.answer(seen, RunOperationVerdict.SEEN, claim_request().run(RunState.RUNNING, 7))
         assert (driver.claimer.decision, driver.claimer.term) == (decision, 7)
@@ -269,8 +270,7 @@ def test_tick_claim_of_previous_process_keeps_its_term() -> None:
 
 def test_wait_timeout_without_any_claim_reports_missed_tick() -> None:
     """The report includes the gap."""
-    driver = ClaimDriver(claim_request(), leads=False)
-    driver.step()
+    driver = reading_follower()
     driver.answer(NAMES, RunOperationVerdict.SEEN)
     driver.pass_ms(3334)
     driver.answer(NAMES, RunOperationVerdict.SEEN)
@@ -292,17 +292,12 @@ def test_leader_with_zero_wait_tries_to_claim_tick_once() -> None:
 
 def test_partially_written_tick_claim_is_reported_as_interrupted() -> None:
     """It blocks other calls, so they must be able to see its state."""
-    driver = ClaimDriver(claim_request(wait_ms=0), leads=True)
-    driver.confirm()
+    driver = claiming_leader(wait_ms=0)
     driver.answer("1", RunOperationVerdict.GRANTED)
-    driver.claimer.on_timeout("2", driver.now)
-    driver.claimer.on_timeout("3", driver.now)
     driver.answering = frozenset("1")
-    driver.step()
+    driver.time_out("23")
     assert driver.claimer.decision is JobClaimDecision.MISSED
-    report = driver.claimer.report(driver.now)
-    assert report is not None
-    assert report.run.state is RunState.INTERRUPTED
+    assert reported_state(driver) is RunState.INTERRUPTED
 
 
 @pytest.mark.parametrize("state", [RunState.DONE, RunState.FAILED, RunState.STOPPED])
@@ -310,8 +305,7 @@ def test_partial_claim_for_finished_tick_is_reported_as_taken(
     state: RunState,
 ) -> None:
     """A server that lost its data grants it. The other run has ended, so the late call needs no alert."""
-    driver = ClaimDriver(claim_request(), leads=True)
-    driver.confirm()
+    driver = claiming_leader()
     driver.answer("1", RunOperationVerdict.GRANTED)
     driver.answer("2", RunOperationVerdict.STARTED, other_run(state))
     assert driver.claimer.decision is JobClaimDecision.TAKEN
@@ -320,8 +314,7 @@ def test_partial_claim_for_finished_tick_is_reported_as_taken(
 
 def test_blocked_tick_claim_is_interrupted_until_rival_has_majority() -> None:
     """Two claims may have blocked each other. The late reply that completes a majority settles it."""
-    driver = ClaimDriver(claim_request(), leads=True)
-    driver.confirm()
+    driver = claiming_leader()
     driver.answer("1", RunOperationVerdict.GRANTED)
     driver.answer("2", RunOperationVerdict.STARTED, other_run())
     assert (driver.claimer.decision, reported_state(driver)) == (JobClaimDecision.TAKEN, RunState.INTERRUPTED)
@@ -329,24 +322,16 @@ def test_blocked_tick_claim_is_interrupted_until_rival_has_majority() -> None:
     assert reported_state(driver) is RunState.TAKEN
 
 
-def test_claim_blocked_by_a_losing_claim_is_reported_as_interrupted() -> None:
-    """Otherwise none of three claims would be reported if the first and last are more than the gap apart."""
-    driver = ClaimDriver(claim_request(), leads=True)
-    driver.confirm()
-    driver.answer("1", RunOperationVerdict.GRANTED)
-    driver.answer("23", RunOperationVerdict.STARTED, other_run(RunState.TAKEN))
-    assert (driver.claimer.decision, reported_state(driver)) == (JobClaimDecision.TAKEN, RunState.INTERRUPTED)
-
-
-def test_tick_claim_blocked_by_interrupted_claim_is_reported_as_interrupted() -> None:
+@pytest.mark.parametrize("state", [RunState.TAKEN, RunState.INTERRUPTED])
+def test_claim_blocked_by_a_losing_or_interrupted_claim_is_reported_as_interrupted(state: RunState) -> None:
     """A majority shows only the rival's report.
 
     Otherwise each of two claims could take the other for a run.
+    And none of three would be reported if the first and last are more than the gap apart.
     """
-    driver = ClaimDriver(claim_request(), leads=True)
-    driver.confirm()
+    driver = claiming_leader()
     driver.answer("1", RunOperationVerdict.GRANTED)
-    driver.answer("23", RunOperationVerdict.STARTED, other_run(RunState.INTERRUPTED))
+    driver.answer("23", RunOperationVerdict.STARTED, other_run(state))
     assert (driver.claimer.decision, reported_state(driver)) == (JobClaimDecision.TAKEN, RunState.INTERRUPTED)
 
 
@@ -361,8 +346,7 @@ def test_timed_out_tick_claim_is_retried_immediately() -> None:
     driver = ClaimDriver(claim_request(), leads=True)
     first = driver.confirm()[0].operation
     driver.pass_ms(LEASE_MS // 10)
-    driver.claimer.on_timeout("1", driver.now)
-    (retry,) = driver.step()
+    (retry,) = driver.time_out("1")
     assert isinstance(first, ClaimScheduledRun)
     assert isinstance(retry.operation, ClaimScheduledRun)
     assert (retry.instance, retry.operation.run.nonce) == ("1", first.run.nonce)
@@ -371,11 +355,9 @@ def test_timed_out_tick_claim_is_retried_immediately() -> None:
 
 def test_server_that_fails_instantly_is_retried_after_a_delay() -> None:
     """A refused connection fails immediately every time, and must not cause a busy loop."""
-    driver = ClaimDriver(claim_request(), leads=False)
-    driver.step()
+    driver = reading_follower()
     driver.answer("12", RunOperationVerdict.SEEN)
-    driver.claimer.on_timeout("3", driver.now)
-    assert driver.step() == []
+    assert driver.time_out("3") == []
     assert driver.claimer.wake_at == LEASE_MS * NS_PER_MS // 30
     assert [request.instance for request in driver.pass_ms(334)] == ["3"]
 
@@ -466,8 +448,7 @@ def test_finished_run_is_not_rerun_after_its_node_has_died(state: RunState) -> N
 
 def test_call_with_reruns_waits_while_other_run_may_be_interrupted() -> None:
     """The call returns when that run has ended."""
-    driver = ClaimDriver(claim_request(reruns=True), leads=False)
-    driver.step()
+    driver = reading_follower(reruns=True)
     driver.answer(NAMES, RunOperationVerdict.SEEN, other_run())
     assert not driver.is_decided()
     driver.notice(other_run(RunState.FAILED))

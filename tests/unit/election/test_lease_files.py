@@ -52,6 +52,14 @@ class LeaseFileHarness:
         return int(self.name_fields()[4]) - (self.began + FIRST_DEADLINE_NS) // 10_000_000 + 1
 
 
+@pytest.fixture
+def harness(tmp_path):
+    """Return a writer that has published the first deadline of term 7."""
+    harness = LeaseFileHarness(tmp_path)
+    harness.publish()
+    return harness
+
+
 def test_lease_file_name_contains_election_term_node_and_deadline(tmp_path: Path) -> None:
     """The directory is world-readable regardless of the umask."""
     before = os.umask(0o077)
@@ -109,20 +117,16 @@ def test_shifted_boot_clock_disables_lease_files(shift: str, *, has_files: bool)
     assert bool(done.stdout.strip()) is has_files
 
 
-def test_slightly_later_deadline_is_not_written(tmp_path: Path) -> None:
+def test_slightly_later_deadline_is_not_written(harness):
     """Each server's vote moves the deadline a little. One update per renewal is enough."""
-    harness = LeaseFileHarness(tmp_path)
-    harness.publish()
     harness.publish(999)
     assert harness.deadline_offset() == 0
     harness.publish(1000)
     assert harness.deadline_offset() == 100
 
 
-def test_earlier_deadline_is_written_immediately(tmp_path: Path) -> None:
+def test_earlier_deadline_is_written_immediately(harness):
     """Two names may turn out to be one server, in which case the published deadline is too late."""
-    harness = LeaseFileHarness(tmp_path)
-    harness.publish()
     harness.publish(-20)
     assert harness.deadline_offset() == -2
 
@@ -135,10 +139,8 @@ def test_lease_file_is_updated_immediately_for_a_new_term(tmp_path: Path) -> Non
     assert harness.name_fields()[1] == "8"
 
 
-def test_lease_file_is_removed_when_withdrawn_or_no_longer_leading(tmp_path: Path) -> None:
+def test_lease_file_is_removed_when_withdrawn_or_no_longer_leading(harness):
     """Other elections keep their files, and the file can be published again."""
-    harness = LeaseFileHarness(tmp_path)
-    harness.publish()
     harness.publish(election="reports")
     harness.leases.withdraw("default")
     harness.leases.withdraw("default")
@@ -150,10 +152,8 @@ def test_lease_file_is_removed_when_withdrawn_or_no_longer_leading(tmp_path: Pat
     assert harness.name_fields()
 
 
-def test_stale_lease_files_are_removed_at_startup(tmp_path: Path) -> None:
+def test_stale_lease_files_are_removed_at_startup(harness, tmp_path):
     """This includes emptied files and those of elections that are no longer configured."""
-    harness = LeaseFileHarness(tmp_path)
-    harness.publish()
     (harness.directory / "gone:7").write_text("\n")
     (harness.directory / "reports:7").touch()
     restarted = LeaseFileHarness(tmp_path)
@@ -162,10 +162,8 @@ def test_stale_lease_files_are_removed_at_startup(tmp_path: Path) -> None:
     assert restarted.name_fields()
 
 
-def test_agents_sharing_a_directory_keep_separate_lease_files(tmp_path: Path) -> None:
+def test_agents_sharing_a_directory_keep_separate_lease_files(harness, tmp_path):
     """Each agent has files next to its own socket, and does not remove the other's."""
-    harness = LeaseFileHarness(tmp_path)
-    harness.publish()
     other = LeaseFileWriter(tmp_path / "b.sock", "web-2", LEASE_NS)
     other.publish({"default": LeaseDeadline(9, harness.began + FIRST_DEADLINE_NS)})
     other.close()
@@ -182,12 +180,8 @@ def test_restricted_socket_disables_lease_files(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("shown", ["0.00 1.00", "99999999.00 1.00", "", "soon"])
-def test_mismatched_proc_uptime_disables_lease_files(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, shown: str
-) -> None:
+def test_mismatched_proc_uptime_disables_lease_files(harness, tmp_path, monkeypatch, shown):
     """A container may have its own uptime, which a shell cannot compare with the deadline."""
-    harness = LeaseFileHarness(tmp_path)
-    harness.publish()
     assert clocks_agree()
     uptime = tmp_path / "uptime"
     uptime.write_text(shown)
@@ -228,12 +222,8 @@ def failing(name: str, when: Callable[[str], bool]) -> Callable[..., object]:
     return fails
 
 
-def test_lease_file_that_cannot_be_removed_is_truncated(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_lease_file_that_cannot_be_removed_is_truncated(harness, monkeypatch):
     """The agent may write to the file but not to its directory."""
-    harness = LeaseFileHarness(tmp_path)
-    harness.publish()
     monkeypatch.setattr(os, "unlink", failing("unlink", lambda path: "default" in path))
     harness.leases.withdraw("default")
     (file,) = harness.directory.iterdir()
@@ -242,12 +232,8 @@ def test_lease_file_that_cannot_be_removed_is_truncated(
     assert harness.name_fields()[1] == "8"
 
 
-def test_withdraw_raises_while_lease_file_can_be_neither_removed_nor_truncated(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_withdraw_raises_while_lease_file_can_be_neither_removed_nor_truncated(harness, monkeypatch):
     """The caller must not continue as if the file were gone."""
-    harness = LeaseFileHarness(tmp_path)
-    harness.publish()
     with monkeypatch.context() as broken:
         for name in ("unlink", "open"):
             broken.setattr(os, name, failing(name, lambda path: "default" in path))
@@ -260,23 +246,15 @@ def test_withdraw_raises_while_lease_file_can_be_neither_removed_nor_truncated(
     assert not harness.name_fields()
 
 
-def test_withdraw_of_missing_lease_file_succeeds_despite_unlink_error(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_withdraw_of_missing_lease_file_succeeds_despite_unlink_error(harness, monkeypatch):
     """If there is nothing to remove, a read-only file system must not block the release."""
-    harness = LeaseFileHarness(tmp_path)
-    harness.publish()
     shutil.rmtree(harness.directory)
     monkeypatch.setattr(os, "unlink", failing("unlink", lambda path: "default" in path))
     harness.leases.withdraw("default")
 
 
-def test_failed_rename_logs_once_and_keeps_previous_deadline(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_failed_rename_logs_once_and_keeps_previous_deadline(harness, monkeypatch, caplog):
     """`is-leader` then takes the slower path. The previous deadline is still valid."""
-    harness = LeaseFileHarness(tmp_path)
-    harness.publish()
     with monkeypatch.context() as broken:
         broken.setattr(os, "rename", failing("rename", lambda _: True))
         harness.publish(2000)
@@ -288,21 +266,15 @@ def test_failed_rename_logs_once_and_keeps_previous_deadline(
     assert "cannot be updated (Read-only file system), so `leader is-leader` takes longer" in message
 
 
-def test_failed_rename_to_earlier_deadline_removes_lease_file(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_failed_rename_to_earlier_deadline_removes_lease_file(harness, monkeypatch):
     """The existing file would promise a deadline that is too late."""
-    harness = LeaseFileHarness(tmp_path)
-    harness.publish()
     monkeypatch.setattr(os, "rename", failing("rename", lambda _: True))
     harness.publish(-20)
     assert not harness.name_fields()
 
 
-def test_deleted_lease_file_is_recreated(tmp_path: Path) -> None:
+def test_deleted_lease_file_is_recreated(harness):
     """Tools that clean up runtime directories may delete it."""
-    harness = LeaseFileHarness(tmp_path)
-    harness.publish()
     for file in harness.directory.iterdir():
         file.unlink()
     harness.publish(2000)
@@ -381,9 +353,7 @@ def test_failure_to_create_lease_directory_is_not_fatal(tmp_path: Path) -> None:
     harness.leases.close()
 
 
-def test_close_removes_lease_files_and_their_directory(tmp_path: Path) -> None:
+def test_close_removes_lease_files_and_their_directory(harness, tmp_path):
     """A clean shutdown leaves nothing behind."""
-    harness = LeaseFileHarness(tmp_path)
-    harness.publish()
     harness.leases.close()
     assert not list(tmp_path.iterdir())

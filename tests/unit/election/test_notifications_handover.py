@@ -6,16 +6,14 @@ from collections.abc import Sequence
 
 import pytest
 
-from leader.base.event_bus import AgentEventBus
 from leader.election.heartbeat import HeartbeatSender
 from leader.election.notifications import MAX_ROUND_TRIP_NS, HandoverAnnouncer
 from leader.election.rules.calls import HandoverAnnouncement, QuorumCompatibilityKey
 from leader.election.rules.events import ElectorEvent, HandoverAnnounced
 from leader.election.wire import decode_announcement
-from leader.election.worker import NodeRegistryReadRotation, RedisElectionWorker, RedisElectionWorkerContext
-from leader.membership.client import NodeRegistryClient
+from leader.election.worker import RedisElectionWorker
 from leader.redis_client.client import RedisServerClient
-from leader.redis_client.problems import RedisErrorContext, RedisNoReplyError, explain_timeout
+from tests.unit.election.test_worker import timeout_error, worker_context
 
 SUCCESSORS = {"default": "b", "reports": "c"}
 ELECTIONS = ("default", "reports")
@@ -38,9 +36,7 @@ class RecordingRedisClient(RedisServerClient):
         await exchange(self)
         if self.is_hung:
             await asyncio.sleep(timeout_ns / 1e9)
-            raise RedisNoReplyError(
-                explain_timeout(RedisErrorContext("x", "127.0.0.1:1", "test"), "answering", timeout_ns)
-            )
+            raise timeout_error(timeout_ns)
 
 
 class AnnouncerHarness:
@@ -51,16 +47,7 @@ class AnnouncerHarness:
         self.subscription_pauses = 0
         self.instances = instances
         workers: dict[str, RedisElectionWorker] = {}
-        context = RedisElectionWorkerContext(
-            feed=lambda _: None,
-            registration=lambda: "",
-            on_reply=lambda _worker: None,
-            on_registry=lambda _name, _found: None,
-            registry=NodeRegistryClient(),
-            rotation=NodeRegistryReadRotation(workers, 1_000_000_000),
-            event_bus=AgentEventBus("a"),
-            lease_ns=1_000_000_000,
-        )
+        context = worker_context([], workers)
         for instance in instances:
             sender = HeartbeatSender(instance, QuorumCompatibilityKey(1, "list", 1000))
             workers[instance.name] = RedisElectionWorker(sender, context)
@@ -86,40 +73,29 @@ async def test_handover_is_announced_on_one_nearby_server() -> None:
     ]
 
 
-@pytest.mark.parametrize("round_trip_ns", [None, MAX_ROUND_TRIP_NS + 1], ids=["never answered", "far away"])
-async def test_handover_is_not_announced_on_slow_or_unmeasured_server(round_trip_ns: int | None) -> None:
+@pytest.mark.parametrize(
+    ("round_trip_ns", "successors"),
+    [(None, SUCCESSORS), (MAX_ROUND_TRIP_NS + 1, SUCCESSORS), (1_000_000, {})],
+    ids=["never answered", "far away", "a node that leads no election stops"],
+)
+async def test_handover_is_not_announced_without_a_nearby_server_or_a_successor(round_trip_ns, successors):
     """The connection stays free for the release, and nothing is waited for."""
     harness = AnnouncerHarness(RecordingRedisClient("x"), round_trip_ns=round_trip_ns)
-    await harness.announcer.announce(SUCCESSORS)
+    await harness.announcer.announce(successors)
     assert harness.instances[0].announcements == []
 
 
-async def test_nothing_is_announced_without_successors() -> None:
-    """This is the case when a node that leads no election stops."""
-    harness = AnnouncerHarness(RecordingRedisClient("x"))
-    await harness.announcer.announce({})
-    assert harness.instances[0].announcements == []
-
-
-async def test_announced_successor_prepares_for_handover() -> None:
-    """Only in the elections that it takes part in and is named for."""
+@pytest.mark.parametrize(
+    ("node", "successors", "fed", "pauses"),
+    [
+        ("b", {"default": "a", "reports": "c", "unknown": "a"}, [("default", HandoverAnnounced())], 0),
+        ("b", SUCCESSORS, [], 1),
+        ("a", SUCCESSORS, [], 0),
+    ],
+    ids=["successor", "uninvolved", "own announcement"],
+)
+async def test_successor_prepares_and_uninvolved_node_pauses_its_subscriptions(node, successors, fed, pauses):
+    """A successor prepares only in the elections that it takes part in and is named for."""
     harness = AnnouncerHarness()
-    harness.announcer.on_announcement(
-        ELECTIONS, HandoverAnnouncement("b", {"default": "a", "reports": "c", "unknown": "a"})
-    )
-    assert harness.fed == [("default", HandoverAnnounced())]
-    assert harness.subscription_pauses == 0
-
-
-async def test_uninvolved_node_pauses_subscriptions_on_handover_announcement() -> None:
-    """Their elections get no event."""
-    harness = AnnouncerHarness()
-    harness.announcer.on_announcement(ELECTIONS, HandoverAnnouncement("b", SUCCESSORS))
-    assert (harness.fed, harness.subscription_pauses) == ([], 1)
-
-
-async def test_announcing_node_keeps_its_subscriptions() -> None:
-    """The node also receives its own announcement."""
-    harness = AnnouncerHarness()
-    harness.announcer.on_announcement(ELECTIONS, HandoverAnnouncement("a", SUCCESSORS))
-    assert (harness.fed, harness.subscription_pauses) == ([], 0)
+    harness.announcer.on_announcement(ELECTIONS, HandoverAnnouncement(node, successors))
+    assert (harness.fed, harness.subscription_pauses) == (fed, pauses)

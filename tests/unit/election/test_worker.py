@@ -147,11 +147,7 @@ async def test_claim_and_release_requests_carry_no_registration() -> None:
 
 async def test_deregistered_node_does_not_register_again() -> None:
     """A heartbeat that is due while the agent waits for another server must not register the node again."""
-    sender, timeout_events, workers = (
-        FakeHeartbeatSender(),
-        list[ElectorEvent](),
-        dict[str, RedisElectionWorker](),
-    )
+    sender, timeout_events, workers = FakeHeartbeatSender(), [], {}
     worker = workers["x"] = RedisElectionWorker(sender, worker_context(timeout_events, workers))
     async with asyncio.TaskGroup() as group:
         running = group.create_task(worker.run())

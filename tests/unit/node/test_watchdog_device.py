@@ -3,13 +3,15 @@
 import errno
 import os
 import struct
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
 from leader.node import watchdog_device
 from leader.node.watchdog_device import WatchdogDevice, WatchdogDeviceError
+
+FIXED_TIMEOUT = 0x8100
+"""The options of a driver whose timeout cannot be set."""
 
 
 class FakeWatchdogDriver:
@@ -85,39 +87,19 @@ def test_watchdog_device_with_nowayout_stays_open(kernel: FakeWatchdogDriver, pa
     assert path.read_bytes() == b"1V"
 
 
-def limit_timeout(kernel: FakeWatchdogDriver) -> None:
-    """Limit the driver's timeout to less than is needed."""
-    kernel.longest_s = 4
-
-
-def make_timeout_fixed(kernel: FakeWatchdogDriver) -> None:
-    """Make the driver's timeout unchangeable."""
-    kernel.options = 0x8100
-
-
-@pytest.mark.parametrize(("fault", "waits_s"), [(limit_timeout, 4), (make_timeout_fixed, 60)])
-def test_watchdog_device_with_different_timeout_is_rejected(
-    kernel: FakeWatchdogDriver, path: Path, fault: Callable[[FakeWatchdogDriver], None], waits_s: int
-) -> None:
-    """The device is stopped again, and the error states both timeouts."""
-    fault(kernel)
+@pytest.mark.parametrize(
+    ("attribute", "value", "error"),
+    [
+        pytest.param("longest_s", 4, "waits 4 s, and 8 s are needed: use another one", id="too short"),
+        pytest.param("options", FIXED_TIMEOUT, "waits 60 s, and 8 s are needed: use another one", id="fixed"),
+        pytest.param("refuses", True, "cannot wait for 8 s, which are needed: use", id="out of range"),
+    ],
+)
+def test_watchdog_device_without_the_needed_timeout_is_rejected(kernel, path, attribute, value, error):
+    """The device is stopped again. The kernel's EINVAL must not be mistaken for another problem."""
+    setattr(kernel, attribute, value)
     device = WatchdogDevice(str(path))
-    with pytest.raises(
-        WatchdogDeviceError,
-        match=f"^the watchdog {path} waits {waits_s} s, and 8 s are needed: use another one",
-    ):
-        device.open(8)
-    assert not device.is_open
-    assert path.read_bytes() == b"V"
-
-
-def test_out_of_range_watchdog_timeout_is_reported_as_such(kernel: FakeWatchdogDriver, path: Path) -> None:
-    """The kernel returns EINVAL, which must not be mistaken for another problem."""
-    kernel.refuses = True
-    device = WatchdogDevice(str(path))
-    with pytest.raises(
-        WatchdogDeviceError, match=f"^the watchdog {path} cannot wait for 8 s, which are needed: use"
-    ):
+    with pytest.raises(WatchdogDeviceError, match=f"^the watchdog {path} {error}"):
         device.open(8)
     assert not device.is_open
     assert path.read_bytes() == b"V"
@@ -127,7 +109,7 @@ def test_watchdog_device_with_matching_fixed_timeout_is_accepted(
     kernel: FakeWatchdogDriver, path: Path
 ) -> None:
     """Some hardware supports only one timeout."""
-    make_timeout_fixed(kernel)
+    kernel.options = FIXED_TIMEOUT
     kernel.timeout_s = 8
     device = WatchdogDevice(str(path))
     device.open(8)

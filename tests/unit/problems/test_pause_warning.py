@@ -59,14 +59,13 @@ async def test_top_warns_before_pausing_the_last_spare_leader(nodes: str, *, war
     agent, state = FakeAgent(), healthy_state(nodes, seen_by="b")
     agent.safeguard_report = report_of(state)
     agent.safeguard_report_if_paused = report_of(assume_paused(state))
-    app = top(agent)
-    async with app.run_test(size=(80, 24)) as pilot:
-        await shows(pilot, app, "default")
+    async with top(agent) as pilot:
+        await shows(pilot, "default")
         await pilot.press("p")
-        await shows(pilot, app, "y: confirm")
-        assert ("Warning: with this pause, spare leader is off" in screen(app)) == warns
+        await shows(pilot, "y: confirm")
+        assert ("Warning: with this pause, spare leader is off" in screen(pilot)) == warns
         await pilot.press("y")
-        await shows(pilot, app, "is paused; u resumes it")
+        await shows(pilot, "is paused; u resumes it")
     assert agent.calls == ["pause"]
 
 

@@ -76,12 +76,11 @@ async def test_top_shows_all_reasons_after_key_g() -> None:
     """The report comes from the agent."""
     agent = FakeAgent()
     agent.safeguard_report = report_of(WEAKENED)
-    app = top(agent)
-    async with app.run_test(size=(80, 24)) as pilot:
-        await eventually(lambda: app.state.safeguards == agent.safeguard_report)
+    async with top(agent) as pilot:
+        await eventually(lambda: pilot.app.state.safeguards == agent.safeguard_report)
         await pilot.press("g")
-        await shows(pilot, app, "SAFEGUARD")
-        await shows(pilot, app, "on_trouble is not set on a, b, c")
+        await shows(pilot, "SAFEGUARD")
+        await shows(pilot, "on_trouble is not set on a, b, c")
 
 
 def test_page_lists_the_safeguards_and_stays_ok() -> None:

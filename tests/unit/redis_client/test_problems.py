@@ -158,53 +158,33 @@ def tls_error(reason: str) -> ssl.SSLError:
     return error
 
 
-@pytest.mark.parametrize(
-    ("subject", "error", "kind"),
-    [
-        (
-            TCP_CONTEXT,
-            ConnectionRefusedError(errno.ECONNREFUSED, "Connection refused"),
-            RedisProblemKind.REFUSED,
-        ),
-        (TCP_CONTEXT, OSError(errno.EHOSTUNREACH, "No route to host"), RedisProblemKind.UNREACHABLE),
-        (TCP_CONTEXT, OSError(errno.ENETUNREACH, "Network is unreachable"), RedisProblemKind.UNREACHABLE),
-        (
-            TCP_CONTEXT,
-            ConnectionResetError(errno.ECONNRESET, "Connection reset by peer"),
-            RedisProblemKind.CONNECTION_LOST,
-        ),
-        (
-            TCP_CONTEXT,
-            socket.gaierror(socket.EAI_NONAME, "Name or service not known"),
-            RedisProblemKind.NAME_NOT_FOUND,
-        ),
-        (TCP_CONTEXT, certificate_error(), RedisProblemKind.CERTIFICATE),
-        (TCP_CONTEXT, tls_error("WRONG_VERSION_NUMBER"), RedisProblemKind.PLAIN_PORT),
-        (TCP_CONTEXT, tls_error("TLSV13_ALERT_CERTIFICATE_REQUIRED"), RedisProblemKind.CERTIFICATE),
-        (TCP_CONTEXT, tls_error("NO_PROTOCOLS_AVAILABLE"), RedisProblemKind.TLS),
-        (TCP_CONTEXT, InvalidResponse("b'H'"), RedisProblemKind.PROTOCOL),
-        (TCP_CONTEXT, exceptions.ConnectionError("closed by the server"), RedisProblemKind.CONNECTION_LOST),
-        (
-            UNIX_CONTEXT,
-            FileNotFoundError(errno.ENOENT, "No such file or directory"),
-            RedisProblemKind.NO_SOCKET,
-        ),
-        (UNIX_CONTEXT, PermissionError(errno.EACCES, "Permission denied"), RedisProblemKind.SOCKET_FORBIDDEN),
-        (
-            UNIX_CONTEXT,
-            ConnectionRefusedError(errno.ECONNREFUSED, "Connection refused"),
-            RedisProblemKind.REFUSED,
-        ),
-    ],
-)
-def test_connection_errors_are_classified_and_explained(
-    subject: RedisErrorContext, error: Exception, kind: RedisProblemKind
-) -> None:
+TCP_ERRORS = {
+    ConnectionRefusedError(errno.ECONNREFUSED, "Connection refused"): RedisProblemKind.REFUSED,
+    OSError(errno.EHOSTUNREACH, "No route to host"): RedisProblemKind.UNREACHABLE,
+    OSError(errno.ENETUNREACH, "Network is unreachable"): RedisProblemKind.UNREACHABLE,
+    ConnectionResetError(errno.ECONNRESET, "Connection reset by peer"): RedisProblemKind.CONNECTION_LOST,
+    socket.gaierror(socket.EAI_NONAME, "Name or service not known"): RedisProblemKind.NAME_NOT_FOUND,
+    certificate_error(): RedisProblemKind.CERTIFICATE,
+    tls_error("WRONG_VERSION_NUMBER"): RedisProblemKind.PLAIN_PORT,
+    tls_error("TLSV13_ALERT_CERTIFICATE_REQUIRED"): RedisProblemKind.CERTIFICATE,
+    tls_error("NO_PROTOCOLS_AVAILABLE"): RedisProblemKind.TLS,
+    InvalidResponse("b'H'"): RedisProblemKind.PROTOCOL,
+    exceptions.ConnectionError("closed by the server"): RedisProblemKind.CONNECTION_LOST,
+}
+UNIX_ERRORS = {
+    FileNotFoundError(errno.ENOENT, "No such file or directory"): RedisProblemKind.NO_SOCKET,
+    PermissionError(errno.EACCES, "Permission denied"): RedisProblemKind.SOCKET_FORBIDDEN,
+    ConnectionRefusedError(errno.ECONNREFUSED, "Connection refused"): RedisProblemKind.REFUSED,
+}
+
+
+@pytest.mark.parametrize(("error", "kind"), (TCP_ERRORS | UNIX_ERRORS).items())
+def test_connection_errors_are_classified_and_explained(error: Exception, kind: RedisProblemKind) -> None:
     """This covers DNS, socket, TLS and protocol errors, also when a connection error wraps them."""
     wrapped = exceptions.ConnectionError("not connected")
     wrapped.__cause__ = error
     for shown in (error, wrapped):
-        problem = explain_failure(subject, shown)
+        problem = explain_failure(TCP_CONTEXT if error in TCP_ERRORS else UNIX_CONTEXT, shown)
         assert problem.kind is kind
         assert is_well_formed_message(problem), problem.message
 

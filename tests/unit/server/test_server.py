@@ -24,6 +24,13 @@ from tests.unit.server.idle_clients import IDLE_MS, NEVER_MS, advance_loop_clock
 CLOSE = "Connection: close\r\n"
 
 
+@asynccontextmanager
+async def sole_client(path: Path, limits: HttpServerLimits | None = None):
+    """Run a server, and yield the reader and writer of a connection to it."""
+    async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path, limits=limits), connected(path) as streams:
+        yield streams
+
+
 async def test_pipelined_requests_are_answered_in_order(path: Path) -> None:
     """Keep-alive is the default in HTTP/1.1."""
     async with serving(path):
@@ -67,7 +74,7 @@ async def test_leader_request_waits_until_restarted_agent_has_resumed(path: Path
 
 async def test_request_sent_byte_by_byte_is_served(path: Path) -> None:
     """A byte stream may be split anywhere."""
-    async with asyncio.timeout(REQUEST_TIMEOUT_S), serving(path), connected(path) as (reader, writer):
+    async with sole_client(path) as (reader, writer):
         for byte in request("/leader", headers=CLOSE):
             writer.write(bytes([byte]))
             await asyncio.sleep(0)
@@ -122,12 +129,7 @@ async def test_malformed_or_unusual_request_gets_status_and_is_closed(
 
 async def test_client_that_keeps_sending_after_error_is_disconnected(path: Path) -> None:
     """Discarded input has a limit too."""
-    limits = HttpServerLimits(discard_bytes=100_000)
-    async with (
-        asyncio.timeout(REQUEST_TIMEOUT_S),
-        serving(path, limits=limits),
-        connected(path) as (_, writer),
-    ):
+    async with sole_client(path, HttpServerLimits(discard_bytes=100_000)) as (_, writer):
         writer.write(b"hello\r\n\r\n")
         with pytest.raises(ConnectionError):
             while True:
@@ -162,23 +164,13 @@ def test_arbitrary_bytes_do_not_break_server(path: Path, sent: list[bytes]) -> N
 
 async def test_idle_connection_is_closed_after_timeout(path: Path) -> None:
     """It must not hold a slot forever."""
-    limits = HttpServerLimits(idle_ms=100)
-    async with (
-        asyncio.timeout(REQUEST_TIMEOUT_S),
-        serving(path, limits=limits),
-        connected(path) as (reader, _),
-    ):
+    async with sole_client(path, HttpServerLimits(idle_ms=100)) as (reader, _):
         assert await reader.read() == b""
 
 
 async def test_slow_sender_is_closed_after_idle_timeout(path: Path) -> None:
     """The timeout runs from the last complete request, not from the last byte."""
-    limits = HttpServerLimits(idle_ms=100)
-    async with (
-        asyncio.timeout(REQUEST_TIMEOUT_S),
-        serving(path, limits=limits),
-        connected(path) as (reader, writer),
-    ):
+    async with sole_client(path, HttpServerLimits(idle_ms=100)) as (reader, writer):
         while not (reader.at_eof() or writer.is_closing()):  # whichever is seen first
             writer.write(b"G")
             with suppress(TimeoutError, ConnectionError):

@@ -130,18 +130,18 @@ class FakeAgent:
         return answer
 
 
-def top(agent: FakeAgent, *, in_ascii: bool = False) -> TopApp:
-    """Create the `top` app with frozen clocks."""
-    return TopApp(agent, lambda: 0, lambda: WALL_MS, in_ascii=in_ascii)
+def top(agent: FakeAgent, size=(80, 24), *, in_ascii: bool = False):
+    """Return a context that runs `top` with frozen clocks on an in-memory terminal, and yields its pilot."""
+    return TopApp(agent, lambda: 0, lambda: WALL_MS, in_ascii=in_ascii).run_test(size=size)
 
 
-def screen(app: TopApp) -> str:
+def screen(pilot: Pilot) -> str:
     """Return the screen's text without trailing spaces."""
-    strips = app.screen._compositor.render_strips()
+    strips = pilot.app.screen._compositor.render_strips()
     return "".join(f"{strip.text.rstrip()}\n" for strip in strips)
 
 
-async def shows(pilot: "Pilot[None]", app: TopApp, *texts: str) -> None:
+async def shows(pilot: Pilot, *texts: str) -> None:
     """Wait until the screen contains all these texts."""
     await pilot.pause()
-    await eventually(lambda: all(text in screen(app) for text in texts))
+    await eventually(lambda: all(text in screen(pilot) for text in texts))

@@ -35,9 +35,9 @@ VIEW = DemoDisplayFrame(
 )
 
 
-def rendered_lines(view: DemoDisplayFrame = VIEW) -> list[str]:
+def rendered_lines(view: DemoDisplayFrame = VIEW, width: int = 1000) -> list[str]:
     """Render a frame and return its lines."""
-    console = Console(width=1000, color_system=None, force_terminal=False)
+    console = Console(width=width, color_system=None, force_terminal=True)
     with console.capture() as capture:
         console.print(render_frame(view))
     return [line.rstrip() for line in capture.get().splitlines()]
@@ -76,20 +76,14 @@ def test_demo_shows_redis_servers_with_state_and_record() -> None:
 def test_demo_fits_80x24_terminal() -> None:
     """With three nodes, the latest events are shown, truncated rather than wrapped."""
     long = replace(VIEW, nodes=[VIEW.nodes[0], *VIEW.nodes], events=["x" * 200] * 19 + ["the end"])
-    console = Console(width=80, force_terminal=True, color_system=None)
-    with console.capture() as capture:
-        console.print(render_frame(long))
-    lines = capture.get().splitlines()
+    lines = rendered_lines(long, 80)
     assert len(lines) <= 24
     assert lines[-1].startswith("the end")
 
 
 def test_demo_event_uses_full_terminal_width() -> None:
     """An event that fits is not truncated."""
-    console = Console(width=120, force_terminal=True, color_system=None)
-    with console.capture() as capture:
-        console.print(render_frame(replace(VIEW, events=["x" * 119])))
-    assert capture.get().splitlines()[-1].rstrip() == "x" * 119
+    assert rendered_lines(replace(VIEW, events=["x" * 119]), 120)[-1] == "x" * 119
 
 
 def test_demo_result_table_marks_failed_checks() -> None:

@@ -234,46 +234,43 @@ async def test_without_utf_8_every_screen_is_in_ascii() -> None:
     """This includes dialogs. Each replacement character keeps the original width."""
     agent = FakeAgent(HEALTHY)
     agent.past = LeadershipHistoryView(PAST, ())
-    app = top(agent, in_ascii=True)
-    async with app.run_test(size=(80, 24)) as pilot:
-        await shows(pilot, app, "#########_", "__.-._", "web-7 leads")
+    async with top(agent, in_ascii=True) as pilot:
+        await shows(pilot, "#########_", "__.-._", "web-7 leads")
         for key in ("1", "d", "n", "question_mark"):
-            assert screen(app).isascii()
+            assert screen(pilot).isascii()
             await pilot.press(key)
             await pilot.pause()
-        await shows(pilot, app, "+ done  x failed")
+        await shows(pilot, "+ done  x failed")
 
 
 async def test_enter_opens_selected_block_and_escape_returns() -> None:
     """The arrow keys select the block. Escape first clears a filter, if there is one."""
-    app = top(FakeAgent(HEALTHY))
-    async with app.run_test(size=(80, 24)) as pilot:
-        await shows(pilot, app, "ELECTIONS")
+    async with top(FakeAgent(HEALTHY)) as pilot:
+        await shows(pilot, "ELECTIONS")
         await pilot.press("down", "down", "enter")
-        await shows(pilot, app, "NODE", "VERSION")
+        await shows(pilot, "NODE", "VERSION")
         await pilot.press("slash", *"web-3", "enter", "escape")
-        await shows(pilot, app, "VERSION", "web-1")
+        await shows(pilot, "VERSION", "web-1")
         await pilot.press("escape")
-        await shows(pilot, app, "ELECTIONS")
+        await shows(pilot, "ELECTIONS")
         await pilot.press("up", "up", "slash", *"bill", "enter")
-        await shows(pilot, app, "LEASE LEFT", "/bill")
+        await shows(pilot, "LEASE LEFT", "/bill")
 
 
 async def test_step_down_needs_no_selection_with_single_election() -> None:
     """With several elections, one must be selected first."""
     agent = FakeAgent(replace(HEALTHY, elections=HEALTHY.elections[2:]))
-    app = top(agent)
-    async with app.run_test(size=(80, 24)) as pilot:
-        await shows(pilot, app, "reports")
+    async with top(agent) as pilot:
+        await shows(pilot, "reports")
         await pilot.press("d")
-        await shows(pilot, app, "hands reports over")
+        await shows(pilot, "hands reports over")
         await pilot.press("y")
-        await shows(pilot, app, "web-3 may lead reports now")
+        await shows(pilot, "web-3 may lead reports now")
         agent.view = HEALTHY
         agent.publish({"event": "gained", "at": "2026-11-25T07:52:10Z"})
-        await shows(pilot, app, "billing-export")
+        await shows(pilot, "billing-export")
         await pilot.press("d")
-        await shows(pilot, app, "choose an election in pane 1 first")
+        await shows(pilot, "choose an election in pane 1 first")
     assert agent.calls == ["step-down reports"]
 
 
@@ -281,12 +278,11 @@ async def test_events_pane_includes_history_from_before_start() -> None:
     """Each event appears once."""
     agent = FakeAgent()
     agent.past = LeadershipHistoryView(PAST, ())
-    app = top(agent)
-    async with app.run_test(size=(100, 24)) as pilot:
-        await shows(pilot, app, "web-7 leads")
+    async with top(agent, (100, 24)) as pilot:
+        await shows(pilot, "web-7 leads")
         await pilot.press("4")
-        await shows(pilot, app, "06:59:49  ended", "the agent stood still for 14 s")
-        assert screen(app).count("06:59:49") == 1
+        await shows(pilot, "06:59:49  ended", "the agent stood still for 14 s")
+        assert screen(pilot).count("06:59:49") == 1
 
 
 def test_paused_or_unhealthy_node_announces_no_takeover() -> None:

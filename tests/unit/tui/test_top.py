@@ -28,7 +28,7 @@ async def test_top_screens_match_snapshot(size: tuple[int, int]) -> None:
     agent = FakeAgent(replace(LEADING, jobs=HEALTHY.jobs))
     agent.past = LeadershipHistoryView(PAST, ())
     agent.job_report = JOBS
-    app, screens = top(agent), []
+    screens = []
     file = SNAPSHOTS / f"top-{size[0]}x{size[1]}.txt"
     rewrites = bool(os.environ.get("LEADER_TEST_REWRITE"))
 
@@ -39,19 +39,19 @@ async def test_top_screens_match_snapshot(size: tuple[int, int]) -> None:
             start = len(screens) * (size[1] + 1)
             expected = "".join(file.read_text().splitlines(keepends=True)[start : start + size[1]])
             with suppress(AssertionError):  # the comparison below shows the difference
-                await eventually(lambda: screen(app) == expected)
-            assert screen(app) == expected
-        screens.append(screen(app))
+                await eventually(lambda: screen(pilot) == expected)
+            assert screen(pilot) == expected
+        screens.append(screen(pilot))
 
-    async with app.run_test(size=size) as pilot:
-        await eventually(lambda: app.state.history == agent.past)
+    async with top(agent, size) as pilot:
+        await eventually(lambda: pilot.app.state.history == agent.past)
         agent.publish(GAINED)
-        await eventually(lambda: app.state.events[0] == GAINED)
+        await eventually(lambda: pilot.app.state.events[0] == GAINED)
         for key in "012345":
             await pilot.press(key)
             await capture()
         await pilot.press("1", "enter")
-        await shows(pilot, app, "this node, web-2, has led it")
+        await shows(pilot, "this node, web-2, has led it")
         await capture()
     text = "\n".join(screens)
     if rewrites:
@@ -63,127 +63,117 @@ async def test_top_refreshes_immediately_on_event(monkeypatch: pytest.MonkeyPatc
     """An event triggers a status request before the next poll is due."""
     monkeypatch.setattr("leader.tui.top.following.REFRESH_S", 3600)
     agent = FakeAgent()
-    app = top(agent)
-    async with app.run_test(size=(80, 24)) as pilot:
-        await shows(pilot, app, "web-1")
+    async with top(agent) as pilot:
+        await shows(pilot, "web-1")
         agent.view = LEADING
         agent.publish(GAINED)
-        await shows(pilot, app, "8.2s")
+        await shows(pilot, "8.2s")
         await pilot.press("4")
-        await shows(pilot, app, "03:04:05", "gained")
+        await shows(pilot, "03:04:05", "gained")
 
 
 async def test_empty_events_pane_points_to_history_command() -> None:
     """No event has arrived since top started."""
-    app = top(FakeAgent())
-    async with app.run_test(size=(80, 24)) as pilot:
-        await shows(pilot, app, "web-1")
+    async with top(FakeAgent()) as pilot:
+        await shows(pilot, "web-1")
         await pilot.press("4")
-        await shows(pilot, app, "none yet", "leader history")
+        await shows(pilot, "none yet", "leader history")
 
 
 async def test_top_election_details_follow_leadership_changes() -> None:
     """They show the current state, not the state when they were opened."""
     agent = FakeAgent()
-    app = top(agent)
-    async with app.run_test(size=(80, 24)) as pilot:
-        await shows(pilot, app, "web-1")
+    async with top(agent) as pilot:
+        await shows(pilot, "web-1")
         await pilot.press("1", "enter")
-        await shows(pilot, app, "this node, web-2, does not lead it")
+        await shows(pilot, "this node, web-2, does not lead it")
         agent.view = LEADING
         agent.publish(GAINED)
-        await shows(pilot, app, "this node, web-2, has led it")
+        await shows(pilot, "this node, web-2, has led it")
 
 
 async def test_filter_hides_non_matching_rows_and_escape_clears_it() -> None:
     """A filter applies while it is typed, and each pane has its own."""
-    app = top(FakeAgent())
-    async with app.run_test(size=(80, 24)) as pilot:
-        await shows(pilot, app, "default", "reports")
+    async with top(FakeAgent()) as pilot:
+        await shows(pilot, "default", "reports")
         await pilot.press("slash", *"rep", "enter")
-        await shows(pilot, app, "/rep")
-        await eventually(lambda: "default " not in screen(app))
+        await shows(pilot, "/rep")
+        await eventually(lambda: "default " not in screen(pilot))
         await pilot.press("escape")
-        await shows(pilot, app, "default ", "reports ")
+        await shows(pilot, "default ", "reports ")
 
 
 async def test_sort_and_reverse_keys_reorder_rows() -> None:
     """The column title shows the direction."""
-    app = top(FakeAgent())
-    async with app.run_test(size=(80, 24)) as pilot:
-        await shows(pilot, app, "default")
+    async with top(FakeAgent()) as pilot:
+        await shows(pilot, "default")
         await pilot.press("2", "s")
-        await shows(pilot, app, "NODE^")
-        assert screen(app).index("web-1 ") < screen(app).index("web-3 ")
+        await shows(pilot, "NODE^")
+        assert screen(pilot).index("web-1 ") < screen(pilot).index("web-3 ")
         await pilot.press("r")
-        await shows(pilot, app, "NODEv")
-        assert screen(app).index("web-3 ") < screen(app).index("web-1 ")
+        await shows(pilot, "NODEv")
+        assert screen(pilot).index("web-3 ") < screen(pilot).index("web-1 ")
 
 
 async def test_step_down_describes_effect_and_needs_confirmation() -> None:
     """Declining does nothing."""
     agent = FakeAgent(LEADING)
-    app = top(agent)
-    async with app.run_test(size=(60, 15)) as pilot:
-        await shows(pilot, app, "8.2s")
+    async with top(agent, (60, 15)) as pilot:
+        await shows(pilot, "8.2s")
         await pilot.press("1", "d")
-        await shows(pilot, app, "hands default over", "y: confirm")
+        await shows(pilot, "hands default over", "y: confirm")
         await pilot.press("n")
-        await shows(pilot, app, "nothing was done")
+        await shows(pilot, "nothing was done")
         assert agent.calls == []
         await pilot.press("d")
-        await shows(pilot, app, "y: confirm")
+        await shows(pilot, "y: confirm")
         await pilot.press("y")
-        await shows(pilot, app, "web-3 may lead default now")
+        await shows(pilot, "web-3 may lead default now")
         assert agent.calls == ["step-down default"]
 
 
 async def test_draw_after_exit_does_not_raise() -> None:
     """The timer and the agent's events briefly outlive the screen."""
-    app = top(FakeAgent(LEADING))
-    async with app.run_test(size=(60, 15)) as pilot:
-        await shows(pilot, app, "8.2s")
-    app.draw()
+    async with top(FakeAgent(LEADING), (60, 15)) as pilot:
+        await shows(pilot, "8.2s")
+    pilot.app.draw()
 
 
 async def test_step_down_on_follower_names_leader_to_run_it_on() -> None:
     """No request is sent."""
     agent = FakeAgent()
-    app = top(agent)
-    async with app.run_test(size=(100, 24)) as pilot:
-        await shows(pilot, app, "default")
+    async with top(agent, (100, 24)) as pilot:
+        await shows(pilot, "default")
         await pilot.press("1", "d")
-        await shows(pilot, app, "web-1 leads it: run `leader step-down default` there")
+        await shows(pilot, "web-1 leads it: run `leader step-down default` there")
         assert agent.calls == []
 
 
 async def test_top_shows_leader_as_unknown_without_majority() -> None:
     """It appears above all panes and in the election's row."""
-    app = top(FakeAgent(NO_MAJORITY))
-    async with app.run_test(size=(160, 24)) as pilot:
-        await shows(pilot, app, "default  unknown")
+    async with top(FakeAgent(NO_MAJORITY), (160, 24)) as pilot:
+        await shows(pilot, "default  unknown")
         await pilot.press("1")
-        await shows(pilot, app, "CRITICAL  no majority", "LEADER")
-        assert "default   unknown" in screen(app)
-        assert "nobody" not in screen(app)
+        await shows(pilot, "CRITICAL  no majority", "LEADER")
+        assert "default   unknown" in screen(pilot)
+        assert "nobody" not in screen(pilot)
 
 
 async def test_denied_job_output_is_requested_once_and_runs_are_still_shown() -> None:
     """The agent logs each denial. A job that disappears leaves the dialog usable."""
     agent = FakeAgent(HEALTHY)
     agent.job_report, agent.refusal = JOBS, "permission denied"
-    app = top(agent)
-    async with app.run_test(size=(80, 24)) as pilot:
-        await shows(pilot, app, "archive")
+    async with top(agent) as pilot:
+        await shows(pilot, "archive")
         await pilot.press("5", "enter")
-        await shows(pilot, app, "STARTED", "permission denied")
+        await shows(pilot, "STARTED", "permission denied")
         job = JOBS.jobs[-1]
         agent.job_report = replace(JOBS, jobs=(replace(job, runs=(replace(job.runs[0], node="web-7"),)),))
-        await shows(pilot, app, "web-7")
+        await shows(pilot, "web-7")
         agent.job_report = replace(JOBS, jobs=())
-        await shows(pilot, app, "no longer exists")
+        await shows(pilot, "no longer exists")
         await pilot.press("x")
-        await shows(pilot, app, "choose a job")
+        await shows(pilot, "choose a job")
     assert agent.calls == ["logs send-mails default"]
 
 
@@ -191,28 +181,26 @@ async def test_job_list_and_details_show_that_the_leader_lacks_a_line() -> None:
     """Only web-2 has the line."""
     agent = FakeAgent(HEALTHY)
     agent.job_report, agent.leaders = replace(JOBS, jobs=JOBS.jobs[:1]), {"default": "web-1"}
-    app = top(agent)
-    async with app.run_test(size=(80, 24)) as pilot:
-        await shows(pilot, app, "archive", "not on leader")
+    async with top(agent) as pilot:
+        await shows(pilot, "archive", "not on leader")
         await pilot.press("5", "enter")
-        await shows(pilot, app, "the leader, web-1, lacks this line")
+        await shows(pilot, "the leader, web-1, lacks this line")
 
 
 async def test_run_key_runs_selected_job_after_confirmation(monkeypatch: pytest.MonkeyPatch) -> None:
     """The job's details show the attempts of its runs, and then the exit code."""
     agent = FakeAgent(HEALTHY)
     agent.job_report, agent.attempts = replace(JOBS, jobs=(replace(JOBS.jobs[-1], runs=(DONE,)),)), {"run": 4}
-    app = top(agent)
-    monkeypatch.setattr(app, "suspend", nullcontext)  # an in-memory terminal cannot be suspended
-    async with app.run_test(size=(80, 24)) as pilot:
-        await shows(pilot, app, "send-mails")
+    async with top(agent) as pilot:
+        monkeypatch.setattr(pilot.app, "suspend", nullcontext)  # an in-memory terminal cannot be suspended
+        await shows(pilot, "send-mails")
         await pilot.press("5", "enter")
-        await shows(pilot, app, "ATTEMPTS")
+        await shows(pilot, "ATTEMPTS")
         await pilot.press("R")
-        await shows(pilot, app, "Run send-mails now")
+        await shows(pilot, "Run send-mails now")
         assert agent.calls == []
         await pilot.press("y")
-        await shows(pilot, app, "ended with exit code 3")
+        await shows(pilot, "ended with exit code 3")
     assert agent.calls == ["run send-mails default"]
 
 
@@ -224,45 +212,43 @@ async def test_job_dialog_shows_the_forecast_of_its_own_election() -> None:
         LateRunForecast("send-mails", "other", 0, "starts"),
         LateRunForecast("send-mails", "default", 0, "waits", "no node leads"),
     )
-    app = top(agent)
-    async with app.run_test(size=(120, 24)) as pilot:
-        await shows(pilot, app, "send-mails")
+    async with top(agent, (120, 24)) as pilot:
+        await shows(pilot, "send-mails")
         await pilot.press("5", "enter")
-        await shows(pilot, app, "it is waiting to start late, because no node leads")
+        await shows(pilot, "it is waiting to start late, because no node leads")
 
 
 async def test_events_pane_lists_job_failures_of_the_overview() -> None:
     """They come from the job history, because the event stream has only this node's events."""
-    app = top(FakeAgent(HEALTHY))
-    async with app.run_test(size=(120, 30)) as pilot:
-        await shows(pilot, app, "job send-mails failed on web-1, exit 75")
+    async with top(FakeAgent(HEALTHY), (120, 30)) as pilot:
+        await shows(pilot, "job send-mails failed on web-1, exit 75")
         await pilot.press("4")
-        await shows(pilot, app, "CAUSE", "job-failing", "job send-mails failed on web-1, exit 75")
+        await shows(pilot, "CAUSE", "job-failing", "job send-mails failed on web-1, exit 75")
 
 
 async def test_top_marks_observer_nodes() -> None:
     """Both the overview and the nodes pane do."""
-    app = top(FakeAgent(replace(HEALTHY, nodes=(*HEALTHY.nodes, node("witness", "observer")))))
-    async with app.run_test(size=(80, 30)) as pilot:
+    async with top(
+        FakeAgent(replace(HEALTHY, nodes=(*HEALTHY.nodes, node("witness", "observer")))), (80, 30)
+    ) as pilot:
         for key, title in (("0", "NODES"), ("2", "REMARK")):
             await pilot.press(key)
-            await shows(pilot, app, title, "witness")
-            assert next(line for line in screen(app).splitlines() if "witness" in line).endswith("observer")
+            await shows(pilot, title, "witness")
+            assert next(line for line in screen(pilot).splitlines() if "witness" in line).endswith("observer")
 
 
 async def test_top_shows_refusal_message_from_agent() -> None:
     """Only the agent knows the reason, such as a missing permission or candidate."""
     agent = FakeAgent(LEADING)
     agent.refusal = "user 1000 may not change anything here"
-    app = top(agent)
-    async with app.run_test(size=(80, 24)) as pilot:
-        await shows(pilot, app, "8.2s")
+    async with top(agent) as pilot:
+        await shows(pilot, "8.2s")
         await pilot.press("1")
         for key in "dpu":
             await pilot.press(key)
-            await shows(pilot, app, "y: confirm")
+            await shows(pilot, "y: confirm")
             await pilot.press("y")
-            await shows(pilot, app, agent.refusal)
+            await shows(pilot, agent.refusal)
             await pilot.press("1")
     assert agent.calls == ["step-down default", "pause", "resume"]
 
@@ -270,71 +256,66 @@ async def test_top_shows_refusal_message_from_agent() -> None:
 async def test_top_dims_last_state_while_agent_is_offline_and_recovers() -> None:
     """Top keeps running."""
     agent = FakeAgent()
-    app = top(agent)
-    async with app.run_test(size=(80, 24)) as pilot:
-        await shows(pilot, app, "default")
+    async with top(agent) as pilot:
+        await shows(pilot, "default")
         agent.go_offline()
-        await shows(pilot, app, OFFLINE_MESSAGE, "default ")
-        assert app.query_one("#overview").dimmed
-        await eventually(lambda: "nobody leads" not in screen(app))
+        await shows(pilot, OFFLINE_MESSAGE, "default ")
+        assert pilot.app.query_one("#overview").dimmed
+        await eventually(lambda: "nobody leads" not in screen(pilot))
         await pilot.press("1")
-        await shows(pilot, app, OFFLINE_MESSAGE, "default ")
-        assert app.query_one("#pane").dimmed
+        await shows(pilot, OFFLINE_MESSAGE, "default ")
+        assert pilot.app.query_one("#pane").dimmed
         agent.view, agent.is_offline = replace(CLUSTER, elections=(replace(DEFAULT, leader="web-9"),)), False
-        await shows(pilot, app, "web-9")
-        await eventually(lambda: OFFLINE_MESSAGE not in screen(app))
+        await shows(pilot, "web-9")
+        await eventually(lambda: OFFLINE_MESSAGE not in screen(pilot))
 
 
 async def test_top_shows_stalled_agent_as_offline() -> None:
     """The event stream stays open."""
     agent = FakeAgent()
-    app = top(agent)
-    async with app.run_test(size=(80, 24)) as pilot:
-        await shows(pilot, app, "default")
+    async with top(agent) as pilot:
+        await shows(pilot, "default")
         agent.is_offline = True
-        await shows(pilot, app, OFFLINE_MESSAGE)
+        await shows(pilot, OFFLINE_MESSAGE)
         agent.is_offline = False
-        await eventually(lambda: OFFLINE_MESSAGE not in screen(app))
+        await eventually(lambda: OFFLINE_MESSAGE not in screen(pilot))
 
 
 async def test_fifty_elections_and_two_hundred_nodes_scroll_in_60x15() -> None:
     """The cursor stays visible, and stays on its row when the terminal is resized."""
-    app = top(FakeAgent(LARGE))
-    async with app.run_test(size=(60, 15)) as pilot:
-        await shows(pilot, app, "election-00")
+    async with top(FakeAgent(LARGE), (60, 15)) as pilot:
+        await shows(pilot, "election-00")
         await pilot.press("1", "end")
-        await shows(pilot, app, "election-49")
+        await shows(pilot, "election-49")
         await pilot.press("tab", "end")
-        await shows(pilot, app, "web-199")
+        await shows(pilot, "web-199")
         await pilot.resize_terminal(160, 50)
-        await shows(pilot, app, "web-199", "web-180", "UTC")
+        await shows(pilot, "web-199", "web-180", "UTC")
 
 
 async def test_top_handles_resize_and_keys_before_first_response() -> None:
     """The agent may be down when top starts."""
     agent = FakeAgent()
     agent.is_offline = True
-    app = top(agent)
-    async with app.run_test(size=(60, 15)) as pilot:
-        await shows(pilot, app, OFFLINE_MESSAGE)
+    async with top(agent, (60, 15)) as pilot:
+        await shows(pilot, OFFLINE_MESSAGE)
         await pilot.resize_terminal(80, 24)
         await pilot.press("down", "enter", "d", "p", "tab")
-        await shows(pilot, app, OFFLINE_MESSAGE)
+        await shows(pilot, OFFLINE_MESSAGE)
         agent.is_offline = False
-        await shows(pilot, app, "web-1")
+        await shows(pilot, "web-1")
 
 
 async def test_help_names_the_keys_and_q_quits() -> None:
     """In the help screen, q closes it; elsewhere, q quits top."""
-    app = top(FakeAgent())
-    async with app.run_test(size=(60, 15)) as pilot:
-        await shows(pilot, app, "default")
+    async with top(FakeAgent(), (60, 15)) as pilot:
+        await shows(pilot, "default")
         await pilot.press("question_mark")
-        await shows(pilot, app, "step down from the election")
+        await shows(pilot, "step down from the election")
         await pilot.press("q")
-        await shows(pilot, app, "default")
+        await shows(pilot, "default")
         await pilot.press("q")
-        await eventually(lambda: not app.is_running)
+        await eventually(lambda: not pilot.app.is_running)
 
 
 def test_loading_all_commands_does_not_import_textual() -> None:
