@@ -33,6 +33,8 @@ START_TIME, READY_TIME = "01:55:05", "01:55:30"
 CRONTAB_AGE_S = 3 * 86_400
 NAMES = ("web1", "web2", "web3")
 MAX_COMMAND_S = 3600
+MAX_DURATION_S = 90 * 86_400
+"""Later, the event loop's float seconds cannot tell nanoseconds apart, and its timers never become due."""
 
 
 class VirtualCluster:
@@ -118,6 +120,7 @@ class VirtualCluster:
         return utc_iso(self.wall_ms())[11:19]
 
     def wait(self, *, minutes: float = 0, seconds: float = 0) -> None:
+        assert self.loop.time() + minutes * 60 + seconds < MAX_DURATION_S
         self._run(asyncio.sleep(minutes * 60 + seconds))
 
     def wait_until(self, time: str) -> None:

@@ -95,6 +95,11 @@ class Cron:
     def is_running(self) -> bool:
         return self.process is not None and self.process.is_running
 
+    def calls(self, program: str) -> bool:
+        """Return whether the running daemon will call a program when it is due."""
+        entries = (entry for _, entries in self._read_table().values() for entry in entries)
+        return not self.process.is_suspended and any(program in entry.command for entry in entries)
+
     def start(self) -> None:
         assert not self.is_running
         self._table = {}
@@ -118,11 +123,11 @@ class Cron:
 
     def _run(self) -> None:
         machine = self._machine
-        self._load()
+        self._table = self._read_table()
         last = self._local_minute()
         while True:
             sleep((-machine.wall_ns() % MINUTE_NS) / 1e9 + WAKE_S + machine.loop.random.uniform(0, 0.1))
-            self._load()
+            self._table = self._read_table()
             now = self._local_minute()
             for entry in self._due_entries(last, now):
                 command = [entry.variables["SHELL"], "-c", entry.command]
@@ -147,10 +152,10 @@ class Cron:
             *(entry for entry, minute in made_up if entry.has_fixed_time and entry.is_due(minute)),
         ]
 
-    def _load(self) -> None:
-        """Read the files whose mtime has changed."""
+    def _read_table(self) -> dict[str, tuple[int, list[Entry]]]:
+        """Return the table after reading the files whose mtime has changed."""
         files = sorted((self._machine.root / "etc/cron.d").iterdir())
-        self._table = {file.name: self._load_file(file) for file in files if FILE_NAME.fullmatch(file.name)}
+        return {file.name: self._load_file(file) for file in files if FILE_NAME.fullmatch(file.name)}
 
     def _load_file(self, file: Path) -> tuple[int, list[Entry]]:
         status = file.stat()
