@@ -60,7 +60,7 @@ debian13-test: $(STAMP) ## the package and the container image on Debian 13; as 
 load-test: $(STAMP) ## the tests that overload the machine or need all of it, one at a time; as root
 	@$(PYTEST) -n 0 --stage load
 
-accident-test: $(STAMP) ## the slow tests in virtual time: every variant of each accident
+accident-test: $(STAMP) ## the slow tests in virtual time: every variant of each accident, long stories, seeds and mutants
 	@$(PYTEST) -n 2 --stage accident
 
 seeds-test: SEEDS = 100

@@ -1,0 +1,194 @@
+"""The product's promise, judged from outside: by the jobs that started, the alerts, and the displays.
+
+1. No guarded run starts twice.
+2. Each due run starts once and succeeds, or an alert names its job. After the repair, jobs start again.
+3. While jobs cannot start, alerts cannot be sent, or no node could take over, the verdict is not OK for
+   longer than the documented delay, and no such job is shown as fine.
+4. Each alarm whose problem has ended gets one recovery. Events have none.
+
+Every exception is a hole in the promise, so it quotes its line of `promises.md`.
+"""
+
+import re
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass
+from enum import StrEnum
+
+from leader.base.clock import MINUTE_MS, SECOND_MS, utc_iso
+from tests.virtual.accidents.notifications import AlarmLog
+from tests.virtual.accidents.workload import CANARY, IS_LEADER_JOB, JOBS, due_times_ms, last_due_ms
+
+MISSED_DELAY_MS = 2 * MINUTE_MS + 30 * SECOND_MS
+"""A run that no node called is missed after two minutes, at the next of four checks per minute."""
+ALERT_DELAY_MS = 4 * MINUTE_MS
+"""An alert waits a minute for others, and is at most three minutes late."""
+NO_SPARE_DELAY_MS = 10 * MINUTE_MS + 30 * SECOND_MS
+
+
+class Rule(StrEnum):
+    """The ways to break the promise."""
+
+    REPEATED = "a guarded run started twice"
+    UNREPORTED = "no alert named a run that was lost, repeated or failed"
+    NOT_RESUMED = "jobs did not start after the repair"
+    OK_WITHOUT_JOBS = "the verdict was OK while jobs could not start"
+    JOB_SHOWN_FINE = "a job that could not start was shown as fine"
+    OK_WITHOUT_ALERTS = "alert delivery was shown as working while an alert was overdue"
+    OK_WITHOUT_SPARE = "the verdict was OK while no node could take over"
+    NO_RECOVERY = "an alarm got no recovery"
+    EXTRA_RECOVERY = "a recovery had no alarm"
+
+
+class Limit(StrEnum):
+    """The exceptions, each with the words of its line in `promises.md`."""
+
+    NOT_CALLED = "A missed run that was not surely due is known only from the nodes' calls"
+    IS_LEADER_NOT_CALLED = (
+        "A lost `is-leader` run can go unnoticed if the leader's cron is running but calls it"
+    )
+
+
+@dataclass(frozen=True)
+class Violation:
+    """A broken rule, with the job or the node that it concerns."""
+
+    rule: Rule
+    subject: str
+    time: str = ""
+
+
+class PromiseChecker:
+    """Watches a cluster. Call `inspect_displays` once a minute, and `violations` at the end."""
+
+    def __init__(self, cluster) -> None:
+        self._cluster = cluster
+        self._began_ms = cluster.wall_ms()
+        self._display_violations: dict[tuple[Rule, str], Violation] = {}
+        self._had_spare_ms = self._began_ms
+        self._excuses: dict[str, Limit] = {}
+        """The jobs whose lost runs fall under an exception."""
+
+    # What has happened.
+
+    def starts_by_run(self, job: str) -> Counter[int]:
+        """Count the starts of each scheduled run, by its due time."""
+        return Counter(last_due_ms(job, start.tick_ms or start.at_ms) for start in self._starts(job))
+
+    def _starts(self, job: str):
+        return self._cluster.job(job).starts
+
+    def due_runs(self, job: str, age_ms: int = 30 * SECOND_MS) -> list[int]:
+        return list(due_times_ms(job, self._began_ms, self._cluster.wall_ms() - age_ms))
+
+    def _is_stopped(self, job: str) -> bool:
+        """Return whether the job has not started since a run was due, for longer than the delay."""
+        overdue = self.due_runs(job, MISSED_DELAY_MS)
+        return bool(overdue) and overdue[-1] > max(self.starts_by_run(job), default=0)
+
+    def _unreported_runs(self, job: str, alarms: AlarmLog) -> Iterator[int]:
+        starts = self.starts_by_run(job)
+        failed = {last_due_ms(job, start.at_ms) for start in self._starts(job) if start.exit_code}
+        for due_ms in self.due_runs(job):
+            is_excused = not starts[due_ms] and job in self._excuses
+            if (starts[due_ms] != 1 or due_ms in failed) and not (is_excused or alarms.names(job, due_ms)):
+                yield due_ms
+
+    def _note_exceptions(self) -> None:
+        machines = self._cluster.machines
+        # A line that is installed nowhere looks like a job that was retired.
+        if not any((machine.root / "etc/cron.d/jobs").exists() for machine in machines):
+            self._excuses = dict.fromkeys(JOBS, Limit.NOT_CALLED)
+        if any(it.cron.is_running and not it.cron.calls(IS_LEADER_JOB) and it.leads() for it in machines):
+            self._excuses.setdefault(IS_LEADER_JOB, Limit.IS_LEADER_NOT_CALLED)
+
+    # Rule 3.
+
+    def inspect_displays(self) -> None:
+        """Compare what each responsive agent shows with what is really going on."""
+        cluster = self._cluster
+        self._note_exceptions()
+        stopped = [
+            job for job in JOBS if job not in (IS_LEADER_JOB, *self._excuses) and self._is_stopped(job)
+        ]
+        if sum(map(_could_run_jobs, cluster.machines)) > 1:
+            self._had_spare_ms = cluster.wall_ms()
+        for machine in (machine for machine in cluster.machines if machine.is_agent_responsive):
+            verdict = machine.get("/v1/verdict")
+            # The canary's failure is the test's own doing, and must not cover up anything else.
+            is_ok = not verdict["is_pending"] and all(p["job"] == CANARY for p in verdict["problems"])
+            if is_ok and set(stopped) - {CANARY}:
+                self._record(Rule.OK_WITHOUT_JOBS, machine.name)
+            if is_ok and cluster.wall_ms() - self._had_spare_ms > NO_SPARE_DELAY_MS:
+                self._record(Rule.OK_WITHOUT_SPARE, machine.name)
+            if self._is_alert_overdue() and (is_ok or _shows_alert_delivery(machine)):
+                self._record(Rule.OK_WITHOUT_ALERTS, machine.name)
+            if stopped and not verdict["is_pending"] and not _is_critical(verdict):
+                for job in _jobs_shown_as_fine(machine).intersection(stopped):
+                    self._record(Rule.JOB_SHOWN_FINE, job)
+
+    def _is_alert_overdue(self) -> bool:
+        failures_ms = [start.at_ms for start in self._starts(CANARY) if start.exit_code]
+        is_due = failures_ms and self._cluster.wall_ms() - failures_ms[0] > ALERT_DELAY_MS
+        return bool(is_due) and not AlarmLog(self._cluster.alerts.received).names(CANARY, failures_ms[0])
+
+    def _record(self, rule: Rule, subject: str) -> None:
+        self._display_violations.setdefault((rule, subject), Violation(rule, subject, self._cluster.time))
+
+    # Rules 1, 2 and 4.
+
+    def violations(self) -> list[Violation]:
+        """Judge all that has happened, given that the accident has been repaired."""
+        return [*self._repeated_runs(), *self._display_violations.values(), *self.outstanding()]
+
+    def _repeated_runs(self) -> Iterator[Violation]:
+        for job in JOBS:
+            guarded = [start for start in self._starts(job) if start.tick_ms or job == IS_LEADER_JOB]
+            counts = Counter(last_due_ms(job, start.tick_ms or start.at_ms) for start in guarded)
+            yield from (
+                Violation(Rule.REPEATED, job, _time(due)) for due, count in counts.items() if count > 1
+            )
+
+    def outstanding(self) -> Iterator[Violation]:
+        """Yield the violations that a later start or notification can still remove."""
+        alarms = AlarmLog(self._cluster.alerts.received)
+        for job in JOBS:
+            yield from (
+                Violation(Rule.UNREPORTED, job, _time(at)) for at in self._unreported_runs(job, alarms)
+            )
+        if self.due_runs("sync")[-1] not in self.starts_by_run("sync"):
+            yield Violation(Rule.NOT_RESUMED, "sync")
+        yield from (Violation(Rule.EXTRA_RECOVERY, line) for line in alarms.extra_recoveries)
+        ended = [*alarms.open_alarms, *filter(self._has_recovered, alarms.open_jobs)]
+        yield from (Violation(Rule.NO_RECOVERY, alarm) for alarm in ended)
+
+    def _has_recovered(self, job: str) -> bool:
+        """Return whether a job has started again, or late, since 02:00, when all jobs were due."""
+        starts, due_ms = self._starts(job), self.due_runs(job)[-1]
+        if len(self.due_runs(job)) == 1:
+            return any(start.tick_ms and start.at_ms - start.tick_ms > MINUTE_MS for start in starts)
+        return due_ms in self.starts_by_run(job) and not starts[-1].exit_code
+
+
+def _could_run_jobs(machine) -> bool:
+    return machine.is_agent_responsive and machine.cron.is_running
+
+
+def _is_critical(verdict) -> bool:
+    """Return whether the verdict says that no job can start, which then holds for every job below it."""
+    return any(problem["severity"] == "critical" for problem in verdict["problems"])
+
+
+def _shows_alert_delivery(machine) -> bool:
+    safeguards = machine.get("/v1/safeguards")["safeguards"]
+    return any(each["name"] == "alert-delivery" and each["state"] == "on" for each in safeguards)
+
+
+def _jobs_shown_as_fine(machine) -> set[str]:
+    header, *rows = (re.split(r"\s{2,}", line) for line in machine.output_of("leader jobs").splitlines())
+    jobs = (dict(zip(header, row, strict=False)) for row in rows)
+    return {job["JOB"] for job in jobs if job.get("STATE") in ("done", "-") and job["PROBLEM"] == "-"}
+
+
+def _time(at_ms: int) -> str:
+    return utc_iso(at_ms)[11:16]

@@ -1,0 +1,52 @@
+"""The faults of the product that the accident test finds. Their cases are strict expected failures."""
+
+from dataclasses import dataclass
+
+from tests.virtual.accidents.checker import Rule
+
+
+class KnownFaultError(Exception):
+    """An accident broke only the rules that its known faults explain."""
+
+
+@dataclass(frozen=True)
+class KnownFault:
+    """A fault, the rules that it breaks, and the cases in which it does."""
+
+    description: str
+    rules: tuple[Rule, ...]
+    cases: tuple[str, ...]
+
+
+KNOWN_FAULTS = [
+    KnownFault(
+        "the runs of a file that the leader's cron ignores are lost without an alert, and shown as fine",
+        (Rule.UNREPORTED, Rule.JOB_SHOWN_FINE),
+        (
+            "crontab_typo:all:short",
+            "crontab_typo:all:long",
+            "crontab_mode:all:short",
+            "crontab_mode:all:long",
+            "crontab_typo:leader+hung_cron:followers:short",
+        ),
+    ),
+    KnownFault(
+        "stopped agents vanish, so the verdict is OK although no node could take over",
+        (Rule.OK_WITHOUT_SPARE,),
+        ("stopped_agent:followers:long",),
+    ),
+    KnownFault(
+        "without its third connection, an agent sends no alert, and calls alert delivery on",
+        (Rule.OK_WITHOUT_ALERTS,),
+        ("no_client_slots:all:long",),
+    ),
+    KnownFault(
+        "no alert names the jobs that have lost their guard, and their failures go unreported",
+        (Rule.UNREPORTED, Rule.OK_WITHOUT_ALERTS),
+        (
+            "second_shell:all:short",
+            "second_shell:all:long",
+            "second_shell:leader+crontab_mode:followers:long",
+        ),
+    ),
+]

@@ -1,0 +1,281 @@
+"""The accidents and the routine work that `test_accidents.py` plays. Each new finding adds a row.
+
+An accident is a generator: it strikes the given machines, yields while it lasts, and then repairs them.
+"""
+
+import re
+import signal
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from enum import StrEnum
+
+from tests.virtual.accidents.workload import CRONTAB, GUARD
+
+SPACING_S = 7
+"""The time between two machines' turns in routine work."""
+
+
+class Target(StrEnum):
+    """The machines that an accident strikes."""
+
+    LEADER = "leader"
+    FOLLOWER = "follower"
+    FOLLOWERS = "followers"
+    ALL = "all"
+
+    def machines(self, cluster) -> list:
+        leader, followers = cluster.leader(), cluster.followers()
+        return {
+            Target.LEADER: [leader],
+            Target.FOLLOWER: followers[:1],
+            Target.FOLLOWERS: followers,
+            Target.ALL: [leader, *followers],
+        }[self]
+
+
+@dataclass(frozen=True)
+class Accident:
+    """A row of the table. `target` and `timing` apply if it is played only once."""
+
+    play: Callable[..., Iterator[None]]
+    target: Target
+    timing: str
+
+
+ACCIDENTS: dict[str, Accident] = {}
+ROUTINES: dict[str, Callable] = {}
+
+
+def accident(target: Target, timing: str = "long"):
+    """Add a row to the accidents."""
+    return lambda play: ACCIDENTS.setdefault(play.__name__, Accident(play, target, timing))
+
+
+def routine(work):
+    """Add a row to the routine work."""
+    return ROUTINES.setdefault(work.__name__, work)
+
+
+def _temporary_crontab(machines, text: str, **options) -> Iterator[None]:
+    for machine in machines:
+        machine.write_crontab(text, **options)
+    yield
+    for machine in machines:
+        machine.write_crontab(CRONTAB)
+
+
+def _each(items, strike, repair) -> Iterator[None]:
+    for item in items:
+        strike(item)
+    yield
+    for item in items:
+        repair(item)
+
+
+# Crontabs and cron.
+
+
+@accident(Target.ALL, "short")
+def crontab_typo(_cluster, machines):
+    """A new line has four time fields, so cron ignores the whole file."""
+    return _temporary_crontab(machines, f"{CRONTAB}*/10 * * * root rotate\n")
+
+
+@accident(Target.LEADER)
+def crontab_mode(_cluster, machines):
+    """Cron ignores a file that everybody may write."""
+    return _temporary_crontab(machines, CRONTAB, mode=0o666)
+
+
+@accident(Target.ALL, "short")
+def second_shell(_cluster, machines):
+    """A pasted `SHELL=` removes the guard from the lines below it."""
+    return _temporary_crontab(machines, CRONTAB.replace(GUARD, f"{GUARD}SHELL=/bin/bash\n"))
+
+
+@accident(Target.LEADER)
+def deleted_crontab(_cluster, machines):
+    """A clean-up removes the file."""
+    return _each(machines, lambda it: it.remove_crontab(), lambda it: it.write_crontab(CRONTAB))
+
+
+@accident(Target.ALL)
+def stopped_cron(_cluster, machines):
+    """A failed upgrade leaves cron stopped."""
+    return _each(machines, lambda it: it.cron.stop(), lambda it: it.cron.start())
+
+
+@accident(Target.LEADER, "short")
+def hung_cron(_cluster, machines):
+    """The manual says to kill a hung cron rather than resume it."""
+    return _each(machines, lambda it: it.cron.hang(), lambda it: it.cron.restart())
+
+
+@accident(Target.LEADER)
+def stale_cron(cluster, machines):
+    """A deploy moves the daily jobs by a minute. These machines' cron overlooks it, and runs them early."""
+    for machine in cluster.machines:
+        machine.write_crontab(CRONTAB.replace("0 2 * * *", "1 2 * * *"), keep_mtime=machine in machines)
+    yield
+    for machine in machines:
+        machine.cron.restart()
+
+
+# Agents.
+
+
+@accident(Target.FOLLOWERS)
+def stopped_agent(_cluster, machines):
+    """Somebody runs `systemctl stop leader`, and forgets it."""
+    return _each(machines, lambda it: it.stop_agent(), lambda it: it.start_agent())
+
+
+@accident(Target.LEADER, "short")
+def crashed_agent(_cluster, machines):
+    """The service manager does not restart it."""
+    return _each(machines, lambda it: it.agent.kill(), lambda it: it.start_agent())
+
+
+@accident(Target.LEADER, "short")
+def hung_agent(_cluster, machines):
+    """Its socket still accepts connections."""
+    return _each(machines, lambda it: it.agent.freeze(), lambda it: it.agent.resume())
+
+
+@accident(Target.ALL)
+def refused_configuration(_cluster, machines):
+    """A reload finds a typo."""
+    for machine in machines:
+        machine.config.write_text(machine.config.read_text().replace("lease", "leese"))
+        machine.agent.signal(signal.SIGHUP)
+    yield
+    for machine in machines:
+        machine.configure(machine.settings)
+
+
+@accident(Target.LEADER)
+def full_disk(_cluster, machines):
+    """No file in the state directory can be created or grow."""
+    for machine in machines:
+        machine.is_disk_full = True
+    yield
+    for machine in machines:
+        machine.is_disk_full = False
+
+
+@accident(Target.ALL)
+def failing_alert_command(cluster, machines):
+    """The pager's token has expired."""
+    cluster.alerts.refuse(*machines)
+    yield
+    cluster.alerts.repair()
+
+
+# Redis servers, links and power.
+
+
+@accident(Target.FOLLOWERS, "short")
+def server_down(_cluster, machines):
+    """The servers return empty."""
+    return _each(machines, lambda it: it.server.kill(), lambda it: it.server.start())
+
+
+@accident(Target.ALL, "short")
+def server_emptied(_cluster, machines):
+    """Somebody runs FLUSHALL."""
+    return _each(machines, lambda it: it.server.execute("FLUSHALL"), lambda _: None)
+
+
+@accident(Target.ALL)
+def no_client_slots(cluster, machines):
+    """The servers drop each agent's idle connection, other clients take its slot, and the agents reload."""
+    for server in (machine.server for machine in machines):
+        clients = server.execute("CLIENT", "LIST")
+        # Of a node's two connections that are not subscriptions, the later one is for bulk data.
+        idle = {name: number for number, name in re.findall(r"id=(\d+) .* name=(\S+) .* sub=0 ", clients)}
+        server.execute("CONFIG", "SET", "maxclients", str(clients.count("name=") - len(idle)))
+        for number in idle.values():
+            server.execute("CLIENT", "KILL", "ID", number)
+    for machine in cluster.machines:
+        machine.reload_agent()
+    yield
+    for machine in machines:
+        machine.server.execute("CONFIG", "SET", "maxclients", "1000")
+
+
+@accident(Target.LEADER)
+def cut_link(_cluster, machines):
+    """A firewall rule drops the packets to the other machines."""
+
+    def cut(machine) -> None:
+        machine.cut_links(*(server for server in machine.cluster.servers if server is not machine.server))
+
+    return _each(machines, cut, lambda it: it.repair_links())
+
+
+@accident(Target.ALL, "short")
+def power_cut(_cluster, machines):
+    """The machines' Redis servers lose their data."""
+    return _each(machines, lambda it: it.power_off(), lambda it: it.boot())
+
+
+# Routine work. It begins with the leader.
+
+
+def _in_turn(cluster) -> Iterator:
+    for machine in Target.ALL.machines(cluster):
+        yield machine
+        cluster.wait(seconds=SPACING_S)
+
+
+def _runs_a_job(machine) -> bool:
+    jobs = machine.get("/v1/job-status")["jobs"]
+    return any(run["node"] == machine.name for job in jobs for run in job["running"])
+
+
+@routine
+def rolling_reload(cluster):
+    """As after an upgrade of the package."""
+    for machine in _in_turn(cluster):
+        machine.reload_agent()
+
+
+@routine
+def rolling_restart(cluster):
+    """As after an upgrade of Python."""
+    for machine in _in_turn(cluster):
+        machine.restart_agent()
+
+
+@routine
+def rolling_reboot(cluster):
+    """The steps of "Rebooting a node" in the manual."""
+    for machine in _in_turn(cluster):
+        if machine.leads():
+            machine.output_of("leader step-down --drain")
+        machine.output_of("leader pause")
+        while _runs_a_job(machine):
+            cluster.wait(seconds=5)
+        machine.shut_down()
+        cluster.wait(seconds=30)
+        machine.boot()
+        machine.output_of("leader resume")
+        cluster.wait_for(lambda: "1 more may fail" in cluster.leader().output_of("leader status"))
+
+
+@routine
+def crontab_rollout(cluster):
+    """A job gets a new argument, and another one is added."""
+    for machine in _in_turn(cluster):
+        machine.write_crontab(CRONTAB.replace("=sync sync", "=sync sync -v") + "* * * * * root rotate\n")
+
+
+@routine
+def scale_out_and_in(cluster):
+    """A machine without a Redis server joins, leads for a while, and is retired."""
+    machine = cluster.add_machine("web4")
+    cluster.wait(seconds=40)
+    cluster.leader().output_of("leader step-down --to web4")
+    cluster.wait(minutes=1)
+    machine.output_of("leader step-down --drain")
+    machine.shut_down()

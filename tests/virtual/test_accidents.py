@@ -1,0 +1,110 @@
+"""Everyday accidents break no promise, and routine work goes unnoticed.
+
+`accidents/checker.py` states the promise, and `accidents/tables.py` lists what is played.
+"""
+
+import random
+
+import pytest
+
+from tests.support.processes import PROJECT
+from tests.virtual.accidents.checker import Limit, Rule
+from tests.virtual.accidents.known_faults import KNOWN_FAULTS, KnownFaultError
+from tests.virtual.accidents.play import TIMINGS, play_accidents, play_routine
+from tests.virtual.accidents.tables import ACCIDENTS, ROUTINES, Target
+from tests.virtual.harness.mutants import mutated
+
+pytestmark = pytest.mark.timeout(900)
+
+PAIR_COUNT = 8
+
+
+def case(strikes: dict[str, Target], timing: str, *, is_slow: bool):
+    """Return the parameters for playing accidents together. A known fault makes it an expected failure."""
+    name = "+".join(f"{accident}:{target}" for accident, target in strikes.items()) + f":{timing}"
+    faults = [fault for fault in KNOWN_FAULTS if name in fault.cases]
+    marks = [pytest.mark.xfail(reason=fault.description, raises=KnownFaultError) for fault in faults]
+    known_rules = {rule for fault in faults for rule in fault.rules}
+    return pytest.param(strikes, timing, known_rules, id=name, marks=[*marks, *[pytest.mark.slow] * is_slow])
+
+
+def single_cases():
+    """Yield each accident on its usual target, and as slow tests on every target and at both timings."""
+    for name, accident in ACCIDENTS.items():
+        for target in dict.fromkeys((accident.target, Target.LEADER, Target.FOLLOWER, Target.ALL)):
+            for timing in TIMINGS:
+                is_usual = (target, timing) == (accident.target, accident.timing)
+                yield case({name: target}, timing, is_slow=not is_usual)
+
+
+def pair_cases():
+    """Yield two accidents at a time, on different machines, so that neither undoes the other."""
+    for seed in range(PAIR_COUNT):
+        chance = random.Random(seed)
+        # Ranking each name by itself keeps most pairs as they are when the table grows.
+        first, second, *_ = sorted(ACCIDENTS, key=lambda name: random.Random(f"{seed} {name}").random())
+        strikes = {first: Target.LEADER, second: chance.choice((Target.FOLLOWER, Target.FOLLOWERS))}
+        yield case(strikes, chance.choice(list(TIMINGS)), is_slow=True)
+
+
+@pytest.mark.parametrize(("strikes", "timing", "known_rules"), [*single_cases(), *pair_cases()])
+def test_accident_breaks_no_promise(cluster, strikes, timing, known_rules):
+    """A known fault excuses only the rules that it is known to break."""
+    violations = play_accidents(cluster, strikes, TIMINGS[timing])
+    assert [violation for violation in violations if violation.rule not in known_rules] == []
+    if violations:
+        raise KnownFaultError(violations)
+
+
+@pytest.mark.parametrize("timing", ["short", pytest.param("long", marks=pytest.mark.slow)])
+@pytest.mark.parametrize("routine", ROUTINES)
+def test_routine_work_loses_and_repeats_no_run_and_sends_nothing(cluster, routine, timing):
+    """It begins just before the jobs are due, or while one is running."""
+    assert play_routine(cluster, ROUTINES[routine], TIMINGS[timing]) == []
+
+
+MUTANTS = {
+    Rule.REPEATED: (
+        "leader/fastpath.py",
+        'EXIT_NOT_LEADER, f"{node} does not lead',
+        'EXIT_LEADER, f"{node} does not lead',
+    ),
+    Rule.OK_WITHOUT_JOBS: (
+        "leader/problems/problem_rules.py",
+        "return [\n        *_leadership(",
+        "return [] and [*_leadership(",
+    ),
+    Rule.NO_RECOVERY: (
+        "leader/alerts/notification_policy.py",
+        "return None if last.is_final else",
+        "return None if last else",
+    ),
+    Rule.EXTRA_RECOVERY: (
+        "leader/alerts/notification_policy.py",
+        "return Notification(alert, reports_problem=True, is_final=is_over)",
+        "return Notification(alert, reports_problem=False, is_final=True) if is_over else None",
+    ),
+}
+"""A bug for each rule that no known fault breaks."""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("rule", MUTANTS, ids=lambda rule: rule.name)
+def test_checker_detects_a_mutant(cluster, rule):
+    """Two of the three crons keep running, except where the verdict is the subject."""
+    strikes = {"stopped_cron": Target.ALL if rule is Rule.OK_WITHOUT_JOBS else Target.FOLLOWER}
+    with mutated(*MUTANTS[rule]):
+        violations = play_accidents(cluster, strikes, TIMINGS["short" if rule is Rule.REPEATED else "long"])
+    assert rule in {violation.rule for violation in violations}
+
+
+@pytest.mark.parametrize("limit", Limit, ids=lambda limit: limit.name)
+def test_each_exception_quotes_the_manual(limit):
+    """A limit that is removed there must not go on excusing failures here."""
+    assert limit in " ".join((PROJECT / "leader/manual/guide/promises.md").read_text().split())
+
+
+def test_each_known_fault_names_existing_cases():
+    """A renamed case would lose its mark."""
+    names = {each.id for each in (*single_cases(), *pair_cases())}
+    assert {name for fault in KNOWN_FAULTS for name in fault.cases} <= names
