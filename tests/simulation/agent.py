@@ -50,8 +50,6 @@ from leader.election.rules.events import (
     TimerFired,
 )
 from leader.election.shutdown import ShutdownPlan, shut_down
-from leader.membership.entry import PublishedLeadershipEndCause
-from leader.model.cron_readiness import CronReadinessReport
 from leader.model.runs import RunRecord
 from tests.simulation import registry
 from tests.simulation.clock import BootClock
@@ -99,7 +97,6 @@ class Agent:
         self.allowed = True
         self.fit = True
         self.electors: dict[str, Elector] = {}
-        self.cron_policies: dict[str, CronHandoverPolicy] = {}
         self.member: NodeElectionCoordinator
         self.leaving: ShutdownPlan | None = None
         self.disk = disk
@@ -126,7 +123,7 @@ class Agent:
         self._registered: dict[str, int] = {}
         self._registry_seen = -LEASE_NS
         self._answered: dict[str, tuple[int, str]] = {}
-        self._said: tuple[bool, bool, list[tuple[str, str]], CronReadinessReport | None] | None = None
+        self._said: tuple[bool, bool, list[tuple[str, str]]] | None = None
         self._entry = ""
         """The last registry entry; `_said` holds its inputs."""
 
@@ -146,7 +143,6 @@ class Agent:
             self._write_runtime()
         for election in setup.elections:
             lease_ns = setup.configuration.held_lease_ms * NS_PER_MS
-            self.cron_policies[election] = CronHandoverPolicy(election, setup.node, lease_ns)
             self.electors[election] = Elector(
                 ElectorSettings(
                     election,
@@ -157,11 +153,10 @@ class Agent:
                     setup.priority,
                     setup.preempt,
                     setup.preempt_delay_ms,
-                    heartbeat_offset_ns=self._heartbeat_offset_ns(),
                 ),
                 self.now,
                 random=Random(self._time.random.getrandbits(64)),
-                policy=self.cron_policies[election],
+                policy=CronHandoverPolicy(election, setup.node, lease_ns),
                 highest_term=self.disk.terms.get(election, 0),
                 resumable=self._holders.get(election, ()),
             )
@@ -169,9 +164,6 @@ class Agent:
         for election in self.electors:
             self._carry_out(election, self.member.start(election, self.now))
         self._drain()
-
-    def _heartbeat_offset_ns(self) -> int:
-        return 0
 
     def die(self) -> None:
         """Exit immediately; queued requests may or may not be sent."""
@@ -548,19 +540,10 @@ class Agent:
         wants = now - self._registry_seen > HEARTBEAT_NS * 3 // 4
         return Request(setup.configuration, setup.node, calls, self._registration(now), wants)
 
-    def cron_report(self) -> CronReadinessReport | None:
-        """Return the cron readiness to register, or None if this agent does not follow cron."""
-        return None
-
-    def own_ends(self) -> tuple[PublishedLeadershipEndCause, ...]:
-        """Return the reasons why this node recently stopped leading, if it publishes them."""
-        return ()
-
     def _registration(self, now: int) -> str:
         lately = [(name, process) for name, (at, process) in self._answered.items() if now - at < LEASE_NS]
         allowed = self.allowed and (self.leaving is None or bool(self.leaving.kept_elections))
-        cron, ended = self.cron_report(), self.own_ends()
-        said = allowed, self.fit, lately, cron, ended
+        said = allowed, self.fit, lately
         if said != self._said:
             self._said = said
             self._entry = registry.write(
@@ -572,8 +555,6 @@ class Agent:
                     sees_majority=self.setup.voters.spare_votes(name for name, _ in lately) >= 0,
                     generation=self.setup.configuration.generation,
                     processes=tuple(lately),
-                    cron=cron,
-                    ended=ended,
                 )
             )
         return self._entry

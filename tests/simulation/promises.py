@@ -4,7 +4,7 @@ They use the agents' effects, requests and responses, never an elector's interna
 """
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -147,8 +147,6 @@ class InvariantChecker:
         self.preferences = PreemptionChecker()
         self.hooks = HookChecker(self._break)
         self.drains = DrainChecker(self._break)
-        self.check_cron_handover: Callable[[Agent], None] | None = None
-        """Set if agents monitor cron, and may therefore hand over without a request."""
         self.questions = 0
         self.answered_yes = 0
         self._seats: dict[tuple[Agent, str], ObservedElectorState] = {}
@@ -259,9 +257,6 @@ class InvariantChecker:
         if isinstance(effect, LeadershipGained):
             self._gained(agent, election, seat, effect)
         elif isinstance(effect, LeadershipEnded):
-            if effect.cause is LeadershipEndCause.UNFIT and self.check_cron_handover is not None:
-                seat.dismissed = True
-                self.check_cron_handover(agent)
             if effect.cause is LeadershipEndCause.PREEMPTED:
                 seat.dismissed = True
                 self._made_room(agent, election, effect)

@@ -7,9 +7,8 @@ from typing import NamedTuple
 
 from leader.election.rules.calls import RawNodeRegistryEntry
 from leader.election.rules.events import NS_PER_MS, CandidateNode, Instant
-from leader.membership.entry import FEATURES, PublishedLeadershipEndCause
+from leader.membership.entry import FEATURES
 from leader.membership.registry import NodeRegistry
-from leader.model.cron_readiness import CronReadiness, CronReadinessReport
 
 
 class RegistryEntry(NamedTuple):
@@ -22,43 +21,24 @@ class RegistryEntry(NamedTuple):
     sees_majority: bool
     generation: int
     processes: tuple[tuple[str, str], ...]
-    cron: CronReadinessReport | None = None
-    ended: tuple[PublishedLeadershipEndCause, ...] = ()
 
 
 def write(entry: RegistryEntry) -> str:
     """Serialize a registry entry."""
     pairs = ",".join(f"{name}={process}" for name, process in entry.processes)
     flags = f"{entry.contends:d};{entry.fit:d};{entry.sees_majority:d};{entry.generation}"
-    cron = f"{entry.cron.state},{entry.cron.ranks_last:d},{entry.cron.silent_term}" if entry.cron else ""
-    ended = " ".join(f"{end.election},{end.term},{end.cause}" for end in entry.ended)
-    return f"{entry.incarnation};{entry.priority};{flags};{pairs};{cron};{ended}"
+    return f"{entry.incarnation};{entry.priority};{flags};{pairs}"
 
 
 @lru_cache(maxsize=512)
 def read(text: str) -> RegistryEntry:
     """Parse a registry entry."""
-    incarnation, priority, contends, fit, sees, generation, pairs, cron, ended = text.split(";")
+    incarnation, priority, contends, fit, sees, generation, pairs = text.split(";")
     processes = tuple(
         (name, process) for name, _, process in (pair.partition("=") for pair in pairs.split(","))
     )
     flags = contends == "1", fit == "1", sees == "1"
-    ends = tuple(map(_read_end, ended.split()))
-    return RegistryEntry(
-        incarnation, int(priority), *flags, int(generation), processes, _read_cron(cron), ends
-    )
-
-
-def _read_end(text: str) -> PublishedLeadershipEndCause:
-    election, term, cause = text.split(",")
-    return PublishedLeadershipEndCause(election, int(term), cause, "")
-
-
-def _read_cron(text: str) -> CronReadinessReport | None:
-    if not text:
-        return None
-    state, ranks_last, silent_term = text.split(",")
-    return CronReadinessReport(CronReadiness(state), ranks_last == "1", silent_term=int(silent_term))
+    return RegistryEntry(incarnation, int(priority), *flags, int(generation), processes)
 
 
 def candidates(
@@ -81,7 +61,6 @@ def candidates(
                     paused=not entry.contends and entry.fit,
                     fit=entry.fit,
                     generation=entry.generation,
-                    policy_report=entry.cron,
                 )
             )
     return tuple(found)
