@@ -12,7 +12,7 @@ from tests.simulation.jobs_parameters import DATA_FAULTS, draw
 from tests.simulation.machine import Disk, HostBehavior
 from tests.simulation.node import Node
 from tests.simulation.promises import InvariantViolation
-from tests.simulation.seeds import SeedResult
+from tests.simulation.seeds import SeedResult, run_checked
 
 FAULTS_FROM_S, FAULTS_UNTIL_S, RECOVERY_S = TICK_AT_S - 15, TICK_AT_S + 200, 75
 RARE_FAULTS = ("power failure", "all data lost", "empty disk", "slow disk", "full disk", "clock step")
@@ -129,13 +129,7 @@ def _repair(disk: Disk) -> None:
     disk.files_writable, disk.write_s, disk.load_step_s = good.files_writable, good.write_s, good.load_step_s
 
 
-def run_seed(seed: int, *, keeps_log: bool = False, checks_deadline: bool = True) -> SeedResult:
+def run_seed(seed: int, *, keeps_log: bool = False) -> SeedResult:
     """Run one seed."""
-    del checks_deadline  # no mutant of the election uses these seeds
-    simulation, outcome = CatchUpSimulation(seed, keeps_log=keeps_log), SeedResult(seed)
-    try:
-        simulation.run_all()
-    except InvariantViolation as broken:
-        outcome.broken, outcome.what = broken.promise, str(broken)
-    outcome.counts, outcome.log = simulation.time.counts, tuple(simulation.time.log or ())
-    return outcome
+    simulation = CatchUpSimulation(seed, keeps_log=keeps_log)
+    return run_checked(seed, simulation.world, simulation.run_all)

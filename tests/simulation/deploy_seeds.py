@@ -11,7 +11,7 @@ from tests.simulation.deploy_cluster import DeployCluster, time_of
 from tests.simulation.deploy_cron import SPOOL_FILE, SYSTEM_FILE, DeployMethod
 from tests.simulation.deploy_machine import Crontab, CrontabEntry, Machine
 from tests.simulation.promises import InvariantViolation
-from tests.simulation.seeds import SeedResult
+from tests.simulation.seeds import SeedResult, run_checked
 
 MINUTES = range(1, 5)
 """The minutes at which lines are due."""
@@ -275,13 +275,10 @@ class DeploySimulation(DeployCluster):
         )
 
 
-def run_seed(seed: int, *, keeps_log: bool = False, checks_deadline: bool = True) -> SeedResult:
+def run_seed(seed: int, *, keeps_log: bool = False) -> SeedResult:
     """Run one seed."""
-    del checks_deadline  # no mutant of the election uses these seeds
-    simulation, outcome = DeploySimulation(seed, keeps_log=keeps_log), SeedResult(seed)
-    try:
-        simulation.run_all()
-    except InvariantViolation as broken:
-        outcome.broken, outcome.what = broken.promise, f"{broken} ({', '.join(simulation.kinds.values())})"
-    outcome.counts, outcome.log = simulation.time.counts, tuple(simulation.time.log or ())
+    simulation = DeploySimulation(seed, keeps_log=keeps_log)
+    outcome = run_checked(seed, simulation.world, simulation.run_all)
+    if outcome.broken:
+        outcome.what += f" ({', '.join(simulation.kinds.values())})"
     return outcome

@@ -14,6 +14,7 @@ from tests.simulation.jobs_parameters import MID_CLAIM_FAULTS, JobSimulationPara
 from tests.simulation.machine import HostBehavior
 from tests.simulation.network import NetworkConditions
 from tests.simulation.node import Node
+from tests.simulation.seeds import SeedResult, run_checked
 from tests.simulation.server import Server
 from tests.simulation.timeline import LEASE_NS, WALL_MS
 from tests.simulation.world import World
@@ -22,6 +23,7 @@ SECOND_NS = 1000 * NS_PER_MS
 FAULT_FREE_LEAD_NS = 25 * SECOND_NS
 """How long before a fault-free tick's first call all faults end: enough to elect a leader."""
 HOUR_MS = 3_600_000
+SIMULATED_MS = 420_000
 
 
 class JobSimulation(InstanceFaultInjector):
@@ -61,8 +63,9 @@ class JobSimulation(InstanceFaultInjector):
 
     # Cron.
 
-    def run(self, ticks: int) -> None:
-        """Simulate this number of ticks, alternating between ticks with and without faults."""
+    def run_all(self) -> None:
+        """Simulate several minutes, alternating between ticks with and without faults."""
+        ticks = SIMULATED_MS // self.climate.schedule.period_ms
         for tick in range(1, ticks + 1):
             begins = self.crontab.begins(tick)
             self.crontab.plan(tick)
@@ -228,3 +231,9 @@ class JobSimulation(InstanceFaultInjector):
         if not self.raging:
             node.start()
             self.time.after(LEASE_NS // 20, self._keep_running, node)
+
+
+def run_seed(seed: int, **options: bool) -> SeedResult:
+    """Run one seed. The options are those of the simulation."""
+    simulation = JobSimulation(seed, **options)
+    return run_checked(seed, simulation.world, simulation.run_all)

@@ -7,361 +7,270 @@ from functools import partial
 
 from tests.simulation.mutants import Mutant
 
-COORDINATOR = "leader/claims/coordinator.py"
-TRACKER = "leader/claims/run_tracker.py"
-CLAIM = "leader/claims/tick_claim.py"
-REPORTS = "leader/claims/run_reports.py"
-
-GateMutant = partial(Mutant, by_seeds=False, seeds="tests.simulation.jobs_seeds")
+in_coordinator = partial(Mutant, "leader/claims/coordinator.py", by_seeds=False)
+in_run_tracker = partial(Mutant, "leader/claims/run_tracker.py", by_seeds=False)
+in_tick_claim = partial(Mutant, "leader/claims/tick_claim.py", by_seeds=False)
+in_run_reports = partial(Mutant, "leader/claims/run_reports.py", by_seeds=False)
 
 GATE_MUTANTS = (
     # The history before a claim.
-    GateMutant(
+    in_coordinator(
         "a partly loaded history vetoes",
-        "veto",
         "gate-history-partly-loaded",
-        COORDINATOR,
         "if not self._history.is_loaded:\n            return waiting",
         "if False:\n            return waiting",
     ),
-    GateMutant(
+    in_coordinator(
         "a disable on the disk vetoes before the first sync",
-        "veto",
         "gate-enabled-while-down",
-        COORDINATOR,
         "if not self._history.is_first_sync_over and now < tick.deadline:",
         "if False:",
     ),
-    GateMutant(
+    in_coordinator(
         "a run starts before the first sync",
-        "disable",
         "gate-disabled-while-down",
-        COORDINATOR,
         "return checked if self._history.is_first_sync_over else waiting",
         "return checked",
     ),
-    GateMutant(
+    in_coordinator(
         "a call without a wait allows no time for the first sync",
-        "wait",
         "gate-no-wait-before-first-sync",
-        COORDINATOR,
         "await self._history.wait_synced()",
         "pass",
     ),
-    GateMutant(
+    in_coordinator(
         "a failing check permits the start",
-        "disable",
         "gate-check-fails",
-        COORDINATOR,
         "never succeeds.\n        return waiting",
         "never succeeds.\n        return state",
     ),
-    GateMutant(
+    in_coordinator(
         "a new leader does not sync",
-        "disable",
         "gate-sync-on-gaining",
-        COORDINATOR,
         "self._history.request_sync()",
         "pass",
     ),
-    GateMutant(
+    in_run_tracker(
         "the history is never synced again",
-        "shared records",
         "veto-disable-synced",
-        TRACKER,
         "self._history.request_sync()",
         "pass",
     ),
-    GateMutant(
+    in_coordinator(
         "a start is recorded without its details",
-        "history",
         "veto-start-after-clock-set-back",
-        COORDINATOR,
         "self._history.record(run, tick.request.gap_ms)",
         "pass",
     ),
-    GateMutant(
+    in_coordinator(
         "a published start is not recorded",
-        "history",
         "veto-start-observed",
-        COORDINATOR,
         "if not self._is_recorded_locally(run))",
         "if False)",
     ),
-    GateMutant(
+    in_coordinator(
         "a claim in flight is recorded as a start",
-        "history",
         "gate-claim-in-flight-is-no-start",
-        COORDINATOR,
         "return claim.is_in_flight",
         "return False",
     ),
     # Steps of the wall clock.
-    GateMutant(
+    in_coordinator(
         "a waiting call survives a clock step",
-        "once",
         "gate-clock-step-during-the-wait",
-        COORDINATOR,
         "is_large_clock_step(step_ms, request.gap_ms)",
         "False",
     ),
-    GateMutant(
+    in_coordinator(
         "a clock step ends a claim in flight",
-        "claim",
         "gate-clock-step-during-a-claim",
-        COORDINATOR,
         "request.gap_ms) and not tick.is_in_flight:",
         "request.gap_ms):",
     ),
     # Claims in flight.
-    GateMutant(
+    in_coordinator(
         "a lost claim delays a hand-over",
-        "claim",
         "gate-hand-over-after-a-lost-claim",
-        COORDINATOR,
         "if unregister is not None and not tick.is_in_flight:",
         "if False:",
     ),
-    GateMutant(
+    in_coordinator(
         "a cancelled claim delays a hand-over",
-        "claim",
         "gate-once-is-killed-during-a-claim",
-        COORDINATOR,
         "if unregister is not None:",
         "if False:",
     ),
-    GateMutant(
+    in_coordinator(
         "a stopping agent keeps a waiting call",
-        "wait",
         "gate-stop-during-the-wait",
-        COORDINATOR,
         "self._stopping = True",
         "pass",
     ),
-    GateMutant(
+    in_coordinator(
         "a new leader does not wake its calls",
-        "wait",
         "gate-call-waits-for-the-leadership",
-        COORDINATOR,
         'if change["event"] in ("gained", "lost"):',
         "if False:",
     ),
-    GateMutant(
+    in_coordinator(
         "two calls of one job claim at once",
-        "claim",
         "gate-two-calls-on-the-leader",
-        COORDINATOR,
         "if active_claim is not tick:",
         "if False:",
     ),
-    GateMutant(
+    in_coordinator(
         "a finished claim blocks the next one",
-        "claim",
         "veto-overlap-allowed",
-        COORDINATOR,
         "del self._active_claims[job]",
         "pass",
     ),
-    GateMutant(
+    in_coordinator(
         "a hand-over does not wait for a claim",
-        "claim",
         "gate-hand-over-during-a-claim",
-        COORDINATOR,
         "if tick.is_in_flight and unregister is None:",
         "if False:",
     ),
-    GateMutant(
+    in_coordinator(
         "a stopping agent abandons a claim in flight",
-        "claim",
         "gate-stop-during-a-claim",
-        COORDINATOR,
         "(self._stopping and not tick.is_in_flight)",
         "self._stopping",
     ),
-    GateMutant(
+    in_coordinator(
         "a reply's runs are not cached",
-        "memory",
         "gate-start-known-only-from-replies",
-        COORDINATOR,
         "self.runs.record_runs(request.instance, response.result.runs)",
         "pass",
     ),
-    GateMutant(
+    in_run_tracker(
         "a slow claim counts as an orphan",
-        "claim",
         "gate-slow-claim-is-no-orphan",
-        TRACKER,
         "self._local_runs.keys() | self._claims.pending_nonces()",
         "set(self._local_runs)",
     ),
     # Calls without a start.
-    GateMutant(
+    in_coordinator(
         "a claim that is stored after the decision is not reported",
-        "claim",
         "gate-claim-stored-after-the-decision",
-        COORDINATOR,
         "elif isinstance(request.operation, ClaimScheduledRun):",
         "elif False:",
     ),
-    GateMutant(
+    in_coordinator(
         "a user's call on a follower counts as a skip",
-        "history",
         "gate-user-tries-a-line-on-a-follower",
-        COORDINATOR,
         "if leads or not request.by_hand:",
         "if True:",
     ),
-    GateMutant(
+    in_coordinator(
         "a miss is recorded without confirmation",
-        "miss",
         "gate-miss-of-a-cut-off-node",
-        COORDINATOR,
         "self._hold_miss(report)",
         "False",
     ),
-    GateMutant(
+    in_coordinator(
         "a confirmed miss is not recorded",
-        "miss",
         "gate-miss-confirmed",
-        COORDINATOR,
         "self._hold_miss(report)",
         "True",
     ),
-    GateMutant(
+    in_coordinator(
         "a miss counts while the history is loading",
-        "miss",
         "gate-miss-while-loading",
-        COORDINATOR,
         "if report.run.state is RunState.MISSED and not self._history.is_loaded:",
         "if False:",
     ),
-    GateMutant(
+    in_coordinator(
         "a skip is not recorded",
-        "miss",
         "gate-skip-is-recorded",
-        COORDINATOR,
         "if leads or not request.by_hand:",
         "if False:",
     ),
-    GateMutant(
+    in_coordinator(
         "a claim on a minority is not reported",
-        "claim",
         "gate-claim-on-a-minority",
-        COORDINATOR,
         "self.runs.report(report, tick.called_at)",
         "pass",
     ),
-    GateMutant(
+    in_tick_claim(
         "a miss in a reply causes another read",
-        "wait",
         "gate-call-sees-another-miss",
-        CLAIM,
         "not run.state.is_start or run.nonce",
         "run.nonce",
     ),
-    GateMutant(
+    in_tick_claim(
         "a known start in a reply causes another read",
-        "wait",
         "gate-start-on-a-reachable-minority",
-        CLAIM,
         " or run.nonce in self._read_starts",
-        "",
     ),
     # Manual runs.
-    GateMutant(
+    in_coordinator(
         "a stopping agent starts a manual run",
-        "report",
         "gate-manual-run-during-a-reload",
-        COORDINATOR,
         " or self._stopping:",
         ":",
     ),
-    GateMutant(
+    in_coordinator(
         "a follower starts a manual run",
-        "overlap",
         "gate-manual-run-on-a-follower",
-        COORDINATOR,
         "(holder is None and not force) or ",
-        "",
     ),
-    GateMutant(
+    in_coordinator(
         "a manual run overlaps with a claim in flight",
-        "overlap",
         "gate-manual-run-during-a-claim",
-        COORDINATOR,
         " and _may_start(claim):",
         " and False:",
     ),
-    GateMutant(
+    in_coordinator(
         "a manual run overlaps with a running job",
-        "overlap",
         "gate-manual-run-during-a-claim",
-        COORDINATOR,
         "self._history.overlapping_run(request, nodes)",
         "None",
     ),
-    GateMutant(
+    in_run_tracker(
         "a manual run is stored like a tick",
-        "history",
         "gate-manual-run-is-no-tick",
-        TRACKER,
         "if report.run.nonce.startswith(MANUAL_NONCE_PREFIX):",
         "if False:",
     ),
     # Running jobs and their results.
-    GateMutant(
+    in_run_tracker(
         "a run whose client is gone stays running",
-        "report",
         "gate-once-is-killed",
-        TRACKER,
         "local.connected -= 1",
         "pass",
     ),
-    GateMutant(
+    in_run_tracker(
         "a run from before a restart stays running",
-        "report",
         "gate-once-is-killed-without-agent",
-        TRACKER,
         "self._interrupt_orphans(now)",
         "pass",
     ),
-    GateMutant(
+    in_run_tracker(
         "a job has no time to reconnect after a restart",
-        "report",
         "gate-job-outlives-its-agent",
-        TRACKER,
         "if now - self._started_at > RECONNECT_TIMEOUT_NS:",
         "if True:",
     ),
-    GateMutant(
+    in_run_tracker(
         "a connected job counts as interrupted",
-        "report",
         "gate-job-outlives-its-agent",
-        TRACKER,
         "if not local.connected and now",
         "if now",
     ),
-    GateMutant(
+    in_run_reports(
         "a failed report counts as stored",
-        "report",
         "gate-result-is-retried",
-        REPORTS,
         "report)) is None:",
         "report)) is False:",
     ),
-    GateMutant(
+    in_run_reports(
         "a report is not retried once a majority has it",
-        "report",
         "gate-result-is-retried",
-        REPORTS,
         " and pending.queued_at < cutoff",
-        "",
     ),
-    GateMutant(
+    in_run_reports(
         "one instance confirms a result",
-        "report",
         "gate-result-on-a-minority",
-        REPORTS,
         "if self._voters.spare_votes(pending.stored_on) >= 0:",
         "if True:",
     ),

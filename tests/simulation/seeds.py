@@ -1,12 +1,14 @@
-"""Seed runner for the lease simulation."""
+"""The result of a seed, and the seed runner of the lease simulation."""
 
 from collections import Counter
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from tests.simulation.fault_schedule import HAND_OVER_LEASES, FaultSimulation
 from tests.simulation.instance import EMPTY_SNAPSHOT
 from tests.simulation.promises import InvariantViolation
 from tests.simulation.timeline import LEASE_NS
+from tests.simulation.world import World
 
 FAULT_PHASES = 4
 FAULT_PHASE_LEASES = 13.0
@@ -36,41 +38,29 @@ class SeedResult:
     log: tuple[str, ...] = ()
 
 
-def run_seed(
-    seed: int,
-    *,
-    keeps_log: bool = False,
-    checks_deadline: bool = True,
-    operators: bool = False,
-    changes: bool = False,
-) -> SeedResult:
-    """Run the simulation for one seed: fault phases, each followed by a fault-free phase."""
-    storm = FaultSimulation(
-        seed,
-        keeps_log=keeps_log,
-        checks_deadline=checks_deadline,
-        operators=operators,
-        changes=changes,
-        reloads=True,
-    )
-    return run_fault_schedule(seed, storm)
-
-
-def run_fault_schedule(seed: int, storm: FaultSimulation) -> SeedResult:
-    """Alternate the schedule's fault phases with fault-free phases, and return the result."""
+def run_checked(seed: int, world: World, run: Callable[[], float | None]) -> SeedResult:
+    """Run a simulation until it ends or violates an invariant. `run` may return its slowest election."""
     outcome = SeedResult(seed)
     try:
-        for _ in range(FAULT_PHASES):
-            storm.rage(FAULT_PHASE_LEASES)
-            outcome.slowest_leases = max(outcome.slowest_leases, settle(storm))
+        outcome.slowest_leases = run() or 0.0
     except InvariantViolation as broken:
         outcome.broken, outcome.what = broken.promise, str(broken)
-    world = storm.world
     outcome.counts = world.time.counts
     outcome.questions, outcome.answered_yes = world.promises.questions, world.promises.answered_yes
     outcome.leases = world.time.now / LEASE_NS
     outcome.log = tuple(world.time.log or ())
     return outcome
+
+
+def run_seed(seed: int, simulation: type[FaultSimulation] = FaultSimulation, **options: bool) -> SeedResult:
+    """Run fault phases, each followed by a fault-free phase. The options are those of the simulation."""
+    storm = simulation(seed, **options)
+
+    def run_phase() -> float:
+        storm.rage(FAULT_PHASE_LEASES)
+        return settle(storm)
+
+    return run_checked(seed, storm.world, lambda: max(run_phase() for _ in range(FAULT_PHASES)))
 
 
 def _hand_over(storm: FaultSimulation) -> None:

@@ -10,65 +10,21 @@ seed is printed at once with the command that reproduces it, and the exit code i
 import argparse
 import logging
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, as_completed, wait
 from concurrent.futures.process import BrokenProcessPool
-from dataclasses import dataclass
 from itertools import count
 
 from leader.base import clock
-from tests.simulation import (
-    catch_up_seeds,
-    changes_seeds,
-    deploy_seeds,
-    everything_seeds,
-    jobs_seeds,
-    operators_seeds,
-    seeds,
-)
-from tests.simulation.everything_summary import EVERYTHING_MUST_HAPPEN, MIN_COMBINED_SEEDS
-from tests.simulation.jobs_mutants import JOB_MUTANTS
-from tests.simulation.jobs_summary import MIN_TICK_SEEDS, TICKS_MUST_HAPPEN
-from tests.simulation.jobs_veto_mutants import VETO_MUTANTS
 from tests.simulation.loader import load
-from tests.simulation.mutants import MUTANTS, Mutant
+from tests.simulation.mutants import Mutant
+from tests.simulation.runners import RUNNERS
 from tests.simulation.seeds import SeedResult
-from tests.simulation.summary import (
-    CHANGES_MUST_HAPPEN,
-    ENOUGH_SEEDS,
-    MUST_HAPPEN,
-    OPERATORS_MUST_HAPPEN,
-    SeedSummary,
-)
+from tests.simulation.summary import SeedSummary
 
 MINUTE_NS = 60 * 10**9
 MAX_FAILED_SEEDS = 20
 """Number of failing seeds after which no more are started."""
-
-
-@dataclass(frozen=True, slots=True)
-class SeedRunner:
-    """A seed runner, and the events that `enough_seeds` seeds must cover."""
-
-    run_seed: Callable[..., SeedResult]
-    must_happen: tuple[str, ...]
-    enough_seeds: int = ENOUGH_SEEDS
-
-
-LEASES = SeedRunner(seeds.run_seed, MUST_HAPPEN)
-OPERATORS = SeedRunner(operators_seeds.run_seed, OPERATORS_MUST_HAPPEN)
-CHANGES = SeedRunner(changes_seeds.run_seed, CHANGES_MUST_HAPPEN)
-TICKS = SeedRunner(jobs_seeds.run_seed, TICKS_MUST_HAPPEN, MIN_TICK_SEEDS)
-EVERYTHING = SeedRunner(everything_seeds.run_seed, EVERYTHING_MUST_HAPPEN, MIN_COMBINED_SEEDS)
-RUNNERS = {
-    "everything": EVERYTHING,
-    "leases": LEASES,
-    "operators": OPERATORS,
-    "changes": CHANGES,
-    "ticks": TICKS,
-    "catch-up": SeedRunner(catch_up_seeds.run_seed, catch_up_seeds.MUST_HAPPEN),
-    "deploys": SeedRunner(deploy_seeds.run_seed, deploy_seeds.MUST_HAPPEN),
-}
 
 
 def print_line(text: str) -> None:
@@ -116,14 +72,14 @@ def command(name: str, seed: int) -> str:
     return f"python -m tests.simulation.soak {name} --seed {seed}"
 
 
-def kill(mutant: Mutant, limit: int) -> SeedResult | None:
+def kill(mutant: Mutant, name: str, limit: int) -> SeedResult | None:
     """Return the result of the first seed that kills the mutant, or None if it survives `limit` seeds.
 
     Rule R3's deadline formula is not checked here: an invariant that it protects must fail.
     """
-    bent = load(mutant, mutant.seeds)
+    mutated = load(mutant, "tests.simulation.runners").RUNNERS[name]
     for seed in range(limit):
-        outcome: SeedResult = bent.run_seed(seed, checks_deadline=False)
+        outcome: SeedResult = mutated.run_seed(seed, checks_deadline=False)
         if outcome.broken:
             return SeedResult(seed, outcome.broken, outcome.what)
     return None
@@ -132,23 +88,23 @@ def kill(mutant: Mutant, limit: int) -> SeedResult | None:
 def kill_all(limit: int, jobs: int, only: str = "") -> Iterator[tuple[Mutant, SeedResult | None]]:
     """Yield each mutant with the result that killed it, or None, in order of completion."""
     with ProcessPoolExecutor(jobs) as pool:
-        chosen = [
-            mutant
-            for mutant in (*MUTANTS, *JOB_MUTANTS, *VETO_MUTANTS)
+        deaths = {
+            pool.submit(kill, mutant, name, limit): mutant
+            for name, runner in RUNNERS.items()
+            for mutant in runner.mutants
             if only in mutant.name and mutant.by_seeds
-        ]
-        deaths = {pool.submit(kill, mutant, limit): mutant for mutant in chosen}
+        }
         for death in as_completed(deaths):
             yield deaths[death], death.result()
 
 
 def _soak_mutants(limit: int, jobs: int, only: str) -> bool:
     survivors = 0
-    print_line("| mutant | rule | seeds to kill | broken promise |\n| --- | --- | --- | --- |")
+    print_line("| mutant | scenario | seeds to kill | broken promise |\n| --- | --- | --- | --- |")
     for mutant, death in kill_all(limit, jobs, only):
         survivors += death is None
         took, what = (f"{death.seed + 1}", death.what) if death else (f"> {limit}", "")
-        print_line(f"| {mutant.name} | {mutant.rule} | {took} | {what} |")
+        print_line(f"| {mutant.name} | {mutant.story} | {took} | {what} |")
     print_line(f"{survivors} of them survived {limit} seeds")
     return survivors == 0
 

@@ -4,8 +4,8 @@ import pytest
 
 from tests.simulation import catch_up_claim_scenarios, catch_up_scenarios
 from tests.simulation.catch_up_seeds import MUST_HAPPEN, run_seed
-from tests.simulation.loader import ROOT, load
-from tests.simulation.mutants import Mutant
+from tests.simulation.loader import ROOT
+from tests.simulation.scenario_mutants import ScenarioMutant
 
 SCENARIOS = catch_up_scenarios.SCENARIOS | catch_up_claim_scenarios.SCENARIOS
 MUTANTS = catch_up_scenarios.MUTANTS + catch_up_claim_scenarios.MUTANTS
@@ -24,9 +24,9 @@ def test_every_mutant_still_matches_the_source() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
-def test_scenario_kills_its_mutant(mutant: Mutant) -> None:
+def test_scenario_kills_its_mutant(mutant: ScenarioMutant) -> None:
     """The expected promise must break; a crash does not count."""
-    assert load(mutant, mutant.seeds).broken_promise(mutant.story) == mutant.rule
+    assert mutant.is_killed()
 
 
 @pytest.mark.slow

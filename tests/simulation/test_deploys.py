@@ -5,7 +5,7 @@ import pytest
 from tests.simulation import deploy_loaded_scenarios, deploy_reload_scenarios, deploy_scenarios
 from tests.simulation.deploy_seeds import MUST_HAPPEN, run_seed
 from tests.simulation.loader import ROOT, load
-from tests.simulation.mutants import Mutant
+from tests.simulation.scenario_mutants import ScenarioMutant
 
 SEEDS = range(60)
 MAX_SEEDS = 300
@@ -31,9 +31,9 @@ def test_every_mutant_still_matches_the_source() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
-def test_scenario_kills_its_mutant(mutant: Mutant) -> None:
+def test_scenario_kills_its_mutant(mutant: ScenarioMutant) -> None:
     """The expected promise must break; a crash does not count."""
-    assert load(mutant, mutant.seeds).broken_promise(mutant.story) == mutant.rule
+    assert mutant.is_killed()
 
 
 @pytest.mark.slow

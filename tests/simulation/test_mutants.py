@@ -25,7 +25,7 @@ def test_mutant_violates_an_invariant_in_its_scenario(mutant: Mutant) -> None:
 
 def test_stale_mutant_raises_an_error() -> None:
     """Otherwise a source change could silently turn a mutant into the real code."""
-    stale = Mutant("stale", "R1", "watch", "leader/election/rules/quorum.py", "no such text", "")
+    stale = Mutant("leader/election/rules/quorum.py", "stale", "watch", "no such text")
     with pytest.raises(LookupError, match="0 times"):
         load(stale, "tests.scenarios.story")
 
