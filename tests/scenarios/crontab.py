@@ -130,20 +130,17 @@ class Crontab:
         once = self.onces[f"{name}/{tick}"]
         told = str(once.said or ("undecided" if once.is_undecided else "nothing"))
         if told != words[0]:
-            message = f"{name} is told {told} of {tick}, not {words[0]}"
-            raise ScenarioDivergedError(message)
+            raise ScenarioDivergedError(f"{name} is told {told} of {tick}, not {words[0]}")
 
     def do_ended(self, name: str, tick: str) -> None:
         """Require that a call has its decision, because its wait is over: `ended A 1`."""
         if self.onces[f"{name}/{tick}"].said is None:
-            promise = "patience"
-            raise InvariantViolation(promise, f"{name} has no decision about {tick} after its wait")
+            raise InvariantViolation("patience", f"{name} has no decision about {tick} after its wait")
 
     def do_max_reads(self, limit: str) -> None:
         """Require that the instances have answered at most this many reads of runs: `max reads 20`."""
         if (reads := self.world.time.counts["look: seen"]) > int(limit):
-            promise = "load"
-            raise InvariantViolation(promise, f"the runs were read {reads} times")
+            raise InvariantViolation("load", f"the runs were read {reads} times")
 
     def do_judge(self, tick: str, how: str = "") -> None:
         """Check that a tick whose calls have all ended was started, or a reason was reported: `judge 1`.
@@ -153,11 +150,9 @@ class Crontab:
         `judge 1 forbidden` declares a veto, such as a timely disable, so it must not have started.
         """
         if how == "forbidden" and self.promises.ticks[int(tick)].starts:
-            promise = "veto"
-            raise InvariantViolation(promise, f"tick {tick} was started although it was forbidden")
+            raise InvariantViolation("veto", f"tick {tick} was started although it was forbidden")
         if how == "runnable" and not self.promises.ticks[int(tick)].starts:
-            promise = "every tick"
-            raise InvariantViolation(promise, f"tick {tick} was not started although it was runnable")
+            raise InvariantViolation("every tick", f"tick {tick} was not started although it was runnable")
         self.promises.ticks[int(tick)].is_calm = how == "calm"
         self.promises.judge(int(tick))
 
@@ -165,15 +160,13 @@ class Crontab:
         """Require that these instances or nodes' histories show a run in this state: `require done 1 A`."""
         for name in names:
             if RunState(state) not in self._states(name):
-                promise = "told"
-                raise InvariantViolation(promise, f"{name} shows no run as {state}")
+                raise InvariantViolation("told", f"{name} shows no run as {state}")
 
     def do_forbid(self, state: str, *names: str) -> None:
         """Require that they show no run in this state: `forbid missed 1 A`."""
         for name in names:
             if RunState(state) in self._states(name):
-                promise = "told"
-                raise InvariantViolation(promise, f"{name} wrongly shows a run as {state}")
+                raise InvariantViolation("told", f"{name} wrongly shows a run as {state}")
 
     def _states(self, name: str) -> set[str]:
         if server := self.world.servers.get(name):
@@ -185,21 +178,18 @@ class Crontab:
     def do_no_skip(self, name: str) -> None:
         """Require that a node's history shows no skipped run: `no skip A`."""
         if not self._states(name).isdisjoint(SKIP_STATES):
-            promise = "told"
-            raise InvariantViolation(promise, f"{name} wrongly shows a run as skipped")
+            raise InvariantViolation("told", f"{name} wrongly shows a run as skipped")
 
     def do_no_manual(self, name: str) -> None:
         """Require that a node has not started its manual run: `no manual A`."""
         if self.promises.calls[f"{MANUAL_NONCE_PREFIX}{name}"].said is not None:
-            promise = "veto"
-            raise InvariantViolation(promise, f"{name} has started a manual run")
+            raise InvariantViolation("veto", f"{name} has started a manual run")
 
     def do_no_overlap(self) -> None:
         """Require that at most one run, scheduled or manual, is running now: `no overlap`."""
         running = [nonce for nonce, once in self.promises.calls.items() if once.is_running]
         if len(running) > 1:
-            promise = "no overlap"
-            raise InvariantViolation(promise, f"{' and '.join(running)} run at once")
+            raise InvariantViolation("no overlap", f"{' and '.join(running)} run at once")
 
     def do_die(self, name: str) -> None:
         """Crash a machine with all its processes: `die A`."""

@@ -58,8 +58,7 @@ class Story(Crontab):
             if command is not None:
                 command(*words[length:])
                 return
-        message = f"no such command: {line}"
-        raise ValueError(message)
+        raise ValueError(f"no such command: {line}")
 
     # Cluster setup.
 
@@ -157,8 +156,7 @@ class Story(Crontab):
             return leader is not None and leader.place == name
 
         if not self.world.time.run_until(self.world.time.now + TIMEOUT_LEASES * LEASE_NS, leads):
-            message = f"{name} never leads"
-            raise ScenarioDivergedError(message)
+            raise ScenarioDivergedError(f"{name} never leads")
 
     def do_expect(self, name: str, *rest: str) -> None:
         """Check the leader: `expect A leads`, `expect nobody leads`, `expect somebody within 50 ms`."""
@@ -168,8 +166,7 @@ class Story(Crontab):
             return
         leader = self.world.leader(rest[1] if len(rest) > 1 else None)
         if (leader.place if leader else "nobody") != name:
-            message = f"{leader.place if leader else 'nobody'} leads, not {name}"
-            raise ScenarioDivergedError(message)
+            raise ScenarioDivergedError(f"{leader.place if leader else 'nobody'} leads, not {name}")
 
     def _expect_within(self, name: str, limit: int) -> None:
         def leads() -> bool:
@@ -177,16 +174,14 @@ class Story(Crontab):
             return leader is not None and name in (leader.place, "somebody")
 
         if not self.world.time.run_until(self.world.time.now + limit, leads):
-            promise = "found"
-            raise InvariantViolation(promise, f"{name} does not lead within {limit / LEASE_NS} leases")
+            raise InvariantViolation("found", f"{name} does not lead within {limit / LEASE_NS} leases")
 
     # Node events.
 
     def _agent(self, name: str) -> Agent:
         agent = self.world.nodes[name].agent
         if agent is None:
-            message = f"{name} does not run"
-            raise ScenarioDivergedError(message)
+            raise ScenarioDivergedError(f"{name} does not run")
         return agent
 
     def do_freeze(self, name: str) -> None:
@@ -234,8 +229,7 @@ class Story(Crontab):
     def do_stopped(self, name: str) -> None:
         """Require that a stopping agent has exited: `stopped A`."""
         if self.world.nodes[name].agent is not None:
-            promise = "patience"
-            raise InvariantViolation(promise, f"{name} has not stopped")
+            raise InvariantViolation("patience", f"{name} has not stopped")
 
     def do_reload(self, name: str) -> None:
         """Reload an agent, as with SIGHUP, keeping its leases: `reload A`."""

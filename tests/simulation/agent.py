@@ -142,7 +142,6 @@ class Agent:
         if not self._holders:
             self._write_runtime()
         for election in setup.elections:
-            lease_ns = setup.configuration.held_lease_ms * NS_PER_MS
             self.electors[election] = Elector(
                 ElectorSettings(
                     election,
@@ -156,7 +155,7 @@ class Agent:
                 ),
                 self.now,
                 random=Random(self._time.random.getrandbits(64)),
-                policy=CronHandoverPolicy(election, setup.node, lease_ns),
+                policy=CronHandoverPolicy(election, setup.node, self.lease_ns),
                 highest_term=self.disk.terms.get(election, 0),
                 resumable=self._holders.get(election, ()),
             )
@@ -291,12 +290,7 @@ class Agent:
     def _take_reply(self, sent: InFlightRequest, executed: ScriptResult) -> None:
         reply = executed.reply
         if executed.eligibility != "ok":
-            self._feed(
-                [
-                    QueuedEvent(call.election, LeaseRequestUnanswered(sent.name, call.nonce))
-                    for call, _ in sent.calls
-                ]
-            )
+            self._feed_unanswered(sent)
             return
         self._answered[sent.name] = (self._time.now, reply.process)
         own_wall_ms = self.setup.wall_ms + self._time.now // NS_PER_MS
@@ -330,6 +324,9 @@ class Agent:
 
     def _take_silence(self, sent: InFlightRequest) -> None:
         self._time.count("call unanswered")
+        self._feed_unanswered(sent)
+
+    def _feed_unanswered(self, sent: InFlightRequest) -> None:
         self._feed(
             [
                 QueuedEvent(call.election, LeaseRequestUnanswered(sent.name, call.nonce))

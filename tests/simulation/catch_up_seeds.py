@@ -77,11 +77,6 @@ class CatchUpSimulation(JobSimulation):
         """Return whether a claim was cut short. It may have started the command, for all the others know."""
         return any(server.model.ledger.written for server in self.world.servers.values())
 
-    def _happen(self) -> None:
-        fault = self.random.choice(self._faults)
-        self._kinds[fault]()
-        self.time.count(f"fault: {fault}")
-
     def _after_start(self, call: OnceCall) -> None:
         if call.nonce.startswith("leader.late-") and all(s.runs_lost for s in self.world.servers.values()):
             self.time.count("late start after all data was lost")

@@ -7,12 +7,13 @@ one seed, identical for both systems. The table is deterministic for a given num
 import argparse
 import math
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from dataclasses import dataclass
 
+from tests.simulation.agent import Agent
 from tests.simulation.clock import BootClock
 from tests.simulation.network import Network
-from tests.simulation.promises import Agent, InvariantChecker
+from tests.simulation.promises import InvariantChecker
 from tests.simulation.redlock import RedlockClient
 from tests.simulation.redlock_faults import (
     INSTANCES,
@@ -23,7 +24,6 @@ from tests.simulation.redlock_faults import (
     ComparedSystem,
     ComparisonRow,
     FaultPlan,
-    Node,
     draw,
     schedule_faults,
 )
@@ -85,7 +85,7 @@ class RedlockSimulation:
         self.account = LeadershipTotals(self.time, WARM_UP_NS)
         self.servers: dict[str, Server] = {name: LockServer(self.network, name) for name in INSTANCES}
         self.network.destinations.update(self.servers)
-        self.machines: Mapping[str, Node] = {
+        self.machines = {
             name: RedlockNode(name, clock, self.network, self.account)
             for name, clock in zip(NODES, plan.clocks, strict=True)
         }
@@ -123,7 +123,7 @@ class LeaderSimulation:
         self.world.promises = RecordingChecker(self.world, self.account)
         for name, clock in zip(NODES, plan.clocks, strict=True):
             self.world.add_node(name, clock=clock)
-        self.machines: Mapping[str, Node] = self.world.nodes
+        self.machines = self.world.nodes
 
 
 SYSTEMS: tuple[type[RedlockSimulation | LeaderSimulation], ...] = (RedlockSimulation, LeaderSimulation)

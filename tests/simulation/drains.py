@@ -4,20 +4,14 @@ No `leader run` starts meanwhile. A cancelled or refused drain has no lasting ef
 checks that scheduled runs still start.
 """
 
+from __future__ import annotations
+
 from collections import defaultdict
 from collections.abc import Callable
-from typing import Protocol
+from typing import TYPE_CHECKING
 
-from leader.election.rules.coordinator import NodeElectionCoordinator
-from leader.election.shutdown import ShutdownPlan
-
-
-class Agent(Protocol):
-    """The agent interface that the checker needs."""
-
-    place: str
-    member: NodeElectionCoordinator
-    leaving: ShutdownPlan | None
+if TYPE_CHECKING:
+    from tests.simulation.agent import Agent
 
 
 class DrainChecker:

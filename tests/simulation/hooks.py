@@ -3,31 +3,18 @@
 A hook's effects outlive the agent, so state is tracked per disk rather than per process.
 """
 
+from __future__ import annotations
+
 import json
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Protocol
+from typing import TYPE_CHECKING
 
 from leader.election.rules.coordinator import RunLeadershipHooks
-from leader.election.rules.elector import Elector
-from leader.election.rules.events import Instant
-from tests.simulation.machine import AgentSettings, Disk
+from tests.simulation.machine import Disk
 
-
-class Agent(Protocol):
-    """The agent interface that the checker needs."""
-
-    place: str
-    setup: AgentSettings
-    electors: dict[str, Elector]
-
-    @property
-    def now(self) -> Instant:
-        """The time on the host's clock."""
-
-    @property
-    def disk(self) -> Disk:
-        """The host's disk."""
+if TYPE_CHECKING:
+    from tests.simulation.agent import Agent
 
 
 @dataclass(slots=True)

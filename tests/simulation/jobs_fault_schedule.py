@@ -45,6 +45,7 @@ class JobSimulation(InstanceFaultInjector):
         )
         self._operator = JobOperator(self.crontab, seed) if has_history(seed) else None
         self._kinds = self._by_name()
+        self._faults = self.climate.faults
         self._put_up()
 
     def _put_up(self) -> None:
@@ -111,7 +112,7 @@ class JobSimulation(InstanceFaultInjector):
         return self.crontab.begins(tick) + int(self.random.uniform(-15, 25) * SECOND_NS)
 
     def _happen(self) -> None:
-        fault = self.random.choice(self.climate.faults)
+        fault = self.random.choice(self._faults)
         self._kinds[fault]()
         self.time.count(f"fault: {fault}")
 

@@ -13,6 +13,7 @@ from leader.election.rules.calls import LeaseHolder
 from leader.election.rules.events import NS_PER_MS
 from leader.election.rules.quorum import JointQuorum
 from leader.model.runs import RunRecord, RunState
+from tests.simulation.agent import Agent
 from tests.simulation.instance import ScriptResult
 from tests.simulation.jobs_agent import JobAgent
 from tests.simulation.jobs_observations import WRITTEN_BEFORE
@@ -20,7 +21,7 @@ from tests.simulation.jobs_once import JOB, OnceCall, OnceCallObserver
 from tests.simulation.jobs_veto_promises import VetoChecker
 from tests.simulation.network import REPLIES, REQUESTS, InFlightRequest
 from tests.simulation.node import Node
-from tests.simulation.promises import Agent, InvariantViolation
+from tests.simulation.promises import InvariantViolation
 from tests.simulation.server import Server
 from tests.simulation.timeline import LEASE_NS, Timeline
 

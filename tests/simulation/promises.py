@@ -3,10 +3,12 @@
 They use the agents' effects, requests and responses, never an elector's internal state.
 """
 
+from __future__ import annotations
+
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Protocol
+from typing import TYPE_CHECKING
 
 from leader.election.rules.calls import (
     LeaseHolder,
@@ -17,8 +19,7 @@ from leader.election.rules.calls import (
     ResumeLease,
     TakeLease,
 )
-from leader.election.rules.coordinator import ElectionWithdrawn, NodeElectionCoordinator
-from leader.election.rules.elector import Elector
+from leader.election.rules.coordinator import ElectionWithdrawn
 from leader.election.rules.events import (
     CandidateNode,
     EligibilityChanged,
@@ -30,14 +31,15 @@ from leader.election.rules.events import (
     LeaseReplyReceived,
     StepDownRequested,
 )
-from leader.election.rules.quorum import JointQuorum
-from leader.election.shutdown import ShutdownPlan
-from tests.simulation.clock import BootClock
 from tests.simulation.drains import DrainChecker
 from tests.simulation.hooks import HookChecker
+from tests.simulation.machine import Disk
 from tests.simulation.preferences import PreemptionChecker
-from tests.simulation.server import IMPLAUSIBLE_TERM
+from tests.simulation.server import IMPLAUSIBLE_TERM, Server
 from tests.simulation.timeline import LEASE_NS, Timeline
+
+if TYPE_CHECKING:
+    from tests.simulation.agent import Agent
 
 
 class InvariantViolation(Exception):
@@ -46,40 +48,6 @@ class InvariantViolation(Exception):
     def __init__(self, promise: str, what: str) -> None:
         super().__init__(f"{promise}: {what}")
         self.promise = promise
-
-
-class Disk(Protocol):
-    """The checkers' view of a node's disk."""
-
-    terms: dict[str, int]
-
-
-class Agent(Protocol):
-    """The checkers' view of an agent."""
-
-    place: str
-    voters: JointQuorum
-    clock: BootClock
-    lease_ns: int
-    electors: dict[str, Elector]
-    member: NodeElectionCoordinator
-    leaving: ShutdownPlan | None
-    frozen: bool
-
-    @property
-    def disk(self) -> Disk:
-        """Return the agent's disk."""
-
-    @property
-    def now(self) -> Instant:
-        """Return the time on the host's clock."""
-
-
-class Server(Protocol):
-    """The checkers' view of a server."""
-
-    losses: int
-    runs_lost: int
 
 
 @dataclass(slots=True)

@@ -6,7 +6,7 @@ Each row of the comparison has one kind of fault; the last rows combine two.
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from random import Random
-from typing import Protocol
+from typing import Any, Protocol
 
 from tests.simulation.clock import BootClock
 from tests.simulation.instance import EMPTY_SNAPSHOT
@@ -29,45 +29,14 @@ STEPS_MS = (5_000, 60_000, 3_600_000)
 """Sizes of the steps applied to a server's wall clock."""
 
 
-class Agent(Protocol):
-    """Fault injection interface of an agent."""
-
-    frozen: bool
-
-    def freeze(self) -> None:
-        """Suspend the agent."""
-
-    def thaw(self) -> None:
-        """Resume the agent."""
-
-
-class Node(Protocol):
-    """Fault injection interface of a machine."""
-
-    @property
-    def agent(self) -> Agent | None:
-        """Return the running agent, if any."""
-
-    def start(self) -> None:
-        """Start an agent, if none runs."""
-
-    def crash(self) -> None:
-        """Kill the agent immediately."""
-
-    def reboot(self) -> None:
-        """Reboot the machine, killing the agent."""
-
-
 class ComparedSystem(Protocol):
     """A simulation of one of the two compared systems."""
 
     time: Timeline
     network: Network
     servers: dict[str, Server]
-
-    @property
-    def machines(self) -> Mapping[str, Node]:
-        """Return the nodes by name."""
+    machines: Mapping[str, Any]
+    """The nodes by name: `Node` or `RedlockNode`."""
 
 
 @dataclass(frozen=True, slots=True)

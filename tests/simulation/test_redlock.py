@@ -3,19 +3,15 @@
 import pytest
 
 from tests.simulation.compare import (
-    HEADER,
     SEEDS,
-    SYSTEMS,
     LeaderSimulation,
     RedlockSimulation,
     begin,
-    measure,
-    run,
     table,
 )
 from tests.simulation.instance import EMPTY_SNAPSHOT
 from tests.simulation.redlock import DRIFT_NS, TTL_NS, RedlockClient
-from tests.simulation.redlock_faults import NODES, ROWS, ComparisonRow, draw, schedule_faults
+from tests.simulation.redlock_faults import NODES, ROWS, draw, schedule_faults
 from tests.simulation.redlock_instance import (
     NO_CONFIGURATION,
     Command,
@@ -25,33 +21,9 @@ from tests.simulation.redlock_instance import (
 )
 from tests.simulation.redlock_summary import LeadershipTotals
 from tests.simulation.timeline import LEASE_MS, LEASE_NS, Timeline
-from tests.simulation.trials import ENOUGH_SEEDS
 from tests.support.node import PROJECT
 
 NO_FAULTS = ROWS[0]
-SAFE_FOR_REDLOCK = (
-    "none",
-    "message delay, up to 4 leases",
-    "message loss, 1 to 20 %",
-    "message duplication, 1 to 20 %",
-    "pause of an agent",
-    "crash of an agent",
-    "reboot of a node",
-    "restart of an instance, data kept",
-    "restart, data lost, after more than a TTL",
-    "server clock set back",
-    "hung instance",
-    "partition",
-    "partition, one way",
-    "hosts' clocks off by 4.7 %",
-    "all server clocks set back, and crash of an agent",
-)
-"""What Redlock withstands: nothing here takes a key away before its time."""
-
-
-def row(name: str) -> ComparisonRow:
-    """The row of this name."""
-    return next(row for row in ROWS if row.name == name)
 
 
 def ask(instance: LockInstance, asked: LockOperation, value: str, wall_ms: int) -> bool:
@@ -162,17 +134,6 @@ def test_totals_measure_time_with_a_leader_and_with_two() -> None:
     assert (account.led_ns, account.twice_led_ns) == (110, 50)
 
 
-@pytest.mark.parametrize("system", SYSTEMS)
-def test_both_systems_keep_one_leader_without_faults(
-    system: type[RedlockSimulation | LeaderSimulation],
-) -> None:
-    """The Redlock model adds no failure of its own."""
-    for seed in range(2):
-        result = run(system, NO_FAULTS, seed)
-        assert result.twice_led == 0
-        assert result.led == pytest.approx(1)
-
-
 @pytest.mark.parametrize(("system", "twice"), [(RedlockSimulation, True), (LeaderSimulation, False)])
 def test_data_loss_on_one_server_gives_only_redlock_two_leaders(
     system: type[RedlockSimulation | LeaderSimulation], *, twice: bool
@@ -191,14 +152,6 @@ def test_data_loss_on_one_server_gives_only_redlock_two_leaders(
     assert (simulation.account.twice_led_ns > 0) is twice
 
 
-def test_random_restarts_with_data_loss_give_only_redlock_two_leaders() -> None:
-    """The same restarts, at the same moments."""
-    line = measure(row("restart, data lost"), 3)
-    redlock, leader = line.twice
-    assert redlock > 0
-    assert leader == 0
-
-
 def test_fault_plan_is_determined_by_its_seed() -> None:
     """Both systems get exactly the same faults, and another seed gives different ones."""
     for each in ROWS[1:]:
@@ -215,27 +168,6 @@ def test_each_row_injects_all_its_fault_kinds() -> None:
             schedule_faults(RedlockSimulation(plans[0]), plans[0])
 
 
-@pytest.mark.parametrize("row", ROWS, ids=lambda row: row.name)
-def test_each_system_withstands_its_expected_faults(row: ComparisonRow, seeds: int) -> None:
-    """`leader` is safe in every row. Redlock is safe in the rows where no key is lost before it expires."""
-    redlock, leader = measure(row, 2 if seeds >= ENOUGH_SEEDS else 1, leases=3).twice
-    assert leader == 0
-    assert redlock == 0 or row.name not in SAFE_FOR_REDLOCK
-
-
-def test_table_has_one_line_per_row(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Two rows show the format; the test above simulates all of them."""
-    monkeypatch.setattr("tests.simulation.compare.ROWS", ROWS[:2])
-    lines = list(table(2, leases=1))
-    assert [cells(line)[0] for line in lines[2:]] == [row.name for row in ROWS[:2]]
-    assert {len(cells(line)) for line in lines} == {len(HEADER)}
-
-
-def cells(line: str) -> list[str]:
-    """The cells of a line of a table."""
-    return [cell.strip() for cell in line.strip("|\n").split("|")]
-
-
 def table_of_guide() -> list[str]:
     """The lines of the table for users, header and rule included."""
     lines = (PROJECT / "tests/simulation/REDLOCK.md").read_text().splitlines()
@@ -244,13 +176,8 @@ def table_of_guide() -> list[str]:
     return lines[start : start + 2 + len(ROWS)]
 
 
-def test_guide_lists_every_row() -> None:
-    """In particular, the rows in which Redlock does well must not be omitted."""
-    assert [cells(line)[0] for line in table_of_guide()[2:]] == [row.name for row in ROWS]
-
-
 @pytest.mark.slow
 @pytest.mark.timeout(900)  # it needs two to three minutes of CPU time
 def test_guide_figures_match_the_simulation() -> None:
-    """They are the output of `make compare`."""
+    """They are the output of `make compare`, with every row. A violation by `leader` raises an exception."""
     assert list(table(SEEDS)) == table_of_guide()

@@ -4,38 +4,19 @@ This simulates the agent's guards and runs, and `leader step-down --drain` clien
 real agent's `drain` decides when a drain is complete.
 """
 
+from __future__ import annotations
+
 from collections.abc import Callable, Coroutine
 from functools import partial
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any
 
-from leader.election.rules.coordinator import NodeElectionCoordinator
-from leader.election.rules.elector import Elector
-from leader.election.rules.events import Instant
-from leader.election.shutdown import ShutdownPlan, drain
+from leader.election.shutdown import drain
 from leader.model.handover import DrainingJobRuns
 from tests.simulation.drains import DrainChecker
 from tests.simulation.timeline import Timeline
 
-
-class Agent(Protocol):
-    """The workload's view of its agent."""
-
-    place: str
-    electors: dict[str, Elector]
-    member: NodeElectionCoordinator
-    leaving: ShutdownPlan | None
-    dead: bool
-    frozen: bool
-
-    @property
-    def now(self) -> Instant:
-        """Return the time on the host's clock."""
-
-    def hand_over(self, election: str, to: str | None) -> bool:
-        """Hand over an election if there is an eligible successor."""
-
-    async def wait_until(self, holds: Callable[[], bool]) -> None:
-        """Wait until the condition is true."""
+if TYPE_CHECKING:
+    from tests.simulation.agent import Agent
 
 
 class Workload:

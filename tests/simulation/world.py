@@ -4,7 +4,6 @@ from collections.abc import Iterable
 
 from leader.election.rules.calls import QuorumCompatibilityKey
 from leader.election.rules.quorum import JointQuorum
-from tests.simulation import promises
 from tests.simulation.agent import Agent
 from tests.simulation.clock import BootClock
 from tests.simulation.machine import HostBehavior
@@ -88,7 +87,7 @@ class World:
         """Return the running agents."""
         return [node.agent for node in self.nodes.values() if node.agent is not None]
 
-    def leader(self, election: str | None = None) -> promises.Agent | None:
+    def leader(self, election: str | None = None) -> Agent | None:
         """Return the current leader, if any."""
         return self.promises.leader(election or self.elections[0])
 
