@@ -47,6 +47,8 @@ from leader.election.rules.events import (
 from leader.election.rules.quorum import JointQuorum
 
 LEASE_MS = 12_000
+HEARTBEAT_MS = LEASE_MS // 3
+VALIDITY_MS = LEASE_MS * 9 // 10
 NAMES = ("x", "y", "z")
 WALL_MS = 1_790_000_000_000
 CONFIGURATION = QuorumCompatibilityKey(1, "the list", LEASE_MS)

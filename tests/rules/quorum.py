@@ -15,8 +15,6 @@ class Quorum:
         self.instances = {name: ModelInstance(name) for name in NAMES}
         self.cut: set[Driver] = set()
         self.dead: set[str] = set()
-        self.rates = dict.fromkeys(nodes, 1.0)
-        """How fast each node's clock runs."""
         self.leaders: list[Driver] = []
         self.terms: list[int] = []
         self._served = dict.fromkeys(nodes, 0)
@@ -28,7 +26,7 @@ class Quorum:
         while self._passed_ms < end:
             self._passed_ms += STEP_MS
             for node in self.nodes:
-                node.wait(STEP_MS * self.rates[node])
+                node.wait(STEP_MS)
             self.settle()
 
     def settle(self) -> None:

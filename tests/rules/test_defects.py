@@ -13,22 +13,7 @@ from leader.election.rules.events import (
     LeadershipGained,
     TimerFired,
 )
-from tests.rules.driver import LEASE_MS, OTHER, Disk, Driver, held, released
-
-HEARTBEAT_MS = LEASE_MS / 3
-VALIDITY_MS = LEASE_MS * 9 // 10
-
-
-def test_leadership_expires_at_deadline_without_any_event() -> None:
-    """Leadership is not a stored flag: not even a timer event is needed to end it.
-
-    Source: client-go `IsLeader`, tooz `acquired`, RedLock.net#93.
-    """
-    node = Driver()
-    node.lead()
-    node.pause(VALIDITY_MS)
-    assert not node.leads()
-    assert not leadership(node.elector, node.now_ns).leader
+from tests.rules.driver import HEARTBEAT_MS, LEASE_MS, OTHER, Disk, Driver, held, released
 
 
 def test_refusal_timeout_or_disk_failure_during_claim_gives_no_leadership() -> None:
@@ -114,7 +99,7 @@ def test_stalled_leader_steps_down_without_renewing() -> None:
     holder = node.lead()
     renewals = len(node.calls(RenewLease))
     node.pause(LEASE_MS)
-    node.handle(TimerFired())
+    assert isinstance(node.handle(TimerFired())[0], LeadershipEnded)
     assert [lost.holder for lost in node.did(LeadershipEnded)] == [holder]
     assert len(node.calls(RenewLease)) == renewals
     assert {release.holder for release in node.operations(ReleaseLease)} == {holder}

@@ -17,10 +17,17 @@ from leader.election.rules.events import (
     LeaseClaimFailed,
     NodeRegistryRead,
 )
-from tests.rules.driver import IDENTITY, LEASE_MS, OTHER, Driver, fresh, held, released
-
-HEARTBEAT_MS = LEASE_MS / 3
-VALIDITY_MS = LEASE_MS * 9 // 10
+from tests.rules.driver import (
+    HEARTBEAT_MS,
+    IDENTITY,
+    LEASE_MS,
+    OTHER,
+    VALIDITY_MS,
+    Driver,
+    fresh,
+    held,
+    released,
+)
 
 
 def test_failed_renewals_do_not_end_a_valid_lease() -> None:
@@ -50,13 +57,16 @@ def test_leader_reacquires_restarted_server() -> None:
     holder = node.lead()
     node.prompt = {"x", "y"}
     node.answer("z", fresh(process="restarted"))
-    node.wait(LEASE_MS)
-    assert node.calls(TakeLease, "z"), "it is taken once it was watched"
+    node.wait(LEASE_MS - 1)
+    assert not node.calls(TakeLease, "z"), "like any candidate, the leader watches it first"
+    node.wait(1)
+    [take] = node.operations(TakeLease, "z")
+    assert take.incumbent
+    assert take.holder == holder
     node.grant("z", process="restarted")
     node.prompt = {"y", "z"}
     node.wait(2 * LEASE_MS)
     assert node.leads()
-    assert node.calls(TakeLease, "z")[-1].call.operation.holder == holder
 
 
 def test_node_claims_again_after_failed_claim() -> None:
@@ -79,7 +89,7 @@ def test_node_claims_again_after_failed_claim() -> None:
 
 
 def test_dead_server_does_not_delay_renewals() -> None:
-    """The other servers get their requests on time, whether it replies or not.
+    """Each other server gets one renewal per heartbeat, which is a third of the lease.
 
     Source: redlock-py (3.4 s, and both keys leaked), redsync#140, redlock-rb#129.
     """
@@ -126,6 +136,7 @@ def second_claim_ms(seed: int) -> float:
         node.answer(node.calls(TakeLease, name)[-1], released(2), LeaseVerdict.CHANGED)
     for name in ("x", "y"):
         node.answer(node.calls(ReleaseLease, name)[-1], released(2), LeaseVerdict.NOT_HOLDER)
+    assert len(node.calls(TakeLease)) == 2, "the next claim waits for the backoff"
     node.wait(LEASE_MS / 2)
     return node.calls(TakeLease, "x")[1].sent_ms
 

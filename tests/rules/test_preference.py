@@ -12,10 +12,9 @@ from leader.election.rules.events import (
     NodeRegistryRead,
     StepDownRequested,
 )
-from tests.rules.driver import IDENTITY, LEASE_MS, Driver, held, released
+from tests.rules.driver import HEARTBEAT_MS, IDENTITY, LEASE_MS, Driver, held, released
 
 DELAY_MS = 3 * LEASE_MS
-HEARTBEAT_MS = LEASE_MS // 3
 PREEMPT_SETTINGS = replace(IDENTITY, preempt=True, preempt_delay_ms=DELAY_MS)
 HIGHER_PRIORITY = CandidateNode("b", 200, contends=True, sees_majority=True, seen_at=0, incarnation="b-1")
 

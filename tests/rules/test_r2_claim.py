@@ -156,17 +156,6 @@ def test_unresponsive_server_gets_no_take_after_publishing_release() -> None:
     assert [asked.instance for asked in node.calls(TakeLease)] == ["x", "y"]
 
 
-def test_candidate_backs_off_after_failed_claim() -> None:
-    """The next claim follows after a random delay."""
-    node = Driver()
-    node.claim()
-    for name in ("x", "y"):
-        node.answer(node.calls(TakeLease, name)[0], released(9), LeaseVerdict.CHANGED)
-    assert len(node.calls(TakeLease)) == 2
-    node.wait(LEASE_MS // 2)
-    assert len(node.calls(TakeLease)) > 2
-
-
 @pytest.mark.parametrize("first", [True, False], ids=["answers first", "answers last"])
 def test_term_more_than_ten_years_ahead_is_rejected(*, first: bool) -> None:
     """One faulty server cannot raise the term out of reach, whatever its clock and whenever it replies."""

@@ -1,10 +1,9 @@
 """Rule R3, deadline: the Q-th newest send time of a granted request + 0.9 lease, renewed per instance."""
 
-from leader.election.rules.calls import LeaseVerdict, ObserveLease, RenewLease, TakeLease
+from leader.election.leadership_status import leadership
+from leader.election.rules.calls import LeaseVerdict, ObserveLease, RenewLease
 from leader.election.rules.events import LeadershipEnded
-from tests.rules.driver import LEASE_MS, Driver, fresh
-
-VALIDITY_MS = LEASE_MS * 9 // 10
+from tests.rules.driver import LEASE_MS, VALIDITY_MS, Driver, fresh
 
 
 def test_lease_is_valid_for_nine_tenths_from_send_time() -> None:
@@ -57,13 +56,18 @@ def test_older_grant_does_not_shorten_deadline_of_newer_grant() -> None:
 
 
 def test_leadership_ends_exactly_at_deadline() -> None:
-    """The node leads until the last nanosecond before the deadline, with or without an event."""
+    """The node leads until the last nanosecond before the deadline, with or without an event.
+
+    Source: client-go `IsLeader`, tooz `acquired`, RedLock.net#93.
+    """
     node = Driver()
     node.lead()
     node.pause(VALIDITY_MS - 0.000001)
     assert node.leads()
+    assert node.remaining_ms == 0.000001
     node.pause(0.000001)
     assert not node.leads()
+    assert not leadership(node.elector, node.now_ns).leader
 
 
 def test_deadline_timer_ends_leadership_without_any_reply() -> None:
@@ -72,16 +76,6 @@ def test_deadline_timer_ends_leadership_without_any_reply() -> None:
     node.lead()
     node.wait(VALIDITY_MS)
     assert len(node.did(LeadershipEnded)) == 1
-
-
-def test_each_server_is_renewed_three_times_per_lease() -> None:
-    """A responsive instance gets one renewal per heartbeat, which is a third of the lease."""
-    node = Driver()
-    node.lead()
-    for _ in range(6):
-        node.wait(LEASE_MS / 3)
-        node.renew("x", "y")
-    assert len(node.calls(RenewLease, "x")) == 6
 
 
 def test_unanswered_renewal_is_retried_after_a_tenth_of_the_lease() -> None:
@@ -106,20 +100,6 @@ def test_hung_server_does_not_delay_renewals_on_others() -> None:
         node.renew("x", "y")
         assert node.leads(), f"beat {beat}"
         assert node.now_ms - node.calls(RenewLease, "x")[-1].sent_ms < LEASE_MS / 10
-
-
-def test_leader_watches_and_retakes_server_that_lost_its_record() -> None:
-    """Like any candidate, the leader waits a whole lease before it takes a restarted instance."""
-    node = Driver()
-    holder = node.lead()
-    node.prompt = {"x", "y"}
-    node.answer("z", fresh(process="restarted"))
-    node.wait(LEASE_MS - 1)
-    assert not node.calls(TakeLease, "z")
-    node.wait(1)
-    [take] = node.operations(TakeLease, "z")
-    assert take.incumbent
-    assert take.holder == holder
 
 
 def test_refused_renewal_leaves_earlier_grant_valid() -> None:

@@ -14,9 +14,7 @@ from leader.election.rules.events import (
     StepDownRequested,
     StopLeaderJobs,
 )
-from tests.rules.driver import LEASE_MS, Disk, Driver, fresh, held, released
-
-VALIDITY_MS = LEASE_MS * 9 // 10
+from tests.rules.driver import LEASE_MS, VALIDITY_MS, Disk, Driver, fresh, held, released
 
 
 def effects_since_leadership_end(node: Driver) -> list[str]:
@@ -177,23 +175,16 @@ def test_unerased_holder_is_released_once_holder_file_is_rewritten() -> None:
     assert first in [release.holder for release in node.operations(ReleaseLease, "z")]
 
 
-def test_leadership_ends_as_soon_as_handover_starts() -> None:
-    """The node does not answer yes while its jobs are stopping, although the lease would still be valid."""
-    node = Driver()
-    node.jobs_end_at_once = False
-    node.lead()
-    node.handle(StepDownRequested("asked"))
-    assert not node.leads()
-    assert node.remaining_ms == 0
-    assert len(node.did(LeadershipEnded)) == 1
-
-
-def test_release_waits_until_jobs_have_ended() -> None:
-    """The release waits for the jobs' process groups, and nothing is renewed meanwhile."""
+def test_handover_ends_the_leadership_at_once_and_releases_after_the_jobs() -> None:
+    """While this term's jobs are stopping, the node neither answers yes nor renews its valid lease."""
     node = Driver()
     node.jobs_end_at_once = False
     holder = node.lead()
     node.handle(StepDownRequested("asked"))
+    assert not node.leads()
+    assert node.remaining_ms == 0
+    assert len(node.did(LeadershipEnded)) == 1
+    assert node.did(StopLeaderJobs) == [StopLeaderJobs(holder.term)]
     node.wait(LEASE_MS // 2)
     assert not node.calls(ReleaseLease)
     assert not node.calls(RenewLease)
@@ -249,19 +240,6 @@ def test_late_grant_does_not_revive_expired_holder() -> None:
     assert len(node.did(LeadershipEnded)) == 1
 
 
-def test_each_claim_uses_a_new_holder() -> None:
-    """A late release of one claim therefore cannot end another."""
-    node = Driver()
-    node.lead()
-    node.wait(VALIDITY_MS)
-    node.answer_all(released(9), "x", "y")
-    node.wait(LEASE_MS)
-    holders = [take.holder for take in node.operations(TakeLease)]
-    assert len(set(holders)) >= 2
-    for release in node.operations(ReleaseLease):
-        assert release.holder in holders
-
-
 def test_lost_release_is_resent_if_record_is_still_held() -> None:
     """A record that still names an erased holder of this incarnation is released again, once per reply."""
     node = Driver()
@@ -315,14 +293,6 @@ def test_candidate_that_becomes_ineligible_abandons_its_claim() -> None:
     node.grant("x")
     node.grant("y")
     assert not node.leads()
-
-
-def test_job_stop_request_names_the_ended_term() -> None:
-    """Only the jobs of this leadership are stopped."""
-    node = Driver()
-    holder = node.lead()
-    node.handle(StepDownRequested("asked"))
-    assert node.did(StopLeaderJobs) == [StopLeaderJobs(holder.term)]
 
 
 def test_release_is_sent_to_every_server_that_got_a_take() -> None:

@@ -71,7 +71,7 @@ def test_both_incarnations_are_saved_before_first_resume_request() -> None:
     assert not node.calls(TakeLease)
 
 
-def test_resume_granted_by_majority_keeps_the_same_term() -> None:
+def test_resume_granted_by_majority_keeps_the_term_under_the_new_incarnation() -> None:
     """If a majority still names the old holder, no other node can have led since."""
     node = restarted()
     node.answer_all(held(5, OLD))
@@ -82,6 +82,8 @@ def test_resume_granted_by_majority_keeps_the_same_term() -> None:
     assert node.leads()
     assert node.did(LeadershipGained) == [LeadershipGained(NEW, resumed=True)]
     assert node.did(SaveLeaseHolder)[-1].holders == (NEW,)
+    node.wait(LEASE_MS // 3)
+    assert {renew.holder for renew in node.operations(RenewLease, "x")} == {NEW}
 
 
 def test_leadership_is_resumed_even_if_its_deadline_passed_meanwhile() -> None:
@@ -148,16 +150,6 @@ def test_second_restart_resumes_both_earlier_incarnations() -> None:
     node.grant("x")
     node.grant("y")
     assert node.leads()
-
-
-def test_resumed_leader_renews_with_new_incarnation() -> None:
-    """The old incarnation's late requests no longer match the record."""
-    node = restarted()
-    node.answer_all(held(5, OLD))
-    node.grant("x")
-    node.grant("y")
-    node.wait(LEASE_MS // 3)
-    assert {renew.holder for renew in node.operations(RenewLease, "x")} == {NEW}
 
 
 def test_nothing_is_resumed_if_holder_file_cannot_be_rewritten() -> None:

@@ -3,9 +3,7 @@
 from leader.base.snapshot import ElectionRole
 from leader.election.rules.calls import RenewLease
 from leader.election.rules.events import LeadershipEnded, TimerFired
-from tests.rules.driver import LEASE_MS, Driver
-
-VALIDITY_MS = LEASE_MS * 9 // 10
+from tests.rules.driver import LEASE_MS, VALIDITY_MS, Driver
 
 
 def test_node_stalled_past_deadline_is_not_leader() -> None:
@@ -19,15 +17,6 @@ def test_node_stalled_past_deadline_is_not_leader() -> None:
     assert not node.did(LeadershipEnded), "nothing has told it yet"
 
 
-def test_first_event_after_long_stall_ends_the_leadership() -> None:
-    """Whichever event comes first, the loss is its first effect."""
-    node = Driver()
-    node.lead()
-    node.pause(2 * LEASE_MS)
-    effects = node.handle(TimerFired())
-    assert isinstance(effects[0], LeadershipEnded)
-
-
 def test_stall_that_ends_before_deadline_keeps_the_leadership() -> None:
     """The overdue renewals are sent immediately."""
     node = Driver()
@@ -38,14 +27,6 @@ def test_stall_that_ends_before_deadline_keeps_the_leadership() -> None:
     assert node.leads()
     assert node.remaining_ms == VALIDITY_MS
     assert not node.did(LeadershipEnded)
-
-
-def test_remaining_lease_time_decreases_with_the_clock() -> None:
-    """No event is needed to update it."""
-    node = Driver()
-    node.lead()
-    node.pause(1000)
-    assert node.remaining_ms == VALIDITY_MS - 1000
 
 
 def test_role_changes_from_holder_to_candidate_at_deadline() -> None:

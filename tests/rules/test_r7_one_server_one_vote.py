@@ -1,7 +1,10 @@
 """Rule R7, one server, one vote: grants count per process, and an ambiguous server name blocks claims."""
 
+from dataclasses import replace
+
 from leader.election.rules.calls import TakeLease
 from leader.election.rules.events import (
+    NS_PER_MS,
     CandidateNode,
     LeaseClaimBlockReason,
     LeaseClaimsBlocked,
@@ -10,9 +13,18 @@ from leader.election.rules.events import (
     SaveTerm,
     TermSaved,
 )
-from tests.rules.driver import LEASE_MS, Disk, Driver, fresh, held, released
-
-VALIDITY_MS = LEASE_MS * 9 // 10
+from tests.rules.driver import (
+    HEARTBEAT_MS,
+    IDENTITY,
+    LEASE_MS,
+    VALIDITY_MS,
+    Disk,
+    Driver,
+    fresh,
+    held,
+    released,
+)
+from tests.rules.quorum import Quorum
 
 
 def test_two_grants_from_one_server_process_are_one_vote() -> None:
@@ -147,3 +159,35 @@ def test_ambiguous_server_released_during_claim_gets_no_take() -> None:
     node.claim()
     node.notice("z", released(2, process="start 7"))
     assert {asked.instance for asked in node.calls(TakeLease)} == {"x", "y"}
+
+
+def run_with_restarts(quorum: Quorum, leases: int) -> None:
+    """Restart instance z every second, with its data. Nodes see each other's view of it a heartbeat late."""
+    instance = quorum.instances["z"]
+    for _ in range(3 * leases):
+        registered = [as_candidate(node) for node in quorum.nodes]
+        for _ in range(int(HEARTBEAT_MS // 1000)):
+            instance.restart(instance.snapshot())
+            quorum.run(1000)
+        for node in quorum.nodes:
+            others = [one for one in registered if one.node != node.elector.settings.node]
+            node.handle(NodeRegistryRead(tuple(others)))
+
+
+def as_candidate(node: Driver) -> CandidateNode:
+    """Return the node's current registry entry."""
+    identity, now = node.elector.settings, round(node.now_ms * NS_PER_MS)
+    processes = tuple((name, seen.process) for name, seen in node.elector.election_state.trackers.items())
+    return CandidateNode(
+        identity.node, identity.priority, node.elector.may_contend(now), True, now, processes
+    )
+
+
+def test_leadership_and_failover_survive_server_restart_loop() -> None:
+    """It affects neither the current leader nor its successors."""
+    quorum = Quorum(*(Driver(replace(IDENTITY, node=name, incarnation=f"{name}-1")) for name in "abc"))
+    run_with_restarts(quorum, leases=4)
+    assert len(quorum.leaders) == 1
+    quorum.nodes.remove(quorum.leaders[0])
+    run_with_restarts(quorum, leases=2)
+    assert len(quorum.leaders) == 2
