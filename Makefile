@@ -18,7 +18,7 @@ LOCK = uv pip compile --quiet --generate-hashes --no-header --no-annotate --pyth
 # Tests start thousands of processes; cached bytecode saves each from compiling the modules.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help venv demo check lint format coverage soak chaos peers fuzz compare bench man reference completions pictures deb rpm lock clean
+.PHONY: help venv demo check lint format coverage soak chaos peers fuzz bench man reference completions pictures deb rpm lock clean
 .PHONY: test virtual-test process-test timing-test cron-test examples-test chaos-test packages-test debian13-test load-test
 .PHONY: accident-test seeds-test simulation-test model-test
 
@@ -67,7 +67,7 @@ seeds-test: SEEDS = 100
 seeds-test: $(STAMP) ## the seeded simulations again, with enough seeds for every kind of fault to occur (SEEDS=n)
 	@$(PYTEST) -n 2 -m seeded
 
-simulation-test: $(STAMP) ## the other simulations: mutants, exhaustive searches and the Redlock comparison
+simulation-test: $(STAMP) ## the other simulations: mutants and exhaustive searches
 	@$(PYTEST) -n 2 --stage simulation
 
 model-test: $(STAMP) ## the exhaustive searches of the lease and claim models; needs spin and gcc
@@ -107,9 +107,6 @@ peers: $(STAMP) ## compare leader with Redlock under real faults (MINUTES=n for 
 
 fuzz: $(STAMP) ## fuzz with a million each of API requests, Redis replies, shell lines and crontabs (COUNT=n; ONLY=crontabs)
 	@$(BIN)/python -m tests.fuzz --count $(or $(COUNT),1000000) --jobs 2 $(if $(ONLY),--only $(ONLY))
-
-compare: $(STAMP) ## leader and Redlock in the same simulated world, fault by fault
-	@$(BIN)/python -m tests.simulation.compare
 
 bench: $(STAMP) ## benchmark against similar tools: one table, in about 90 minutes (QUICK=1; WITHIN=n minutes; RESUME=1 continues; OUT=folder; PARTS="failover once")
 	@$(BIN)/python -m tests.benchmarks $(if $(QUICK),--quick) $(if $(RESUME),--resume) $(if $(OUT),--out $(OUT)) \

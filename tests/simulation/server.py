@@ -68,10 +68,6 @@ class Server:
         """Save a snapshot that a later fault may restore."""
         self._snapshots.append(self.model.snapshot())
 
-    def saved(self) -> InstanceSnapshot:
-        """Return the latest snapshot."""
-        return self._snapshots[-1]
-
     def older(self) -> InstanceSnapshot:
         """Return a random saved snapshot."""
         return self.time.random.choice(self._snapshots)
