@@ -14,7 +14,6 @@ from pathlib import Path
 
 import pytest
 
-from leader.alerts.notifications import NOTIFICATION_TIMEOUT_S
 from leader.base.clock import wall_ms
 from tests.chaos.clocks import WallClock, compiled_shim
 from tests.packaging.bare import ADDRESSES, PACKAGE
@@ -22,7 +21,6 @@ from tests.packaging.debian13 import debian13_machines
 from tests.packaging.machine import SHARED, Machine
 from tests.packaging.test_debian13 import INSTALL_TIMEOUT_S, api_document
 from tests.support.polling import until
-from tests.support.receivers import SHORT_DELAYS_SCRIPT
 
 pytestmark = [
     pytest.mark.slow,
@@ -82,16 +80,7 @@ ExecStart=/usr/sbin/crond -f
 Environment=DATABASE_URL=production
 UMask=0027
 """
-AGENT = (
-    "from leader.catch_up import service\nservice.UPDATE_INTERVAL_NS //= 5\n"
-    + SHORT_DELAYS_SCRIPT.format(
-        minute_ms=2000, boot_minutes=10**12, timeout_s=NOTIFICATION_TIMEOUT_S, waits_for_signal=False
-    )
-)
-"""The agent, which notices a miss within seconds of its start."""
 AGENT_UNIT = f"""[Service]
-ExecStart=
-ExecStart=/usr/lib/leader/bin/python -I {SHARED}/agent.py agent
 Environment=LD_PRELOAD={SHARED}/clock_shim.so CHAOS_CLOCK={SHARED}/clock
 """
 FINGERPRINT = re.compile(r'"[0-9a-f]{16,}"')
@@ -245,7 +234,6 @@ def set_up_agent(node: Machine, probes: tuple[Probe, ...]) -> WallClock:
     """Configure the agent under a clock that is behind, stop it, and return that clock."""
     clock = WallClock(node.shared / "clock", compiled_shim(node.shared))
     clock.set_ahead(-AGENT_BEHIND_S)
-    (node.shared / "agent.py").write_text(AGENT)
     node.write("/etc/systemd/system/leader.service.d/test.conf", AGENT_UNIT)
     users = " ".join({probe.user for probe in probes})
     node.do(f"systemctl daemon-reload && leader setup {ADDRESSES[0]} && leader config set jobs.users {users}")

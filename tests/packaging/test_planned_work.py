@@ -1,7 +1,7 @@
 """A packaged cluster with real cron is powered off twice across a due minute: without a mute, and with one.
 
 The agents' clock begins an hour behind, and each outage moves it forward by half of that. So no time is spent
-waiting for a due minute, except for the one in which cron starts the launcher.
+waiting for a due minute. The delays of the alerts are real.
 """
 
 import time
@@ -14,7 +14,6 @@ import pytest
 
 from leader.base.clock import wall_ms
 from tests.chaos.clocks import WallClock, compiled_shim
-from tests.e2e.daily_jobs import AGENT, agent_script
 from tests.packaging.bare import ADDRESSES, PACKAGE, bare_machines, join, token_of
 from tests.packaging.machine import SHARED, Machine
 from tests.packaging.test_late_run_conditions import AGENT_UNIT, FINGERPRINT
@@ -23,10 +22,12 @@ from tests.support.polling import always, until
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.needs("root", "gcc", "ip", "nsenter", "unshare", "systemctl", "dpkg", "redis-server", "cron"),
-    pytest.mark.timeout(900),
+    pytest.mark.timeout(1500),
 ]
 OUTAGE_S = 1800
-TIMEOUT_S, POLL_S = 180, 0.5
+TIMEOUT_S, POLL_S = 360, 2
+BATCH_DELAY_S = 80
+"""Longer than a new alert waits for others."""
 UNITS = "cron leader leader-redis"
 MESSAGES = "/var/lib/leader/messages"
 ALERT_COMMAND = f'echo "$LEADER_TEXT" >> {MESSAGES}'
@@ -64,7 +65,6 @@ class PackagedCluster:
         node.do(
             f"rm -f /etc/crontab /var/spool/cron/crontabs/*; dpkg --install {SHARED}/{PACKAGE}", within_s=180
         )
-        (node.shared / "agent.py").write_text(AGENT)
         node.write("/etc/systemd/system/leader.service.d/test.conf", AGENT_UNIT)
         node.write("/etc/systemd/system/service.d/restart.conf", "[Service]\nRestart=no\n")
         node.do("systemctl daemon-reload && systemctl start cron")
@@ -88,11 +88,7 @@ class PackagedCluster:
             f"systemctl kill --signal=KILL {UNITS}; systemctl stop {UNITS}; rm -rf /run/leader/* {MESSAGES}"
         )
         self.step_clocks(OUTAGE_S)
-        # Alerts wait two minutes after a start. Two shortened ones would end before the first election.
-        for node in self.nodes:
-            (node.shared / "agent.py").write_text(agent_script(waits_for_signal=True))
         self.do_on_all(f"systemctl start {UNITS} && leader wait --any --timeout 50s")
-        self.do_on_all("kill -USR1 $(systemctl show --property=MainPID --value leader)")
 
     def messages(self, text: str = "") -> list[str]:
         """Return the notified lines that contain the text."""
@@ -155,7 +151,7 @@ def test_power_cycle_is_reported_unless_it_is_muted(deb: Path) -> None:
             lambda: '"kind":"late-start"' in saved_records(first), "the late start raises an alert"
         )
         cluster.wait_for(lambda: "pay failed" in saved_records(first), "the failure raises an alert")
-        always(lambda: not cluster.messages(), "nothing is sent", 5)
+        always(lambda: not cluster.messages(), "nothing is sent", BATCH_DELAY_S)
         health = first.run("leader health").output
         assert "pay failed" in health
         assert "patch day" in health

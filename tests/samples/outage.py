@@ -8,7 +8,6 @@ from functools import partial
 
 import redis
 
-from leader.alerts.notifications import NOTIFICATION_TIMEOUT_S
 from leader.base.clock import MILLISECOND_NS
 from tests.e2e.released import Release
 from tests.samples.recording import read_consistent_files, read_responses, record_file, run
@@ -16,14 +15,12 @@ from tests.support.agents import CLUSTER, Settings, quorum_of, short_directory
 from tests.support.cron_cluster import MINUTE_S, CronCluster, CronNode
 from tests.support.job_api import request, status_of
 from tests.support.polling import until
-from tests.support.receivers import SHORT_DELAYS_SCRIPT
+from tests.support.receivers import WITHOUT_LONG_ALERT_DELAYS
 
-AGENT = """
+AGENT = f"""
 from leader.catch_up import service
 service.LEAVE_TIMEOUT_NS //= 60
-""" + SHORT_DELAYS_SCRIPT.format(
-    minute_ms=2000, boot_minutes=10**12, timeout_s=NOTIFICATION_TIMEOUT_S, waits_for_signal=False
-)
+{WITHOUT_LONG_ALERT_DELAYS}"""
 """The released agent with shorter delays, which change no format."""
 JOBS_SECTION = '[jobs]\non_trouble = ["echo unreachable >&2; exit 7"]'
 CRONTAB = """\
@@ -57,7 +54,7 @@ API_PATHS = (
     "/v1/catch-up",
     *(f"/v1/{route}/{job}" for route in ("job-status", "job-attempts", "job-trend") for job in JOBS),
 )
-STEP_TIMEOUT_S = 120
+STEP_TIMEOUT_S = 240
 
 
 def record_outage(release: Release, *, has_mutes: bool) -> dict[str, str]:
