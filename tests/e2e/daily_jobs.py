@@ -1,47 +1,22 @@
 """Daily jobs with `LEADER_CATCH_UP` under real cron, on nodes whose clocks skip to the times that matter."""
 
 import json
-import sys
 import time
 from dataclasses import replace
 from functools import partial
 
-from leader.alerts.notifications import NOTIFICATION_TIMEOUT_S
 from leader.base.clock import utc_iso
 from tests.support.cron_cluster import MINUTE_S, CronCluster, CronNode
 from tests.support.job_api import status_of
 from tests.support.node import CLUSTER, PROJECT
 from tests.support.polling import until
-from tests.support.receivers import SHORT_DELAYS_SCRIPT
 
 LAUNCHER = (PROJECT / "packaging/cron/leader-catch-up").read_text()
-SHORT_UPDATE_INTERVAL = """
-from leader import __version__
-if not __version__.startswith("0.2."):
-    from leader.catch_up import service
-    service.UPDATE_INTERVAL_NS //= 5
-"""
 LAUNCH = "job", "catch-up", "--timeout=20s"
 """With an option, the command does not wait for the agent's signal."""
 LEAD_MINUTES = 20
 """How long after the cluster's start the job backup is due."""
 LATE_START_TIMEOUT_S = 150
-
-
-def agent_script(*, waits_for_signal: bool = False) -> str:
-    """Return the agent with alert minutes and catch-up updates of two seconds. Cron's minutes are real.
-
-    With `waits_for_signal`, the alert minutes are real too until SIGUSR1.
-    """
-    return SHORT_UPDATE_INTERVAL + SHORT_DELAYS_SCRIPT.format(
-        minute_ms=2000,
-        boot_minutes=10**12,
-        timeout_s=NOTIFICATION_TIMEOUT_S,
-        waits_for_signal=waits_for_signal,
-    )
-
-
-AGENT = agent_script()
 
 
 class DailyJobs:
@@ -59,11 +34,6 @@ class DailyJobs:
         due = time.localtime((self.minute - minutes_before) * MINUTE_S)
         settings = f"LEADER_JOB={job} LEADER_CATCH_UP=6h"
         self.crontab += f"{due.tm_min} {due.tm_hour} * * * root {settings}; {command or f'record {job}'}\n"
-
-    def shorten_alert_delays(self) -> None:
-        """Avoid a wait of eight minutes for an alert. A released agent cannot run in virtual time."""
-        for node in self.cluster.nodes.values():
-            node.program = sys.executable, "-c", AGENT
 
     def prepare(self, node: CronNode, *, has_launcher: bool = True) -> None:
         """Install the crontabs and an alert command."""

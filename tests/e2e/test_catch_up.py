@@ -1,5 +1,6 @@
 """Late starts under real cron, also beside released agents. The other stories run in virtual time."""
 
+import sys
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -13,8 +14,9 @@ from tests.support.cron_cluster import MINUTE_S, CronNode, cron_cluster, needs_c
 from tests.support.job_api import request, status_of
 from tests.support.node import CLUSTER
 from tests.support.polling import always, until
+from tests.support.receivers import ALERT_TIMEOUT_S, BATCH_DELAY_S, WITHOUT_LONG_ALERT_DELAYS
 
-pytestmark = [needs_cron_cluster, pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [needs_cron_cluster, pytest.mark.slow, pytest.mark.timeout(900)]
 STEP_TIMEOUT_S = 90
 
 
@@ -53,14 +55,13 @@ def test_released_agent_keeps_the_history_and_sends_no_false_alert(jobs: DailyJo
     """It observes the late start, and then leads and sends the alerts."""
     cluster, old = jobs.cluster, jobs.cluster.nodes["c"]
     use_release(old, tmp_path, "f38bcfb")
-    jobs.shorten_alert_delays()
     jobs.start(older="c")
     assert old.status()["version"].startswith("0.2.")
     jobs.stop_crons()
     jobs.skip_the_run()
     jobs.start_crons()
     jobs.assert_one_late_start()
-    until(lambda: any("and started" in line for line in jobs.messages()), "the message", 60)
+    until(lambda: any("and started" in line for line in jobs.messages()), "the message", ALERT_TIMEOUT_S)
     messages = jobs.messages()
     assert [line for line in messages if "was missed" not in line] == messages[-1:]
     old.configure(replace(old.settings, elections=cluster.settings.elections))
@@ -69,7 +70,7 @@ def test_released_agent_keeps_the_history_and_sends_no_false_alert(jobs: DailyJo
     cluster.settle()
     assert cluster.wait_for_leader().run("step-down", "--force", "--to", "c").code == 0
     until(old.leads, "the released agent leads")
-    always(lambda: jobs.messages() == messages, "there is no further message", 10)
+    always(lambda: jobs.messages() == messages, "there is no further message", ALERT_TIMEOUT_S)
     status = status_of(old, "backup")
     assert (status["recent"], status["failure"]) == (["done"], None)
 
@@ -79,11 +80,13 @@ def test_released_agent_does_not_repeat_an_alert_with_a_forecast(jobs: DailyJobs
     """It becomes a candidate, which changes the forecast, and then the sender for a while."""
     cluster, old = jobs.cluster, jobs.cluster.nodes["c"]
     use_release(old, tmp_path, "d89e9ed2")
-    jobs.shorten_alert_delays()
+    for node in cluster.nodes.values():
+        node.program = sys.executable, "-c", WITHOUT_LONG_ALERT_DELAYS
     jobs.start(has_launchers=False, older="c")
     jobs.skip_the_run()
     new = cluster.wait_for_leader()
-    until(jobs.messages, "the alert", 90)
+    jobs.wait_for_miss("backup")
+    until(jobs.messages, "the alert", ALERT_TIMEOUT_S)
     assert "it is waiting to start late" in jobs.messages()[0]
     old.configure(replace(old.settings, elections=cluster.settings.elections))
     old.kill()
@@ -99,7 +102,7 @@ def test_released_agent_does_not_repeat_an_alert_with_a_forecast(jobs: DailyJobs
     for leader, successor in ((new, old), (old, new)):
         assert leader.run("step-down", "--force", "--to", successor.name).code == 0
         until(successor.leads, f"{successor} leads")
-        always(lambda: len(jobs.messages()) == 1, "there is no further message", 5)
+        always(lambda: len(jobs.messages()) == 1, "there is no further message", BATCH_DELAY_S)
 
 
 @pytest.mark.needs("git")

@@ -13,7 +13,7 @@ from tests.integration.long_leases import LONG_LEASE_S, seeded_quorum
 from tests.support.agents import Cluster, Node, Settings, short_directory
 from tests.support.job_api import request, run_job
 from tests.support.polling import always, until
-from tests.support.receivers import ALERT_TIMEOUT_S, WITHOUT_LONG_ALERT_DELAYS
+from tests.support.receivers import ALERT_TIMEOUT_S, BATCH_DELAY_S, WITHOUT_LONG_ALERT_DELAYS
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs("git"), pytest.mark.timeout(720)]
 
@@ -123,7 +123,7 @@ def test_refused_file_is_alerted_once_beside_an_older_leader(mixed: MixedCluster
     node.config.write_text(f"no_such_key = 1\n{node.config.read_text()}")
     mixed.wait_for_alert(text)
     mixed.release.check_schema(request(node, "/v1/problems")[1], "problems")
-    always(lambda: len(mixed.alerts(text)) == 1, "it is neither resolved nor repeated", 90)
+    always(lambda: len(mixed.alerts(text)) == 1, "it is neither resolved nor repeated", BATCH_DELAY_S)
     node.configure(node.settings)
     mixed.wait_for_alert("resolved: ")
     assert [line.startswith("resolved") for line in mixed.alerts(text)] == [False, True]

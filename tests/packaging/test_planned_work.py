@@ -18,6 +18,7 @@ from tests.packaging.bare import ADDRESSES, PACKAGE, bare_machines, join, token_
 from tests.packaging.machine import SHARED, Machine
 from tests.packaging.test_late_run_conditions import AGENT_UNIT, FINGERPRINT
 from tests.support.polling import always, until
+from tests.support.receivers import BATCH_DELAY_S
 
 pytestmark = [
     pytest.mark.slow,
@@ -26,8 +27,6 @@ pytestmark = [
 ]
 OUTAGE_S = 1800
 TIMEOUT_S, POLL_S = 360, 2
-BATCH_DELAY_S = 80
-"""Longer than a new alert waits for others."""
 UNITS = "cron leader leader-redis"
 MESSAGES = "/var/lib/leader/messages"
 ALERT_COMMAND = f'echo "$LEADER_TEXT" >> {MESSAGES}'
