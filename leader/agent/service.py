@@ -25,7 +25,7 @@ from leader.agent.interpreter import tune_interpreter
 from leader.agent.routes import make_router
 from leader.agent.runtime_files import AgentPaths, RuntimeFileRestorer, SocketsAndLocks
 from leader.agent.systemd import SystemdNotifier
-from leader.alerts import notification_policy
+from leader.base.clock import MINUTE_NS
 from leader.base.files import FileLock
 from leader.base.logs import log
 from leader.base.open_file_limit import open_file_limit, raise_limit, restore_limit
@@ -341,10 +341,10 @@ class AgentProcessRunner:
 
 
 async def _watch_configuration(agent: Agent, load: Callable[[], Config]) -> None:
-    """Check the configuration file once in each minute of the alerts, until cancelled."""
+    """Check the configuration file once a minute, until cancelled."""
 
     def sleep() -> Awaitable[int]:
-        return agent.heartbeats.sleep(notification_policy.MINUTE_MS * NS_PER_MS)
+        return agent.heartbeats.sleep(MINUTE_NS)
 
     def publish(is_refused: bool) -> None:  # noqa: FBT001 - a callback
         agent.features.is_config_refused = is_refused

@@ -10,7 +10,6 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
-from leader.alerts import notification_policy
 from leader.alerts.current_facts import forecast_of, with_current_facts
 from leader.alerts.job_alerts import late_start_alerts, overtaken_failure
 from leader.alerts.mute_policy import MUTE_KEY, MuteEffect, MuteEntries, MutePolicy
@@ -39,7 +38,7 @@ from leader.model.inventory import DRIFT_MINUTES
 from leader.model.job_history import UNCALLED_NONCE_PREFIX, JobHistory
 from leader.model.job_status import LateRunOutcome
 from leader.model.node_ranking import rank_nodes
-from leader.model.schedule import HOUR_MS
+from leader.model.schedule import HOUR_MS, MINUTE_MS
 from leader.problems.model import (
     EVENT_KINDS,
     FAILURE_KINDS,
@@ -437,9 +436,7 @@ def _since(began_ms: int | None, uptime_ms: int) -> int:
 
 
 def _has_lasted(minutes: int, since_ms: int | None, uptime_ms: int) -> bool:
-    # Alert delays have their own minute, which is looked up at each call because tests shorten it. The
-    # imported `MINUTE_MS` is the real minute, in which cron schedules are counted.
-    return since_ms is not None and uptime_ms - since_ms >= minutes * notification_policy.MINUTE_MS
+    return since_ms is not None and uptime_ms - since_ms >= minutes * MINUTE_MS
 
 
 def _is_connected(state: ClusterState) -> bool:

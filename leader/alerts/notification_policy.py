@@ -11,11 +11,10 @@ from dataclasses import field, replace
 from typing import NamedTuple
 
 from leader.base.immutable import immutable
+from leader.model.schedule import MINUTE_MS
 from leader.problems.model import EVENT_KINDS, AlertResolution, Problem
 from leader.problems.outages import Outage
 
-MINUTE_MS = 60_000
-"""The unit of all alert delays."""
 BATCH_MINUTES, RECOVERY_MINUTES = 1, 1
 REPEAT_MINUTES = MAX_BACKOFF_MINUTES = FLAPPING_MINUTES = 60
 MAX_DELIVERIES = 100

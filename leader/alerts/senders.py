@@ -6,9 +6,9 @@ undelivered. It therefore also works if that sender hangs or runs an older relea
 
 from collections.abc import Collection, Iterable
 
-from leader.alerts import notification_policy
 from leader.alerts.notification_policy import CHECKS_PER_MINUTE, Notification
 from leader.model.cluster_state import ClusterState
+from leader.model.schedule import MINUTE_MS
 
 ATTEMPTS_BEFORE_TAKEOVER = 2
 MAX_STAGGER_TIMEOUTS = 1.5
@@ -54,7 +54,7 @@ def takeover_delay_ms(rank: int, command_timeout_ms: int) -> float:
 
     With the real timeout, that is 75 s for the second node, 105 s for the third, and 120 s for all others.
     """
-    check_interval_ms = notification_policy.MINUTE_MS / CHECKS_PER_MINUTE
+    check_interval_ms = MINUTE_MS / CHECKS_PER_MINUTE
     stagger = min(rank - 1, MAX_STAGGER_TIMEOUTS)  # nodes that send at the same time cause duplicates
     return check_interval_ms + (ATTEMPTS_BEFORE_TAKEOVER + stagger) * command_timeout_ms
 

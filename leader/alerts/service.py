@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Protocol
 
 from leader import __version__
-from leader.alerts import notification_policy, notifications
+from leader.alerts import notifications
 from leader.alerts.engine import SETTLE_MINUTES, AlertEngine, AlertTables
 from leader.alerts.messages import AlertMessage
 from leader.alerts.notification_policy import CHECKS_PER_MINUTE, Notification, waiting_since_ms
@@ -34,7 +34,7 @@ from leader.records.table import ReplicatedRecordTable
 
 def full_check_interval_s() -> float:
     """Return the time within which a new service has run all checks. The one for missed runs comes last."""
-    return (SETTLE_MINUTES + 1) * notification_policy.MINUTE_MS / clock.SECOND_MS
+    return (SETTLE_MINUTES + 1) * clock.MINUTE_NS / clock.SECOND_NS
 
 
 class ScheduleCheck(Protocol):
@@ -113,7 +113,7 @@ class AlertService:
 
         Alert commands run concurrently, so one that hangs delays nothing else.
         """
-        interval_ns = notification_policy.MINUTE_MS * clock.MILLISECOND_NS // CHECKS_PER_MINUTE
+        interval_ns = clock.MINUTE_NS // CHECKS_PER_MINUTE
         async with asyncio.TaskGroup() as group:
             if self._commands:
                 group.create_task(self._watch_programs(heartbeats), name="alert programs")
@@ -138,7 +138,7 @@ class AlertService:
     async def _watch_programs(self, heartbeats: RedisHeartbeatSchedule) -> None:
         while True:
             await self._check_programs()
-            await heartbeats.sleep(notification_policy.MINUTE_MS * clock.MILLISECOND_NS)
+            await heartbeats.sleep(clock.MINUTE_NS)
 
     async def _check_programs(self) -> None:
         """Look for missing programs, so that they are noticed before an alert needs them."""

@@ -9,7 +9,7 @@ import time
 
 SECOND_NS, MILLISECOND_NS = 1_000_000_000, 1_000_000
 MINUTE_NS = 60 * SECOND_NS
-SECOND_MS, MINUTE_MS = 1000, 60_000
+SECOND_MS = 1000
 
 _SUSPEND_PROOF: int = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 """Linux's boot clock; elsewhere the monotonic one, which on macOS keeps running during sleep."""

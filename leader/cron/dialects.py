@@ -13,6 +13,7 @@ from pathlib import Path
 from leader.base.files import read_limited
 from leader.base.immutable import immutable
 from leader.cron.ownership import CRON_SPOOLS
+from leader.model.schedule import MINUTE_MS
 
 ANY_NAME, NO_NAME = re.compile(r".+", re.DOTALL), re.compile(r"(?!)")
 QUOTED_PRINTABLE = "quoted-printable"
@@ -164,7 +165,6 @@ def uses_lsb_names(options: Path) -> bool:
         return False
 
 
-MINUTE_MS = 60_000
 HOUR = 60
 DAY = 24 * HOUR
 WEEK_DAYS = 7

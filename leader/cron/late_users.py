@@ -8,7 +8,7 @@ import os
 from pathlib import Path
 
 from leader.base.clock import MILLISECOND_NS
-from leader.cron.dialects import MINUTE_MS
+from leader.model.schedule import MINUTE_MS
 
 RELOAD_MARGIN_MS = 5_000
 """The time that cron may take, after the start of a minute, to read the changed crontabs."""

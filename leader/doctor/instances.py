@@ -21,6 +21,7 @@ from leader.election.rules.calls import QuorumCompatibilityKey
 from leader.election.rules.events import NS_PER_MS
 from leader.election.rules.quorum import JointQuorum
 from leader.election.rules.reload_policy import restore_command
+from leader.model.schedule import DAY_MS
 from leader.problems.safeguard_rules import MAX_SAFE_LEASE_MS
 from leader.redis_client.error_replies import RedisProblemKind
 from leader.redis_client.executable import MIN_VERSION
@@ -71,7 +72,6 @@ def _skewed(code: str, subject: str, ahead_ms: int, reference: str) -> DoctorFin
 TIMEOUTS_PER_LEASE = 10
 """The request timeout is a tenth of the lease; two heartbeats must fit into it."""
 NEAR_LIMIT_RATIO = 0.9
-DAY_MS = 24 * 60 * 60 * 1000
 CERTIFICATE_DAYS = 14
 
 

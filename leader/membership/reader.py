@@ -17,6 +17,7 @@ from leader.base.sanitize import is_valid_name
 from leader.base.validators import parse_unsigned, require_list, require_strings
 from leader.election.rules.calls import RawNodeRegistryEntry
 from leader.election.wire import registration_digest
+from leader.model.schedule import DAY_MS
 from leader.redis_client.connection import RedisConnection, raise_on_error
 from leader.redis_client.keyspace import ClusterRedisKeyspace
 from leader.redis_client.paging import AdaptivePageSize
@@ -26,7 +27,6 @@ MAX_CLUSTERS = 10
 MAX_REGISTRATION_CHARS = 32_768
 """Characters per registration. Longer ones, and nodes beyond the limit, are ignored."""
 
-DAY_MS = 24 * 3600 * 1000
 _MAX_DIGEST_CHARS = 32
 
 

@@ -10,8 +10,8 @@ from leader.membership.entry import (
     NodeRegistryEntry,
     decode,
 )
-from leader.membership.reader import DAY_MS
 from leader.model.cron_readiness import describe_cron_faults
+from leader.model.schedule import DAY_MS
 
 
 class _DecodedNodeEntry(NamedTuple):

@@ -11,7 +11,6 @@ from typing import Any, TypeVar
 from leader.base.immutable import immutable
 from leader.model.mutes import Mute
 
-DAY_MS = 86_400_000
 TREND_DAYS = 30
 MAX_REASON_CHARS = 200
 

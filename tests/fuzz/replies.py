@@ -10,7 +10,8 @@ from leader.claims import wire as jobs_wire
 from leader.claims.runs import JobRunsRedisRequest, ReadRuns
 from leader.election import wire
 from leader.election.rules.calls import MAX_TERM, HeartbeatReply, LeaseRequest, ObserveLease
-from leader.membership.reader import DAY_MS, read_index
+from leader.membership.reader import read_index
+from leader.model.schedule import DAY_MS
 
 CALLS = [LeaseRequest("default", "x1", 6, ObserveLease())]
 TICKS = [JobRunsRedisRequest("report", ReadRuns())]

@@ -6,7 +6,6 @@ import pytest
 
 from leader.doctor import DoctorFinding
 from leader.doctor.instances import (
-    DAY_MS,
     QuorumProbeResults,
     check_instances,
     describe_latency,
@@ -16,6 +15,7 @@ from leader.doctor.probe import RedisClockOffset, RedisProbeResult
 from leader.election.rules.calls import QuorumCompatibilityKey
 from leader.election.rules.events import NS_PER_MS
 from leader.election.rules.quorum import JointQuorum
+from leader.model.schedule import DAY_MS
 from leader.redis_client.error_replies import RedisProblemKind
 from leader.redis_client.problems import RedisProblem
 

@@ -14,6 +14,7 @@ from leader.job_history.store import JobHistoryStore
 from leader.model.gap import MANUAL_NONCE_PREFIX
 from leader.model.job_history import JOB_EXPIRY_MS
 from leader.model.runs import SKIPPED, RunRecord, RunState
+from leader.model.schedule import MINUTE_MS
 from tests.support.fake_job_history import history_in_memory
 
 KEY, ALIVE = ("pay", "default"), frozenset("a")
@@ -21,7 +22,7 @@ KEY, ALIVE = ("pay", "default"), frozenset("a")
 
 def run(nonce: str, state: RunState, minutes_ago: float, node: str = "a") -> RunRecord:
     """Build a run of the job."""
-    tick_ms = clock.wall_ms() - int(minutes_ago * clock.MINUTE_MS)
+    tick_ms = clock.wall_ms() - int(minutes_ago * MINUTE_MS)
     return RunRecord("pay", nonce, state, node, "default", 7, tick_ms, duration_ms=5, code=3)
 
 
@@ -50,7 +51,7 @@ async def test_uncalled_run_is_shown_as_missed_after_an_earlier_success(
 ) -> None:
     """The Redis servers have only the success."""
     store.observe([run("x", RunState.DONE, 5)])
-    store.record_missed(KEY, clock.wall_ms() - 2 * clock.MINUTE_MS, "a")
+    store.record_missed(KEY, clock.wall_ms() - 2 * MINUTE_MS, "a")
     assert states(display, store) == ["missed", "done"]
     assert [(view.missed, view.in_trouble) for view in run_at_once(display.views())] == [(1, True)]
 
@@ -80,7 +81,7 @@ def test_limit_restricts_listed_runs_but_not_counts(
     """The overview shows each job's last result and its number of problems."""
     store.observe([run("m", RunState.MISSED, 2), run("x", RunState.DONE, 1)])
     (view,) = run_at_once(display.views(limit=1))
-    assert [(seen.state, seen.ms_ago // clock.MINUTE_MS) for seen in view.runs] == [("done", 1)]
+    assert [(seen.state, seen.ms_ago // MINUTE_MS) for seen in view.runs] == [("done", 1)]
     assert view.missed == 1
     assert run_at_once(display.views("another")) == []
 
@@ -112,7 +113,7 @@ def test_old_job_is_listed_only_while_it_is_in_a_crontab(
     store: JobHistoryStore, display: RecentRunDisplay
 ) -> None:
     """A yearly job keeps its last result."""
-    store.observe([run("x", RunState.DONE, JOB_EXPIRY_MS / clock.MINUTE_MS + 1)])
+    store.observe([run("x", RunState.DONE, JOB_EXPIRY_MS / MINUTE_MS + 1)])
     assert run_at_once(display.views()) == []
     store.crontabs.is_in_crontab = lambda _key: True
     assert states(display, store) == ["done"]

@@ -11,6 +11,7 @@ from leader.base import clock
 from leader.job_history.service import JobManagementService
 from leader.model.gap import DEFAULT_GAP_MS
 from leader.model.runs import RunRecord, RunState
+from leader.model.schedule import MINUTE_MS
 from leader.server.peers import PeerCredentials
 from tests.unit.agent.offline_agent import offline_agent
 
@@ -27,7 +28,7 @@ async def service(tmp_path: Path) -> AsyncIterator[JobManagementService]:
 
 def record(service: JobManagementService, state: str, minutes_ago: int) -> RunRecord:
     """Add a run of the job to the history, and return it."""
-    tick_ms = clock.wall_ms() - minutes_ago * clock.MINUTE_MS
+    tick_ms = clock.wall_ms() - minutes_ago * MINUTE_MS
     run = RunRecord(KEY[0], f"run-{minutes_ago}", RunState(state), "a", KEY[1], 1, tick_ms)
     service.history.record(run, DEFAULT_GAP_MS)
     return run

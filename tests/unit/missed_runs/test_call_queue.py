@@ -28,6 +28,7 @@ from leader.missed_runs.schedule_check import DRIFT_PERIOD_MS
 from leader.model.gap import DEFAULT_GAP_MS, MAX_GAP_MS
 from leader.model.inventory import CrontabInventory, GuardedCrontabLine, NodeCronSnapshot
 from leader.model.runs import MAX_STORED_RUNS, RunRecord, RunState
+from leader.model.schedule import MINUTE_MS
 from tests.support.inventories import CrontabTree
 from tests.support.polling import eventually
 from tests.unit.agent.offline_agent import offline_agent
@@ -108,7 +109,7 @@ async def test_misses_survive_a_restart_and_wait_for_a_majority(tmp_path: Path, 
     """Each job keeps its newest misses."""
     reads.succeed = False
     async with running_agent(tmp_path) as agent:
-        reports = [miss("timer", minutes * clock.MINUTE_MS, term=7) for minutes in range(15, 0, -1)]
+        reports = [miss("timer", minutes * MINUTE_MS, term=7) for minutes in range(15, 0, -1)]
         assert all(map(agent._hold_miss, reports))
         await eventually(lambda: reads.count > 1 and (tmp_path / MISS_FILE).exists())
         assert missed_jobs(agent) == []
