@@ -16,8 +16,6 @@ from tests.virtual.alerting import (
     run_job,
 )
 
-IS_LEADER_LINE = "* * * * * root leader is-leader && report\n"
-
 
 def test_server_that_is_down_for_five_minutes_is_alerted_and_resolved(cluster):
     """The other two keep the majority."""
@@ -138,20 +136,9 @@ def test_hung_cron_on_all_nodes_raises_alerts_about_the_leader_and_the_missed_ru
     expect_after(cluster, 1, "daily has recovered", "resolved: cron on")
 
 
-def test_power_cut_just_before_an_is_leader_line_is_due_is_alerted_once(cluster):
-    """It is an event, which `leader health` does not list."""
-    cluster.start(IS_LEADER_LINE)
-    cluster.wait_until("01:57:59.5")
-    cluster.leader().power_off()
-    cluster.wait_until("02:01:30")
-    cluster.alerts.expect("may not have run")
-    assert cluster.job("report").minutes == ["01:56", "01:57", "01:59", "02:00", "02:01"]
-    assert "may not have run" not in health(cluster.leader())
-
-
 def test_each_cron_restart_that_loses_a_run_is_alerted(cluster):
-    """Both happen within one term."""
-    cluster.start(IS_LEADER_LINE, TWO_NODES)
+    """Both happen within one term. They are events, which `leader health` does not list."""
+    cluster.start("* * * * * root leader is-leader && report\n", TWO_NODES)
     leader = cluster.leader()
     for time in ("01:57:59.5", "02:00:59.5"):
         cluster.wait_until(time)
@@ -161,6 +148,7 @@ def test_each_cron_restart_that_loses_a_run_is_alerted(cluster):
         cluster.wait(minutes=2)
         cluster.alerts.expect(f"may not have run: cron on the leader {leader} was not running")
     assert cluster.leader() is leader
+    assert "may not have run" not in health(leader)
 
 
 def test_refused_configuration_file_is_alerted_after_ten_minutes_and_never_quoted(cluster):

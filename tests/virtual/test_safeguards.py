@@ -73,16 +73,18 @@ def test_spare_with_an_edited_lease_is_shown_as_rejected_and_alerted(cluster):
 
 @pytest.mark.slow
 def test_unfinished_quorum_change_is_alerted_and_visible_on_the_forgotten_node(cluster):
-    """Only the follower has the file of the change's first step."""
-    cluster.start(names=TWO_NODES)
+    """The command warns about the long lease first, and about a missing program before it changes a file."""
+    cluster.start(names=TWO_NODES, jobs=on_trouble("no-such-notifier", cluster.alerts.command))
     leader, (follower,) = cluster.leader(), cluster.followers()
-    follower.configure(replace(cluster.settings, lease="12s", generation=2, previous=cluster.settings))
-    follower.reload_agent()
-    expect_after(cluster, 10, f"continue it on {follower}")
+    output = follower.run("leader quorum --lease 60s").output
+    assert "Warning: with this change, crash survival is off" in output
+    assert output.index(f"lacks the program no-such-notifier on {follower}") < output.index("Step 1 of 2")
+    assert "not finished yet" in output
+    cluster.wait(minutes=12)
+    assert sum(f"continue it on {follower}" in alert.text for alert in cluster.alerts.take()) == 1
     assert f"continue it on {follower} (leader quorum --ssh USER@{leader})" in health(leader)
-    follower.configure(cluster.settings)
-    follower.reload_agent()
-    cluster.wait_for(lambda: not problem_kinds(leader))
+    assert "Done" in follower.output_of("leader quorum --abort")
+    cluster.wait_for(lambda: "quorum-change" not in problem_kinds(leader))
 
 
 @pytest.mark.slow

@@ -1,0 +1,46 @@
+"""The verdict: all commands agree, and a reload invents no problem."""
+
+import signal
+
+import leader
+from leader.cli.problems import fetch_safeguards
+from leader.cli.status import wait_for_verdict
+from tests.virtual.alerting import ONE_NODE, TWO_NODES, health, run_job
+
+
+def test_all_commands_begin_with_a_failing_job_and_the_doctor_keeps_its_exit_code(cluster):
+    """The doctor's exit code follows its own findings. A mute is shown, and hides nothing."""
+    cluster.start(names=ONE_NODE)
+    node = cluster.leader()
+    run_job(node, "pay", 3)
+    node.output_of("leader mute --for 2h --reason 'patch day'")
+    doctor, status = node.run("leader doctor"), node.terminal_output("leader status")
+    for text in (doctor.output, health(node), status, node.request("/")[1]):
+        assert text.index("WARNING") < text.index("job pay failed on web1 with exit code 3")
+        assert "patch day" in text
+    assert "patch day" in node.terminal_output("leader jobs")
+    assert doctor.output.startswith("WARNING: cluster test has ")
+    assert status.startswith("WARNING: cluster test has ")
+    assert "Nothing is wrong" not in doctor.output
+    has_own_findings = "      why: " in doctor.output
+    assert doctor.result == has_own_findings
+
+
+def test_first_verdict_after_a_reload_has_the_majority_the_leader_and_no_advice(cluster):
+    """The request waits in the socket's queue, so it is the first one that the new process answers."""
+    cluster.start(names=TWO_NODES)
+    holder = cluster.leader().name
+
+    def ask():
+        client = leader.Client(timeout=20)
+        return fetch_safeguards(client).safeguards, wait_for_verdict(client, wait_for_leaders=True)
+
+    for machine in cluster.machines:
+        old = machine.agent
+        old.signal(signal.SIGHUP)
+        cluster.wait_for_process(old)
+        safeguards, verdict = machine.call(ask)
+        assert [entry.name for entry in safeguards if entry.remedy] == []
+        assert not verdict.is_pending
+        assert (verdict.view.tolerates >= 0, verdict.view.elections[0].leader) == (True, holder)
+        assert [entry.name for entry in verdict.view.nodes] == TWO_NODES
