@@ -37,7 +37,7 @@ virtual-test: $(STAMP) ## whole agents in virtual time, and the scenarios of the
 	@$(PYTEST) -n 2 --stage virtual
 
 process-test: $(STAMP) ## real processes: signals, guards, library, TLS, the previous release and the package's quick start; as root
-	@$(PYTEST) -n 6 --stage process
+	@$(PYTEST) -n 8 --stage process
 
 timing-test: $(STAMP) ## the other tests of real agents and servers, which a stall of the machine can fail; as root
 	@$(PYTEST) -n 7 --stage timing
