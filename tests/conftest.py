@@ -17,7 +17,7 @@ from tests.support.requirements import is_available, skip_for
 
 DEFAULT_SEEDS = 4
 CPU_BOUND_TIMEOUT_S = 300
-CPU_BOUND = {"simulation", "scenarios", "rules", "fuzz", "models"}
+CPU_BOUND = {"simulation", "scenarios", "rules", "fuzz", "models", "virtual"}
 """Directories of CPU-bound tests."""
 
 # No deadlines: in a fresh clone, Hypothesis first builds its character tables.

@@ -149,6 +149,9 @@ class VirtualCluster:
         try:
             with patches.installed():
                 self.loop.run_until_complete(coroutine)
+        except RuntimeError:
+            if not self.loop.errors:  # an error stops the loop before the coroutine has finished
+                raise
         finally:
             log.handlers, level, log.propagate = saved
             log.setLevel(level)
@@ -181,7 +184,6 @@ class VirtualCluster:
                 self._cancel_tasks(processes)
                 for resource in (*processes, *self.servers, self.loop):
                     resource.close()
-                self.loop.errors.clear()
                 gc.collect()
         finally:
             sys.unraisablehook = hook
@@ -193,8 +195,9 @@ class VirtualCluster:
         while tasks := asyncio.all_tasks(self.loop):
             for task in tasks:
                 task.cancel()
-            with suppress(Exception):
+            with suppress(Exception, asyncio.CancelledError):
                 self.wait(seconds=0.001)
+            self.loop.errors.clear()
 
 
 class _LogHandler(logging.Handler):

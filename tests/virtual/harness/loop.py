@@ -30,7 +30,12 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
         self.set_exception_handler(lambda _loop, report: self._record_error(report))
 
     def _record_error(self, report) -> None:
-        self.errors.append(report.get("exception") or AssertionError(report["message"]))
+        self.fail(report.get("exception") or AssertionError(report["message"]))
+
+    def fail(self, error: BaseException) -> None:
+        """Stop at once, so that the test can raise the error. It may be the test's own timeout."""
+        self.errors.append(error)
+        self.stop()
 
     def time(self) -> float:
         return self.now_ns / SECOND_NS

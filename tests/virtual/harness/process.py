@@ -50,8 +50,10 @@ class Process:
         async def run() -> None:
             try:
                 self.result = await _continue(*_begin(program))
-            except Exception as error:  # noqa: BLE001 - raised again in the test
-                self.loop.errors.append(error)
+            except asyncio.CancelledError:
+                raise
+            except BaseException as error:  # noqa: BLE001 - raised again in the test
+                self.loop.fail(error)
             self._unfinished_tasks.clear()
             self.ended.set()
 
