@@ -66,8 +66,8 @@ def test_routine_work_loses_and_repeats_no_run_and_sends_nothing(cluster, routin
 MUTANTS = {
     Rule.REPEATED: (
         "leader/fastpath.py",
-        'EXIT_NOT_LEADER, f"{node} does not lead',
-        'EXIT_LEADER, f"{node} does not lead',
+        "message)\n    return code",
+        "message)\n    return code if arguments else 0",
     ),
     Rule.OK_WITHOUT_JOBS: (
         "leader/problems/problem_rules.py",

@@ -41,11 +41,15 @@ KNOWN_FAULTS = [
         ("no_client_slots:all:long",),
     ),
     KnownFault(
-        "no alert names the jobs that have lost their guard, and their failures go unreported",
+        "no alert names the jobs that have lost their guard, or says that they failed or were repeated",
         (Rule.UNREPORTED, Rule.OK_WITHOUT_ALERTS),
         (
             "second_shell:all:short",
             "second_shell:all:long",
+            "second_shell:leader:short",
+            "second_shell:leader:long",
+            "second_shell:follower:short",
+            "second_shell:follower:long",
             "second_shell:leader+crontab_mode:followers:long",
         ),
     ),
