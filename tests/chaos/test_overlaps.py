@@ -1,7 +1,6 @@
 """Counting leadership overlaps and attributing them to faults, and a lab run of `leader` and Redlock."""
 
 import os
-import subprocess
 import sys
 
 import pytest
@@ -10,7 +9,7 @@ from tests.chaos.history import NS_PER_MS, FaultInterval, History, ProbeResponse
 from tests.chaos.kinds import ServerEffect
 from tests.chaos.nemesis import kinds_for
 from tests.chaos.overlaps import FORGETS, GROUPS, NONE, OverlapStats, group_of, overlaps_in, row, table
-from tests.support.agents import PROJECT
+from tests.support.processes import run
 
 TIMEOUT_S = 120.0
 KINDS = {
@@ -97,16 +96,10 @@ def test_every_fault_kind_belongs_to_a_group() -> None:
 @pytest.mark.timeout(TIMEOUT_S)
 def test_leader_and_redlock_both_elect_a_leader_without_faults() -> None:
     """Each has five nodes, behind the same proxies and with the same probes."""
-    done = subprocess.run(
-        [sys.executable, "-m", "tests.chaos.compare", "--minutes", "0", "--seeds", "1"],
-        cwd=PROJECT,
-        env=os.environ,
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    assert done.returncode == 0, done.stdout + done.stderr
-    first, second = done.stdout.splitlines()[:2]
+    command = [sys.executable, "-m", "tests.chaos.compare", "--minutes", "0", "--seeds", "1"]
+    done = run(command, os.environ, TIMEOUT_S)
+    assert done.code == 0, done.output + done.stderr
+    first, second = done.output.splitlines()[:2]
     assert first.startswith("seed 1, leader:")
     assert second.startswith("seed 1, Redlock:")
     assert all("a leader in 1 of 1 recoveries" in line and " 0 overlaps" in line for line in (first, second))

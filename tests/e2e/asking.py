@@ -9,7 +9,7 @@ from pathlib import Path
 
 from tests.e2e.timeouts import LONG_TIMEOUT
 from tests.support.polling import until
-from tests.support.processes import running
+from tests.support.processes import run, running
 
 POLL_SYSCALLS = ("7", "73", "271")
 """The numbers of poll(2) and ppoll(2) on x86-64 and arm64."""
@@ -28,15 +28,8 @@ class IsLeaderRunner:
 
     def with_default_timeout(self, *arguments: str, **environment: str) -> tuple[int, str, str]:
         """Run the command with exactly these arguments."""
-        done = subprocess.run(
-            [self.program, "is-leader", *arguments],
-            env=self.environment | environment,
-            capture_output=True,
-            text=True,
-            timeout=30,
-            check=False,
-        )
-        return done.returncode, done.stdout, done.stderr
+        done = run([self.program, "is-leader", *arguments], self.environment | environment)
+        return done.code, done.output, done.stderr
 
     def start(self, *arguments: str) -> "AbstractContextManager[subprocess.Popen[str]]":
         """Start the command without waiting for it."""

@@ -1,11 +1,11 @@
 """The `leader` shell script under each shell, with a stub that detects the fallback to Python."""
 
 import os
-import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
 from tests.support.node import PROJECT
+from tests.support.processes import run
 
 SCRIPT = PROJECT / "packaging/bin/leader"
 SHELLS = (("dash",), ("bash", "--posix"), ("busybox", "ash"))
@@ -35,16 +35,8 @@ class Script:
         **environment: str,
     ) -> "ScriptResult":
         """Run the script in the shell `by`, with `command_prefix` as a command prefix."""
-        done = subprocess.run(
-            [*command_prefix, *by, str(self.path), *arguments],
-            env={"PATH": os.defpath, **environment},
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            timeout=30,
-            check=False,
-        )
-        return ScriptResult(done.returncode, done.stdout, done.stderr)
+        done = run([*command_prefix, *by, str(self.path), *arguments], {"PATH": os.defpath, **environment})
+        return ScriptResult(done.code, done.output, done.stderr)
 
 
 class ScriptResult:

@@ -23,13 +23,8 @@ import pytest
 from leader.demo.local_servers import LocalRedisServers
 from tests.e2e.terminal import on_terminal
 from tests.integration.long_leases import long_lease_cluster
-from tests.support.agents import (
-    CLUSTER,
-    PROJECT,
-    Cluster,
-    Node,
-    term_of,
-)
+from tests.support import processes
+from tests.support.agents import CLUSTER, PROJECT, Cluster, Node, hung, term_of
 from tests.support.job_api import request
 from tests.support.polling import until
 
@@ -209,15 +204,12 @@ def test_tick_without_quorum_exits_75_and_is_recorded_as_missed(
 ) -> None:
     """It prints one line. The missed run is recorded once the majority is back."""
     leader = cluster.wait_for_leader()
-    for index in (0, 1):
-        quorum.hang(index)
-    until(leader.denies_leadership, "the lease expires")
-    code, output, complaint = finish(start(leader, job, "echo", "never", options=("--wait", "1s")))
+    with hung(quorum, 2):
+        until(leader.denies_leadership, "the lease expires")
+        code, output, complaint = finish(start(leader, job, "echo", "never", options=("--wait", "1s")))
     assert (code, output, len(complaint.splitlines())) == (UNDECIDED, "", 1)
     # A request to the remaining server may have timed out too.
     assert re.search(r"\b[01] of 3 Redis servers", complaint), complaint
-    for index in (0, 1):
-        quorum.resume(index)
     until(lambda: state(leader, job) == "missed", "the run's state is recorded")
 
 
@@ -443,19 +435,9 @@ def run_as(user: str, groups: list[int], node: Node, *words: str) -> tuple[int, 
     """Run `leader once` as this user, and return its exit code, stdout and stderr."""
     node.directory.parent.chmod(0o755)
     found = pwd.getpwnam(user)
-    done = subprocess.run(
-        [
-            sys.executable,
-            "-c",
-            AS_USER.format(uid=found.pw_uid, gid=found.pw_gid, groups=groups, words=words),
-        ],
-        env=node.base_environment(),
-        capture_output=True,
-        text=True,
-        check=False,
-        timeout=60,
-    )
-    return done.returncode, done.stdout, done.stderr
+    code = AS_USER.format(uid=found.pw_uid, gid=found.pw_gid, groups=groups, words=words)
+    done = processes.run([sys.executable, "-c", code], node.base_environment())
+    return done.code, done.output, done.stderr
 
 
 def test_user_listed_in_jobs_users_may_run_jobs(cluster: Cluster, job: str) -> None:
@@ -513,13 +495,6 @@ def test_starting_a_job_imports_no_slow_modules(cluster: Cluster, job: str, prog
 
 def loaded_by(arguments: list[str], environment: dict[str, str]) -> set[str]:
     """Return the modules that Python imports when started with these arguments."""
-    done = subprocess.run(
-        [sys.executable, "-X", "importtime", *arguments],
-        env=environment,
-        cwd=PROJECT,
-        capture_output=True,
-        text=True,
-        check=True,
-        timeout=60,
-    )
+    done = processes.run([sys.executable, "-X", "importtime", *arguments], environment)
+    assert done.code == 0, done.stderr
     return {line.rpartition("|")[2].strip() for line in done.stderr.splitlines() if "|" in line}

@@ -11,7 +11,7 @@ import pytest
 from tests.e2e.released import Release, install_release
 from tests.integration.long_leases import LONG_LEASE_S, seeded_quorum
 from tests.support.agents import Cluster, Node, Settings, short_directory
-from tests.support.job_api import request, run_job
+from tests.support.job_api import problem_kinds, request, run_job
 from tests.support.polling import always, until
 from tests.support.receivers import ALERT_TIMEOUT_S, BATCH_DELAY_S, WITHOUT_LONG_ALERT_DELAYS
 
@@ -54,11 +54,6 @@ def mixed(commit: str, tmp_path: Path) -> Iterator[MixedCluster]:
             old, new = cluster.add("old"), cluster.add("new")
             old.program = release.command
             yield MixedCluster(cluster, release, old, new)
-
-
-def problem_kinds(node: Node) -> list[str]:
-    """Return the kinds of the problems that a node lists."""
-    return [problem["kind"] for problem in request(node, "/v1/problems")[1]["problems"]]
 
 
 @pytest.mark.parametrize("commit", ["c08ba84"])

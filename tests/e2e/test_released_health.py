@@ -14,7 +14,7 @@ from tests.integration.long_leases import seed_released_lease
 from tests.support.agents import Cluster, Node
 from tests.support.cron_cluster import cron_cluster, needs_cron_cluster
 from tests.support.inventories import inventory_of
-from tests.support.job_api import request
+from tests.support.job_api import problem_kinds, request
 from tests.support.polling import always, until
 from tests.support.receivers import WITHOUT_LONG_ALERT_DELAYS
 
@@ -47,11 +47,6 @@ DEPLOYMENTS = {
         {"missed-run-detection", "cron-failover", "spare-leader"},
     ),
 }
-
-
-def problem_kinds(node: Node) -> list[str]:
-    """Return the kinds of the problems that a node lists."""
-    return [problem["kind"] for problem in request(node, "/v1/problems")[1]["problems"]]
 
 
 def safeguards_off(node: Node) -> set[str]:

@@ -10,10 +10,12 @@ from contextlib import AbstractContextManager
 from dataclasses import replace
 from pathlib import Path
 
+import psutil
 import pytest
 
 from tests.e2e.terminal import INTERRUPT, on_terminal
 from tests.integration.long_leases import long_lease_cluster
+from tests.support import processes
 from tests.support.agents import PROJECT, Node, ProcessResult, term_of
 from tests.support.polling import until
 from tests.support.processes import running
@@ -166,10 +168,7 @@ def test_command_inherits_standard_streams_and_arguments(leader: Node) -> None:
 def test_run_works_with_closed_standard_streams(leader: Node, closed: str) -> None:
     """Some daemons close them. Files that `leader run` opens must not get their descriptors."""
     script = f"{' '.join(leader.command('run', '--', 'sh', '-c'))} 'sleep 0.3; exit 7' {closed}"
-    done = subprocess.run(
-        ["sh", "-c", script], env=leader.base_environment(), cwd=PROJECT, check=False, timeout=30
-    )
-    assert done.returncode == 7
+    assert processes.run(["sh", "-c", script], leader.base_environment()).code == 7
 
 
 @pytest.mark.timing
@@ -185,16 +184,8 @@ def test_run_with_zero_timeout_tries_once(leader: Node) -> None:
 def test_command_gets_sigpipe_when_its_reader_exits(leader: Node) -> None:
     """`leader run -- yes | head -1` ends without a traceback."""
     script = f"{' '.join(leader.command('run', '--', 'yes'))} | head -1"
-    done = subprocess.run(
-        ["sh", "-c", script],
-        env=leader.base_environment(),
-        cwd=PROJECT,
-        capture_output=True,
-        text=True,
-        timeout=30,
-        check=False,
-    )
-    assert (done.stdout, without_stalls(done.stderr)) == ("y\n", "")
+    done = processes.run(["sh", "-c", script], leader.base_environment())
+    assert (done.output, without_stalls(done.stderr)) == ("y\n", "")
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGUSR1])
@@ -233,29 +224,13 @@ def test_run_gives_terminal_to_command(leader: Node) -> None:
         terminal.press(b"echo term is $LEADER_TERM\n")
         terminal.shows(f"term is {term_of(leader)}")
         terminal.press(b"sleep 1000; echo slept\n")
-        until(
-            lambda: (
-                "sleep"
-                in subprocess.run(
-                    ["ps", "-o", "comm=", "--ppid", _shell(terminal.process.pid)],
-                    capture_output=True,
-                    text=True,
-                    check=False,
-                ).stdout
-            ),
-            "the shell has started sleep",
-        )
+        guard = psutil.Process(terminal.process.pid)
+        until(lambda: "sleep" in [one.name() for one in guard.children(recursive=True)], "sleep has started")
         terminal.press(INTERRUPT)
         terminal.press(b"echo still $((40 + 2))\n")
         terminal.shows("still 42")
         terminal.press(b"exit 5\n")
         assert terminal.ends() == 5
-
-
-def _shell(pid: int) -> str:
-    """Return the PID of the command under `leader run`, which is the supervisor's child."""
-    supervisor = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()[0]
-    return Path(f"/proc/{supervisor}/task/{supervisor}/children").read_text().split()[0]
 
 
 def test_run_imports_no_slow_modules(leader: Node) -> None:
@@ -265,16 +240,9 @@ def test_run_imports_no_slow_modules(leader: Node) -> None:
         "atexit.register(lambda: print(*sys.modules, sep='\\n'))\n"
         "from leader.__main__ import main; main()"
     )
-    done = subprocess.run(
-        [sys.executable, "-c", code],
-        env=leader.base_environment(),
-        cwd=PROJECT,
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    assert done.returncode == 0, done.stderr
-    loaded = {name.partition(".")[0] for name in done.stdout.splitlines()}
+    done = processes.run([sys.executable, "-c", code], leader.base_environment())
+    assert done.code == 0, done.stderr
+    loaded = {name.partition(".")[0] for name in done.output.splitlines()}
     assert not loaded & {
         "typer",
         "click",

@@ -8,14 +8,16 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from typing import IO
 
 import pytest
 
 from tests.e2e.terminal import SIZE, on_terminal
 from tests.e2e.timeouts import LONG_TIMEOUT
 from tests.integration.long_leases import long_lease_cluster
-from tests.support.agents import PROJECT, Cluster, Node, ProcessResult, Settings
+from tests.support.agents import Cluster, Node, ProcessResult, Settings
 from tests.support.polling import until
+from tests.support.processes import running
 from tests.support.schemas import check
 
 pytestmark = pytest.mark.xdist_group("status")
@@ -184,43 +186,28 @@ def test_status_with_hung_agent_exits_3_after_timeout(candidate: Node) -> None:
     assert "--timeout" in said.stderr
 
 
+def status_into(node: Node, stream: IO[str]) -> tuple[int, str]:
+    """Run `leader status` with this stdout, and return its exit code and stderr."""
+    command = node.command("status", *LONG_TIMEOUT)
+    with running(command, env=node.base_environment(), stdout=stream, stderr=subprocess.PIPE) as process:
+        _, stderr = process.communicate(timeout=30)
+    return process.returncode, stderr
+
+
 def test_status_exits_1_silently_when_stdout_is_closed(leader: Node) -> None:
     """As in `leader status | head -0`."""
     reading, writing = os.pipe()
     os.close(reading)
-    try:
-        done = subprocess.run(
-            leader.command("status", *LONG_TIMEOUT),
-            env=leader.base_environment(),
-            cwd=PROJECT,
-            stdout=writing,
-            stderr=subprocess.PIPE,
-            text=True,
-            timeout=30,
-            check=False,
-        )
-    finally:
-        os.close(writing)
-    assert done.returncode == 1
-    assert done.stderr == ""
+    with os.fdopen(writing, "w") as pipe:
+        assert status_into(leader, pipe) == (1, "")
 
 
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="needs /dev/full")
 def test_status_on_full_disk_exits_1_with_one_line(leader: Node) -> None:
     """As in `leader status >file` without free space."""
+    error = "leader: the output cannot be written: No space left on device\n"
     with Path("/dev/full").open("w") as full:
-        done = subprocess.run(
-            leader.command("status", *LONG_TIMEOUT),
-            env=leader.base_environment(),
-            cwd=PROJECT,
-            stdout=full,
-            stderr=subprocess.PIPE,
-            text=True,
-            timeout=30,
-            check=False,
-        )
-    assert done.returncode == 1
-    assert done.stderr == "leader: the output cannot be written: No space left on device\n"
+        assert status_into(leader, full) == (1, error)
 
 
 def test_status_imports_no_slow_modules() -> None:

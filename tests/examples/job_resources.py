@@ -6,7 +6,6 @@ All files are under a directory that every user can access; `shared` represents 
 import re
 import shutil
 import subprocess
-import threading
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -17,6 +16,7 @@ from pathlib import Path
 from leader.base.clock import wall_ms
 from tests.support.examples import EXAMPLES, example
 from tests.support.mail import Mailbox
+from tests.support.ports import serving
 from tests.support.postgres import Postgres
 
 USER = "www-data"
@@ -56,15 +56,9 @@ def service() -> Iterator[Service]:
         def log_message(self, *_: object) -> None:  # nothing on standard error
             pass
 
-    with ThreadingHTTPServer(("127.0.0.1", 0), Answer) as server:
-        state.url = f"http://127.0.0.1:{server.server_address[1]}/healthz"
-        thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01})
-        thread.start()
-        try:
-            yield state
-        finally:
-            server.shutdown()
-            thread.join()
+    with serving(ThreadingHTTPServer(("127.0.0.1", 0), Answer)) as port:
+        state.url = f"http://127.0.0.1:{port}/healthz"
+        yield state
 
 
 class JobResources:

@@ -17,8 +17,11 @@ from leader.election.rules.calls import (
     LeaseOperation,
     LeaseOperationResult,
     LeaseRequest,
+    LeaseVerdict,
+    ObserveLease,
     QuorumCompatibilityKey,
     RawNodeRegistryEntry,
+    TakeLease,
 )
 from leader.membership.client import NodeRegistryClient
 from leader.redis_client.client import RedisServerClient
@@ -29,23 +32,7 @@ from leader.redis_client.resolver import CachingDnsResolver
 from tests.support.agents import short_directory
 from tests.support.polling import until
 from tests.support.ports import reserve_ports
-from tests.support.servers import PROGRAMS, server_program
-
-__all__ = [
-    "CONFIGURATION",
-    "NS_PER_MS",
-    "PROGRAMS",
-    "TIMEOUT_NS",
-    "LeaseTestClient",
-    "admin",
-    "back_up",
-    "holder",
-    "lease_client",
-    "replication_id",
-    "server_program",
-    "servers",
-    "short_directory",
-]
+from tests.support.servers import server_program
 
 NS_PER_MS = 1_000_000
 TIMEOUT_NS = 5_000 * NS_PER_MS
@@ -164,3 +151,12 @@ async def missing_permissions(url: str, password: str, cluster: str) -> MissingA
         return await find_missing_permissions(connection, ClusterRedisKeyspace(cluster, "a", 0), ["default"])
     finally:
         connection.abort()
+
+
+async def take(
+    client: LeaseTestClient, term: int, *, incumbent: bool = False, released: bool = False
+) -> LeaseVerdict:
+    """Observe the lease, then take it at the observed version."""
+    version, lease_ms = (await client.ask(ObserveLease())).record.version, CONFIGURATION.lease_ms
+    operation = TakeLease(version, holder(term), lease_ms, incumbent=incumbent, released=released)
+    return (await client.ask(operation)).verdict

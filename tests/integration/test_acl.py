@@ -29,7 +29,6 @@ from leader.redis_client.error_replies import MINIMAL_ACL
 from leader.redis_client.problems import RedisNoReplyError, RedisRefusalError
 from tests.integration.instances_on_servers import (
     CONFIGURATION,
-    PROGRAMS,
     TIMEOUT_NS,
     LeaseTestClient,
     admin,
@@ -42,7 +41,7 @@ from tests.support.agents import CLUSTER, Cluster, Node, Settings, short_directo
 from tests.support.inventories import CrontabTree
 from tests.support.job_api import operate, run_job, status_of
 from tests.support.polling import WAIT_TIMEOUT_S, eventually, until
-from tests.support.servers import servers_here
+from tests.support.servers import PROGRAMS, servers_here
 
 each_server = pytest.mark.parametrize("program", PROGRAMS)
 

@@ -12,7 +12,7 @@ from leader.base.clock import now_ns
 from leader.demo.local_servers import LocalRedisServers
 from leader.election.rules import successors
 from tests.integration.long_leases import long_lease_cluster, unstarted_cluster
-from tests.support.agents import Cluster, Node, term_of
+from tests.support.agents import Cluster, Node, hung, term_of
 from tests.support.notices import LeaseSubscriber
 from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, always, until
 from tests.support.watch import LeaderMonitor
@@ -157,13 +157,8 @@ def test_frozen_leader_never_reports_leadership_after_lease_expiry(cluster: Clus
 def test_agent_shuts_down_although_all_servers_hang(cluster: Cluster, quorum: LocalRedisServers) -> None:
     """The release gets no response, so the agent logs that, exits, and lets the lease expire."""
     leader = cluster.settle()
-    for index in range(3):
-        quorum.hang(index)
-    try:
+    with hung(quorum):
         assert leader.stop() == 0
-    finally:
-        for index in range(3):
-            quorum.resume(index)
     leader.wait_for_log("did not respond during shutdown")
     cluster.wait_for_leader(other_than=leader)
 
@@ -179,17 +174,12 @@ def test_second_signal_ends_the_agent_immediately() -> None:
         )
         node.start()
         cluster.wait_for_leader()
-        for index in range(3):
-            quorum.hang(index)
-        try:
+        with hung(quorum):
             node.signal(signal.SIGTERM)
             # If both signals were pending, SIGINT would be handled first.
             node.wait_for_log("this node's agent is stopping")
             node.signal(signal.SIGINT)
             assert node.wait() == 128 + signal.SIGINT
-        finally:
-            for index in range(3):
-                quorum.resume(index)
         node.wait_for_log("second signal: the agent exits immediately")
 
 

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from tests.integration.long_leases import long_lease_cluster, unstarted_cluster
-from tests.support.agents import Cluster, Node, ProcessResult, term_of
+from tests.support.agents import Cluster, Node, ProcessResult, hang, term_of
 from tests.support.crowd import PollingClients
 from tests.support.polling import until
 
@@ -285,8 +285,7 @@ def test_systemd_watchdog_is_notified_during_a_redis_outage(lone: Cluster, syste
     """A Redis outage is no reason to restart the agent."""
     node = lone.nodes["a"]
     node.start()
-    for index in range(3):
-        lone.quorum.hang(index)
+    hang(lone.quorum)
     until(lambda: all(node.problems().values()), "no instance answers")
     for _ in range(3):
         systemd.wait_for("WATCHDOG=1")

@@ -23,11 +23,12 @@ from leader.election.rules.calls import (
     RawNodeRegistryEntry,
 )
 from leader.redis_client.problems import RedisNoReplyError
-from tests.integration.instances_on_servers import PROGRAMS, LeaseTestClient, admin, lease_client, servers
+from tests.integration.instances_on_servers import LeaseTestClient, admin, lease_client, servers
 from tests.integration.sequences import CALLERS, HeartbeatCall, Sequence, ServerFault
 from tests.integration.server_and_model import ServerAndModel
 from tests.simulation.instance import Request
 from tests.support.polling import eventually
+from tests.support.servers import PROGRAMS
 
 SEEDS = range(6)
 STEPS = 400

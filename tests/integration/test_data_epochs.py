@@ -1,6 +1,6 @@
 """`data_epoch.lua` on real servers: an epoch ends whenever the server may have lost a claim."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 
 import pytest
 
@@ -8,16 +8,9 @@ from leader.base import clock
 from leader.catch_up.data_epochs import read_data_epoch
 from leader.catch_up.evidence import DataEpoch
 from leader.demo.local_servers import LocalRedisServers
-from tests.integration.instances_on_servers import PROGRAMS, TIMEOUT_NS, back_up, lease_client, servers
+from tests.integration.instances_on_servers import TIMEOUT_NS, back_up, lease_client
 
 HOUR_MS = 3_600_000
-
-
-@pytest.fixture(params=PROGRAMS)
-def server(request: pytest.FixtureRequest) -> Iterator[LocalRedisServers]:
-    """One server of each kind."""
-    with servers(request.param, save=True) as quorum:
-        yield quorum
 
 
 async def read(server: LocalRedisServers, generation: int = 2, stepped_ms: int | None = None) -> DataEpoch:

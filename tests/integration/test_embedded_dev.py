@@ -14,7 +14,7 @@ import pytest
 from leader.demo import dev_quorum as dev
 from leader.demo.dev_quorum import DevRedisServersHandle, join_dev_quorum, locked
 from leader.errors import RedisServerUnusableError
-from tests.integration.instances_on_servers import short_directory
+from tests.support.agents import short_directory
 from tests.support.polling import until
 from tests.support.processes import running
 

@@ -1,6 +1,5 @@
 """With the configuration in `examples/`, HAProxy routes traffic to the leader."""
 
-import threading
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
@@ -13,7 +12,7 @@ from leader.base.clock import now_ns
 from leader.demo.local_servers import LocalRedisServers
 from tests.support.agents import PROJECT, Cluster, Node, Settings, short_directory
 from tests.support.polling import NS_PER_S, until
-from tests.support.ports import fetch, free_port
+from tests.support.ports import fetch, free_port, serving
 from tests.support.processes import running
 
 pytestmark = [pytest.mark.xdist_group("haproxy"), pytest.mark.needs("haproxy")]
@@ -36,14 +35,8 @@ def service(name: str) -> Iterator[int]:
         def log_message(self, *_: object) -> None:  # nothing on standard error
             pass
 
-    with ThreadingHTTPServer(("127.0.0.1", 0), Answer) as server:
-        thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01})
-        thread.start()
-        try:
-            yield int(server.server_address[1])
-        finally:
-            server.shutdown()
-            thread.join()
+    with serving(ThreadingHTTPServer(("127.0.0.1", 0), Answer)) as port:
+        yield port
 
 
 @contextmanager

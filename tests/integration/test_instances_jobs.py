@@ -29,7 +29,6 @@ from leader.redis_client.client import RedisServerClient
 from leader.redis_client.problems import RedisRefusalError
 from tests.integration.instances_on_servers import (
     CONFIGURATION,
-    PROGRAMS,
     TIMEOUT_NS,
     LeaseTestClient,
     admin,
@@ -40,6 +39,7 @@ from tests.integration.instances_on_servers import (
     servers,
 )
 from tests.support.polling import eventually
+from tests.support.servers import PROGRAMS
 
 HOLDER = holder(4610)
 GAP_MS = 60_000

@@ -6,10 +6,8 @@ from leader.base import clock
 from leader.demo.local_servers import LocalRedisServers
 from leader.election.rules.calls import (
     LeaseState,
-    LeaseVerdict,
     ObserveLease,
     RawNodeRegistryEntry,
-    TakeLease,
 )
 from leader.membership.client import forget_on_server
 from leader.reconfigure.purge import purge_server
@@ -19,21 +17,12 @@ from tests.integration.instances_on_servers import (
     TIMEOUT_NS,
     LeaseTestClient,
     admin,
-    holder,
     lease_client,
+    take,
 )
 
 DAY_MS = 24 * 3600 * 1000
 LEASE_MS = CONFIGURATION.lease_ms
-
-
-async def take(
-    client: LeaseTestClient, term: int, *, incumbent: bool = False, released: bool = False
-) -> LeaseVerdict:
-    """Observe the lease, then take it at the observed version."""
-    seen = await client.ask(ObserveLease())
-    operation = TakeLease(seen.record.version, holder(term), LEASE_MS, incumbent=incumbent, released=released)
-    return (await client.ask(operation)).verdict
 
 
 async def test_registry_stores_each_nodes_text_and_age(

@@ -16,7 +16,6 @@ from leader.redis_client.error_replies import MINIMAL_ACL, RedisProblemKind
 from leader.redis_client.problems import RedisNoReplyError, RedisProblem, RedisRefusalError
 from tests.integration.instances_on_servers import (
     CONFIGURATION,
-    PROGRAMS,
     LeaseTestClient,
     admin,
     holder,
@@ -25,6 +24,7 @@ from tests.integration.instances_on_servers import (
 )
 from tests.support.polling import eventually
 from tests.support.ports import free_port
+from tests.support.servers import PROGRAMS
 
 pytestmark = pytest.mark.parametrize("program", PROGRAMS)
 

@@ -10,13 +10,13 @@ from leader.redis_client.keyspace import ClusterRedisKeyspace
 from leader.redis_client.problems import RedisRefusalError
 from tests.integration.instances_on_servers import (
     CONFIGURATION,
-    PROGRAMS,
     TIMEOUT_NS,
     admin,
     lease_client,
     missing_permissions,
     servers,
 )
+from tests.support.servers import PROGRAMS
 
 PASSWORD = "pw"
 REVOKED = ("-hset", "-time", "-publish", "resetkeys", "resetchannels")

@@ -11,12 +11,9 @@ from leader.election.rules.calls import LeaseVerdict, ObserveLease
 from leader.redis_client.endpoint import RedisCredentials
 from leader.redis_client.error_replies import RedisProblemKind
 from leader.redis_client.problems import RedisNoReplyError, RedisProblem
-from tests.integration.instances_on_servers import (
-    lease_client,
-    servers,
-    short_directory,
-)
+from tests.integration.instances_on_servers import lease_client, servers
 from tests.integration.tls_servers import tls_server
+from tests.support.agents import short_directory
 from tests.support.certificates import VALID_NAMES, Authority, encrypted, self_signed_certificate
 
 pytestmark = pytest.mark.needs("redis-server", "openssl")  # the embedded server has no TLS

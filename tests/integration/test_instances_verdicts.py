@@ -1,7 +1,6 @@
 """Every verdict of beat.lua, and every kind of data loss, on real servers."""
 
 import contextlib
-from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
@@ -21,7 +20,6 @@ from leader.election.rules.calls import (
 from leader.redis_client.problems import RedisNoReplyError, RedisRefusalError
 from tests.integration.instances_on_servers import (
     CONFIGURATION,
-    PROGRAMS,
     LeaseTestClient,
     admin,
     back_up,
@@ -29,34 +27,13 @@ from tests.integration.instances_on_servers import (
     lease_client,
     replication_id,
     servers,
+    take,
 )
 from tests.support.polling import eventually, until
+from tests.support.servers import PROGRAMS
 
 LEASE_MS = CONFIGURATION.lease_ms
 OTHER_CONFIGURATION_KEY = QuorumCompatibilityKey(2, "e" * 16, LEASE_MS)
-
-
-@pytest.fixture(params=PROGRAMS)
-def server(request: pytest.FixtureRequest) -> Iterator[LocalRedisServers]:
-    """One server of each kind that can be restarted with its data."""
-    with servers(request.param, save=True) as quorum:
-        yield quorum
-
-
-@pytest.fixture
-async def client(server: LocalRedisServers) -> AsyncIterator[LeaseTestClient]:
-    """A lease client connected to the server."""
-    async with lease_client(server.urls[0]) as one:
-        yield one
-
-
-async def take(
-    client: LeaseTestClient, term: int, *, incumbent: bool = False, released: bool = False
-) -> LeaseVerdict:
-    """Observe the lease, then take it at the observed version."""
-    seen = await client.ask(ObserveLease())
-    operation = TakeLease(seen.record.version, holder(term), LEASE_MS, incumbent=incumbent, released=released)
-    return (await client.ask(operation)).verdict
 
 
 async def test_observing_a_missing_record_creates_a_fresh_one(client: LeaseTestClient) -> None:

@@ -5,11 +5,12 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from leader.demo.local_servers import LocalRedisServers
-from tests.integration.instances_on_servers import PROGRAMS, servers
+from tests.integration.instances_on_servers import servers
 from tests.integration.jobs_comparison import JOBS_LUA, JobsComparison, ModelMismatchError, jobs_comparison
 from tests.integration.jobs_outcomes import Outcome
 from tests.integration.jobs_script_mutants import SCRIPT_MUTANTS, ScriptMutant
 from tests.integration.sequences import ServerFault
+from tests.support.servers import PROGRAMS
 
 SEEDS = range(3)
 STEPS = 300

@@ -7,29 +7,21 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
 from leader.api.client import Client
-from leader.demo.local_servers import LocalRedisServers
 from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection
 from tests.integration.long_leases import LONG_LEASE_S, RESTART_LEASE_S
 from tests.integration.workers import KINDS, Worker, seconds, working
-from tests.support.agents import (
-    PROJECT,
-    Cluster,
-    Node,
-    term_of,
-)
+from tests.support.agents import PROJECT, Cluster, Node, hang, term_of
 from tests.support.pages import blocks
 from tests.support.polling import always, until
 
 EXAMPLES = PROJECT / "examples"
-
-FaultInjector = Callable[[Node, LocalRedisServers], None]
 
 
 @pytest.fixture(params=KINDS)
@@ -38,35 +30,27 @@ def kind(request: pytest.FixtureRequest) -> type[Worker]:
     return KINDS[request.param]
 
 
-def hang_all(_node: Node, quorum: LocalRedisServers) -> None:
-    """Suspend all servers."""
-    for index in range(3):
-        quorum.hang(index)
-
-
-def kill(node: Node, _quorum: LocalRedisServers) -> None:
-    """Kill the agent."""
-    node.kill()
-
-
 def nobody_else_leads(cluster: Cluster, leader: Node, worker: Worker) -> bool:
     """Return whether no other node leads, or the worker's deadline has passed."""
     return not any(node.leads() for node in cluster.others(leader)) or seconds() > worker.deadline_s
 
 
-@pytest.mark.parametrize("inject", [hang_all, kill])
+@pytest.mark.parametrize("fault", ["the quorum hangs", "the agent is killed"])
 def test_work_is_cancelled_before_the_lease_deadline(
-    long_lease: Cluster, kind: type[Worker], inject: FaultInjector
+    long_lease: Cluster, kind: type[Worker], fault: str
 ) -> None:
     """Time for a clean stop remains, and no other node leads before the deadline."""
     leader = long_lease.wait_for_leader()
     with working(kind, leader.socket) as worker:
-        inject(leader, long_lease.quorum)
+        if fault == "the quorum hangs":
+            hang(long_lease.quorum)
+        else:
+            leader.kill()
         assert worker.lost_in_time()
     assert worker.deadline_s - worker.told_s > LONG_LEASE_S / 12, "the grace period is a third of the lease"
     assert isinstance(worker.error, LeadershipLost)
     assert all(reason in str(worker.error) for reason in worker.reasons)
-    if inject is kill:
+    if fault == "the agent is killed":
         long_lease.wait_for_leader(other_than=leader)
         assert seconds() > worker.deadline_s
 
@@ -75,7 +59,7 @@ def test_planned_handover_waits_until_the_block_exits(endless_lease: Cluster, ki
     """The successor then leads at once, not a lease later."""
     leader = endless_lease.wait_for_leader()
     with working(kind, leader.socket, stubborn=True) as worker:
-        send_sigterm(leader)
+        leader.signal(signal.SIGTERM)
         assert worker.lost_in_time()
         always(lambda: nobody_else_leads(endless_lease, leader, worker), "nobody leads", 0.3)
         worker.may_leave.set()
@@ -86,19 +70,13 @@ def test_planned_handover_waits_until_the_block_exits(endless_lease: Cluster, ki
     assert "hands its leadership over" in str(worker.error)
 
 
-def send_sigterm(node: Node) -> None:
-    """Send the agent SIGTERM, without waiting for it to exit."""
-    assert node.process is not None
-    node.process.terminate()
-
-
 def test_handover_waits_for_a_stuck_block_only_until_the_deadline(
     long_lease: Cluster, kind: type[Worker]
 ) -> None:
     """The block was notified in time. After the deadline another node leads."""
     leader = long_lease.wait_for_leader()
     with working(kind, leader.socket, stubborn=True) as worker:
-        send_sigterm(leader)
+        leader.signal(signal.SIGTERM)
         assert worker.lost_in_time()
         long_lease.wait_for_leader(other_than=leader)
         assert worker.works
@@ -124,7 +102,7 @@ def test_agent_restart_or_reload_does_not_interrupt_work(
         always(
             lambda: not worker.told.is_set(), "the work goes on", RESTART_LEASE_S / 10
         )  # one query interval
-        send_sigterm(leader)
+        leader.signal(signal.SIGTERM)
         assert worker.lost_in_time()
         always(lambda: nobody_else_leads(restart_lease, leader, worker), "nobody leads", 0.3)
         worker.may_leave.set()

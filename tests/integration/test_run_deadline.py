@@ -16,11 +16,7 @@ import pytest
 from leader.base.clock import now_ns
 from leader.demo.local_servers import LocalRedisServers
 from tests.integration.long_leases import LONG_LEASE_S, RESTART_LEASE_S, long_lease_cluster
-from tests.support.agents import (
-    Cluster,
-    Node,
-    term_of,
-)
+from tests.support.agents import Cluster, Node, hang, hung, term_of
 from tests.support.node import Process
 from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, always, until
 from tests.support.stubborn_job import StubbornJob
@@ -67,20 +63,8 @@ def successor_checking(cluster: Cluster, job: StubbornJob) -> Iterator[None]:
 FaultInjector = Callable[[Node, LocalRedisServers], None]
 
 
-def hang_all(quorum: LocalRedisServers) -> None:
-    """Suspend all servers."""
-    for index in range(3):
-        quorum.hang(index)
-
-
-def resume_all(quorum: LocalRedisServers) -> None:
-    """Resume all servers."""
-    for index in range(3):
-        quorum.resume(index)
-
-
 FAULTS: dict[str, FaultInjector] = {
-    "the quorum hangs": lambda _node, quorum: hang_all(quorum),
+    "the quorum hangs": lambda _node, quorum: hang(quorum),
     "the agent is killed": lambda node, _quorum: node.kill(),
     "the agent is stopped": lambda node, _quorum: node.signal(signal.SIGSTOP),
 }
@@ -108,7 +92,7 @@ def test_job_is_stopped_when_the_quorum_hangs(long_lease: Cluster, tmp_path: Pat
     """The exit code is 75, and the last line gives the reason."""
     job = StubbornJob(tmp_path, "job")
     with running(long_lease.wait_for_leader(), job) as process:
-        hang_all(long_lease.quorum)
+        hang(long_lease.quorum)
         assert process.wait(WAIT_TIMEOUT_S) == STOPPED
         assert job.alive() == []
     assert (
@@ -188,9 +172,8 @@ def test_one_lost_heartbeat_does_not_stop_a_job(long_lease: Cluster, tmp_path: P
     leader = long_lease.wait_for_leader()
     job = StubbornJob(tmp_path, "job")
     with running(leader, job, "--grace", "200ms") as process:
-        hang_all(long_lease.quorum)
-        always(leader.leads, "the node leads", LONG_LEASE_S / 3)
-        resume_all(long_lease.quorum)
+        with hung(long_lease.quorum):
+            always(leader.leads, "the node leads", LONG_LEASE_S / 3)
         always(lambda: process.poll() is None and len(job.alive()) == 4, "the job runs", LONG_LEASE_S * 2 / 3)
 
 

@@ -5,8 +5,9 @@ from collections.abc import Callable
 import pytest
 
 from leader.election.rules.calls import LeaseVerdict, ObserveLease
-from tests.integration.instances_on_servers import PROGRAMS, lease_client, servers
+from tests.integration.instances_on_servers import lease_client, servers
 from tests.support import servers as table
+from tests.support.servers import PROGRAMS
 
 
 @pytest.mark.parametrize("program", PROGRAMS)

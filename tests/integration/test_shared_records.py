@@ -17,6 +17,7 @@ from leader.records.table import ReplicatedRecordTable
 from leader.redis_client.client import RedisServerClient
 from leader.redis_client.endpoint import RedisCredentials
 from leader.redis_client.error_replies import MINIMAL_ACL
+from tests.support.agents import hung
 from tests.support.polling import WAIT_TIMEOUT_S, eventually
 
 pytestmark = pytest.mark.xdist_group("shared-records")
@@ -172,11 +173,7 @@ async def test_write_without_a_majority_is_delivered_later(
 ) -> None:
     """The writer learns that it is not yet replicated."""
     store, table = open_store("a")
-    for index in (0, 1):
-        quorum.hang(index)
-    table.put("key", "value")
-    is_replicated = await store.wait_replicated(0.6)
-    for index in (0, 1):
-        quorum.resume(index)
-    assert not is_replicated
+    with hung(quorum, 2):
+        table.put("key", "value")
+        assert not await store.wait_replicated(0.6)
     await eventually(lambda: b"value" in quorum.execute(0, "HGET", VALUES, "notes/key"))

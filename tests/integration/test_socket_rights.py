@@ -4,7 +4,6 @@ import grp
 import os
 import signal
 import stat
-import subprocess
 from collections.abc import Iterator
 from dataclasses import replace
 
@@ -12,9 +11,10 @@ import pytest
 
 from tests.e2e.timeouts import LONG_TIMEOUT
 from tests.integration.long_leases import long_lease_cluster
-from tests.support.agents import PROJECT, Node, ProcessResult, Settings
-from tests.support.polling import WAIT_TIMEOUT_S, until
+from tests.support.agents import Node, ProcessResult, Settings
+from tests.support.polling import until
 from tests.support.ports import fetch, free_port
+from tests.support.processes import run
 
 pytestmark = [pytest.mark.needs("root", "setpriv"), pytest.mark.xdist_group("socket-rights")]
 
@@ -29,16 +29,8 @@ READS = "-all,+dac_read_search"
 def run_as_nobody(node: Node, *words: str, groups: str = "") -> ProcessResult:
     """Run a command as the user nobody, with only these supplementary groups."""
     who = [f"--reuid={NOBODY}", f"--regid={NOBODY}", f"--groups={groups}" if groups else "--clear-groups"]
-    done = subprocess.run(
-        ["setpriv", *who, f"--inh-caps={READS}", f"--ambient-caps={READS}", *node.command(*words)],
-        env=node.base_environment(),
-        cwd=PROJECT,
-        capture_output=True,
-        text=True,
-        timeout=WAIT_TIMEOUT_S,
-        check=False,
-    )
-    return ProcessResult(done.returncode, done.stdout, done.stderr)
+    setpriv = ["setpriv", *who, f"--inh-caps={READS}", f"--ambient-caps={READS}"]
+    return run([*setpriv, *node.command(*words)], node.base_environment())
 
 
 @pytest.fixture(scope="module")

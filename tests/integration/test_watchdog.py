@@ -17,7 +17,7 @@ import pytest
 from leader.base.clock import now_ns
 from leader.demo.local_servers import LocalRedisServers
 from tests.integration.long_leases import LONG_LEASE_S, seeded_quorum
-from tests.support.agents import Cluster, Node, Settings, short_directory, term_of
+from tests.support.agents import Cluster, Node, Settings, hung, short_directory, term_of
 from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, always, until
 from tests.support.watchdogs import FakeWatchdog, fake_watchdog
 
@@ -120,18 +120,6 @@ def test_frozen_leader_is_reset_before_another_node_leads(
         assert not first.node.runs
 
 
-@contextmanager
-def without_majority(quorum: LocalRedisServers) -> Iterator[None]:
-    """Suspend two of the three servers during the block."""
-    for index in (0, 1):
-        quorum.hang(index)
-    try:
-        yield
-    finally:
-        for index in (0, 1):
-            quorum.resume(index)
-
-
 def test_lost_majority_does_not_reset_the_machine(servers: LocalRedisServers) -> None:
     """The agent stops leading, and kills even a job that ignores SIGTERM, before the watchdog fires."""
     with machines(servers, lease_s=8) as made, short_directory() as directory:
@@ -141,7 +129,7 @@ def test_lost_majority_does_not_reset_the_machine(servers: LocalRedisServers) ->
         began = directory / "began"
         job = machine.node.begin("run", "--", "sh", "-c", STUBBORN.format(began))
         until(began.exists, "the job runs")
-        with without_majority(servers):
+        with hung(servers, 2):
             until(machine.node.denies_leadership, "the node no longer leads")
             until(lambda: machine.device.is_stopped, "the watchdog is disarmed")
             assert job.wait(WAIT_TIMEOUT_S) == 75

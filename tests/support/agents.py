@@ -264,3 +264,20 @@ def quorum_of(
         reserve_ports(quorum.urls)
         with quorum:
             yield quorum
+
+
+def hang(quorum: LocalRedisServers, count: int = 3) -> None:
+    """Suspend the first `count` servers."""
+    for index in range(count):
+        quorum.hang(index)
+
+
+@contextmanager
+def hung(quorum: LocalRedisServers, count: int = 3) -> Iterator[None]:
+    """Suspend the first `count` servers during the block."""
+    hang(quorum, count)
+    try:
+        yield
+    finally:
+        for index in range(count):
+            quorum.resume(index)

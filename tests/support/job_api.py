@@ -45,3 +45,8 @@ def run_job(node: Node, job: str, code: int = 0, output: bytes | None = None, **
         run.output = output
         report_end(run, "failed" if code else "done", code)
     return response["leader-claim"]
+
+
+def problem_kinds(node: Node) -> list[str]:
+    """Return the kinds of the problems that a node lists."""
+    return [problem["kind"] for problem in request(node, "/v1/problems")[1]["problems"]]

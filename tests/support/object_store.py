@@ -10,6 +10,8 @@ from contextlib import contextmanager
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
+from tests.support.ports import serving
+
 
 class ObjectStore(ThreadingHTTPServer):
     """The objects, by path."""
@@ -77,11 +79,6 @@ class _Handler(BaseHTTPRequestHandler):
 @contextmanager
 def object_store() -> Iterator[ObjectStore]:
     """Run an object store in a thread."""
-    with ObjectStore() as server:
-        thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01})
-        thread.start()
-        try:
-            yield server
-        finally:
-            server.shutdown()
-            thread.join()
+    server = ObjectStore()
+    with serving(server):
+        yield server

@@ -1,8 +1,11 @@
 """Local port reservation and HTTP requests for test servers."""
 
 import socket
-from collections.abc import Iterable
+import threading
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from http.client import HTTPConnection, IncompleteRead
+from http.server import HTTPServer
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
@@ -58,3 +61,16 @@ def fetch(
         raise ConnectionError("the response is incomplete") from error
     finally:
         connection.close()
+
+
+@contextmanager
+def serving(server: HTTPServer) -> Iterator[int]:
+    """Run a web server in a thread, and yield its port."""
+    with server:
+        thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01})
+        thread.start()
+        try:
+            yield server.server_port
+        finally:
+            server.shutdown()
+            thread.join()

@@ -35,13 +35,14 @@ class StubbornJob:
 
     def alive(self) -> list[int]:
         """Return the PIDs of the live processes, excluding zombies."""
-        return [pid for pid in self._pids() if _runs(pid)]
+        return [pid for pid in self._pids() if is_alive(pid)]
 
     def _pids(self) -> list[int]:
         return [int(line) for line in self.pids_file.read_text().split()]
 
 
-def _runs(pid: int) -> bool:
+def is_alive(pid: int) -> bool:
+    """Return whether the process exists and is not a zombie."""
     try:
         return psutil.Process(pid).status() != psutil.STATUS_ZOMBIE
     except psutil.NoSuchProcess:

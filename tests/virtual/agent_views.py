@@ -1,4 +1,4 @@
-"""What an agent tells about its leadership: the term, the history and the metrics."""
+"""What an agent tells through its API and its commands."""
 
 import json
 
@@ -7,6 +7,13 @@ from prometheus_client.parser import text_string_to_metric_families
 from tests.support.schemas import check
 
 ONE_NODE, TWO_NODES = ["web1"], ["web1", "web2"]
+
+
+def document(machine, name: str, job: str = "") -> dict:
+    """Return the agent's document /v1/NAME or /v1/NAME/JOB, checked against its schema."""
+    found = machine.get(f"/v1/{name}/{job}" if job else f"/v1/{name}")
+    check(found, name)
+    return found
 
 
 def term_of(machine) -> int:
@@ -21,9 +28,9 @@ def remaining_s(machine) -> float:
 
 def leaderships(machine) -> list[dict]:
     """Return the entries of `leader history`, oldest first."""
-    document = json.loads(machine.output_of("leader history default --json --limit 0"))
-    check(document, "history")
-    return document["leaderships"][::-1]
+    history = json.loads(machine.output_of("leader history default --json --limit 0"))
+    check(history, "history")
+    return history["leaderships"][::-1]
 
 
 def end_causes(machine) -> list[str]:

@@ -2,11 +2,10 @@
 
 import json
 
-from tests.support.schemas import check
+from tests.virtual.agent_views import document
 
 RARE = "0 0 29 2 * root leader once rare -- rare\n"
 """A guarded line that is never due in a story."""
-ONE_NODE, TWO_NODES = ["web1"], ["web1", "web2"]
 
 
 def run_job(machine, name, exit_code=0) -> None:
@@ -28,13 +27,6 @@ def expect_after(cluster, minutes, *texts):
 def on_trouble(*commands) -> str:
     """Return the setting with these alert commands."""
     return f"on_trouble = {json.dumps(commands)}"
-
-
-def document(machine, name):
-    """Return the agent's document /v1/NAME, which must match its schema."""
-    found = machine.get(f"/v1/{name}")
-    check(found, name)
-    return found
 
 
 def problem_kinds(machine) -> list[str]:

@@ -1,8 +1,7 @@
 """What the stories about jobs ask of an agent, and two outages that they share."""
 
-from tests.support.schemas import check
+from tests.virtual.agent_views import document
 
-ONE_NODE, TWO_NODES = ["web1"], ["web1", "web2"]
 KEEP_OUTPUT = "keep_output = true"
 UNDECIDED = 75
 """The exit code of a guard that has not run its job to the end."""
@@ -10,9 +9,7 @@ UNDECIDED = 75
 
 def job_status(machine, job: str) -> dict:
     """Return a job's entry in `/v1/job-status`."""
-    document = machine.get(f"/v1/job-status/{job}")
-    check(document, "job-status")
-    return document["jobs"][0]
+    return document(machine, "job-status", job)["jobs"][0]
 
 
 def recent(machine, job: str) -> list[str]:
@@ -22,9 +19,8 @@ def recent(machine, job: str) -> list[str]:
 
 def forecast(machine, job: str) -> str:
     """Return the forecast for a job's missed run as "OUTCOME: REASON", or "" if there is none."""
-    document = machine.get(f"/v1/annotations/{job}")
-    check(document, "annotations")
-    return "".join(f"{each['outcome']}: {each['reason']}" for each in document["forecasts"])
+    forecasts = document(machine, "annotations", job)["forecasts"]
+    return "".join(f"{each['outcome']}: {each['reason']}" for each in forecasts)
 
 
 def start_counts(cluster, *jobs: str) -> dict[str, int]:

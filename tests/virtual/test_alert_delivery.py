@@ -4,15 +4,8 @@ import re
 import shutil
 from dataclasses import replace
 
-from tests.virtual.alerting import (
-    ONE_NODE,
-    TWO_NODES,
-    expect_after,
-    health,
-    on_trouble,
-    problem_kinds,
-    run_job,
-)
+from tests.virtual.agent_views import ONE_NODE, TWO_NODES
+from tests.virtual.alerting import expect_after, health, on_trouble, problem_kinds, run_job
 
 
 def test_config_test_alert_reports_success_and_failure(cluster):

@@ -8,9 +8,8 @@ import pytest
 from leader.base.clock import MILLISECOND_NS
 from leader.catch_up.service import CatchUpService
 from leader.claims.coordinator import JobCoordinator
+from tests.virtual.agent_views import ONE_NODE, TWO_NODES
 from tests.virtual.job_helpers import (
-    ONE_NODE,
-    TWO_NODES,
     UNDECIDED,
     forecast,
     job_status,

@@ -6,10 +6,9 @@ import pytest
 
 from tests.simulation.test_deploys import TRUSTS_THE_SCAN
 from tests.support.node import CLUSTER
+from tests.virtual.agent_views import ONE_NODE, TWO_NODES
 from tests.virtual.harness.mutants import mutated
 from tests.virtual.job_helpers import (
-    ONE_NODE,
-    TWO_NODES,
     UNDECIDED,
     forecast,
     recent,

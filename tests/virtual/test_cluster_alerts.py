@@ -4,17 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from tests.virtual.alerting import (
-    ONE_NODE,
-    RARE,
-    TWO_NODES,
-    document,
-    expect_after,
-    health,
-    metrics,
-    problem_kinds,
-    run_job,
-)
+from tests.virtual.agent_views import ONE_NODE, TWO_NODES, document
+from tests.virtual.alerting import RARE, expect_after, health, metrics, problem_kinds, run_job
 
 
 def test_server_that_is_down_for_five_minutes_is_alerted_and_resolved(cluster):

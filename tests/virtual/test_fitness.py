@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.virtual.alerting import ONE_NODE, TWO_NODES
+from tests.virtual.agent_views import ONE_NODE, TWO_NODES
 
 
 def shell_check(script) -> str:

@@ -1,15 +1,7 @@
 """Alerts about jobs: each problem gets one alert and one recovery, after the documented delay."""
 
-from tests.virtual.alerting import (
-    ONE_NODE,
-    RARE,
-    TWO_NODES,
-    expect_after,
-    health,
-    metrics,
-    problem_kinds,
-    run_job,
-)
+from tests.virtual.agent_views import ONE_NODE, TWO_NODES
+from tests.virtual.alerting import RARE, expect_after, health, metrics, problem_kinds, run_job
 
 
 def test_failing_job_gets_one_alert_and_one_recovery(cluster):

@@ -7,7 +7,8 @@ import pytest
 
 from leader.jobs.line_name import job_name_for_line
 from tests.support.schemas import check
-from tests.virtual.job_helpers import KEEP_OUTPUT, ONE_NODE, TWO_NODES, UNDECIDED, job_status, recent
+from tests.virtual.agent_views import ONE_NODE, TWO_NODES
+from tests.virtual.job_helpers import KEEP_OUTPUT, UNDECIDED, job_status, recent
 
 MINUTELY = "* * * * * root leader once sync -- sync\n"
 

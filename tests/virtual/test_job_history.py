@@ -6,16 +6,8 @@ import pytest
 
 from leader.missed_runs.records import MISS_FILE
 from leader.model.runs import MAX_STORED_RUNS
-from tests.virtual.job_helpers import (
-    ONE_NODE,
-    TWO_NODES,
-    UNDECIDED,
-    job_status,
-    recent,
-    stop_services_until,
-)
-
-DAY_S = 86_400
+from tests.virtual.agent_views import ONE_NODE, TWO_NODES
+from tests.virtual.job_helpers import UNDECIDED, job_status, recent, stop_services_until
 
 
 def yearly(*jobs: str) -> str:

@@ -1,7 +1,8 @@
 """`leader mute` holds alerts back, and loses none."""
 
 from leader.model.mutes import MAX_MUTE_MS, MAX_MUTED_JOBS
-from tests.virtual.alerting import ONE_NODE, TWO_NODES, document, expect_after, health, run_job
+from tests.virtual.agent_views import ONE_NODE, TWO_NODES, document
+from tests.virtual.alerting import expect_after, health, run_job
 
 
 def muted_jobs(machine) -> list[str]:

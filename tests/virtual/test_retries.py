@@ -4,7 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from tests.virtual.job_helpers import KEEP_OUTPUT, ONE_NODE, TWO_NODES, UNDECIDED, job_status, recent
+from tests.virtual.agent_views import ONE_NODE, TWO_NODES
+from tests.virtual.job_helpers import KEEP_OUTPUT, UNDECIDED, job_status, recent
 
 
 def begin_failing_job(machine, options="--retries 1 --retry-delay 1h"):

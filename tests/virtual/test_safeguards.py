@@ -4,16 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from tests.virtual.alerting import (
-    RARE,
-    TWO_NODES,
-    document,
-    expect_after,
-    health,
-    on_trouble,
-    problem_kinds,
-    run_job,
-)
+from tests.virtual.agent_views import TWO_NODES, document
+from tests.virtual.alerting import RARE, expect_after, health, on_trouble, problem_kinds, run_job
 
 UNRESOLVED_LINE = "0 0 29 2 * root leader once $JOB -- rare\n"
 

@@ -2,7 +2,8 @@
 
 import pytest
 
-from tests.virtual.alerting import ONE_NODE, TWO_NODES, document, expect_after, health, metrics, run_job
+from tests.virtual.agent_views import ONE_NODE, TWO_NODES, document
+from tests.virtual.alerting import expect_after, health, metrics, run_job
 from tests.virtual.feature_faults import FAULTS, FeatureFaults
 
 ROUTES = {

@@ -5,7 +5,8 @@ import signal
 import leader
 from leader.cli.problems import fetch_safeguards
 from leader.cli.status import wait_for_verdict
-from tests.virtual.alerting import ONE_NODE, TWO_NODES, health, run_job
+from tests.virtual.agent_views import ONE_NODE, TWO_NODES
+from tests.virtual.alerting import health, run_job
 
 
 def test_all_commands_begin_with_a_failing_job_and_the_doctor_keeps_its_exit_code(cluster):

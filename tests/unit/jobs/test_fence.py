@@ -13,7 +13,6 @@ from pathlib import Path
 import pytest
 
 from tests.support.fences import (
-    environment,
     fence,
     fence_command,
     have_open,
@@ -23,7 +22,7 @@ from tests.support.fences import (
     start_fence,
     waits_for_a_lock,
 )
-from tests.support.node import PROJECT, ProcessResult
+from tests.support.node import ProcessResult
 from tests.support.polling import WAIT_TIMEOUT_S, until
 
 REFUSED, WRONG_USAGE, INTERRUPTED = 1, 2, 130
@@ -427,16 +426,9 @@ def test_fence_imports_no_slow_modules(file: Path) -> None:
         "os.execve = lambda *_: sys.exit(print(*sys.modules, sep='\\n'))\n"
         "from leader.__main__ import main; main()"
     )
-    done = subprocess.run(
-        [sys.executable, "-S", "-c", code],
-        env=environment(1),
-        cwd=PROJECT,
-        capture_output=True,
-        text=True,
-        check=True,
-        timeout=WAIT_TIMEOUT_S,
-    )
-    loaded = set(done.stdout.splitlines())
+    done = run_with_term([sys.executable, "-S", "-c", code], 1)
+    assert done.code == 0, done.stderr
+    loaded = set(done.output.splitlines())
     assert {name for name in loaded if name.partition(".")[0] == "leader"} == {
         "leader",
         "leader.__main__",
