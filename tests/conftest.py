@@ -6,12 +6,13 @@ import signal
 from collections.abc import Callable, Generator, Iterator
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
 
 from tests.stages import STAGES, StageSelection
-from tests.support.agents import Cluster, log_tails
+from tests.support.agents import Cluster, log_tails, short_directory
 from tests.support.reporting import FIGURES_PROPERTY, FiguresReport, ProgressReport, SkipReport
 from tests.support.requirements import is_available, skip_for
 
@@ -109,6 +110,19 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
 def figures(record_property: Callable[[str, object], None]) -> Callable[[str], None]:
     """Return a function that records statistics, which `--figures` prints."""
     return partial(record_property, FIGURES_PROPERTY)
+
+
+@pytest.fixture
+def directory() -> Iterator[Path]:
+    """Provide a directory whose path is short enough for Unix sockets."""
+    with short_directory() as directory:
+        yield directory
+
+
+@pytest.fixture
+def path(tmp_path: Path) -> Path:
+    """Return the server's socket path."""
+    return tmp_path / "leader.sock"
 
 
 @pytest.fixture

@@ -15,12 +15,6 @@ def programs(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture
-def path(tmp_path: Path) -> Path:
-    """Return the agent's socket path."""
-    return tmp_path / "leader.sock"
-
-
-@pytest.fixture
 def ask(programs: Path, path: Path) -> IsLeaderRunner:
     """Return a runner of `leader is-leader` for this test's agent."""
     return IsLeaderRunner(programs, path)

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from leader import __version__
-from tests.e2e.daily_jobs import DailyJobs, owed_line_count, saved
+from tests.e2e.daily_jobs import DailyJobs, owed_line_count
 from tests.e2e.released import install_release
 from tests.support.cron_cluster import MINUTE_S, CronNode, cron_cluster, needs_cron_cluster
 from tests.support.job_api import request, status_of
@@ -33,21 +33,6 @@ def jobs(request: pytest.FixtureRequest) -> Iterator[DailyJobs]:
 def use_release(node: CronNode, directory: Path, commit: str) -> None:
     """Make the node's next agent and commands those of a released version."""
     node.environment |= {"PYTHONPATH": str(install_release(directory, commit).library), "PYTHONSAFEPATH": "1"}
-
-
-def test_run_starts_late_after_the_majority_was_down(jobs: DailyJobs) -> None:
-    """Cron calls the job on every node in vain, and two servers return empty."""
-    cluster = jobs.cluster
-    jobs.start()
-    for index in (1, 2):
-        cluster.quorum.kill(index)
-    cluster.skip_to_minute(12, at_least=jobs.minute)
-    nodes = cluster.nodes.values()
-    until(lambda: all("backup" in saved(n, "unconfirmed-misses.json") for n in nodes), "the calls end", 90)
-    cluster.quorum.start()
-    cluster.wait_for_leader()
-    jobs.skip_to_the_launchers()
-    jobs.assert_one_late_start()
 
 
 @pytest.mark.needs("git")

@@ -19,7 +19,7 @@ import pytest
 from leader.demo.chapters import ORDINARY_TICKS
 from leader.demo.crontab import GUARDS, ONCE
 from tests.e2e.terminal import INTERRUPT, on_terminal
-from tests.support.agents import PROJECT, short_directory
+from tests.support.agents import PROJECT
 from tests.support.polling import until
 from tests.support.processes import give_service_priority, run, running
 
@@ -39,29 +39,22 @@ TIMES = {
 }
 
 
-@pytest.fixture
-def place() -> Iterator[Path]:
-    """Return a directory for the demo's files, with a path short enough for sockets."""
-    with short_directory() as directory:
-        yield directory
-
-
 @contextmanager
-def demo(place: Path, *options: str) -> "Iterator[subprocess.Popen[str]]":
+def demo(directory: Path, *options: str) -> "Iterator[subprocess.Popen[str]]":
     """Run the demo with its output piped."""
     streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
-    with running([*DEMO, *options], env=environment(place), cwd=PROJECT, **streams) as process:
+    with running([*DEMO, *options], env=environment(directory), cwd=PROJECT, **streams) as process:
         give_service_priority(process.pid)  # its agents inherit it, and the demo has time limits
         yield process
 
 
-def environment(place: Path, **more: str) -> dict[str, str]:
+def environment(directory: Path, **more: str) -> dict[str, str]:
     """Return the demo's environment, with another cluster's settings that must not reach its agents."""
     foreign = {"LEADER_CLUSTER": "other", "LEADER_NODE": "other", "NOTIFY_SOCKET": "/nowhere"}
-    return {"PATH": os.environ["PATH"], "TMPDIR": str(place), "TERM": "xterm-256color", **foreign, **more}
+    return {"PATH": os.environ["PATH"], "TMPDIR": str(directory), "TERM": "xterm-256color", **foreign, **more}
 
 
-def left_behind(place: Path) -> list[str]:
+def left_behind(directory: Path) -> list[str]:
     """Return the processes that use this directory: servers, agents, jobs and watchers."""
     found = []
     for process in psutil.process_iter():
@@ -69,14 +62,14 @@ def left_behind(place: Path) -> list[str]:
             words = [*process.cmdline(), process.cwd()]
         except psutil.Error:
             continue
-        if process.pid != os.getpid() and any(str(place) in word for word in words):
+        if process.pid != os.getpid() and any(str(directory) in word for word in words):
             found.append(" ".join(words))
     return found
 
 
-def wait_until_all_are_gone(place: Path) -> None:
+def wait_until_all_are_gone(directory: Path) -> None:
     """Wait until the demo's processes are gone. A killed process stays listed until it is next scheduled."""
-    until(lambda: not left_behind(place), f"nothing is left: {left_behind(place)}", poll_s=0.2)
+    until(lambda: not left_behind(directory), f"nothing is left: {left_behind(directory)}", poll_s=0.2)
 
 
 def read_until(process: "subprocess.Popen[str]", text: str) -> None:
@@ -96,9 +89,9 @@ def table_rows(output: str, title: str) -> dict[str, list[str]]:
 
 @pytest.mark.slow
 @pytest.mark.saturating
-def test_piped_demo_completes_all_chapters_and_cleans_up(place: Path) -> None:
+def test_piped_demo_completes_all_chapters_and_cleans_up(directory: Path) -> None:
     """It measures each recovery time and counts the runs."""
-    with demo(place) as process:
+    with demo(directory) as process:
         told, _ = process.communicate(timeout=160)
     assert process.returncode == 0, told
     assert re.findall(r"^(\d)\. ", told, re.MULTILINE) == [str(n) for n in range(1, CHAPTERS + 1)]
@@ -116,15 +109,15 @@ def test_piped_demo_completes_all_chapters_and_cleans_up(place: Path) -> None:
         # The loss of the majority spans at least one tick, which `is-leader` cannot wait out.
         assert lost > 0 or guard == ONCE, told
     assert "\x1b" not in told
-    wait_until_all_are_gone(place)
-    assert list(place.iterdir()) == []
+    wait_until_all_are_gone(directory)
+    assert list(directory.iterdir()) == []
 
 
 @pytest.mark.slow
 @pytest.mark.saturating
-def test_live_demo_exits_0_on_ctrl_c_and_cleans_up(place: Path) -> None:
+def test_live_demo_exits_0_on_ctrl_c_and_cleans_up(directory: Path) -> None:
     """Ctrl-C is the normal way to end it, so it prints the closing table."""
-    with on_terminal(DEMO, environment(place)) as terminal:
+    with on_terminal(DEMO, environment(directory)) as terminal:
         terminal.shows("node-1")
         terminal.shows("leads with term")
         terminal.shows("kill -9 of the agent")
@@ -132,62 +125,62 @@ def test_live_demo_exits_0_on_ctrl_c_and_cleans_up(place: Path) -> None:
         assert terminal.ends() == 0
     assert "runs started twice" in terminal.output
     assert "Traceback" not in terminal.output
-    wait_until_all_are_gone(place)
-    assert list(place.iterdir()) == []
+    wait_until_all_are_gone(directory)
+    assert list(directory.iterdir()) == []
 
 
-def test_live_demo_exits_after_given_seconds(place: Path) -> None:
+def test_live_demo_exits_after_given_seconds(directory: Path) -> None:
     """The option is meant for recordings."""
-    with on_terminal([*DEMO, "--seconds", "1"], environment(place)) as terminal:
+    with on_terminal([*DEMO, "--seconds", "1"], environment(directory)) as terminal:
         assert terminal.ends() == 0
     assert "runs started twice" in terminal.output
 
 
-def test_story_exits_130_on_ctrl_c_and_cleans_up(place: Path) -> None:
+def test_story_exits_130_on_ctrl_c_and_cleans_up(directory: Path) -> None:
     """The story did not finish."""
-    with on_terminal([*DEMO, "--story"], environment(place)) as terminal:
+    with on_terminal([*DEMO, "--story"], environment(directory)) as terminal:
         terminal.shows("leads with term")
         terminal.press(INTERRUPT)
         assert terminal.ends() == 130
     assert "Traceback" not in terminal.output
-    wait_until_all_are_gone(place)
-    assert list(place.iterdir()) == []
+    wait_until_all_are_gone(directory)
+    assert list(directory.iterdir()) == []
 
 
-def test_demo_exits_143_on_sigterm_and_cleans_up(place: Path) -> None:
+def test_demo_exits_143_on_sigterm_and_cleans_up(directory: Path) -> None:
     """A service manager would stop it this way."""
-    with demo(place) as process:
+    with demo(directory) as process:
         read_until(process, "three agents run")
         process.terminate()
         assert process.wait(30) == 128 + signal.SIGTERM
-    wait_until_all_are_gone(place)
-    assert list(place.iterdir()) == []
+    wait_until_all_are_gone(directory)
+    assert list(directory.iterdir()) == []
 
 
-def test_killed_demo_leaves_no_server_or_agent_running(place: Path) -> None:
+def test_killed_demo_leaves_no_server_or_agent_running(directory: Path) -> None:
     """Their process group is killed however its owner exits."""
-    with demo(place) as process:
+    with demo(directory) as process:
         read_until(process, "leads with term")
-        assert len(left_behind(place)) >= 8
+        assert len(left_behind(directory)) >= 8
         process.kill()
         process.wait()
-        wait_until_all_are_gone(place)
+        wait_until_all_are_gone(directory)
 
 
-def test_demo_exits_1_and_cleans_up_when_stdout_is_closed(place: Path) -> None:
+def test_demo_exits_1_and_cleans_up_when_stdout_is_closed(directory: Path) -> None:
     """As in `leader demo | head -1`."""
-    with demo(place) as process:
+    with demo(directory) as process:
         assert process.stdout is not None
         process.stdout.readline()
         process.stdout.close()
         assert process.wait(30) == 1
-    wait_until_all_are_gone(place)
-    assert list(place.iterdir()) == []
+    wait_until_all_are_gone(directory)
+    assert list(directory.iterdir()) == []
 
 
-def test_demo_without_redis_server_names_the_package_to_install(place: Path) -> None:
+def test_demo_without_redis_server_names_the_package_to_install(directory: Path) -> None:
     """It prints one line and exits with 1."""
-    done = run(DEMO, environment(place, LEADER_TEST_SERVER=str(place / "none")))
+    done = run(DEMO, environment(directory, LEADER_TEST_SERVER=str(directory / "none")))
     assert done.code == 1
     assert done.output == ""
     assert done.stderr.startswith("leader: ")

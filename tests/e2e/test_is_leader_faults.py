@@ -1,9 +1,7 @@
 """`leader is-leader` when leadership is unknown: it never exits with 0 or 1, or prints a traceback."""
 
 import signal
-import socket
 import subprocess
-import sys
 import time
 from pathlib import Path
 
@@ -19,39 +17,12 @@ MAX_STARTUP_S = 4.0
 
 
 def test_missing_agent_exits_3_with_remedy(tmp_path: Path, ask: IsLeaderRunner) -> None:
-    """The socket is missing, stale, below a file, or has too long a path."""
-    (tmp_path / "file").write_text("")
-    with socket.socket(socket.AF_UNIX) as stale:
-        stale.bind(str(tmp_path / "stale"))
-    for name, words in {
-        "missing": "start `leader agent`, or name its socket with --socket or LEADER_SOCKET",
-        "stale": "start `leader agent`",
-        "file": "start `leader agent`",
-        "file/below": "no agent has a socket at",
-        "x" * 108: "name one of at most 107 bytes",
-    }.items():
-        code, said, complaint = ask("--socket", str(tmp_path / name))
-        assert (code, said) == (3, "")
-        assert is_one_line_error(complaint)
-        assert complaint.startswith("leader is-leader: unknown: ")
-        assert words in complaint
-
-
-@pytest.mark.needs("root")
-def test_socket_permission_error_exits_3_with_remedy(path: Path) -> None:
-    """The command runs as `nobody` in this Python environment: that user may not reach the clean one."""
-    forbidden = (
-        "import os, sys; from leader.fastpath import is_leader\n"
-        "os.setgid(65534); os.setuid(65534)\n"
-        "sys.exit(is_leader(['--socket', sys.argv[1]]))"
-    )
-    with process(path):
-        path.chmod(0o600)
-        command = [sys.executable, "-c", forbidden, str(path)]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=30, check=False)
-    assert (done.returncode, done.stdout) == (3, "")
-    assert is_one_line_error(done.stderr)
-    assert "[api] socket_mode" in done.stderr
+    """`unit/test_fastpath.py` has the messages for other unusable paths."""
+    code, said, complaint = ask("--socket", str(tmp_path / "missing"))
+    assert (code, said) == (3, "")
+    assert is_one_line_error(complaint)
+    assert complaint.startswith("leader is-leader: unknown: ")
+    assert "start `leader agent`, or name its socket with --socket or LEADER_SOCKET" in complaint
 
 
 @pytest.mark.timing

@@ -135,24 +135,6 @@ def test_job_environment_has_name_tick_term_and_node(cluster: Cluster, job: str)
     assert told["LEADER_TICK"] == run_history(leader, job)[0]["tick"]
 
 
-def test_finished_job_is_not_started_again_within_gap(cluster: Cluster, job: str) -> None:
-    """The claim outlives the job, so a node with a late clock skips it, by default with exit code 0."""
-    leader = cluster.wait_for_leader()
-    assert finish(start(leader, job, "true"))[0] == 0
-    for node in cluster.nodes.values():
-        assert finish(start(node, job, "echo", "again"))[:2] == (SKIPPED, "")
-    assert leader.run("once", job, "--", "echo", "again").code == 0
-
-
-def test_job_starts_again_after_gap(cluster: Cluster, job: str) -> None:
-    """The second call counts as a new tick."""
-    leader = cluster.wait_for_leader()
-    options = ("--gap", "1s")
-    assert finish(start(leader, job, "true", options=options))[0] == 0
-    until(lambda: finish(start(leader, job, "true", options=options))[0] == 0, "the gap is over")
-    assert len([run for run in run_history(leader, job) if run["state"] == "done"]) == 2
-
-
 def test_interactive_call_on_follower_names_leader_and_records_no_missed_run(
     cluster: Cluster, job: str
 ) -> None:

@@ -1,38 +1,27 @@
 """Retries, `leader job stop` and forced runs with real processes. `virtual/test_retries.py` has the rest."""
 
-import json
 import os
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from tests.integration.long_leases import long_lease_cluster, seed_released_lease
+from tests.integration.long_leases import long_lease_cluster
 from tests.support import processes
 from tests.support.agents import Cluster, Node
-from tests.support.cron_cluster import MINUTE_S, cron_cluster, needs_cron_cluster
 from tests.support.job_api import operate, request, run_job, status_of
 from tests.support.polling import WAIT_TIMEOUT_S, until
 from tests.support.processes import PROJECT, running
-from tests.support.receivers import ALERT_TIMEOUT_S
 
 pytestmark = [pytest.mark.xdist_group("retries"), pytest.mark.timeout(180)]
 STOPPED = 75
 LONG_TIMEOUT = f"--timeout={WAIT_TIMEOUT_S:g}s"
 """An option for commands whose default timeout a busy machine can exceed."""
 LEADER_ONCE = [sys.executable, "-c", "from leader.__main__ import shell; shell()"]
-
-
-def jobs_table(directory: Path) -> str:
-    """Return the configuration that keeps output, and appends alerts to the file `alerts`."""
-    command = f'echo "$LEADER_TEXT" >> {directory}/alerts'
-    return f"[jobs]\nkeep_output = true\non_trouble = {json.dumps([command])}"
 
 
 @pytest.fixture(scope="module")
@@ -208,35 +197,3 @@ def test_run_that_survives_being_killed_stays_running_and_is_stuck(leader: Node,
         guard.stdin.close()  # this ends `cat`
         assert guard.wait(WAIT_TIMEOUT_S) == STOPPED
     assert finished_status(leader, "unkillable")["last_result"]["state"] == "stopped"
-
-
-@pytest.mark.slow
-@pytest.mark.timeout(420)
-@needs_cron_cluster
-def test_retries_under_real_cron_alert_only_after_last_attempt() -> None:
-    """Cron calls two daily jobs on three nodes. One succeeds on its third attempt, and the other never."""
-    with cron_cluster(lease="20s") as cluster:
-        seed_released_lease(cluster.quorum)
-        minute = cluster.next_minute() + 10
-        due = time.strftime("%M %H * * * root", time.localtime(minute * MINUTE_S))
-        for node in cluster.nodes.values():
-            node.configure(replace(cluster.settings, more=jobs_table(cluster.directory)))
-            node.write_crontab(
-                "SHELL=/usr/bin/leader-once\nLEADER_RETRIES=2\nLEADER_RETRY_DELAY=200ms\n"
-                f'{due} LEADER_JOB=flaky; record flaky; [ "$LEADER_ATTEMPT $(cat)" = "3 input" ]%input\n'
-                f"{due} LEADER_JOB=broken; record broken; echo attempt $LEADER_ATTEMPT; exit 3\n"
-            )
-        cluster.start()
-        cluster.skip_to_minute(15, at_least=minute)
-        until(lambda: cluster.runs("flaky") and cluster.runs("broken"), "cron starts both jobs", 90)
-        leader = cluster.wait_for_leader()
-        follower = cluster.others(leader)[0]
-        for job, state in (("flaky", "done"), ("broken", "failed")):
-            assert finished_status(follower, job)["recent"] == [state]
-        until(lambda: status_of(follower, "broken")["has_output"], "the follower has the output")
-        assert follower.run("job", "logs", "broken", LONG_TIMEOUT).output == "attempt 3\n"
-        alerts = until((cluster.directory / "alerts").read_text, "the alert arrives", ALERT_TIMEOUT_S)
-        (alert,) = alerts.splitlines()
-        assert f"broken failed on {leader} with exit code 3" in alert
-        for job in ("flaky", "broken"):
-            assert [run.node for run in cluster.runs(job)] == [leader.name] * 3

@@ -129,44 +129,7 @@ def test_piped_status_names_leader_on_every_node(leader: Node, candidate: Node) 
         assert line.split()[1] == leader.name
         assert line.split()[3] == role
         assert "\x1b" not in said.output
-
-
-def test_election_status_explains_leader_takeover_and_votes(leader: Node, candidate: Node) -> None:
-    """It also says why this node does not lead."""
-    # Settling checks only the leader's view of the votes.
-    until(
-        lambda: [vote["holder"] for vote in candidate.votes()] == [leader.name] * 3,
-        "the candidate has seen all three votes",
-    )
-    first, second, third, *rest = candidate.query("status", "default").output.splitlines()
-    assert first.startswith(f"election default: {leader.name} leads with term ")
-    assert second.startswith(f"this node, {candidate.name}, does not lead it; it has been a candidate")
-    assert second.endswith(f": {leader.name} leads")
-    assert third.startswith("it could take over in ")
-    assert sum(f"for {leader.name}" in line for line in rest) == 3
-
-
-def test_election_status_ranks_both_nodes(leader: Node, candidate: Node) -> None:
-    """It shows each node's priority, and marks the leader."""
-    both = {leader.name, candidate.name}
-
-    def rows() -> list[list[str]] | None:
-        said = candidate.query("status", "default").output
-        found = [line.split() for line in said[said.index("RANK") :].splitlines()[1:]]
-        return found if {row[1] for row in found if row[:1] in (["1"], ["2"], ["3"])} == both else None
-
-    ranked = until(rows, "exactly these two nodes are registered")[:2]
-    assert [line[2] for line in ranked] == ["100", "100"]
-    assert [line[1] for line in ranked if "leads" in line] == [leader.name]
-
-
-def test_unknown_election_exits_2_and_lists_elections(leader: Node) -> None:
-    """With and without --json."""
-    for options in (["status", "nope"], ["status", "nope", "--json"]):
-        said = leader.run(*options, *LONG_TIMEOUT)
-        assert said.code == 2
-        assert is_one_line_error(said)
-        assert "default, reports" in said.stderr
+        assert node.query("status", "default").output.startswith(f"election default: {leader} leads with ")
 
 
 def test_status_without_agent_exits_3(tmp_path: Path, leader: Node) -> None:

@@ -1,11 +1,7 @@
-"""The example systemd units are valid, and their commands work.
+"""The commands of the example systemd units work. `packaging/test_service.py` verifies the units.
 
 systemd itself does not run here. The tests run the commands in its order: the condition first.
 """
-
-import shutil
-import subprocess
-from pathlib import Path
 
 import pytest
 
@@ -32,29 +28,6 @@ def settings(path: str) -> dict[str, str]:
     """Return a unit's settings by key."""
     lines = [line for line in example(path).read_text().splitlines() if "=" in line and line[0] != "#"]
     return {key: value for key, _, value in (line.partition("=") for line in lines)}
-
-
-@pytest.mark.needs("systemd-analyze")
-def test_units_pass_systemd_analyze_verify(tmp_path: Path) -> None:
-    """They are checked in a separate root that has their programs. Any output counts as a failure."""
-    shutil.copytree("/lib/systemd/system", tmp_path / "usr/lib/systemd/system", symlinks=True)
-    units = tmp_path / "etc/systemd/system"
-    units.mkdir(parents=True)
-    for path in UNITS:
-        shutil.copy(example(path), units)
-    for program in ("usr/bin/leader", "usr/local/bin/health-check.py"):
-        file = tmp_path / program
-        file.parent.mkdir(parents=True)
-        file.touch(0o755)
-    command = [
-        "systemd-analyze",
-        "verify",
-        "--man=no",
-        f"--root={tmp_path}",
-        *(Path(path).name for path in UNITS),
-    ]
-    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=30)
-    assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
 
 
 def test_timers_fire_simultaneously_on_all_nodes() -> None:

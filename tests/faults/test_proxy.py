@@ -2,7 +2,7 @@
 
 import asyncio
 import os
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Self
 
@@ -10,7 +10,6 @@ import pytest
 
 from leader.base.clock import now_ns
 from tests.faults.proxy import Fault, Proxy, connect
-from tests.support.agents import short_directory
 from tests.support.polling import eventually
 
 SHORT_TIMEOUT_S = 0.1
@@ -29,13 +28,6 @@ class Echo:
             self.received.append(line)
             writer.write(line)
         writer.close()
-
-
-@pytest.fixture
-def directory() -> Iterator[Path]:
-    """Return a directory for this test's sockets."""
-    with short_directory() as path:
-        yield path
 
 
 @pytest.fixture
@@ -84,13 +76,6 @@ class Client:
             return b""
 
 
-async def assert_reply_is_swallowed(client: Client, echo: Echo) -> None:
-    """Send a line, wait until the server has replied, and check that the client receives nothing."""
-    client.writer.write(b"a\n")
-    await eventually(lambda: bool(echo.received))
-    assert await client.read_line(SHORT_TIMEOUT_S) is None
-
-
 async def test_proxy_without_fault_forwards_everything(proxy: Proxy) -> None:
     """It keeps the order in both directions, for several clients."""
     async with Client(proxy) as one, Client(proxy) as other:
@@ -109,19 +94,13 @@ async def test_swallowed_requests_do_not_reach_server(proxy: Proxy, echo: Echo) 
     assert echo.received == [b"a\n"]
 
 
-async def test_swallowed_replies_still_execute_request(proxy: Proxy, echo: Echo) -> None:
-    """The loss is one-way, so the client does not know that the request succeeded."""
-    async with Client(proxy) as client:
-        proxy.misbehave(Fault.SWALLOW_REPLIES)
-        await assert_reply_is_swallowed(client, echo)
-    assert echo.received == [b"a\n"]
-
-
-async def test_connection_stays_silent_after_data_was_swallowed(proxy: Proxy, echo: Echo) -> None:
+async def test_swallowed_reply_executes_and_silences_its_connection(proxy: Proxy, echo: Echo) -> None:
     """Otherwise a later reply would be mistaken for the reply to an earlier request."""
     async with Client(proxy) as client:
         proxy.misbehave(Fault.SWALLOW_REPLIES)
-        await assert_reply_is_swallowed(client, echo)
+        client.writer.write(b"a\n")
+        await eventually(lambda: echo.received == [b"a\n"])
+        assert await client.read_line(SHORT_TIMEOUT_S) is None
         proxy.misbehave(Fault.NONE)
         assert await client.request(b"b", SHORT_TIMEOUT_S) is None
     async with Client(proxy) as client:

@@ -65,18 +65,10 @@ def shared_tcp() -> Iterator[LocalRedisServers]:
 
 
 @pytest.fixture(scope="module")
-def shared_pair(shared_tcp: LocalRedisServers) -> Iterator[Cluster]:
-    """Run two agents on the TCP servers."""
-    settings = Settings(shared_tcp.urls)
-    with short_directory() as directory, Cluster(directory, settings, "ab", shared_tcp) as cluster:
+def pair() -> Iterator[Cluster]:
+    """Run two agents with a long lease on their own TCP servers. Each test first lets them settle."""
+    with long_lease_cluster(transport="tcp") as cluster:
         yield cluster
-
-
-@pytest.fixture
-def pair(shared_pair: Cluster) -> Cluster:
-    """Return the two agents once they have recovered from the previous test."""
-    shared_pair.settle()
-    return shared_pair
 
 
 @pytest.fixture(params=PROGRAMS)

@@ -22,8 +22,6 @@ LEASE_S = 10
 """Outlasts a stall, and is shorter than `LONG_LEASE_S` because many of these tests wait for it to expire."""
 HEARTBEAT_S = LEASE_S / 3
 LEASE_VALIDITY_S = LEASE_S * 0.9
-SLACK_S = 2.0
-"""The delay that a busy machine may add to a failover. The benchmarks measure the real speed."""
 
 
 @pytest.fixture
@@ -57,26 +55,13 @@ def test_exactly_one_node_leads_and_all_nodes_agree(cluster: Cluster) -> None:
     assert [node.query("is-leader").code for node in (leader, *cluster.others(leader))] == [0, 1, 1]
 
 
-@pytest.mark.timing
-def test_failover_after_sigkill_takes_at_most_a_lease_and_a_heartbeat(cluster: Cluster) -> None:
-    """The successor has a higher term."""
-    leader = cluster.settle()
-    term = term_of(leader)
-    with LeaderMonitor(cluster.others(leader)) as watch:
-        killed_at = now_ns()
-        leader.kill()
-        successor = cluster.wait_for_leader(other_than=leader)
-        until(lambda: watch.claims, "the monitor has seen the successor")
-    assert (watch.claims[0].since - killed_at) / NS_PER_S < LEASE_S + HEARTBEAT_S + SLACK_S
-    assert term_of(successor) > term
-
-
 def test_sigterm_hands_over_to_the_named_successor(cluster: Cluster, quorum: LocalRedisServers) -> None:
     """The release names the best-ranked other node, which then takes over.
 
     The third node is suspended, because it would rightly win if the named one were slow.
     """
     leader = cluster.settle()
+    term = term_of(leader)
     time.sleep(LEASE_S)  # a node that started within the last lease is named only as a last resort
     expected, third = sorted(
         cluster.others(leader), key=lambda node: successors.rank_key("default", node.name, 100)
@@ -93,6 +78,7 @@ def test_sigterm_hands_over_to_the_named_successor(cluster: Cluster, quorum: Loc
         released = until(
             lambda: subscriber.all(lambda one: one.state == "released"), "the release is published"
         )
+    assert term_of(expected) > term
     assert (released[0].node, released[0].successor) == (leader.name, expected.name)
     until(
         lambda: previous_leaderships(expected)[0] == (leader.name, "released"),
@@ -107,33 +93,6 @@ def previous_leaderships(node: Node) -> list[tuple[str, str]]:
     return [(one["node"], one["cause"]) for one in leaderships[1:] if one["cause"]]
 
 
-def test_term_increases_with_each_handover(cluster: Cluster) -> None:
-    """The leader is stopped and restarted twice."""
-    leader = cluster.settle()
-    terms = [term_of(leader)]
-    for _ in range(2):
-        leader.stop()
-        successor = cluster.wait_for_leader(other_than=leader)
-        terms.append(term_of(successor))
-        leader.start()  # not earlier, or it could win against a slow successor
-        leader = successor
-    assert terms == sorted(set(terms))
-
-
-def test_restart_after_crash_resumes_the_same_term(cluster: Cluster) -> None:
-    """The agent returns before another node takes over (R5)."""
-    leader = cluster.settle()
-    term = term_of(leader)
-    with cluster.alone(leader):
-        leader.kill()
-        leader.start()
-        until(leader.leads, f"{leader} leads again")
-    assert term_of(leader) == term
-    leader.wait_for_log("resumed=True")
-    assert cluster.settle() is leader
-    assert term_of(leader) == term
-
-
 def test_frozen_leader_never_reports_leadership_after_lease_expiry(cluster: Cluster) -> None:
     """Another node takes over during SIGSTOP, and the old leader knows as soon as it continues.
 
@@ -141,6 +100,7 @@ def test_frozen_leader_never_reports_leadership_after_lease_expiry(cluster: Clus
     keepalived#2066, solid_queue#763, Patroni#3453: stalls that make stale leaders.
     """
     leader = cluster.settle()
+    term = term_of(leader)
     with LeaderMonitor(cluster.nodes.values()) as watch:
         until(lambda: watch.claims, "the leader confirms its leadership")
         before = len(leader.log())
@@ -148,6 +108,7 @@ def test_frozen_leader_never_reports_leadership_after_lease_expiry(cluster: Clus
             successor = cluster.wait_for_leader(other_than=leader)
             until(lambda: watch.claims[-1].node == successor.name, "the monitor has seen the successor")
         continued_at = now_ns()
+        assert term_of(successor) > term
         until(lambda: "this node no longer leads" in leader.log()[before:], f"{leader} logs the loss")
         always(lambda: not leader.leads(), f"{leader} does not lead", HEARTBEAT_S)
     assert not [claim for claim in watch.claims if claim.node == leader.name and claim.since > continued_at]

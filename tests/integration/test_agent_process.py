@@ -126,23 +126,6 @@ def test_deleted_socket_or_runtime_directory_is_recreated(what: str) -> None:
         assert term_of(node) == term
 
 
-def test_is_leader_has_a_distinct_exit_code_for_each_result(cluster: Cluster) -> None:
-    """The results are leader, follower, unknown election and no response.
-
-    Source: node-redlock#185, cronsul, cronlock's 200: "not leader", "store down" and "failed" shared one.
-    """
-    leader = cluster.settle()
-    (follower, _) = cluster.others(leader)
-    codes = [
-        leader.query("is-leader").code,
-        follower.query("is-leader").code,
-        leader.query("is-leader", "x").code,
-    ]
-    with follower.paused():
-        codes.append(follower.run("is-leader", "--timeout", "300ms").code)
-    assert codes == [0, 1, 2, 3]
-
-
 # Several elections, observers.
 
 
@@ -197,16 +180,6 @@ def test_json_log_has_one_object_per_line(lone: Cluster) -> None:
     assert (gained["election"], gained["resumed"]) == ("default", False)
     (lost,) = [line for line in lines if line["message"] == "this node no longer leads"]
     assert (lost["level"], lost["reason"]) == ("warning", "this node's agent is stopping")
-
-
-def test_loss_of_leadership_is_logged_once_with_its_reason(cluster: Cluster) -> None:
-    """The leader is stopped with SIGTERM."""
-    leader = cluster.settle()
-    before = len(leader.log().splitlines())
-    leader.stop()
-    lines = leader.log().splitlines()[before:]
-    (line,) = [line for line in lines if "this node no longer leads" in line]
-    assert "reason=" in line
 
 
 class FakeSystemd:

@@ -68,21 +68,7 @@ def test_first_response_after_crash_reports_the_resumed_leadership(endless_lease
     leader.start(wait=False)
     answer = until(lambda: leader.leadership(timeout_s=WAIT_TIMEOUT_S), f"{leader} answers")
     assert (answer.leader, answer.term) == (True, term)
-
-
-def test_reload_adds_an_election_and_keeps_the_existing_term(long_lease: Cluster) -> None:
-    """A second reload removes the election again."""
-    leader = long_lease.wait_for_leader()
-    term = term_of(leader)
-    leader.configure(replace(long_lease.settings, elections={"default": 100, "reports": 50}))
-    with long_lease.alone(leader):
-        leader.reload()
-        until(lambda: leader.leads("reports"), f"{leader} leads the new election")
-        until(leader.leads, f"{leader} leads the old one")
-    assert term_of(leader) == term
-    leader.configure(long_lease.settings)
-    leader.reload()
-    assert leader.query("is-leader", "reports").code == 2
+    leader.wait_for_log("resumed=True")
 
 
 def test_reload_with_invalid_configuration_is_rejected(endless_lease: Cluster) -> None:

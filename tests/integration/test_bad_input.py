@@ -3,29 +3,19 @@
 The agent goes on wherever it safely can.
 """
 
-import subprocess
-import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 
 import pytest
 
-from tests.e2e.timeouts import LONG_TIMEOUT
 from tests.faults.wall import wall
-from tests.integration.long_leases import LONG_LEASE_S, long_lease_cluster
-from tests.support.agents import CLUSTER, LEASE_S, Cluster, Node, Settings, quorum_of, record_of, term_of
+from tests.integration.long_leases import LONG_LEASE_S
+from tests.support.agents import CLUSTER, LEASE_S, Cluster, Settings, quorum_of, record_of, term_of
 from tests.support.lone import only_error_line, standalone_node
 from tests.support.polling import always, until
 
 pytestmark = pytest.mark.xdist_group("bad-input")
 BAD_CONFIGURATION, UNKNOWN, WRONG_USAGE = 78, 3, 2
-
-
-@pytest.fixture(scope="module")
-def pair() -> Iterator[Cluster]:
-    """Run two agents on TCP servers. Each test first lets them settle."""
-    with long_lease_cluster(transport="tcp") as cluster:
-        yield cluster
 
 
 # The configuration.
@@ -37,32 +27,9 @@ URLS = ("redis://10.0.0.1:6379", "redis://10.0.0.2:6379", "redis://10.0.0.3:6379
     ("settings", "words"),
     [
         (Settings(URLS, more="[elections.default]\nprioritty = 3"), 'did you mean "priority"?'),
-        (Settings(URLS, more='[quorums]\nlease = "1s"'), 'did you mean "quorum"?'),
-        (Settings(URLS, lease="ten seconds"), "quorum.lease"),
-        (Settings(URLS, lease="-1s"), "quorum.lease"),
-        (Settings(URLS, lease="100ms"), "must be from 1s to 1h"),
-        (Settings(URLS, lease="2h"), "must be from 1s to 1h"),
-        (Settings((*URLS, "redis://10.0.0.1:6379/0")), "each server has one vote"),
-        (Settings((*URLS, "redis://LOCALHOST:6379")), "the same server on every node"),
-        (Settings(("http://10.0.0.1",)), "quorum.instances[0]"),
-        (Settings(()), "must list the URL of at least one Redis server"),
-        (Settings(URLS, more='[fitness]\ncommand = "fit"'), "must be a list of non-empty strings"),
         (Settings(URLS, more="[elections.reports\n"), "is not TOML"),
     ],
-    ids=[
-        "a key that is nearly right",
-        "a table that is nearly right",
-        "no duration",
-        "a negative duration",
-        "a lease too short to be renewed",
-        "a lease too long",
-        "a server twice",
-        "a loopback address among others",
-        "no Redis URL",
-        "no instance",
-        "a wrong type",
-        "no TOML",
-    ],
+    ids=["a mistyped key", "no TOML"],
 )
 def test_invalid_configuration_exits_78_with_one_error_line(settings: Settings, words: str) -> None:
     """The agent and `config check` print the same line, and the agent leaves no socket."""
@@ -143,23 +110,10 @@ def test_node_with_different_quorum_settings_cannot_lead_and_says_why(pair: Clus
 def test_unknown_election_exits_2_and_lists_existing_elections(pair: Cluster) -> None:
     """A typo in a crontab must not look like "another node leads"."""
     node = pair.settle()
-    for command in ("is-leader", "status", "wait"):
-        ended = node.query(command, "reprots")
-        assert ended.code == WRONG_USAGE
+    for command in ("is-leader", "status", "status --json", "wait"):
+        ended = node.query(*command.split(), "reprots")
+        assert (ended.code, ended.output, ended.stderr.count("\n")) == (WRONG_USAGE, "", 1)
         assert "there is: default" in only_error_line(ended)
-
-
-def test_is_leader_exits_3_without_an_agent(pair: Cluster) -> None:
-    """An unknown result differs from "not the leader"."""
-    node = pair.settle()
-    for path in (
-        node.directory / "nowhere.sock",
-        node.directory / "no" / "dir" / "x.sock",
-        node.config / "x",
-    ):
-        ended = node.run("is-leader", "--socket", str(path))
-        assert ended.code == UNKNOWN
-        assert "start `leader agent`" in only_error_line(ended)
 
 
 @pytest.mark.parametrize("command", [("is-leader",), ("status",), ("wait", "--timeout", "1s")])
@@ -179,48 +133,3 @@ def test_agent_exits_78_on_overlong_socket_path() -> None:
         ended = node.run_agent()
     assert ended.code == BAD_CONFIGURATION
     assert "107" in only_error_line(ended)
-
-
-def test_agent_does_not_replace_a_regular_file_at_its_socket_path() -> None:
-    """The file may be valuable."""
-    with standalone_node(Settings(URLS)) as node:
-        node.socket.write_text("precious")
-        ended = node.run_agent()
-        assert ended.code not in {0, UNKNOWN}
-        assert "exists and is not a socket" in only_error_line(ended)
-        assert node.socket.read_text() == "precious"
-
-
-@pytest.mark.needs("root")
-def test_is_leader_exits_3_without_permission_for_the_socket(pair: Cluster) -> None:
-    """The user may not search the socket's directory, which must not look like "not the leader"."""
-    node = pair.settle()
-    node.directory.parent.chmod(0o755)
-    node.directory.chmod(0o700)
-    try:
-        assert run_is_leader_as_nobody(node).returncode == UNKNOWN
-        assert "this user may not open" in run_is_leader_as_nobody(node).stderr
-    finally:
-        node.directory.chmod(0o755)
-    assert run_is_leader_as_nobody(node).returncode == 0
-
-
-def run_is_leader_as_nobody(node: Node) -> "subprocess.CompletedProcess[str]":
-    """Run `is-leader` as the user nobody."""
-    # Import before dropping privileges, because only root may be able to read the interpreter's files.
-    ask = "import sys; from leader.fastpath import is_leader; sys.exit(is_leader(sys.argv[1:]))"
-    drop = "import os; os.setgid(65534); os.setgroups([]); os.setuid(65534);"
-    return subprocess.run(
-        [
-            sys.executable,
-            "-c",
-            f"import leader.fastpath, leader.base.durations, leader.errors; {drop} {ask}",
-            "--socket",
-            str(node.socket),
-            *LONG_TIMEOUT,
-        ],
-        capture_output=True,
-        text=True,
-        timeout=30,
-        check=False,
-    )

@@ -1,25 +1,17 @@
 """`leader wait`, `leader quorum` and `leader --version` against a running cluster."""
 
-from collections.abc import Iterator
 from dataclasses import replace
 
 import pytest
 
 from leader import __version__
-from tests.integration.long_leases import LONG_LEASE_S, long_lease_cluster
+from tests.integration.long_leases import LONG_LEASE_S
 from tests.support.agents import Cluster
 from tests.support.lone import only_error_line
 from tests.support.ports import free_port
 
 pytestmark = pytest.mark.xdist_group("commands")
 REACHED, TIMED_OUT, REFUSED, NO_ANSWER = 0, 1, 1, 3
-
-
-@pytest.fixture(scope="module")
-def pair() -> Iterator[Cluster]:
-    """Run two agents on TCP servers. Each test first lets them settle."""
-    with long_lease_cluster(transport="tcp") as cluster:
-        yield cluster
 
 
 def test_version_prints_the_package_version(pair: Cluster) -> None:

@@ -5,7 +5,6 @@ import signal
 import socket
 import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 
 import psutil
@@ -14,7 +13,6 @@ import pytest
 from leader.demo.local_servers import LocalRedisServers, SocketKind
 from leader.errors import RedisServerUnusableError
 from tests.integration.instances_on_servers import admin, servers
-from tests.support.agents import short_directory
 from tests.support.polling import until
 from tests.support.servers import PROGRAMS, server_program
 from tests.support.stubborn_job import is_alive
@@ -34,13 +32,6 @@ quorum.hang(1)
 print(*(quorum.pid(index) for index in range(3)), flush=True)
 time.sleep(600)
 """
-
-
-@pytest.fixture
-def directory() -> Iterator[Path]:
-    """Provide a directory whose path is short enough for Unix sockets."""
-    with short_directory() as one:
-        yield one
 
 
 @pytest.mark.parametrize("program", PROGRAMS)
@@ -85,20 +76,11 @@ def test_one_server_can_be_killed_hung_resumed_flushed_and_restarted(directory: 
         quorum.kill(1)
         with pytest.raises(OSError):  # noqa: PT011  whichever it is: there is nobody
             quorum.execute(1, "PING")
+        quorum.start()
+        quorum.hang(1)  # SIGKILL ends a suspended process too
         quorum.restart(1, keep_data=False)
         assert admin(quorum, "GET", "k", index=1) is None
-        quorum.kill(1)
-        quorum.start()
-        assert quorum.execute(1, "PING") == b"+PONG\r\n"
         assert admin(quorum, "GET", "k", index=2) == "v"
-
-
-def test_hung_server_can_be_restarted(directory: Path) -> None:
-    """SIGKILL ends a stopped process too."""
-    with LocalRedisServers(directory, 1) as quorum:
-        quorum.hang(0)
-        quorum.restart(0, keep_data=False)
-        assert quorum.execute(0, "PING") == b"+PONG\r\n"
 
 
 def test_restart_restores_the_last_snapshot_or_starts_empty(directory: Path) -> None:

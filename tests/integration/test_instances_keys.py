@@ -13,7 +13,6 @@ from leader.membership.client import forget_on_server
 from leader.reconfigure.purge import purge_server
 from leader.redis_client.problems import RedisRefusalError
 from tests.integration.instances_on_servers import (
-    CONFIGURATION,
     TIMEOUT_NS,
     LeaseTestClient,
     admin,
@@ -22,7 +21,6 @@ from tests.integration.instances_on_servers import (
 )
 
 DAY_MS = 24 * 3600 * 1000
-LEASE_MS = CONFIGURATION.lease_ms
 
 
 async def test_registry_stores_each_nodes_text_and_age(

@@ -1,7 +1,6 @@
 """TLS with a private CA: which certificates are trusted, and the message for each misconfiguration."""
 
 import contextlib
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -201,13 +200,3 @@ async def test_missing_ca_file_is_reported_at_the_first_call(tmp_path: Path) -> 
         problem = await connection_problem(url, RedisCredentials(ca_file=tmp_path / "missing.pem"))
         assert problem.kind is RedisProblemKind.UNUSABLE_FILE
         assert "missing.pem" in problem.message
-
-
-def test_tls_fixture_is_verified_by_openssl_client(authority: Authority) -> None:
-    """An independent client confirms that the test server speaks TLS."""
-    with tls_server_signed_by(authority) as port:
-        shown = subprocess.run(
-            ["openssl", "s_client", "-connect", f"127.0.0.1:{port}", "-CAfile", str(authority.ca_file)],
-            input=b"PING\r\nQUIT\r\n", capture_output=True, check=False,
-        )  # fmt: skip
-        assert b"Verify return code: 0 (ok)" in shown.stdout

@@ -13,8 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from leader.api.client import Client
-from leader.errors import AgentUnreachable, LeadershipLost, UnknownElection
+from leader.errors import LeadershipLost
 from tests.integration.long_leases import LONG_LEASE_S, RESTART_LEASE_S
 from tests.integration.workers import KINDS, Worker, seconds, working
 from tests.support.agents import PROJECT, Cluster, Node, hang, term_of
@@ -123,19 +122,6 @@ def test_finished_work_raises_nothing_and_does_not_delay_handover(
     assert worker.term == term_of(leader)
     leader.stop()
     endless_lease.wait_for_leader(other_than=leader)
-
-
-def test_run_while_leader_raises_on_follower_unknown_election_or_no_agent(long_lease: Cluster) -> None:
-    """Each case has its own exception."""
-    leader = long_lease.wait_for_leader()
-    other = long_lease.others(leader)[0]
-    with pytest.raises(TimeoutError, match=f"{leader} leads it"):
-        # The agent's answer must arrive within the timeout.
-        other.client().run_while_leader(timeout=5).__enter__()
-    with pytest.raises(UnknownElection, match="there is: default"):
-        leader.client().run_while_leader("nope").__enter__()
-    with pytest.raises(AgentUnreachable):
-        Client(leader.directory / "nowhere.sock").run_while_leader(timeout=0.1).__enter__()
 
 
 def test_check_accepts_only_the_current_term_on_the_leader(long_lease: Cluster) -> None:

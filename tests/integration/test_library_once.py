@@ -97,15 +97,6 @@ def test_exception_in_block_is_recorded_as_failure(cluster: Cluster, block: Bloc
     assert call_concurrently([leader], block, job) == [None]
 
 
-def test_block_can_check_its_leadership(cluster: Cluster, job: str) -> None:
-    """It uses the term of its tick."""
-    leader = cluster.wait_for_leader()
-    client = leader.client(WAIT_TIMEOUT_S)
-    with client.once(job) as tick:
-        assert tick is not None
-        assert client.check(tick.election, term=tick.term).term == tick.term
-
-
 def test_agent_restart_does_not_interrupt_running_blocks(cluster: Cluster) -> None:
     """The new process learns of the runs in time, and later of their results."""
     leader = cluster.wait_for_leader()

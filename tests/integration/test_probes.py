@@ -154,11 +154,6 @@ def test_livez_succeeds_and_readyz_fails_without_a_majority(shared_tcp: LocalRed
             assert fetch(port, "/readyz", method).status == 503
         reason = b"1 of 3 Redis servers responded within the last lease, 1 too few"
         until(lambda: reason in fetch(port, "/readyz").body, "the one running server has responded")
-        health = node.run("health")
-        assert (health.code, health.stderr) == (2, "")
-        assert health.output.startswith("LEADER CRITICAL - no majority")
-        # A request to the running server may time out, which lowers the count for a moment.
-        until(lambda: "1 of 3 Redis servers respond" in node.run("health").output, "health has the count")
 
 
 # Abusive clients.

@@ -1,8 +1,6 @@
 """`leader quorum` on real agents, with a stand-in for ssh. tests/packaging covers real ssh and systemd."""
 
 import asyncio
-import os
-import shlex
 from collections.abc import Iterator
 from dataclasses import replace
 
@@ -18,6 +16,7 @@ from leader.model.runs import RunRecord, RunState
 from leader.reconfigure.job_copy import copy_jobs
 from leader.redis_client.fanout import request_all
 from tests.support.agents import Cluster, quorum_of, short_directory
+from tests.support.fake_ssh import connect_by_fake_ssh
 from tests.support.node import CLUSTER, Node, ProcessResult, Settings
 from tests.support.polling import until
 
@@ -62,17 +61,6 @@ def test_another_database_of_a_listed_server_is_refused(cluster: Cluster, server
     """One server would get two votes."""
     other_database = servers.urls[0].removesuffix("/0") + "/1"
     assert_refused(cluster.nodes["a"], "the same Redis server", "--set", other_database)
-
-
-def connect_by_fake_ssh(node: Node, remote: Node) -> None:
-    """Give `node` an ssh program that runs the remote side with the file and agent of `remote`."""
-    environment = remote.base_environment() | {"LEADER_CONFIG": str(remote.config)}
-    variables = [f"{name}={value}" for name, value in environment.items()]
-    ssh = node.directory / "bin" / "ssh"
-    ssh.parent.mkdir()
-    ssh.write_text(f"#!/bin/sh\nexec env {shlex.join([*variables, *remote.command('quorum', '--serve')])}\n")
-    ssh.chmod(0o755)
-    node.environment["PATH"] = os.pathsep.join((str(ssh.parent), os.environ["PATH"]))
 
 
 def test_config_set_changes_the_lease_on_all_nodes(cluster: Cluster) -> None:

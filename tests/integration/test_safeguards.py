@@ -1,13 +1,13 @@
 """A safeguard's remedy that needs `ssh`. The other safeguards are tested in virtual time."""
 
 import json
-import sys
 from collections.abc import Iterator
 from dataclasses import replace
 
 import pytest
 
-from tests.support.agents import Cluster, Node, Settings, quorum_of, short_directory
+from tests.support.agents import Cluster, Settings, quorum_of, short_directory
+from tests.support.fake_ssh import connect_by_fake_ssh
 from tests.support.polling import until
 from tests.support.schemas import check
 
@@ -22,17 +22,6 @@ def cluster() -> Iterator[Cluster]:
             yield started
 
 
-def provide_ssh(cluster: Cluster, source: Node, target: Node) -> None:
-    """Give `source` an `ssh` that runs the remote side of `leader quorum` for `target` on this machine."""
-    variables = " ".join(f"{k}={v}" for k, v in target.base_environment().items() if k.startswith("LEADER_"))
-    program = cluster.directory / "bin/ssh"
-    program.parent.mkdir()
-    serve = f"{sys.executable} -m leader quorum --serve --config {target.config}"
-    program.write_text(f"#!/bin/sh\nexec env {variables} {serve}\n")
-    program.chmod(0o755)
-    source.environment["PATH"] = f"{program.parent}:/usr/bin:/bin"
-
-
 def test_command_that_health_names_repairs_a_rejected_spare(cluster: Cluster) -> None:
     """Its lease was edited, and its agent restarted."""
     leader = cluster.settle()
@@ -42,7 +31,7 @@ def test_command_that_health_names_repairs_a_rejected_spare(cluster: Cluster) ->
     follower.start()
     command = f"leader quorum --ssh USER@{follower}"
     until(lambda: command in leader.run("health").output, "the leader names the remedy")
-    provide_ssh(cluster, leader, follower)
+    connect_by_fake_ssh(leader, follower)
     result = leader.run(*command.split()[1:], "--config", str(leader.config), within_s=120)
     assert "Done" in result.output + result.stderr
 

@@ -73,7 +73,7 @@ def test_socket_mode_0660_restricts_reads_to_the_group(node: Node) -> None:
     try:
         assert socket_permissions(node) == (0o660, 0, GROUP.gr_gid)
         ended = run_as_nobody(node, "is-leader")
-        assert ended.code == 3
+        assert (ended.code, ended.output, ended.stderr.count("\n")) == (3, "", 1)
         assert "this user may not open" in ended.stderr
         assert "[api] socket_mode" in ended.stderr
         assert run_as_nobody(node, "is-leader", *LONG_TIMEOUT, groups=GROUP.gr_name).code == 0

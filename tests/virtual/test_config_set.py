@@ -1,6 +1,6 @@
 """`leader config set` and `check` with running agents. tests/packaging covers ssh and systemd."""
 
-from tests.virtual.agent_views import ONE_NODE, TWO_NODES
+from tests.virtual.agent_views import ONE_NODE, TWO_NODES, term_of
 
 
 def assert_reloads(machine, arguments):
@@ -16,13 +16,15 @@ def elections(machine):
 
 
 def test_election_is_added_and_removed_beside_the_default_one(cluster):
-    """The file names no election at first."""
+    """The file names no election at first. The default one keeps its term."""
     cluster.start(names=ONE_NODE)
     machine = cluster.leader()
+    term = term_of(machine)
     assert_reloads(machine, "set elections.reports.priority 200")
+    cluster.wait_for(lambda: machine.run("leader is-leader reports").result == 0)
     assert elections(machine) == {"default", "reports"}
     assert_reloads(machine, "unset elections.reports")
-    assert elections(machine) == {"default"}
+    assert (elections(machine), machine.leads(), term_of(machine)) == ({"default"}, True, term)
 
 
 def test_leader_that_becomes_an_observer_hands_over_first(cluster):

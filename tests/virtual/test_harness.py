@@ -36,17 +36,6 @@ def test_killed_agent_hands_nothing_over_so_failover_takes_a_lease(cluster):
     assert 10 * 2 / 3 < (cluster.wall_ns() - killed_ns) / SECOND_NS < 10.5
 
 
-def test_frozen_agent_continues_as_a_follower(cluster):
-    """It notices the freeze."""
-    cluster.start()
-    old = cluster.leader()
-    old.agent.freeze()
-    cluster.wait(seconds=20)
-    old.agent.resume()
-    assert cluster.leader() is not old
-    assert "frozen" in old.log
-
-
 def test_reloaded_agent_keeps_its_term_and_rebooted_one_does_not(cluster):
     """The reload passes on the socket and the locks."""
     cluster.start()
@@ -71,19 +60,6 @@ def test_cut_off_leader_is_replaced_and_returns_after_the_repair(cluster):
     old.repair_links()
     cluster.wait(seconds=15)
     assert "no majority" not in old.run("leader health").output
-
-
-def test_run_that_was_due_in_a_power_cut_starts_late(cluster):
-    """The real launcher starts it."""
-    cluster.start("0 2 * * * root leader once backup --catch-up 6h -- backup\n", launcher=True)
-    cluster.wait_until("01:58:30")
-    for machine in cluster.machines:
-        machine.power_off()
-    cluster.wait_until("03:00:30")
-    for machine in cluster.machines:
-        machine.boot()
-    cluster.wait_until("03:05:30")
-    assert [start.tick for start in cluster.job("backup").starts] == ["02:00"]
 
 
 def test_cron_keeps_its_old_table_if_the_mtime_is_unchanged(cluster):

@@ -1,13 +1,9 @@
 """No failure, recent run or disabled job is forgotten when machines reboot or are replaced."""
 
 from tests.virtual.agent_views import ONE_NODE, TWO_NODES
+from tests.virtual.job_helpers import recent
 
 DAILY = "leader once daily --gap 24h -- daily"
-
-
-def results(machine, job):
-    """Return the results of a job's runs, newest first."""
-    return machine.get(f"/v1/job-status/{job}")["jobs"][0]["recent"]
 
 
 def start_with_jobs(cluster):
@@ -45,7 +41,7 @@ def test_job_history_survives_a_power_cut_and_the_replacement_of_the_node(cluste
         server.start()
     old.boot()
     assert_jobs_remain(cluster)
-    assert results(old, "import") == ["interrupted"]
+    assert recent(old, "import") == ["interrupted"]
     old.stop_agent()
     cluster.add_machine("web2")
     assert_jobs_remain(cluster)
@@ -70,10 +66,10 @@ def test_jobs_that_outlive_their_agent_are_recorded_correctly(cluster):
     guard = leader.begin("leader once short -- short")
     leader.begin("leader once long -- long")
     cluster.wait(seconds=5)
-    assert results(other, "short") == results(other, "long") == ["running"]
+    assert recent(other, "short") == recent(other, "long") == ["running"]
     leader.agent.kill()
     assert cluster.wait_for_process(guard).result == 5
-    cluster.wait_for(lambda: results(other, "short") == results(other, "long") == ["interrupted"], step_s=5)
+    cluster.wait_for(lambda: recent(other, "short") == recent(other, "long") == ["interrupted"], step_s=5)
     leader.start_agent()
     cluster.wait(seconds=30)
-    assert (results(other, "short"), results(other, "long")) == (["failed"], ["running"])
+    assert (recent(other, "short"), recent(other, "long")) == (["failed"], ["running"])
