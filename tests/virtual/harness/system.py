@@ -16,6 +16,7 @@ import threading
 import time
 from collections.abc import MutableMapping
 from contextlib import suppress
+from stat import ST_UID
 
 import psutil
 from rich.status import Status
@@ -122,7 +123,7 @@ replaces(os, "fdatasync")(lambda _descriptor: None)
 
 
 def _replace_stat(name: str) -> None:
-    """Report the virtual ctime of crontabs, which cannot be set like their mtime."""
+    """Report the ctime and owner of crontabs, which an ordinary user cannot set."""
 
     @replaces(os, name)
     def stat(*arguments, **options) -> os.stat_result:
@@ -131,9 +132,9 @@ def _replace_stat(name: str) -> None:
         if changed_ns is None:
             return status
         _, (fields, named_fields) = status.__reduce__()
-        return os.stat_result(
-            fields, named_fields | {"st_ctime_ns": changed_ns, "st_ctime": changed_ns / 1e9}
-        )
+        owned_by_root = (*fields[:ST_UID], 0, *fields[ST_UID + 1 :])
+        times = {"st_ctime_ns": changed_ns, "st_ctime": changed_ns / 1e9}
+        return os.stat_result(owned_by_root, named_fields | times)
 
 
 for _name in ("stat", "lstat", "fstat"):
