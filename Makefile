@@ -36,7 +36,7 @@ test: $(STAMP) ## the everyday tests, in about three minutes (TESTS=paths; SEEDS
 virtual-test: $(STAMP) ## whole agents in virtual time, and the scenarios of the simulations
 	@$(PYTEST) -n 2 --stage virtual
 
-process-test: $(STAMP) ## real processes: signals, guards, library, TLS, the previous release and the package's quick start; as root
+process-test: $(STAMP) ## real processes: signals, guards, library, TLS, the previous release and the package under real cron; as root
 	@$(PYTEST) -n 8 --stage process
 
 timing-test: $(STAMP) ## the other tests of real agents and servers, which a stall of the machine can fail; as root

@@ -91,8 +91,7 @@ PROCESS = [
     "packaging/test_catch_up_service.py",
     "packaging/test_hardening.py",
     "packaging/test_scanner.py",
-    # The Debian package's quick start, with a real cron tick.
-    "packaging/test_five_minutes.py",
+    # The quick start is not here: a stall can exceed the timeout of `leader setup --join`.
 ]
 """Real processes. They mostly wait, so many run at once."""
 
