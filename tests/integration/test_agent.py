@@ -55,6 +55,7 @@ def test_exactly_one_node_leads_and_all_nodes_agree(cluster: Cluster) -> None:
     assert [node.query("is-leader").code for node in (leader, *cluster.others(leader))] == [0, 1, 1]
 
 
+@pytest.mark.timing  # the ranking depends on how recently each node was seen
 def test_sigterm_hands_over_to_the_named_successor(cluster: Cluster, quorum: LocalRedisServers) -> None:
     """The release names the best-ranked other node, which then takes over.
 
