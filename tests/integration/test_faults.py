@@ -1,18 +1,20 @@
 """Agents and servers on a network that drops, delays, fragments and cuts traffic.
 
 A lasting fault at a minority of the servers, or a transient one at all of them, keeps the leader and term.
-All nodes are polled throughout, to check that two never lead at once.
+A leader that loses the majority stops. All nodes are polled throughout, to check that two never lead at once.
 """
 
 from collections.abc import Callable, Iterator
 
 import pytest
 
+from leader.base.clock import SECOND_NS, now_ns
 from leader.demo.local_servers import LocalRedisServers
 from tests.faults.proxy import Fault
 from tests.faults.wall import ProxyGroup, wall
 from tests.support.agents import (
     LEASE_S,
+    LEASE_VALIDITY_S,
     Cluster,
     Settings,
     quorum_of,
@@ -87,6 +89,39 @@ def test_lasting_fault_at_one_server_or_transient_fault_at_all_keeps_the_leaders
         always(leader.leads, f"{leader} leads", LEASE_S)
     assert watch.leaders() == [leader.name]
     assert term_of(leader) == term
+
+
+@pytest.mark.parametrize("name", PERSISTENT_FAULTS)
+def test_lasting_fault_at_a_majority_ends_the_leadership_within_the_lease(cluster, proxies, name):
+    """A new term begins once the network is repaired."""
+    leader = cluster.settle()
+    term = term_of(leader)
+    with LeaderMonitor(cluster.nodes.values()) as watch:
+        until(lambda: watch.claims, "the leader confirms its leadership")
+        fault_at = now_ns()
+        PERSISTENT_FAULTS[name](proxies, (0, 1))
+        until(leader.denies_leadership, f"{leader} gives up")
+        assert (
+            max(claim.until for claim in watch.claims) - fault_at
+        ) / SECOND_NS <= LEASE_VALIDITY_S + LEASE_S / 2
+        always(lambda: cluster.leader() is None, "nobody leads", LEASE_S / 3)
+        proxies.mend()
+        assert term_of(cluster.settle()) > term
+
+
+@pytest.mark.parametrize("kind", [Fault.SWALLOW_REQUESTS, Fault.SWALLOW_REPLIES, Fault.SWALLOW_ALL])
+def test_partitioned_leader_stops_before_its_successor_starts(cluster, proxies, kind):
+    """Only the leader loses the servers, in one direction or both. Its return changes nothing."""
+    leader = cluster.settle()
+    with LeaderMonitor(cluster.nodes.values()) as watch:
+        until(lambda: watch.claims, "the leader confirms its leadership")
+        proxies.misbehave(kind, 0, 1, 2, pid=leader.pid)
+        successor = cluster.wait_for_leader(other_than=leader)
+        until(lambda: watch.claims[-1].node == successor.name, "the monitor has seen the successor")
+        proxies.mend()
+        until(lambda: (seen := leader.leadership()) and seen.holder == successor.name, "it knows who leads")
+        always(successor.leads, f"{successor} leads", LEASE_S)
+    assert watch.leaders() == [leader.name, successor.name]
 
 
 def test_leadership_survives_network_faults_over_tcp() -> None:
