@@ -124,9 +124,10 @@ class Cron:
     def _run(self) -> None:
         machine = self._machine
         self._table = self._read_table()
-        last = self._local_minute()
+        now = last = self._local_minute()
         while True:
-            sleep((-machine.wall_ns() % MINUTE_NS) / 1e9 + WAKE_S + machine.loop.random.uniform(0, 0.1))
+            while self._local_minute() == now:  # a step back of the clock makes a sleep end too early
+                sleep((-machine.wall_ns() % MINUTE_NS) / 1e9 + WAKE_S + machine.loop.random.uniform(0, 0.1))
             self._table = self._read_table()
             now = self._local_minute()
             for entry in self._due_entries(last, now):
