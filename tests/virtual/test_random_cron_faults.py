@@ -17,7 +17,7 @@ from leader.missed_runs.gaps import MAX_CALL_DELAY_MS
 from leader.model.schedule import MINUTE_MS
 from tests.virtual.failover import BOTH_LINES, leaders, older_registry_entry, start_ranked
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600), pytest.mark.parametrize("seed", range(6))]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 CRONTABS = dict.fromkeys("abc", BOTH_LINES)
 REPORT_EVENT = re.compile(r"scheduled jobs may not have run.* since=(\S+) until=(\S+)")
 
@@ -34,6 +34,7 @@ def repair_cron(machine) -> None:
     machine.cron.restart()
 
 
+@pytest.mark.parametrize("seed", range(25))
 def test_once_runs_resume_after_each_cron_fault_and_leadership_does_not_flap(cluster, seed):
     """One machine's cron always works. Only one cron hangs, since silence causes few hand-overs."""
     random = Random(seed)
@@ -128,7 +129,27 @@ def force_step_down(machine) -> Callable:
     return lambda: None
 
 
-OBSERVABLE_FAULTS = [cut_links, stop_majority, stop_cron, lose_crontab, force_step_down]
+def shift_clock(machine) -> Callable:
+    """Set the clock wrong by 2 to 20 s."""
+
+    def step(seconds: float) -> None:
+        # A run may go unreported if a step back repeats its time (manual/history.md).
+        machine.cluster.wait_for(lambda: machine.wall_ns() / 1e9 % 60 + seconds > 3)
+        machine.step_clock(seconds)
+
+    seconds = machine.loop.random.choice((-1, 1)) * machine.loop.random.uniform(2, 20)
+    step(seconds)
+    return partial(step, -seconds)
+
+
+def edit_other_line(machine) -> Callable:
+    """Add, reschedule or remove another `is-leader` line on all machines."""
+    line = f"*/{machine.loop.random.randint(2, 30)} * * * * root leader is-leader && other\n"
+    machine.cluster.write_crontab(BOTH_LINES + machine.loop.random.choice((line, line, "")))
+    return lambda: None
+
+
+OBSERVABLE_FAULTS = [cut_links, stop_majority, stop_cron, lose_crontab, force_step_down, shift_clock]
 DOWNTIMES = [
     crash_agent,
     cut_power,
@@ -155,13 +176,12 @@ def play_faults(cluster, random, faults) -> None:
 
 
 def play_routine_work(cluster, random) -> None:
-    """Step down, reload, restart, and add another line, in any order."""
-    added = f"*/{random.randint(2, 30)} * * * * root leader is-leader && added\n"
+    """Step down, reload, restart, and edit another line, in any order."""
     operations = [
         lambda: cluster.leader().output_of("leader step-down"),
         lambda: cluster.leader().reload_agent(),
         lambda: cluster.leader().restart_agent(),
-        lambda: cluster.write_crontab(BOTH_LINES + added),
+        lambda: edit_other_line(cluster.leader()),
     ]
     for operation in random.sample(operations, len(operations)):
         operation()
@@ -174,13 +194,16 @@ def outcomes(cluster, since_ms: int) -> dict[str, tuple[int, bool]]:
         [datetime.fromisoformat(time).timestamp() * 1000 for time in period]
         for period in REPORT_EVENT.findall(cluster.describe())
     ]
-    counts, results = Counter(cluster.job("report").minutes), {}
+    # On a clock that is ahead, a run starts up to 20 s before its minute.
+    counts = Counter(utc_iso(start.at_ms + 20_000)[11:16] for start in cluster.job("report").starts)
+    results = {}
     for due_ms in range(since_ms + -since_ms % MINUTE_MS, cluster.wall_ms() - 15_000, MINUTE_MS):
         minute = utc_iso(due_ms)[11:16]
         results[minute] = counts[minute], any(a - MAX_CALL_DELAY_MS < due_ms <= b for a, b in periods)
     return results
 
 
+@pytest.mark.parametrize("seed", range(50))
 def test_each_lost_is_leader_run_is_reported_and_routine_work_loses_none(cluster, seed):
     """In some seeds a node has version 0.2. Then there is no checkpoint, and only observed gaps count."""
     random, has_older_node = Random(seed), seed % 3 == 1
@@ -190,7 +213,7 @@ def test_each_lost_is_leader_run_is_reported_and_routine_work_loses_none(cluster
         cluster.wait(minutes=1)
         for _ in range(2):
             since_ms = cluster.wall_ms()
-            play_faults(cluster, random, random.sample(faults, 3))
+            play_faults(cluster, random, [*random.sample(faults, 3), edit_other_line])
             assert (0, False) not in outcomes(cluster, since_ms).values(), outcomes(cluster, since_ms)
             since_ms = cluster.wall_ms()
             play_routine_work(cluster, random)
