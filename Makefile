@@ -31,56 +31,56 @@ demo: $(DEMO) ## three agents on an embedded quorum, with jobs, crashes and fail
 	@$(BIN)/leader demo
 
 test: $(STAMP) ## the everyday tests, in about three minutes (TESTS=paths; SEEDS=n for each simulation; SHUFFLE=seed; FIGURES=1 prints statistics)
-	@$(PYTEST) -n 4 --stage everyday
+	@$(PYTEST) -n 4 --stage=everyday
 
 virtual-test: $(STAMP) ## whole agents in virtual time, and the scenarios of the simulations
-	@$(PYTEST) -n 2 --stage virtual
+	@$(PYTEST) -n 2 --stage=virtual
 
 process-test: $(STAMP) ## real processes: signals, guards, library, TLS, the previous release and the package under real cron; as root
-	@$(PYTEST) -n 8 --stage process
+	@$(PYTEST) -n 8 --stage=process
 
 timing-test: $(STAMP) ## the other tests of real agents and servers, which a stall of the machine can fail; as root
-	@$(PYTEST) -n 7 --stage timing
+	@$(PYTEST) -n 7 --stage=timing
 
 cron-test: $(STAMP) ## the slow tests of real agents: under real cron, and beside released versions; as root
-	@$(PYTEST) -n 8 --stage cron
+	@$(PYTEST) -n 8 --stage=cron
 
 examples-test: $(STAMP) ## the files in examples/, with the programs that they are written for; as root
-	@$(PYTEST) -n 4 --stage examples
+	@$(PYTEST) -n 4 --stage=examples
 
 chaos-test: $(STAMP) ## short chaos runs, and their checkers; as root
-	@$(PYTEST) -n 3 --stage chaos
+	@$(PYTEST) -n 3 --stage=chaos
 
 packages-test: $(STAMP) ## the packages under systemd, the Ansible role, and the web page in a browser; as root
-	@$(PYTEST) -n 6 --stage packages
+	@$(PYTEST) -n 6 --stage=packages
 
 debian13-test: $(STAMP) ## the package and the container image on Debian 13; as root, after .ci/debian13 and .ci/podman
-	@$(PYTEST) -n 3 --stage debian13
+	@$(PYTEST) -n 3 --stage=debian13
 
 load-test: $(STAMP) ## the tests that overload the machine or need all of it, one at a time; as root
-	@$(PYTEST) -n 0 --stage load
+	@$(PYTEST) -n 0 --stage=load
 
 accident-test: $(STAMP) ## the slow tests in virtual time: every variant of each accident, long stories, seeds and mutants
-	@$(PYTEST) -n 2 --stage accident
+	@$(PYTEST) -n 2 --stage=accident
 
 seeds-test: SEEDS = 100
 seeds-test: $(STAMP) ## the seeded simulations again, with enough seeds for every kind of fault to occur (SEEDS=n)
 	@$(PYTEST) -n 2 -m seeded
 
 simulation-test: $(STAMP) ## the other simulations: mutants and exhaustive searches
-	@$(PYTEST) -n 2 --stage simulation
+	@$(PYTEST) -n 2 --stage=simulation
 
 model-test: $(STAMP) ## the exhaustive searches of the lease and claim models; needs spin and gcc
-	@$(PYTEST) -n 2 --stage model
+	@$(PYTEST) -n 2 --stage=model
 
 coverage: $(STAMP) ## list the lines and branches of leader/ that `make test` never reaches, subprocesses aside (TESTS=paths)
 	@$(BIN)/coverage erase
-	@$(BIN)/coverage run -m pytest $(PYTEST_OPTIONS) -n 3 --stage everyday
+	@$(BIN)/coverage run -m pytest $(PYTEST_OPTIONS) -n 3 --stage=everyday
 	@$(BIN)/coverage combine --quiet
 	@$(BIN)/coverage report
 
 check: lint ## format, lint, types, unit tests, rules and scenarios
-	@$(PYTEST) -n 3 --stage everyday tests/unit tests/rules tests/scenarios
+	@$(PYTEST) -n 3 --stage=everyday tests/unit tests/rules tests/scenarios
 
 lint: $(STAMP) ## format, lint and types
 	@$(BIN)/ruff format --check

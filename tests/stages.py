@@ -1,4 +1,4 @@
-"""The stage of each test. `pytest --stage NAME` and `make NAME-test` run one; `make test` runs `everyday`.
+"""The stage of each test. `pytest --stage=NAME` and `make NAME-test` run one; `make test` runs `everyday`.
 
 `.ci/run` runs `everyday`, `virtual` and `process`, and `.ci/release` runs the others.
 A test that uses the real clock belongs in `.ci/run` only if a stall of the machine cannot fail it.

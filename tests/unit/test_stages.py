@@ -23,11 +23,11 @@ def test_every_test_file_has_a_stage_for_any_test() -> None:
 
 @pytest.mark.parametrize("stage", STAGES)
 def test_stage_has_a_make_target_and_is_in_exactly_one_ci_script(stage: str) -> None:
-    """The scripts run a stage through its target."""
+    """The scripts run its target. Without the `=`, pytest would take `examples` for the folder."""
     assert [*default_stages(".ci/run"), *default_stages(".ci/release")].count(stage) == 1
     target = "test" if stage == "everyday" else f"{stage}-test"
     assert re.search(
-        rf"^{target}:.*\n\t.* --stage {stage}\b", (PROJECT / "Makefile").read_text(), re.MULTILINE
+        rf"^{target}:.*\n\t.* --stage={stage}\b", (PROJECT / "Makefile").read_text(), re.MULTILINE
     )
 
 
