@@ -55,7 +55,7 @@ def test_exactly_one_node_leads_and_all_nodes_agree(cluster: Cluster) -> None:
     assert [node.query("is-leader").code for node in (leader, *cluster.others(leader))] == [0, 1, 1]
 
 
-@pytest.mark.timing  # the ranking depends on how recently each node was seen
+@pytest.mark.timing  # a stall can delay the heartbeat at which the leader first sees a node
 def test_sigterm_hands_over_to_the_named_successor(cluster: Cluster, quorum: LocalRedisServers) -> None:
     """The release names the best-ranked other node, which then takes over.
 
@@ -63,7 +63,7 @@ def test_sigterm_hands_over_to_the_named_successor(cluster: Cluster, quorum: Loc
     """
     leader = cluster.settle()
     term = term_of(leader)
-    time.sleep(LEASE_S)  # a node that started within the last lease is named only as a last resort
+    time.sleep(HEARTBEAT_S + LEASE_S)  # the leader prefers nodes that it first saw at least a lease ago
     expected, third = sorted(
         cluster.others(leader), key=lambda node: successors.rank_key("default", node.name, 100)
     )
