@@ -9,14 +9,13 @@ from leader.base.snapshot import ClusterStatusView, JobView, RedisServerView, St
 from leader.base.steps import Steps, run_at_once
 from leader.election.rules.events import LeaseClaimBlockReason
 from leader.model.cluster_state import ClusterState, NodeConditions
-from leader.model.inventory import CrontabIssue, NodeCronSnapshot
+from leader.model.inventory import NodeCronSnapshot
 from leader.model.job_history import JobHistory, JobHistoryEntry
-from leader.problems.crontab_messages import describe_crontab_finding
+from leader.problems.crontab_problems import crontab_problems
 from leader.problems.job_problems import WARNING_WINDOW_MS, job_problems
 from leader.problems.model import (
     CRITICAL,
     FAILURE_KINDS,
-    REFUSAL_CODES,
     Problem,
     ProblemKind,
     ProblemReport,
@@ -24,7 +23,6 @@ from leader.problems.model import (
 )
 from leader.problems.node_problems import DOCTOR, node_problems
 
-MAX_SUBJECT_CHARS = 200
 STATUS = "leader status"
 SHUTDOWN_MS = 120_000
 """How far apart the agent and the Redis server of one machine may stop. systemd waits 90 s for a unit."""
@@ -43,7 +41,7 @@ def find_problems(state: ClusterState, of_jobs: Sequence[Problem] | None = None)
         *_this_node(state),
         *node_problems(state),
         *of_jobs,
-        *_crontabs(state),
+        *crontab_problems(state),
         *_drift(state),
         *_storage(state),
         *_incidents(state),
@@ -157,41 +155,6 @@ def _this_node(state: ClusterState) -> Iterator[Problem]:
         yield Problem(ProblemKind.PAUSED, f"this node is paused: {reason}", node=view.node)
     if view.unfit:
         yield Problem(ProblemKind.UNFIT, f"this node fails its health check: {view.unfit}", node=view.node)
-
-
-def _crontabs(state: ClusterState) -> Iterator[Problem]:
-    findings: dict[CrontabIssue, list[str]] = {}
-    refused_jobs: dict[str, set[str]] = {}
-    for node in state.live_inventories:
-        if node.inventory is None or node.inventory.has_failed:
-            continue
-        if node.status.cron_running is False and node.inventory.elections:
-            message = f"cron is not running on {node.node}"
-            yield Problem(ProblemKind.CRON_DOWN, message, node=node.node, command=DOCTOR)
-        for finding in node.inventory.findings:
-            findings.setdefault(finding, []).append(node.node)
-        for line in node.inventory.refused_lines:
-            refused_jobs.setdefault(line.file, set()).add(line.job)
-    reported: set[tuple[str, ...]] = set()
-    for finding, nodes in findings.items():
-        # One problem covers all such lines of a file. But `leader jobs` finds refused jobs by their line.
-        key = (finding.code, finding.location if finding.code in REFUSAL_CODES else finding.file, *nodes)
-        if key in reported:
-            continue
-        reported.add(key)
-        message = describe_crontab_finding(finding.code, list_names(nodes))
-        # All refused lines of a file share one alert, so its message names all their jobs.
-        if finding.code in REFUSAL_CODES and (jobs := refused_jobs.get(finding.file)):
-            message = (
-                f"{list_names(sorted(jobs))} cannot start on {list_names(nodes)}: a crontab line is refused"
-            )
-        yield Problem(
-            ProblemKind.USER_REFUSED if finding.code == "crontab-user-refused" else ProblemKind.CRONTAB,
-            message,
-            subject=f"{finding.code} {finding.file[-MAX_SUBJECT_CHARS:]}",
-            location=finding.location,
-            command=DOCTOR,
-        )
 
 
 def _drift(state: ClusterState) -> Iterator[Problem]:

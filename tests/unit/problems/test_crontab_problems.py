@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from leader.doctor import FindingSeverity
 from leader.model.inventory import CrontabIssue
-from leader.problems.crontab_messages import DESCRIPTIONS
+from leader.problems.crontab_problems import DESCRIPTIONS
 from leader.problems.problem_rules import find_problems
 from tests.support.doctor import check_text
 from tests.unit.doctor.crontab_cases import CASES
