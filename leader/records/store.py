@@ -13,7 +13,6 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Callable, Collection, Iterator, Sequence
-from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 from weakref import WeakKeyDictionary
@@ -27,6 +26,7 @@ from leader.errors import Refused
 from leader.records.file import ReplicatedRecordDiskCopy
 from leader.records.model import ReplicatedTableSchema, SharedRecord, SharedRecordRequest, Value
 from leader.records.redis_calls import MAX_PAGE_CHARS, MIN_PAGE_CHARS, call_records, read_record_stamps
+from leader.records.replica import ServerReplicationState
 from leader.records.table import ReplicatedRecordTable
 from leader.redis_client.backoff import Backoff
 from leader.redis_client.client import RedisServerClient
@@ -46,35 +46,7 @@ LOAD_SLICE_NS = 2 * clock.MILLISECOND_NS
 MAX_FIRST_SYNC_ATTEMPTS = 3
 WRITE_TIMEOUT_S = 2.0
 LOADING_MESSAGE = "the agent is still loading the job history from its state directory"
-
-
-@dataclass(slots=True)
-class ServerReplicationState:
-    """The queued requests and sync status for replicating data, such as job histories, to a Redis server."""
-
-    instance: RedisServerClient
-    queue: dict[str, SharedRecordRequest] = field(default_factory=dict)
-    """The next request for each path. It stays queued until the server has replied."""
-    wakeup: asyncio.Event = field(default_factory=asyncio.Event)
-    needs_sync: bool = True
-    is_syncing: bool = False
-    has_synced: bool = False
-    has_failed: bool = False
-    failed_attempts: int = 0
-
-    def enqueue(self, operation: str, record: SharedRecord) -> None:
-        """Queue a read, write or delete of a record on this Redis server.
-
-        Do nothing while the server is down, because all records are synced when it recovers.
-        """
-        if not self.has_failed:
-            self.queue[record.path] = SharedRecordRequest(operation, record)
-            self.wakeup.set()
-
-    @property
-    def is_current(self) -> bool:
-        """Whether this Redis server is in sync: no record is queued, and no full sync is due or running."""
-        return not (self.queue or self.needs_sync or self.is_syncing)
+SYNC_FAILED_MESSAGE = "this node cannot sync job results and alerts with a majority of the Redis servers"
 
 
 class SharedRecordStore:
@@ -152,8 +124,20 @@ class SharedRecordStore:
 
     @property
     def problem(self) -> str:
-        """The reason why this node cannot save or has not loaded its records, or an empty string."""
-        return self._file.problem if self.loaded.is_set() else LOADING_MESSAGE
+        """The reason why this node cannot sync or save its records, or has not loaded them; or ""."""
+        if not self.loaded.is_set():
+            return LOADING_MESSAGE
+        return "; ".join(filter(None, (self.sync_problem, self._file.problem)))
+
+    @property
+    def sync_problem(self) -> str:
+        """The reason why the sync with a majority keeps failing while heartbeats work, or an empty string."""
+        responding = self._responding()
+        failing = [name for name, it in self._replicas.items() if it.keeps_failing and name in responding]
+        # A lost majority is a problem of its own, and a failing minority stops nothing.
+        if not self.has_majority() or self._voters.spare_votes(set(responding).difference(failing)) >= 0:
+            return ""
+        return f"{SYNC_FAILED_MESSAGE}: {self._replicas[failing[0]].error}"
 
     def has_majority(self) -> bool:
         """Return whether a majority of the Redis servers currently answers heartbeats."""
@@ -181,13 +165,18 @@ class SharedRecordStore:
         The change then gets a higher version than the stored records, even if the nodes' clocks differ.
 
         Raises:
-            Refused: the records are still loading, or no majority responded in time.
+            Refused: the records are still loading, or the sync with a majority did not finish in time.
         """
         self.request_sync()
-        if not await self.wait_replicated(WRITE_TIMEOUT_S):
-            if not self.loaded.is_set():
-                raise Refused(f"{LOADING_MESSAGE}, so nothing was done: try again")
+        if await self.wait_replicated(WRITE_TIMEOUT_S):
+            return
+        if not self.loaded.is_set():
+            raise Refused(f"{LOADING_MESSAGE}, so nothing was done: try again")
+        if not self.has_majority():
             raise Refused("no majority of the Redis servers responds, so nothing was done: see leader status")
+        errors = (it.error for name, it in self._replicas.items() if it.error and name in self._responding())
+        cause = next(errors, f"it took more than {WRITE_TIMEOUT_S:g} s; try again")
+        raise Refused(f"{SYNC_FAILED_MESSAGE}, so nothing was done: {cause}")
 
     async def commit_change(self) -> str:
         """Wait until an operator's change is stored; return a warning if storing it fails."""
@@ -272,16 +261,13 @@ class SharedRecordStore:
         while True:
             try:
                 await self._catch_up(replica)
-            except (RedisNoReplyError, RedisRefusalError):
-                replica.needs_sync = replica.has_failed = True
-                replica.queue.clear()
-                replica.failed_attempts += 1
+            except (RedisNoReplyError, RedisRefusalError) as error:
+                replica.on_failed(error.problem.message)
                 self._check_first_sync()
-                await self._wait_until_responding(replica, backoff)
-                replica.has_failed = False
+                await self._wait_for_retry(replica, backoff)
                 continue
             backoff.reset()
-            replica.has_synced = True
+            replica.on_synced()
             synced = [name for name, other in self._replicas.items() if other.has_synced]
             self.has_synced = self._voters.spare_votes(synced) >= 0
             self._check_first_sync()
@@ -309,13 +295,16 @@ class SharedRecordStore:
         for listener in self.first_sync_listeners:
             listener()
 
-    async def _wait_until_responding(self, replica: ServerReplicationState, backoff: Backoff) -> None:
+    async def _wait_for_retry(self, replica: ServerReplicationState, backoff: Backoff) -> None:
         """Back off, and then sleep until the Redis server answers heartbeats."""
         await asyncio.sleep(backoff.next_delay_s())
+        was_down = False
         while replica.instance.name not in self._responding():
             # The backoff is for a server that votes but fails the sync, not for one that was down.
             backoff.reset()
+            was_down = True
             await asyncio.sleep(2 * self._timeout_ns / clock.SECOND_NS)
+        replica.on_retry(was_down=was_down)
 
     async def _catch_up(self, replica: ServerReplicationState) -> None:
         page = AdaptivePageSize(MIN_PAGE_CHARS, MAX_PAGE_CHARS, self._timeout_ns)

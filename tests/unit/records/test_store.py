@@ -91,12 +91,13 @@ async def test_first_sync_is_given_up_if_the_servers_keep_failing(tmp_path, serv
         await eventually(lambda: store.has_synced)
 
 
-async def test_operator_change_without_a_majority_is_refused_or_gets_a_warning(tmp_path, server, monkeypatch):
+async def test_operator_change_without_a_sync_is_refused_or_gets_a_warning(tmp_path, server, monkeypatch):
     """The warning is for a majority that is lost after the change has been made."""
     monkeypatch.setattr(store_module, "WRITE_TIMEOUT_S", 0.01)
     server.is_failing = True
     async with running_store(tmp_path) as (store, _):
         await store.loaded.wait()
-        with pytest.raises(Refused, match="no majority"):
+        await eventually(lambda: store.sync_problem)
+        with pytest.raises(Refused, match=r"cannot sync .* nothing was done: no reply"):
             await store.sync_before_change()
         assert "no majority" in await store.commit_change()
