@@ -54,6 +54,7 @@ from leader.job_history.older_agents import older_agent_shares_records
 from leader.membership.client import NodeRegistryClient, forget_on_all_servers
 from leader.membership.registry import NodeRegistry
 from leader.model.cluster_state import ClusterState
+from leader.node.candidate_recorder import CandidateRecorder
 from leader.node.health_checker import HealthChecker
 from leader.node.hooks import LeadershipHookRunner
 from leader.node.operator_commands import OperatorCommandHandler
@@ -164,6 +165,7 @@ class Agent:
         )
         self.event_bus.subscribe(self.owed_lines.on_event)
         self.mutes = MuteService(self.records, self.event_bus, self.cluster)
+        self.candidates = CandidateRecorder(self.records, self.registry, self.lease_ns)
         self.controller = self._make_controller(PauseStore(directories.state), instances)
         self._watchdog = self._make_watchdog()
         self.status: AgentStatus = AgentStatus(
@@ -211,6 +213,7 @@ class Agent:
             eligibility=self.eligibility,
             jobs=self.jobs,
             registry=self.registry,
+            candidates=self.candidates,
             event_bus=self.event_bus,
             forget=partial(forget_on_all_servers, instances, self.lease_ns // 10),
             lease_ns=self.lease_ns,
@@ -259,6 +262,7 @@ class Agent:
             self.status.view(),
             claim_rejection(self.driver.electors.values(), clock.now_ns()),
             registry=self.registry,
+            known_candidates=self.candidates.known,
             records=self.records,
             jobs=self.job_service,
             features=self.features,

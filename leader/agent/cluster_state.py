@@ -9,9 +9,11 @@ from leader.job_history.service import JobManagementService
 from leader.membership.entry import (
     ALERTS,
     ALERTS_V3,
+    ALERTS_V4,
     CONFIG_REFUSED,
     CRON_FAILOVER,
     FAILED_PREFIX,
+    HOSTS_SERVER,
     INVENTORY,
     JOB_CONTROL,
     LINE_HISTORY,
@@ -21,6 +23,7 @@ from leader.membership.entry import (
 from leader.membership.registry import NodeRegistry
 from leader.model.cluster_state import ClusterState, NodeConditions
 from leader.model.cron_readiness import CronReadiness
+from leader.model.known_candidates import KnownCandidates
 from leader.model.view import ClusterView
 from leader.records.store import SharedRecordStore
 
@@ -34,6 +37,7 @@ def read_cluster_state(  # noqa: PLR0913 - the snapshot covers all components
     rejection: str,
     *,
     registry: NodeRegistry,
+    known_candidates: KnownCandidates,
     records: SharedRecordStore,
     jobs: JobManagementService,
     features: AgentFeatures,
@@ -50,6 +54,7 @@ def read_cluster_state(  # noqa: PLR0913 - the snapshot covers all components
         inventories=cluster.inventories(),
         recently_seen=registry.seen_since(clock.now_ns() - NODE_RETURN_TIMEOUT_NS),
         last_seen_ms_ago=registry.last_seen_ms_ago(clock.now_ns()),
+        known_candidates=known_candidates,
         disables={(job, election): disable for (job, _, election), disable in disables if disable},
         removed_jobs=jobs.removed_jobs,
         run_details=jobs.run_control.find_details,
@@ -64,6 +69,7 @@ def read_cluster_state(  # noqa: PLR0913 - the snapshot covers all components
         conditions=_conditions(status, rejection, registry, features),
         nodes_without_safeguards=cluster.nodes_without(SAFEGUARDS),
         nodes_without_v3_alerts=cluster.nodes_without(ALERTS_V3),
+        nodes_without_v4_alerts=cluster.nodes_without(ALERTS_V4),
         is_synced=records.has_synced,
         nodes_unable_to_check=cluster.nodes_with_failed(ALERTS, INVENTORY),
         is_cron_state_complete=not cluster.nodes_with_failed(INVENTORY, CRON_FAILOVER),
@@ -83,6 +89,7 @@ def _conditions(
             CONFIG_REFUSED in entry.features,
             entry.started_ms,
             [name for name, cron in (entry.readiness or {}).items() if cron.state is CronReadiness.READY],
+            HOSTS_SERVER in entry.features,
         )
         for node, (_, entry) in registry.nodes().items()
     }

@@ -22,6 +22,8 @@ from leader.alerts.event_recorder import EventAlertRecorder
 from leader.alerts.records import SCAN_HISTORY_SCHEMA, open_alert_tables
 from leader.alerts.safeguard_service import CRON_FAILOVER_CHECK_SCHEMA, SafeguardService
 from leader.alerts.service import AlertService
+from leader.base.clock import MINUTE_NS
+from leader.base.scheduling import run_in_thread
 from leader.catch_up.service import CatchUpService
 from leader.catch_up.start_reports import START_REPORT_SCHEMA
 from leader.config.model import Config
@@ -48,6 +50,9 @@ from leader.node.history import LeadershipHistory
 from leader.node.history_file import LeadershipHistoryFile
 from leader.node.history_recorder import LeadershipHistoryRecorder
 from leader.redis_client.client import RedisServerClient
+from leader.setup.addresses import hosts_server
+
+ADDRESS_CHECK_INTERVAL_NS = 5 * MINUTE_NS
 
 
 def make_agent(
@@ -236,7 +241,15 @@ class FeatureWiring:
             await safeguards.run(agent.heartbeats)
 
         scope.add_task(run_when_loaded)
+        scope.add_task(partial(agent.candidates.run, agent.heartbeats))
+        scope.add_task(self._find_own_server)
         return safeguards
+
+    async def _find_own_server(self) -> None:
+        # At boot, the machine may not have its address yet, or names may not resolve.
+        while not await run_in_thread(partial(hosts_server, self._config.quorum.instances)):
+            await self._agent.heartbeats.sleep(ADDRESS_CHECK_INTERVAL_NS)
+        self._features.hosts_server = True
 
     def _start_catch_up(self, scope: FeatureScope) -> CatchUpService:
         agent = self._agent

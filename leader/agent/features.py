@@ -122,6 +122,8 @@ class AgentFeatures:
         self._registry = registry
         self.is_config_refused = False
         """Whether a reload would refuse the configuration file, as `node/config_watcher.py` last found."""
+        self.hosts_server = False
+        """Whether a Redis server of the quorum has been found to be on this machine."""
         lease_s = config.quorum.held_lease_ms / SECOND_MS
         self.inventory = SupervisedFeature[InventoryComponents](INVENTORY, lease_s)
         self.cron_failover = SupervisedFeature[CronFailoverComponents](CRON_FAILOVER, lease_s)

@@ -45,6 +45,7 @@ from leader.problems.model import (
     NEWER_KINDS,
     NODE_FAULT_KINDS,
     V3_ALERT_KINDS,
+    V4_ALERT_KINDS,
     Problem,
     ProblemKind,
     ProblemReport,
@@ -80,6 +81,7 @@ LISTED_AFTER_DELAY = (
     ProblemKind.DRIFT,
     ProblemKind.QUORUM_CHANGE,
     ProblemKind.CONFIG_REFUSED,
+    ProblemKind.NO_SPARE,
 )
 """These are normal during a deploy, a reboot or `leader quorum`. All other kinds are listed at once."""
 OUTAGE_KINDS = (ProblemKind.NO_MAJORITY, ProblemKind.NO_LEADER)
@@ -327,6 +329,8 @@ class AlertEngine:
         unable = state.nodes_without_safeguards if problem.kind in NEWER_KINDS else ()
         if problem.kind in V3_ALERT_KINDS:
             unable = state.nodes_without_v3_alerts
+        elif problem.kind in V4_ALERT_KINDS:
+            unable = state.nodes_without_v4_alerts
         senders = [node for node in state.notifiers if node not in unable]
         return rank_nodes(state, senders, problem.election) if self._may_send else []
 

@@ -14,7 +14,7 @@ from leader.base.capacity import MAX_JOBS, MAX_LINES
 from leader.base.sanitize import printable
 from leader.base.validators import clamp_int, require_name
 from leader.model.cluster_state import DeliveryFailure, ScanHistory
-from leader.problems.model import NEWER_KINDS, V3_ALERT_KINDS, AlertResolution, Problem
+from leader.problems.model import NEWER_KINDS, V3_ALERT_KINDS, V4_ALERT_KINDS, AlertResolution, Problem
 from leader.records.model import ReplicatedTable, ReplicatedTableSchema
 from leader.records.store import SharedRecordStore
 
@@ -38,21 +38,27 @@ class SplitAlertTable:
     """
 
     def __init__(
-        self, common: ReplicatedTable[Alert], node_faults: ReplicatedTable[Alert], v3: ReplicatedTable[Alert]
+        self,
+        common: ReplicatedTable[Alert],
+        node_faults: ReplicatedTable[Alert],
+        v3: ReplicatedTable[Alert],
+        v4: ReplicatedTable[Alert],
     ) -> None:
-        self._common, self._node_faults, self._v3 = common, node_faults, v3
+        self._common, self._node_faults, self._v3, self._v4 = common, node_faults, v3, v4
 
     def get(self, key: str, /) -> Alert | None:
         """Return the alert stored under `key`, or None."""
-        return self._common.get(key) or self._node_faults.get(key) or self._v3.get(key)
+        return self._common.get(key) or self._node_faults.get(key) or self._v3.get(key) or self._v4.get(key)
 
     def values(self) -> Iterable[Alert]:
         """Return all alerts."""
-        return chain(self._common.values(), self._node_faults.values(), self._v3.values())
+        return chain(self._common.values(), self._node_faults.values(), self._v3.values(), self._v4.values())
 
     def put(self, key: str, value: Alert) -> None:
         """Store an alert in the table of its kind."""
-        if value.problem.kind in V3_ALERT_KINDS:
+        if value.problem.kind in V4_ALERT_KINDS:
+            self._v4.put(key, value)
+        elif value.problem.kind in V3_ALERT_KINDS:
             self._v3.put(key, value)
         else:
             (self._node_faults if value.problem.kind in NEWER_KINDS else self._common).put(key, value)
@@ -61,7 +67,7 @@ class SplitAlertTable:
 def open_alert_tables(records: SharedRecordStore, mutes: ReplicatedTable[MuteEntries]) -> AlertTables:
     """Create the replicated tables that hold the alerting state, and load their saved records."""
     return AlertTables(
-        SplitAlertTable(*map(records.table, (ALERT_SCHEMA, NODE_ALERT_SCHEMA, V3_ALERT_SCHEMA))),
+        SplitAlertTable(*map(records.table, ALERT_SCHEMAS)),
         records.table(BASELINE_SCHEMA),
         records.table(DELIVERY_FAILURE_SCHEMA),
         mutes,
@@ -140,6 +146,8 @@ ALERT_SCHEMA = ReplicatedTableSchema(
 NODE_ALERT_SCHEMA = replace(ALERT_SCHEMA, name="node-alerts", max_records=1000 + MAX_LINES)
 V3_ALERT_SCHEMA = replace(ALERT_SCHEMA, name="alerts-v3", max_records=50, old_max_records=None)
 """It is small because the stamps of all tables must fit into one Redis reply."""
+V4_ALERT_SCHEMA = replace(V3_ALERT_SCHEMA, name="alerts-v4", max_records=12)
+ALERT_SCHEMAS = (ALERT_SCHEMA, NODE_ALERT_SCHEMA, V3_ALERT_SCHEMA, V4_ALERT_SCHEMA)
 SCAN_HISTORY_SCHEMA: ReplicatedTableSchema[ScanHistory] = ReplicatedTableSchema(
     "scan-histories", 1000, 1000, ScanHistory._asdict, _decode_scan_history
 )

@@ -6,6 +6,7 @@ from leader.model.job_history import JobHistory, JobHistoryEntry, has_start
 from leader.model.runs import RunState
 from leader.problems.model import FAILURE_KINDS, AlertResolution, Problem, ProblemKind
 from leader.problems.node_problems import find_scan_resolution
+from leader.problems.spare_leader import find_spare_leader_resolution
 
 CRON_KINDS = (
     ProblemKind.CRON_DOWN,
@@ -35,6 +36,8 @@ def find_resolution(state: ClusterState, problem: Problem) -> AlertResolution | 
         return None if may_return else AlertResolution.REMOVED
     if problem.kind == ProblemKind.SCAN_INCOMPLETE:
         return find_scan_resolution(state, problem.node)
+    if problem.kind == ProblemKind.NO_SPARE:
+        return find_spare_leader_resolution(state, problem.election)
     if problem.kind not in (ProblemKind.NO_LEADER, ProblemKind.LEADER_NOT_READY):
         return AlertResolution.RECOVERED
     if not any(problem.election in node.roles for node in state.view.nodes):

@@ -65,7 +65,7 @@ class RedisAddress:
 
         Such an address refers to a different server on every node.
         """
-        return bool(self.path) or _is_loopback(canonical_host(self.host))
+        return bool(self.path) or is_loopback(canonical_host(self.host))
 
 
 def parse_address(url: str) -> RedisAddress:
@@ -124,7 +124,8 @@ def _canonical_number(host: str) -> str:
     return _LOOPBACK if is_local else str(address)
 
 
-def _is_loopback(canonical: str) -> bool:
+def is_loopback(canonical: str) -> bool:
+    """Return whether a result of `canonical_host` is a loopback address."""
     try:
         return ip_address(canonical).is_loopback
     except ValueError:

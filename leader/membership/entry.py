@@ -77,6 +77,8 @@ OWED_LINES = "owed-lines"
 MUTES = "mutes"
 ALERTS_V3 = "alerts-v3"
 """The feature of a node that detects and sends the problems of `V3_ALERT_KINDS`."""
+ALERTS_V4 = "alerts-v4"
+"""The same for `V4_ALERT_KINDS`."""
 FEATURES = (
     JOB_CONTROL,
     LINE_HISTORY,
@@ -87,6 +89,7 @@ FEATURES = (
     OWED_LINES,
     MUTES,
     ALERTS_V3,
+    ALERTS_V4,
 )
 """The features of this version that other nodes must check for, because older agents lack them."""
 
@@ -96,6 +99,8 @@ QUORUM_CHANGE = "quorum-change"
 """Marks a node that runs the joint step of a quorum change."""
 CONFIG_REFUSED = "config-refused"
 """Marks a node whose configuration file a reload would refuse."""
+HOSTS_SERVER = "hosts-server"
+"""Marks a node on whose machine a Redis server of the quorum runs."""
 REJECTED_PREFIX = "rejected:"
 """Marks the item that gives the `LeaseClaimBlockReason` of a node which may not claim."""
 FAILED_PREFIX = "failed:"
@@ -111,6 +116,7 @@ def published_features(
     rejection: str = "",
     is_changing_quorum: bool = False,
     is_config_refused: bool = False,
+    hosts_server: bool = False,
 ) -> tuple[str, ...]:
     """Return the `features` of a node's entry. `failed` names its supervised features that are down."""
     # Without NOTIFICATIONS, older nodes also choose another sender.
@@ -122,6 +128,8 @@ def published_features(
         conditions.append(QUORUM_CHANGE)
     if is_config_refused:
         conditions.append(CONFIG_REFUSED)
+    if hosts_server:
+        conditions.append(HOSTS_SERVER)
     return *FEATURES, SAFEGUARDS, *notifies, *conditions
 
 

@@ -8,14 +8,23 @@ from functools import cached_property
 from typing import NamedTuple
 
 from leader.base.immutable import immutable
-from leader.base.snapshot import ClusterStatusView, LeadershipPeriodView, StallOrClockJumpView
+from leader.base.snapshot import (
+    ClusterStatusView,
+    LeadershipPeriodView,
+    RedisServerView,
+    StallOrClockJumpView,
+)
 from leader.base.steps import Steps
 from leader.model.cron_readiness import NodeCronReadinessFault
 from leader.model.inventory import GuardedCrontabLine, NodeCronSnapshot
 from leader.model.job_history import JobHistory
 from leader.model.job_status import JobDisableRecord, LateRunForecast
+from leader.model.known_candidates import KnownCandidates
 from leader.model.run_details import RunDetails
 from leader.model.runs import JobKey
+
+SHUTDOWN_MS = 120_000
+"""How far apart the agent and the Redis server of one machine may stop. systemd waits 90 s for a unit."""
 
 
 class DeliveryFailure(NamedTuple):
@@ -46,6 +55,8 @@ class NodeConditions(NamedTuple):
     """When its agent started or reloaded, by its own clock."""
     cron_ready: Collection[str] = ()
     """The elections whose jobs its cron is known to be able to start."""
+    hosts_server: bool = False
+    """Whether a Redis server of the quorum runs on its machine."""
 
 
 class ScanHistory(NamedTuple):
@@ -75,6 +86,7 @@ class ClusterState:
     """The nodes that were alive a few minutes ago or later, including those that have deregistered."""
     last_seen_ms_ago: Mapping[str, int] = field(default_factory=dict)
     """The time since each node was last alive, including those that have deregistered."""
+    known_candidates: KnownCandidates = field(default_factory=dict)
     disables: Mapping[JobKey, JobDisableRecord] = field(default_factory=dict)
     removed_jobs: Container[JobKey] = ()
     """The jobs that were in no crontab when all crontabs were last known."""
@@ -105,6 +117,8 @@ class ClusterState:
     """The nodes of a release that neither reports its safeguards nor alerts about `NODE_FAULT_KINDS`."""
     nodes_without_v3_alerts: Collection[str] = ()
     """The nodes of a release that does not alert about `V3_ALERT_KINDS`."""
+    nodes_without_v4_alerts: Collection[str] = ()
+    """The nodes of a release that does not alert about `V4_ALERT_KINDS`."""
     is_synced: bool = True
     """Whether the shared records have been read from a majority since the agent started."""
     nodes_unable_to_check: Collection[str] = ()
@@ -144,6 +158,17 @@ class ClusterState:
         """The sorted names of the live nodes that are a candidate in any election."""
         nodes = self.view.nodes
         return sorted(node.name for node in nodes if node.name in self.alive and any(node.priority.values()))
+
+    def nodes_lost_with(self, server: RedisServerView) -> list[str]:
+        """Return the nodes that went silent together with a Redis server, which suggests a common machine."""
+        if self.view.tolerates < 0:  # this node may be the one that is cut off
+            return []
+        silent = {node: ms_ago for node, ms_ago in self.last_seen_ms_ago.items() if node not in self.alive}
+        if server.answered_ms_ago is None:  # it was lost before this agent started
+            return sorted(node for node, ms_ago in silent.items() if self.now_ms - ms_ago < self.started_ms)
+        return sorted(
+            node for node, ms_ago in silent.items() if abs(ms_ago - server.answered_ms_ago) < SHUTDOWN_MS
+        )
 
     def conditions_of(self, node: str) -> NodeConditions:
         """Return a node's conditions; those of a healthy node if they are unknown."""

@@ -30,6 +30,7 @@ from leader.election.shutdown import ShutdownSignal
 from leader.errors import Refused
 from leader.membership.registry import NodeRegistry
 from leader.model.handover import HandoverBlackoutWindow
+from leader.node.candidate_recorder import CandidateRecorder
 from leader.node.pause import NodePause, PauseStore
 from leader.node.step_down import PendingStepDown, RunningJobsSummary, StepDownRequest, running_work
 from leader.server.peers import PeerCredentials
@@ -93,6 +94,7 @@ class OperatorCommandHandler:
         eligibility: EligibilityTracker,
         jobs: JobCoordinator,
         registry: NodeRegistry,
+        candidates: CandidateRecorder,
         event_bus: AgentEventBus,
         forget: ForgetNode,
         lease_ns: int,
@@ -111,6 +113,7 @@ class OperatorCommandHandler:
         self._eligibility = eligibility
         self._jobs = jobs
         self._registry = registry
+        self._candidates = candidates
         self._event_bus = event_bus
         self._forget = forget
         self._lease_ns = lease_ns
@@ -342,25 +345,32 @@ class OperatorCommandHandler:
     # Node removal.
 
     async def forget(self, node: str, peer: PeerCredentials) -> None:
-        """Remove a dead node from the registry.
+        """Remove a dead or stopped node from the registry and the known candidates.
 
         Raises:
             Refused: the node is alive or unknown, or no majority of the Redis servers removed it.
         """
-        nodes = self._registry.nodes()
         try:
-            self._check_gone(node, nodes, clock.now_ns())
-            # Later than its last entry on any server, but not so recent that its jobs seem to be running.
-            left_at = nodes[node][0] + self._lease_ns
-            age_ms = (clock.now_ns() - left_at) // clock.MILLISECOND_NS
-            self._check_dropped(node, await self._forget(node, age_ms))
+            if node in self._registry.nodes() or not self._candidates.is_known(node):
+                await self._deregister(node)
+            else:
+                self._check_stop_is_known(node)
         except Refused as error:
             log_denied(f"to forget {node}", str(error), peer)
             raise
-        self._registry.mark_as_left(node, left_at)
+        self._candidates.forget(node)
         self._event_bus.publish(
             "forgotten", f"{node} was removed from the registry", dropped=node, uid=peer.uid, pid=peer.pid
         )
+
+    async def _deregister(self, node: str) -> None:
+        nodes = self._registry.nodes()
+        self._check_gone(node, nodes, clock.now_ns())
+        # Later than its last entry on any server, but not so recent that its jobs seem to be running.
+        left_at = nodes[node][0] + self._lease_ns
+        age_ms = (clock.now_ns() - left_at) // clock.MILLISECOND_NS
+        self._check_dropped(node, await self._forget(node, age_ms))
+        self._registry.mark_as_left(node, left_at)
 
     def _check_gone(self, node: str, nodes: Mapping[str, tuple[Instant, object]], now: Instant) -> None:
         if node not in nodes:
@@ -370,6 +380,11 @@ class OperatorCommandHandler:
         unseen_ns = now - nodes[node][0]
         if unseen_ns < self._lease_ns or node == self._node:
             raise Refused(f"{node} is alive, and would reappear at once: stop its agent first")
+
+    def _check_stop_is_known(self, node: str) -> None:
+        # For up to a lease, another node may still see it alive, and would record it as a candidate again.
+        if node in self._registry.seen_since(clock.now_ns() - self._lease_ns):
+            raise Refused(f"{node} has only just stopped: try again in a few seconds")
 
     def _check_dropped(self, node: str, failures: Mapping[str, str]) -> None:
         voters = self._voters

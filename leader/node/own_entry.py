@@ -54,6 +54,7 @@ class PublishedFeatureState(Protocol):
     """The parts of this node's registry entry that come from supervised features."""
 
     is_config_refused: bool
+    hosts_server: bool
 
     def cron_report(self, elector: Elector, now: Instant) -> CronReadinessReport:
         """Return whether this node's cron can start an election's jobs."""
@@ -137,6 +138,7 @@ class NodeRegistryEntryBuilder:
                 rejection=claim_rejection(self.electors.values(), now),
                 is_changing_quorum=self.config.quorum.previous is not None,
                 is_config_refused=self.features.is_config_refused,
+                hosts_server=self.features.hosts_server,
             ),
         )
 

@@ -47,6 +47,7 @@ class ProblemKind(StrEnum):
     SCAN_INCOMPLETE = "scan-incomplete"
     LATE_START = "late-start"
     CONFIG_REFUSED = "config-refused"
+    NO_SPARE = "no-spare"
 
 
 FAILURE_KINDS = (ProblemKind.FAILED, ProblemKind.STOPPED, ProblemKind.INTERRUPTED, ProblemKind.MISSED)
@@ -59,12 +60,15 @@ NODE_FAULT_KINDS = (
     ProblemKind.FEATURE_DOWN,
     ProblemKind.SCAN_INCOMPLETE,
     ProblemKind.CONFIG_REFUSED,
+    ProblemKind.NO_SPARE,
 )
 """The problems of `node_problems.py`. Agents of version 0.2 raise no alerts for them."""
 NEWER_KINDS = (*NODE_FAULT_KINDS, ProblemKind.LATE_START)
 """The kinds whose alerts version 0.2 must neither see nor send."""
 V3_ALERT_KINDS = (ProblemKind.CONFIG_REFUSED, ProblemKind.USER_REFUSED)
 """The kinds of the third alert table, which version 0.3 must neither see nor send."""
+V4_ALERT_KINDS = (ProblemKind.NO_SPARE,)
+"""The kinds of the fourth alert table, which version 0.4 must neither see nor send."""
 
 
 @immutable

@@ -12,6 +12,7 @@ from leader.model.cluster_state import ClusterState, DeliveryFailure, ScanHistor
 from leader.model.inventory import CrontabInventory, CrontabIssue, IncompleteScanReason
 from leader.model.schedule import DAY_MS
 from leader.problems.model import MAX_LISTED_NAMES, AlertResolution, Problem, ProblemKind
+from leader.problems.spare_leader import spare_leader_problems
 
 DOCTOR, TEST_ALERT = "leader doctor", "leader config test-alert"
 TWO_SERVERS = LeaseClaimBlockReason.TWO_SERVERS
@@ -33,6 +34,7 @@ def node_problems(state: ClusterState) -> Iterator[Problem]:
     """Yield the problems of `NODE_FAULT_KINDS`."""
     for rule in (_rejections, _quorum_change, _refused_files, _delivery, _failed_features, _incomplete_scans):
         yield from rule(state)
+    yield from spare_leader_problems(state)
 
 
 # A node that the servers reject.

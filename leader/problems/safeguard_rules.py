@@ -22,6 +22,7 @@ from leader.problems.safeguards import (
     SafeguardState,
     reason_on,
 )
+from leader.problems.spare_leader import STOPPED_AGENT_REMEDY, last_server_host, missing_candidates
 
 MAX_SAFE_LEASE_MS = 20_000
 """After a crash, the followers' calls must still be waiting when the next leader is elected."""
@@ -241,9 +242,21 @@ def _spare_leader(state: ClusterState) -> Safeguard:
         if unchecked := [node.name for node in others if _awaits_health_check(state, node)]:
             doubts.append(reason_on(unchecked, "the first health check has not finished"))
         else:
+            if stopped := _stopped_candidates(state, election):
+                obstacles.insert(0, reason_on(stopped, "the agent has stopped", STOPPED_AGENT_REMEDY))
             remedy = "add one with: leader setup --join"
             faults += obstacles or [SafeguardReason(f"{election} has no second candidate", (), remedy)]
     return _conclude(SafeguardName.SPARE_LEADER, faults, doubts)
+
+
+def _stopped_candidates(state: ClusterState, election: str) -> list[str]:
+    """Return the candidates that have left the registry, and may be expected back."""
+    registered = {node.name for node in state.view.nodes}
+    stopped = [node for node in missing_candidates(state, election) if node not in registered]
+    if last_server_host(state, election):
+        return stopped
+    # With separate Redis servers, the group has probably been scaled in. The registry forgets after a day.
+    return [node for node in stopped if node in state.last_seen_ms_ago]
 
 
 def _obstacle(state: ClusterState, node: NodeView, election: str) -> SafeguardReason | None:

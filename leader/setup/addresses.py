@@ -1,14 +1,17 @@
 """Decide whether a host name or address refers to this machine."""
 
 import socket
-from ipaddress import ip_address
+from collections.abc import Sequence
+
+from leader.config.address import is_loopback
+from leader.config.model import RedisServerConfig
 
 _ANY_PORT = 9
 
 
 def local_addresses(host: str) -> list[str]:
     """Return the addresses of `host` that are assigned to this machine, except loopback ones."""
-    return [address for address in _resolve(host) if not _is_loopback(address) and _is_assigned(address)]
+    return [address for address in _resolve(host) if not is_loopback(address) and _is_assigned(address)]
 
 
 def is_own_name(host: str) -> bool:
@@ -16,7 +19,16 @@ def is_own_name(host: str) -> bool:
 
     Debian's /etc/hosts, for example, maps the machine's own name to 127.0.1.1.
     """
-    return host.lower().rstrip(".") == socket.gethostname().lower() or any(map(_is_loopback, _resolve(host)))
+    return host.lower().rstrip(".") == socket.gethostname().lower() or any(map(is_loopback, _resolve(host)))
+
+
+def hosts_server(servers: Sequence[RedisServerConfig]) -> bool:
+    """Return whether one of these Redis servers is on this machine, unless they are a development setup."""
+    if any(is_loopback(server.canonical[0]) for server in servers):
+        return False
+    count = sum(bool(local_addresses(server.host)) or is_own_name(server.host) for server in servers)
+    # Several servers that all share one machine are a development setup too.
+    return count == 1 or 0 < count < len(servers)
 
 
 def _resolve(host: str) -> list[str]:
@@ -25,10 +37,6 @@ def _resolve(host: str) -> list[str]:
     except OSError:
         return []
     return list(dict.fromkeys(str(socket_address[0]) for *_, socket_address in found))
-
-
-def _is_loopback(address: str) -> bool:
-    return ip_address(address).is_loopback
 
 
 def _is_assigned(address: str) -> bool:

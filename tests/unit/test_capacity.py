@@ -10,6 +10,7 @@ import pytest
 from leader.agent.descriptors import FILES_PER_INSTANCE, RESERVED_FILES, connection_limits
 from leader.alerts import records as alert_records
 from leader.alerts.engine import alert_key
+from leader.alerts.records import ALERT_SCHEMAS
 from leader.base.capacity import MAX_JOBS, MAX_LINES, MAX_SHARED_RECORDS
 from leader.base.clock import wall_ms
 from leader.base.open_file_limit import MAX_USEFUL_FILES
@@ -48,7 +49,6 @@ JOB_SCHEMAS = (
     STOP_REQUEST_SCHEMA,
     RUN_DETAILS_SCHEMA,
 )
-ALERT_SCHEMAS = (alert_records.ALERT_SCHEMA, alert_records.NODE_ALERT_SCHEMA, alert_records.V3_ALERT_SCHEMA)
 BULK_STRING_OVERHEAD = len("$999\r\n\r\n")
 JOINT_INSTANCES = 2 * MAX_INSTANCES
 

@@ -94,7 +94,7 @@ VALUES = {
     ProblemKind: "no-majority no-leader leader-not-ready server-down paused unfit barred undelivered "
     "failed stopped interrupted missed stuck lost-runs cron-down drift crontab user-refused "
     "storage job-limit incident uncertain-runs no-jobs quorum-change feature-down scan-incomplete "
-    "late-start config-refused",
+    "late-start config-refused no-spare",
     LeaseClaimBlockReason: "other-configuration two-servers",
     RedisProblemKind: "not-authenticated wrong-password no-password-set no-permission protected "
     "replica loading busy out-of-memory cannot-save too-few-replicas cluster "

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from leader.model.cluster_state import ClusterState
+from leader.model.cluster_state import ClusterState, NodeConditions
 from leader.model.inventory import CrontabIssue
 from leader.problems.safeguard_rules import CronFailoverCheck, evaluate_safeguards
 from leader.problems.safeguards import SafeguardReport
@@ -11,6 +11,14 @@ from tests.unit.tui.examples import TERM
 
 UNBLOCKED = CronFailoverCheck(TERM)
 UNRESOLVED = CrontabIssue("unresolved", "/etc/cron.d/app", 7)
+STOPPED_SPARE = {
+    "known_candidates": {"default": {"a": 99, "d": 99}},
+    "conditions": {
+        "a": NodeConditions(hosts_server=True),
+        **dict.fromkeys("bc", NodeConditions(contends=False)),
+    },
+}
+"""Fields of the state in which the agent of d has stopped, and only a can lead."""
 
 
 def healthy_state(names: str = "ab", seen_by: str = "a") -> ClusterState:

@@ -23,6 +23,7 @@ from tests.simulation.alert_cluster import (
 from tests.unit.alerts.test_engine import sent
 from tests.unit.doctor.test_node_rules import ENTRY
 from tests.unit.problems.safeguard_examples import (
+    STOPPED_SPARE,
     UNRESOLVED,
     healthy_state,
     with_node,
@@ -36,6 +37,7 @@ FAULTS = {
     "undelivered": {"delivery_failures": [DeliveryFailure("b", "", "mail", 2, "exited with 1", START_MS)]},
     "feature-down": {"conditions": {"b": NodeConditions(failed_features=("metrics",))}},
     "config-refused": {"conditions": {"b": NodeConditions(is_config_refused=True)}},
+    "no-spare": STOPPED_SPARE,
     "scan-incomplete": {"scan_histories": {"b": ScanHistory("1", START_MS)}},
 }
 COMPLETE, INCOMPLETE = CrontabInventory(), CrontabInventory(scan_errors=(UNRESOLVED,))
@@ -68,7 +70,7 @@ def test_fault_is_listed_on_every_node_and_alerts_once_after_ten_minutes(kind: s
         return [[problem.kind for problem in report] for report in reports]
 
     listed = [kind] * (2 if kind == "barred" else 1)  # one for each election
-    at_once = [] if kind in ("quorum-change", "config-refused") else listed
+    at_once = [] if kind in ("quorum-change", "config-refused", "no-spare") else listed
     assert listed_kinds() == [at_once] * len(cluster.machines)
     assert sent(cluster, 10) == []
     assert sent(cluster, 1) == listed
@@ -80,7 +82,12 @@ def test_fault_is_listed_on_every_node_and_alerts_once_after_ten_minutes(kind: s
 
 
 @pytest.mark.parametrize(
-    ("kind", "older"), [("barred", "nodes_without_safeguards"), ("config-refused", "nodes_without_v3_alerts")]
+    ("kind", "older"),
+    [
+        ("barred", "nodes_without_safeguards"),
+        ("config-refused", "nodes_without_v3_alerts"),
+        ("no-spare", "nodes_without_v4_alerts"),
+    ],
 )
 def test_alert_is_sent_by_a_current_node_while_an_older_one_leads(kind: str, older: str) -> None:
     """The older one does not detect the fault."""
@@ -97,12 +104,12 @@ def test_alert_is_sent_by_a_current_node_while_an_older_one_leads(kind: str, old
 
 def test_alerts_of_node_faults_are_stored_apart() -> None:
     """A released agent would resolve any alert whose problem it does not detect."""
-    common, node_faults, v3 = MemoryTable(), MemoryTable(), MemoryTable()
-    table, alerts = SplitAlertTable(common, node_faults, v3), {}
+    common, node_faults, v3, v4 = (MemoryTable() for _ in range(4))
+    table, alerts = SplitAlertTable(common, node_faults, v3, v4), {}
     for kind in ("failed", *NODE_FAULT_KINDS):
         alerts[kind] = Alert(Problem(kind, ""), 0)
         table.put(kind, alerts[kind])
-    assert (list(common), list(v3)) == (["failed"], ["config-refused"])
+    assert (list(common), list(v3), list(v4)) == (["failed"], ["config-refused"], ["no-spare"])
     assert {kind: table.get(kind) for kind in alerts} == alerts
     assert list(table.values()) == list(alerts.values())
 

@@ -40,7 +40,13 @@ from leader.tui.web.model import WebPageData, WebPageQuery
 from leader.tui.web.page import write_page
 from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry, listed_problems
 from tests.unit.api.fake_components import one_step
-from tests.unit.problems.safeguard_examples import UNRESOLVED, with_lines, with_scan_errors, with_view
+from tests.unit.problems.safeguard_examples import (
+    STOPPED_SPARE,
+    UNRESOLVED,
+    with_lines,
+    with_scan_errors,
+    with_view,
+)
 from tests.unit.tui.rendering import render
 
 SYNC = CronEntry("sync", 1)
@@ -193,6 +199,7 @@ FAULTS: dict[ProblemKind, Fault] = {
     ProblemKind.SCAN_INCOMPLETE: seen(with_broken_scan),
     ProblemKind.LATE_START: start_late,
     ProblemKind.CONFIG_REFUSED: condition(is_config_refused=True),
+    ProblemKind.NO_SPARE: seen(replace, **STOPPED_SPARE),
 }
 
 

@@ -31,11 +31,6 @@ KNOWN_FAULTS = [
         ),
     ),
     KnownFault(
-        "stopped agents vanish, so the verdict is OK although no node could take over",
-        (Rule.OK_WITHOUT_SPARE,),
-        ("stopped_agent:followers:long",),
-    ),
-    KnownFault(
         "without its third connection, an agent sends no alert, and calls alert delivery on",
         (Rule.OK_WITHOUT_ALERTS,),
         ("no_client_slots:all:long",),

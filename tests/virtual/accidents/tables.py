@@ -279,3 +279,14 @@ def scale_out_and_in(cluster):
     cluster.wait(minutes=1)
     machine.output_of("leader step-down --drain")
     machine.shut_down()
+
+
+@routine
+def scale_in_to_one_node(cluster):
+    """The first machines keep only their Redis servers, and a group that uses them shrinks to one node."""
+    last, *_ = (cluster.add_machine(name) for name in ("app1", "app2", "app3"))
+    cluster.wait(seconds=40)
+    cluster.leader().output_of(f"leader step-down --drain --to {last}")
+    for machine in cluster.followers():
+        machine.cron.stop()
+        machine.stop_agent()

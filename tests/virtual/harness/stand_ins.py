@@ -31,6 +31,7 @@ from leader.jobs import claimed_run, output_relay, start, supervisor
 from leader.model.inventory import CronDaemonObservation, CrontabScanSettings
 from leader.reconfigure import local_agent
 from leader.redis_client.script import LuaScript
+from leader.setup import addresses
 from tests.virtual.harness import shell
 from tests.virtual.harness.network import TIME_COMMAND
 from tests.virtual.harness.patches import product_modules, replace, replaces
@@ -59,6 +60,13 @@ replaces(store, "machine_id")(lambda: current_process().machine.name)
 replaces(lease_files, "process_marker")(lambda: "")  # no lease files: they need /proc
 replaces(daemon, "cron_time_zone")(lambda: current_process().machine.cron.time_zone)
 replaces(crontabs, "shell_syntax_error")(lambda _shell, _line: "")
+
+
+@replaces(addresses, "local_addresses")
+def _local_addresses(name: str) -> list[str]:
+    """A machine has the address of the Redis server that it hosts."""
+    server = current_process().machine.server
+    return [name] if server and server.address[0] == name else []
 
 
 @replaces(paths, "choose_client_socket")

@@ -1,0 +1,48 @@
+"""The candidates that each election has had, which shows a missing one.
+
+The registry cannot: a stopped agent leaves only its name there, for a day, and so does an observer or a node
+that was retired.
+"""
+
+from collections.abc import Container, Iterable, Mapping
+from typing import NamedTuple
+
+MAX_ELECTIONS, MAX_CANDIDATES = 200, 10
+"""The limits of the record, which all nodes read after each change. The second applies to each election."""
+
+KnownCandidates = Mapping[str, Mapping[str, int]]
+"""By election and node, the generation of the quorum with which the node last ran as a candidate."""
+
+
+class LiveNode(NamedTuple):
+    """What a running agent publishes about its candidacies."""
+
+    name: str
+    generation: int
+    priorities: Mapping[str, int]
+    contends: bool
+
+
+def update_known_candidates(
+    known: KnownCandidates, nodes: Iterable[LiveNode], seen_today: Container[str]
+) -> KnownCandidates:
+    """Add the live candidates, and drop the nodes that are no longer expected back.
+
+    `seen_today` are the nodes that were alive within the last day.
+    """
+    live = {node.name: node for node in nodes}
+    elections = sorted({election for node in live.values() for election in node.priorities})
+    updated = {}
+    for election in dict.fromkeys((*elections, *known)):
+        before = known.get(election, {})
+        candidates = [node for node in live.values() if node.priorities.get(election)]
+        # Known nodes come first, or each new node of a large cluster could change the record.
+        candidates.sort(key=lambda node: (node.name not in before, node.name))
+        generations = {node.name: node.generation for node in candidates}
+        # Time alone repairs nothing, so a node expires only while the election has a spare leader without it.
+        has_spare = sum(node.contends for node in candidates) > 1
+        absent = (name for name in before if name not in live and (name in seen_today or not has_spare))
+        generations |= {name: before[name] for name in absent}
+        if len(generations) > 1:  # a single candidate can miss nobody
+            updated[election] = dict(list(generations.items())[:MAX_CANDIDATES])
+    return dict(list(updated.items())[:MAX_ELECTIONS])

@@ -1,0 +1,83 @@
+"""The shared record of the known candidates. Every node keeps it up to date, since any may be the last."""
+
+from typing import Any
+
+from leader.base import clock
+from leader.base.sanitize import MAX_NAME_LENGTH
+from leader.base.scheduling import RedisHeartbeatSchedule
+from leader.base.validators import clamp_int, require_name
+from leader.membership.registry import NodeRegistry
+from leader.model.known_candidates import (
+    MAX_CANDIDATES,
+    MAX_ELECTIONS,
+    KnownCandidates,
+    LiveNode,
+    update_known_candidates,
+)
+from leader.records.model import ReplicatedTableSchema
+from leader.records.store import SharedRecordStore
+
+UPDATE_INTERVAL_NS = 5 * clock.SECOND_NS
+RECORD_KEY = "cluster"
+MAX_CANDIDATE_CHARS = MAX_NAME_LENGTH + 25
+
+
+class CandidateRecorder:
+    """Remembers the candidates of each election, also after their agents have stopped."""
+
+    def __init__(self, records: SharedRecordStore, registry: NodeRegistry, lease_ns: int) -> None:
+        self._records = records
+        self._registry = registry
+        self._lease_ns = lease_ns
+        self._table = records.table(KNOWN_CANDIDATES_SCHEMA)
+
+    @property
+    def known(self) -> KnownCandidates:
+        """The current record."""
+        return self._table.get(RECORD_KEY) or {}
+
+    def is_known(self, node: str) -> bool:
+        """Return whether a node is a known candidate of any election."""
+        return any(node in candidates for candidates in self.known.values())
+
+    def forget(self, node: str) -> None:
+        """Stop expecting a node back."""
+        known = self.known.items()
+        self._put({election: {n: nodes[n] for n in nodes if n != node} for election, nodes in known})
+
+    async def run(self, heartbeats: RedisHeartbeatSchedule) -> None:
+        """Record the changes of the registry, until cancelled."""
+        await heartbeats.poll(UPDATE_INTERVAL_NS, self.update)
+
+    def update(self) -> None:
+        """Bring the record up to date with the registry."""
+        # A write that is based on an outdated copy would erase the nodes that this one has not seen.
+        if not (self._records.has_synced and self._records.has_majority()):
+            return
+        now = clock.now_ns()
+        live = (
+            LiveNode(name, entry.generation, entry.priorities, entry.contends)
+            for name, (seen_at, entry) in self._registry.nodes().items()
+            if now - seen_at < self._lease_ns
+        )
+        self._put(update_known_candidates(self.known, live, self._registry.last_seen_ms_ago(now)))
+
+    def _put(self, known: KnownCandidates) -> None:
+        if known != self.known:  # a single node needs no record
+            self._table.put(RECORD_KEY, known)
+
+
+def _decode(document: dict[str, Any]) -> KnownCandidates:
+    return {
+        require_name(election): {require_name(node): clamp_int(value) for node, value in nodes.items()}
+        for election, nodes in document["elections"].items()
+    }
+
+
+KNOWN_CANDIDATES_SCHEMA: ReplicatedTableSchema[KnownCandidates] = ReplicatedTableSchema(
+    "candidates",
+    1,
+    MAX_ELECTIONS * (MAX_CANDIDATES + 1) * MAX_CANDIDATE_CHARS,
+    lambda known: {"elections": known},
+    _decode,
+)

@@ -1,0 +1,125 @@
+"""When missing candidates are a problem, how its alert ends, and what the safeguard says about them."""
+
+from dataclasses import replace
+
+import pytest
+
+from leader.alerts.records import V4_ALERT_SCHEMA
+from leader.alerts.resolution import find_resolution
+from leader.model.cluster_state import ClusterState, NodeConditions
+from leader.model.schedule import HOUR_MS
+from leader.problems.model import Problem
+from leader.problems.problem_rules import find_problems
+from tests.unit.problems.safeguard_examples import healthy_state, report_of, with_node, with_view
+
+HOST = NodeConditions(hosts_server=True)
+ALERT = Problem("no-spare", "", election="default")
+
+
+def without_agents(registered: str) -> ClusterState:
+    """Return the state in which only these nodes of a, b and c still run. The others left an hour ago."""
+    state = healthy_state("abc")
+    return replace(
+        with_view(state, nodes=tuple(node for node in state.view.nodes if node.name in registered)),
+        alive=set(registered),
+        known_candidates={"default": dict.fromkeys("abc", state.view.generation)},
+        last_seen_ms_ago={name: 0 if name in registered else HOUR_MS for name in "abc"},
+        conditions={"a": HOST},
+    )
+
+
+def with_server_lost(state: ClusterState, ms_ago: int) -> ClusterState:
+    """Stop the last Redis server."""
+    lost = replace(state.view.instances[2], votes=False, answered_ms_ago=ms_ago)
+    return with_view(state, instances=(*state.view.instances[:2], lost))
+
+
+def messages(state: ClusterState) -> list[str]:
+    """Return the messages of the problems about spare leaders."""
+    return [problem.message for problem in find_problems(state) if problem.kind == "no-spare"]
+
+
+ALONE, TWO_LEFT = without_agents("a"), without_agents("ab")
+A_DAY_LATER = replace(ALONE, last_seen_ms_ago={"a": 0})
+B_STOPPED_LAST = replace(ALONE, last_seen_ms_ago={"a": 0, "b": HOUR_MS // 2, "c": HOUR_MS})
+B_PAUSED = replace(TWO_LEFT, conditions={"a": HOST, "b": NodeConditions(contends=False)})
+RETIRED = with_view(ALONE, generation=ALONE.view.generation + 1)
+
+
+@pytest.mark.parametrize(
+    ("state", "names"),
+    [
+        pytest.param(ALONE, "b, c", id="stopped"),
+        pytest.param(replace(without_agents("abc"), alive={"a"}), "b, c", id="killed"),
+        pytest.param(A_DAY_LATER, "b, c", id="a day later"),
+        pytest.param(B_PAUSED, "c", id="the other one is paused"),
+        pytest.param(with_node(TWO_LEFT, "b", priority={"default": 0}), "c", id="the other one observes"),
+        pytest.param(with_server_lost(B_STOPPED_LAST, HOUR_MS), "b, c", id="an earlier machine is down"),
+    ],
+)
+def test_last_candidate_that_hosts_a_server_misses_the_others(state: ClusterState, names: str) -> None:
+    """The alert stays open meanwhile."""
+    (message,) = messages(state)
+    assert message.startswith(f"no node can take over default from a: the agent has stopped on {names}; ")
+    assert find_resolution(state, ALERT) is None
+
+
+@pytest.mark.parametrize(
+    "state",
+    [
+        pytest.param(TWO_LEFT, id="one spare is left"),
+        pytest.param(replace(ALONE, conditions={}), id="separate servers"),
+        pytest.param(replace(ALONE, known_candidates={}), id="no other node has joined"),
+        pytest.param(replace(B_PAUSED, known_candidates={"default": {"a": 99, "b": 99}}), id="only a pause"),
+        pytest.param(RETIRED, id="retired by a quorum change"),
+        pytest.param(with_view(ALONE, tolerates=-1), id="cut off"),
+        pytest.param(with_server_lost(B_STOPPED_LAST, HOUR_MS // 2), id="the last spare's machine is down"),
+        pytest.param(with_server_lost(A_DAY_LATER, 25 * HOUR_MS), id="it has been down for a day"),
+    ],
+)
+def test_no_spare_leader_problem_is_reported(state: ClusterState) -> None:
+    """These are choices, or are reported by another problem."""
+    assert messages(state) == []
+
+
+NOT_CONFIGURED = with_node(ALONE, "a", roles={}, priority={})
+
+
+@pytest.mark.parametrize(
+    ("state", "resolution"),
+    [
+        pytest.param(TWO_LEFT, "recovered", id="one node is back"),
+        pytest.param(replace(B_PAUSED, known_candidates={}), None, id="it cannot lead yet"),
+        pytest.param(replace(ALONE, conditions={}), None, id="the last node has just restarted"),
+        pytest.param(RETIRED, "removed", id="the others were retired"),
+        pytest.param(NOT_CONFIGURED, "removed", id="the election was removed"),
+        pytest.param(replace(NOT_CONFIGURED, recently_seen={"b"}), None, id="its last node reboots"),
+    ],
+)
+def test_alert_is_resolved_only_by_a_spare_or_a_retirement(state: ClusterState, resolution: str) -> None:
+    """An undetected problem need not be over."""
+    assert find_resolution(state, ALERT) == resolution
+
+
+def test_problems_of_many_elections_fit_into_their_alert_table() -> None:
+    """One stopped agent is missing from all of them."""
+    known = {f"e{number}": ALONE.known_candidates["default"] for number in range(100)}
+    state = with_node(replace(ALONE, known_candidates=known), "a", priority=dict.fromkeys(known, 1))
+    assert 0 < len(messages(state)) <= V4_ALERT_SCHEMA.max_records // 2
+
+
+@pytest.mark.parametrize(
+    ("state", "message", "remedy"),
+    [
+        (ALONE, "the agent has stopped on b, c", "systemctl start leader"),
+        (A_DAY_LATER, "the agent has stopped on b, c", "leader forget"),
+        (replace(ALONE, conditions={}), "the agent has stopped on b, c", "systemctl start leader"),
+        (replace(A_DAY_LATER, conditions={}), "default has no second candidate", "setup --join"),
+        (RETIRED, "default has no second candidate", "setup --join"),
+    ],
+    ids=["stopped", "a day later", "scaled in", "scaled in a day ago", "retired"],
+)
+def test_safeguard_names_the_nodes_that_may_return(state: ClusterState, message: str, remedy: str) -> None:
+    """With separate servers, they are named for a day."""
+    ((reason,),) = (each.reasons for each in report_of(state).safeguards if each.name == "spare-leader")
+    assert (reason.message, remedy in reason.remedy) == (message, True)
