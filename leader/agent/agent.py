@@ -191,6 +191,7 @@ class Agent:
             self.registry,
             self.successor_waiter,
             self.features,
+            self.records,
         )
         return RedisElectionWorkerContext(
             feed=self.driver.feed_each,

@@ -5,6 +5,7 @@ from functools import cache
 from leader.agent.features import AgentFeatures
 from leader.base import clock
 from leader.base.snapshot import ClusterStatusView
+from leader.catch_up.owed_lines import fingerprint
 from leader.job_history.service import JobManagementService
 from leader.membership.entry import (
     ALERTS,
@@ -17,8 +18,10 @@ from leader.membership.entry import (
     INVENTORY,
     JOB_CONTROL,
     LINE_HISTORY,
+    OWED_LINES,
     QUORUM_CHANGE,
     SAFEGUARDS,
+    SYNC_FAILING,
 )
 from leader.membership.registry import NodeRegistry
 from leader.model.cluster_state import ClusterState, NodeConditions
@@ -60,13 +63,15 @@ def read_cluster_state(  # noqa: PLR0913 - the snapshot covers all components
         run_details=jobs.run_control.find_details,
         has_output=jobs.has_output,
         late_run_forecast=cache(features.late_run_forecast),
+        line_fingerprint=fingerprint,
         unconfirmed_misses=features.job_history.call(lambda parts: parts.misses.jobs(), []),
         cron_faults=features.cron_failover.call(lambda cron: cron.readiness.faults(), []),
         storage_problem=records.problem,
         limit_warning=jobs.limit_warning(),
         outdated_nodes=cluster.nodes_without(JOB_CONTROL),
         nodes_without_line_history=cluster.nodes_without(LINE_HISTORY),
-        conditions=_conditions(status, rejection, registry, features),
+        nodes_without_owed_lines=cluster.nodes_without(OWED_LINES),
+        conditions=_conditions(status, rejection, registry, records, features),
         nodes_without_safeguards=cluster.nodes_without(SAFEGUARDS),
         nodes_without_v3_alerts=cluster.nodes_without(ALERTS_V3),
         nodes_without_v4_alerts=cluster.nodes_without(ALERTS_V4),
@@ -77,7 +82,11 @@ def read_cluster_state(  # noqa: PLR0913 - the snapshot covers all components
 
 
 def _conditions(
-    status: ClusterStatusView, rejection: str, registry: NodeRegistry, features: AgentFeatures
+    status: ClusterStatusView,
+    rejection: str,
+    registry: NodeRegistry,
+    records: SharedRecordStore,
+    features: AgentFeatures,
 ) -> dict[str, NodeConditions]:
     accepted_generation = None if rejection else status.generation
     conditions = {
@@ -90,6 +99,7 @@ def _conditions(
             entry.started_ms,
             [name for name, cron in (entry.readiness or {}).items() if cron.state is CronReadiness.READY],
             HOSTS_SERVER in entry.features,
+            SYNC_FAILING in entry.features,
         )
         for node, (_, entry) in registry.nodes().items()
     }
@@ -98,5 +108,6 @@ def _conditions(
         rejection=rejection,
         is_changing_quorum=bool(status.changes),
         failed_features=tuple(features.failed()),
+        is_sync_failing=bool(records.sync_problem),
     )
     return conditions

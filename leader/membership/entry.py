@@ -101,6 +101,8 @@ CONFIG_REFUSED = "config-refused"
 """Marks a node whose configuration file a reload would refuse."""
 HOSTS_SERVER = "hosts-server"
 """Marks a node on whose machine a Redis server of the quorum runs."""
+SYNC_FAILING = "sync-failing"
+"""Marks a node that keeps failing to sync the shared records, although its heartbeats work."""
 REJECTED_PREFIX = "rejected:"
 """Marks the item that gives the `LeaseClaimBlockReason` of a node which may not claim."""
 FAILED_PREFIX = "failed:"
@@ -109,7 +111,7 @@ ALERTS, INVENTORY, CRON_FAILOVER = "alerts", "inventory", "cron_failover"
 """The supervised features whose failure matters to other nodes."""
 
 
-def published_features(
+def published_features(  # noqa: PLR0913 - keyword arguments
     failed: Collection[str],
     *,
     has_receivers: bool,
@@ -117,6 +119,7 @@ def published_features(
     is_changing_quorum: bool = False,
     is_config_refused: bool = False,
     hosts_server: bool = False,
+    is_sync_failing: bool = False,
 ) -> tuple[str, ...]:
     """Return the `features` of a node's entry. `failed` names its supervised features that are down."""
     # Without NOTIFICATIONS, older nodes also choose another sender.
@@ -124,12 +127,13 @@ def published_features(
     conditions = [FAILED_PREFIX + name for name in failed]
     if rejection:
         conditions.append(REJECTED_PREFIX + rejection)
-    if is_changing_quorum:
-        conditions.append(QUORUM_CHANGE)
-    if is_config_refused:
-        conditions.append(CONFIG_REFUSED)
-    if hosts_server:
-        conditions.append(HOSTS_SERVER)
+    marks = {
+        QUORUM_CHANGE: is_changing_quorum,
+        CONFIG_REFUSED: is_config_refused,
+        HOSTS_SERVER: hosts_server,
+        SYNC_FAILING: is_sync_failing,
+    }
+    conditions += (mark for mark, applies in marks.items() if applies)
     return *FEATURES, SAFEGUARDS, *notifies, *conditions
 
 

@@ -57,6 +57,8 @@ class NodeConditions(NamedTuple):
     """The elections whose jobs its cron is known to be able to start."""
     hosts_server: bool = False
     """Whether a Redis server of the quorum runs on its machine."""
+    is_sync_failing: bool = False
+    """Whether it keeps failing to sync the shared records, although its heartbeats work."""
 
 
 class ScanHistory(NamedTuple):
@@ -96,6 +98,8 @@ class ClusterState:
     """Returns whether `leader job logs` has any output of a job's run, given the run's ID."""
     late_run_forecast: Callable[[JobKey], LateRunForecast | None] = lambda _key: None
     """Returns whether a job's missed run will start late; None without a miss or a catch-up line."""
+    line_fingerprint: Callable[[GuardedCrontabLine], str] = lambda line: line.job
+    """Returns the identity of a catch-up line under rule R12."""
     unconfirmed_misses: Sequence[str] = ()
     """The names of the jobs that were called on this node, which has seen no start and cannot tell why."""
     started_ms: int = 0
@@ -107,6 +111,8 @@ class ClusterState:
     """The nodes of a release without the problem list."""
     nodes_without_line_history: Collection[str] = ()
     """The nodes of a release that does not remember the cluster's lines."""
+    nodes_without_owed_lines: Collection[str] = ()
+    """The nodes of a release that keeps no record under rule R12."""
     notifiers: Collection[str] = ()
     """The nodes that have `on_trouble` commands."""
     delivery_failures: Sequence[DeliveryFailure] = ()

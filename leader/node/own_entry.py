@@ -27,6 +27,7 @@ from leader.model.cron_readiness import CronReadinessReport
 from leader.model.inventory import NodeCronStatus
 from leader.node.health_checker import HealthChecker
 from leader.node.successor_waiter import SuccessorWaiter
+from leader.records.store import SharedRecordStore
 
 ENTRY_CACHE_NS = 20 * NS_PER_MS
 """How long an encoded entry is reused: a heartbeat goes to all servers at once."""
@@ -83,6 +84,7 @@ class NodeRegistryEntryBuilder:
     registry: NodeRegistry
     successor_waiter: SuccessorWaiter
     features: PublishedFeatureState
+    records: SharedRecordStore
     _started_ms: int = field(default_factory=clock.wall_ms)
     _last_entry: NodeRegistryEntry | None = None
     _text: str = ""
@@ -103,6 +105,9 @@ class NodeRegistryEntryBuilder:
         responding = responding_workers(self.workers, now)
         untried = [worker for worker in self.workers.values() if not (worker.problem or worker.replied_at)]
         forbidden = self.eligibility.reasons
+        is_sync_failing = bool(self.records.sync_problem)
+        # A node that has never read the alerts raises none, so the others must choose another sender.
+        can_send = self.records.has_synced or not is_sync_failing
         return NodeRegistryEntry(
             node=self.config.node.name,
             version=__version__,
@@ -134,11 +139,12 @@ class NodeRegistryEntryBuilder:
             cron=self.features.cron_status(),
             features=published_features(
                 self.features.failed(),
-                has_receivers=bool(self.config.jobs.on_trouble),
+                has_receivers=bool(self.config.jobs.on_trouble) and can_send,
                 rejection=claim_rejection(self.electors.values(), now),
                 is_changing_quorum=self.config.quorum.previous is not None,
                 is_config_refused=self.features.is_config_refused,
                 hosts_server=self.features.hosts_server,
+                is_sync_failing=is_sync_failing,
             ),
         )
 

@@ -10,8 +10,8 @@ from leader.base.setting_commands import add_job_user_command
 from leader.base.snapshot import FIRST_CHECK_PENDING, NodeView
 from leader.model.cluster_state import ClusterState
 from leader.model.cron_readiness import CronHandoverBlock, CronHandoverBlockReason, CronReadiness
-from leader.model.inventory import CronGuardCommand, CrontabIssue, GuardedCrontabLine, NodeCronSnapshot
-from leader.model.schedule import EVERY_MINUTE, MINUTE_MS, Schedule
+from leader.model.inventory import CronGuardCommand, CrontabIssue, GuardedCrontabLine
+from leader.problems.catch_up_faults import catch_up_faults
 from leader.problems.model import list_names
 from leader.problems.node_problems import DOCTOR, TEST_ALERT, describe_scan_error, rejection_remedy
 from leader.problems.safeguards import (
@@ -29,12 +29,10 @@ MAX_SAFE_LEASE_MS = 20_000
 MAX_REASONS = 50
 STARTUP_MS = 60_000
 """How long after its start an agent may still be finding out whether its cron works."""
+NOT_SCANNED = "the crontabs have not been scanned"
 READ_LOG = "read the agent's log there: journalctl -u leader"
 PREDICTABLE_LINE_REMEDY = "start the line with its guard, on a fixed schedule that is longer than the gap"
-LAUNCHER_REMEDY = "add to root's crontab there: * * * * * leader job catch-up"
-SINGLE_GUARD_REMEDY = "put the whole line under one guard, on a fixed schedule that is longer than the gap"
-SHORT_DELAY_REMEDY = "raise LEADER_CATCH_UP to the longest delay at which the run is still wanted, such as 6h"
-EVERY_MINUTE_REMEDY = "remove LEADER_CATCH_UP from the line, since its next run always comes first"
+NO_MAJORITY = SafeguardReason("this node sees no majority")
 NO_SUCCESSOR = CronHandoverBlock(CronHandoverBlockReason.NO_SUCCESSOR)
 HANDOVER_REMEDIES = {
     CronHandoverBlockReason.OPERATOR: "repair cron on {leader}, or run there: leader step-down {election}",
@@ -140,7 +138,7 @@ def _missed_run_detection(state: ClusterState) -> Safeguard:
         *islice(_uncovered_lines(state), MAX_REASONS),
     ]
     unscanned = [node for node in nodes if node not in scans]
-    doubts = [reason_on(unscanned, "the crontabs have not been scanned")] if unscanned else []
+    doubts = [reason_on(unscanned, NOT_SCANNED)] if unscanned else []
     if not (faults or doubts or state.lines):
         return _unused(SafeguardName.MISSED_RUNS, "no crontab has a guarded line")
     return _conclude(SafeguardName.MISSED_RUNS, faults, doubts)
@@ -229,7 +227,7 @@ def _awaits_health_check(state: ClusterState, node: NodeView) -> bool:
 
 def _spare_leader(state: ClusterState) -> Safeguard:
     if state.view.tolerates < 0:  # the other nodes look dead, but this one may only be cut off
-        return _conclude(SafeguardName.SPARE_LEADER, (), [SafeguardReason("this node sees no majority")])
+        return _conclude(SafeguardName.SPARE_LEADER, (), [NO_MAJORITY])
     faults: list[SafeguardReason] = []
     doubts: list[SafeguardReason] = []
     for entry in state.view.elections:
@@ -312,12 +310,22 @@ def _alert_delivery(state: ClusterState) -> Safeguard:
         ),
         *_failed_feature(state, "alerts", state.alive),
     ]
+    if unsynced := [node for node in sorted(state.alive) if state.conditions_of(node).is_sync_failing]:
+        message = "the sync of job results and alerts with the Redis servers keeps failing"
+        faults.append(reason_on(unsynced, message, "run there: leader health"))
     # A node whose alerts are down does not publish whether it has a command.
     if not faults and set(state.alive).isdisjoint(state.notifiers):
         remedy = "run on every node: leader config set jobs.on_trouble 'COMMAND'"
         nodes = sorted(set(state.alive).difference(state.outdated_nodes))  # those do not publish it either
         faults.append(reason_on(nodes, "on_trouble is not set", remedy))
-    return _conclude(SafeguardName.ALERT_DELIVERY, faults)
+    if state.view.tolerates < 0:  # only the outage itself can be reported, unless other nodes have a majority
+        return _conclude(SafeguardName.ALERT_DELIVERY, faults, [NO_MAJORITY])
+    senders = [node for node in state.view.nodes if node.name in state.alive and node.name in state.notifiers]
+    if senders and not any(node.sees_majority for node in senders):
+        message = "no node with on_trouble can send alerts: the Redis majority is lost"
+        faults.append(reason_on([node.name for node in senders], message, f"run there: {DOCTOR}"))
+    unread = SafeguardReason("this node has not read the alerts from the Redis servers yet")
+    return _conclude(SafeguardName.ALERT_DELIVERY, faults, [] if state.is_synced else [unread])
 
 
 def _catch_up(state: ClusterState) -> Iterator[Safeguard]:
@@ -326,40 +334,14 @@ def _catch_up(state: ClusterState) -> Iterator[Safeguard]:
     elections = sorted({election for inventory in inventories for _, election in inventory.catch_up_jobs})
     if not elections:
         return
-    candidates, without_launcher = set[str](), set[str]()
-    unstartable: dict[tuple[str, str], list[str]] = {}
-    for election in elections:
-        for node in state.candidates(election):
-            candidates.add(node.node)
-            for line in (line for line in node.lines(election) if line.catch_up_ms):
-                if not line.has_launcher:
-                    without_launcher.add(node.node)
-                if fault := _late_start_fault(line, node):
-                    unstartable.setdefault(fault, []).append(node.node)
-    faults = list(_failed_feature(state, "catch_up", candidates))
-    if without_launcher:
-        faults.append(reason_on(sorted(without_launcher), "cron runs no launcher", LAUNCHER_REMEDY))
-    if older := sorted(candidates.intersection(state.nodes_without_safeguards)):
+    candidates = {node.node: node for election in elections for node in state.candidates(election)}
+    faults = [
+        *_failed_feature(state, "catch_up", candidates),
+        *_failed_feature(state, "inventory", candidates),
+    ]
+    if older := sorted(candidates.keys() & state.nodes_without_owed_lines):
         faults.append(reason_on(older, "an older version runs", "finish the upgrade"))
-    faults += (reason_on(nodes, message, remedy) for (message, remedy), nodes in unstartable.items())
-    yield _conclude(SafeguardName.CATCH_UP, faults)
-
-
-def _late_start_fault(line: GuardedCrontabLine, node: NodeCronSnapshot) -> tuple[str, str] | None:
-    """Return the message and the remedy for a line whose `LEADER_CATCH_UP` cannot act, or else None."""
-    if path := node.unloaded_path(line):
-        return f"cron may not have reloaded {path}", "restart cron there"
-    name = f"{line.job} ({line.location})"
-    # A run starts at least a minute late, and only until the next one is due.
-    if _is_due_every_minute(line.schedule):
-        return f"{name} is due every minute, so it cannot start late", EVERY_MINUTE_REMEDY
-    if line.catch_up_ms <= MINUTE_MS:
-        return f"{name} allows a delay of at most a minute, so it cannot start late", SHORT_DELAY_REMEDY
-    return None if line.can_start_late else (f"{name} cannot start late", SINGLE_GUARD_REMEDY)
-
-
-def _is_due_every_minute(schedule: Schedule) -> bool:
-    every = EVERY_MINUTE
-    days = schedule.days_of_month == every.days_of_month, schedule.days_of_week == every.days_of_week
-    is_daily = schedule.months == every.months and (any(days) if schedule.matches_either_day else all(days))
-    return is_daily and (schedule.minutes, schedule.hours) == (every.minutes, every.hours)
+    faults += catch_up_faults(state, elections)
+    unscanned = [name for name, node in sorted(candidates.items()) if node.inventory is None]
+    doubts = [reason_on(unscanned, NOT_SCANNED)] if unscanned else []
+    yield _conclude(SafeguardName.CATCH_UP, faults, doubts)

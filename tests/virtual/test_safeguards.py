@@ -1,11 +1,13 @@
 """A safeguard that is off is visible on the other node, and its remedy ends the problem."""
 
+import re
 from dataclasses import replace
 
 import pytest
 
 from tests.virtual.agent_views import TWO_NODES, document
 from tests.virtual.alerting import RARE, expect_after, health, on_trouble, problem_kinds, run_job
+from tests.virtual.test_catch_up import daily
 
 UNRESOLVED_LINE = "0 0 29 2 * root leader once $JOB -- rare\n"
 
@@ -109,3 +111,46 @@ def test_follower_shows_what_blocks_the_cron_failover_of_the_leader(cluster):
     (reason,) = safeguard(follower, "cron-failover")["reasons"]
     assert (reason["nodes"], "hooks" in reason["message"]) == ([leader.name], True)
     assert follower.run("leader health").result == 0
+
+
+def test_catch_up_is_off_until_the_candidate_without_a_crontab_is_an_observer(cluster):
+    """It would cancel every late run by leading for a moment. The test runs the doctor's advice."""
+    cluster.start(daily("backup"), TWO_NODES, launcher=True)
+    cluster.crontabs = {}
+    web1, web3 = cluster.machines[0], cluster.add_machine("web3")
+    cluster.wait(seconds=15)
+    doctor = " ".join(web1.run("leader doctor").output.split())
+    assert "catch-up is off: late runs can be cancelled, because the crontab is missing on web3" in doctor
+    assert "--observer" in doctor
+    (reason,) = safeguard(web1, "catch-up")["reasons"]
+    web3.output_of(reason["remedy"].rpartition("run there: ")[2])
+    cluster.wait_for(lambda: safeguard(web1, "catch-up")["state"] == "on")
+
+
+def test_catch_up_is_off_while_a_candidate_has_another_schedule(cluster):
+    """Each of the two would erase the other's line."""
+    cluster.start(daily("backup"), TWO_NODES, launcher=True)
+    web1, web2 = cluster.machines
+    web2.write_crontab(daily("backup").replace("0 2 *", "0 3 *"))
+    cluster.wait_for(lambda: safeguard(web1, "catch-up")["state"] == "off")
+
+
+def test_other_node_sends_the_alerts_of_a_leader_whose_first_sync_keeps_failing(cluster):
+    """Only the leader lacks its third connection, since the others keep theirs."""
+    cluster.start(names=TWO_NODES)
+    leader, (follower,) = cluster.leader(), cluster.followers()
+    for server in cluster.servers:
+        clients = server.execute("CLIENT", "LIST")
+        *_, bulk = re.findall(rf"id=(\d+) .* name=leader-{leader} .* sub=0 ", clients)
+        server.execute("CONFIG", "SET", "maxclients", str(clients.count("name=") - 1))
+        server.execute("CLIENT", "KILL", "ID", bulk)
+    leader.reload_agent()
+    cluster.wait(minutes=1)
+    for machine in cluster.machines:
+        (reason,) = safeguard(machine, "alert-delivery")["reasons"]
+        assert reason["message"].endswith(f"keeps failing on {leader}")
+    run_job(leader, "pay", 1)
+    cluster.wait(minutes=3)
+    assert [alert.sender for alert in cluster.alerts.received if "pay failed" in alert.text] == [
+        follower.name
+    ]

@@ -5,8 +5,11 @@ from dataclasses import replace
 import pytest
 
 from leader.alerts.messages import format_line, format_summary
+from leader.catch_up.owed_lines import fingerprint
 from leader.catch_up.selection import latest_miss
+from leader.model.cluster_state import ClusterState, NodeConditions
 from leader.model.gap import late_nonce_prefix
+from leader.model.inventory import CrontabInventory, CrontabIssue, NodeCronSnapshot
 from leader.model.job_history import JobHistoryEntry
 from leader.model.job_status import LateRunForecast, LateRunOutcome
 from leader.model.runs import JobKey, RunRecord, RunState
@@ -16,7 +19,14 @@ from leader.problems.problem_rules import find_problems
 from leader.tui.verdict import describe_problem
 from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry
 from tests.unit.alerts.test_engine import sent
-from tests.unit.problems.safeguard_examples import healthy_state, report_of, with_lines
+from tests.unit.problems.safeguard_examples import (
+    UNRESOLVED,
+    healthy_state,
+    report_of,
+    with_lines,
+    with_node,
+    with_scan_errors,
+)
 
 KEY, TICK_MS = ("night", "default"), START_MS + 8 * MINUTE_MS
 SETTING = {"catch_up_ms": HOUR_MS, "can_start_late": True, "has_launcher": True}
@@ -187,10 +197,52 @@ def test_catch_up_safeguard_names_the_node_that_could_not_start_a_line(changes: 
     assert report_of(state).safeguards[-1].describe() == expected
 
 
+CATCHING_UP = replace(
+    with_lines(healthy_state(), "ab", **SETTING, schedule=HOURLY), line_fingerprint=fingerprint
+)
+
+
+def with_inventory(inventory: CrontabInventory | None) -> ClusterState:
+    """Replace the follower's inventory."""
+    inventories = {**CATCHING_UP.inventories, "b": NodeCronSnapshot("b", inventory=inventory)}
+    return replace(CATCHING_UP, inventories=inventories)
+
+
+NO_CRONTAB = with_inventory(CrontabInventory())
+ERASURES = {
+    "no crontab": (NO_CRONTAB, "is off: late runs can be cancelled, because the crontab is missing on b"),
+    "observer": (with_node(NO_CRONTAB, "b", priority={"default": 0}), "is on"),
+    "lines only on an observer": (with_node(NO_CRONTAB, "a", priority={"default": 0}), "is on"),
+    "no setting": (
+        with_lines(CATCHING_UP, "b", catch_up_ms=0),
+        "is off: the catch-up line of sync is missing or differs on b",
+    ),
+    "other schedule": (
+        with_lines(CATCHING_UP, "b", schedule=Schedule("1 * * * *", minutes=2)),
+        "is off: the catch-up line of sync is missing or differs on a, b",
+    ),
+    "failed scan": (
+        with_scan_errors(CATCHING_UP, "b", CrontabIssue("failed")),
+        "is off: the crontab scan is unreliable on b",
+    ),
+    "incomplete scan": (with_scan_errors(CATCHING_UP, "b", UNRESOLVED), "is on"),
+    "failed inventory": (
+        replace(with_inventory(None), conditions={"b": NodeConditions(failed_features=("inventory",))}),
+        "is off: the feature inventory is down on b",
+    ),
+    "no scan": (with_inventory(None), "is unknown: the crontabs have not been scanned on b"),
+}
+
+
+@pytest.mark.parametrize("case", ERASURES)
+def test_catch_up_safeguard_names_the_candidate_that_would_erase_a_line(case: str) -> None:
+    """It needs to lead only for a moment (rule R12)."""
+    state, expected = ERASURES[case]
+    assert report_of(state).safeguards[-1].describe() == f"catch-up {expected}"
+
+
 def test_catch_up_safeguard_is_off_with_an_older_candidate_and_absent_without_the_setting() -> None:
     """An older leader starts nothing late."""
-    state = replace(
-        with_lines(healthy_state(), "a", **SETTING, schedule=HOURLY), nodes_without_safeguards={"b"}
-    )
+    state = replace(CATCHING_UP, nodes_without_owed_lines={"b"})
     assert report_of(state).safeguards[-1].describe() == "catch-up is off: an older version runs on b"
     assert "catch-up" not in [safeguard.name for safeguard in report_of(healthy_state()).safeguards]

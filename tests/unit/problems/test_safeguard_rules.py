@@ -126,6 +126,16 @@ CASES = {
         ("alert-delivery", "apprise", ("b",), "test-alert"),
         ["undelivered"],
     ),
+    "failing sync": (
+        with_conditions(is_sync_failing=True),
+        ("alert-delivery", "keeps failing on b", ("b",), "leader health"),
+        [],  # only that node lists it
+    ),
+    "only sender is cut off": (
+        replace(with_node(healthy_state("abc"), "c", sees_majority=False), notifiers={"c"}),
+        ("alert-delivery", "majority is lost on c", ("c",), "leader doctor"),
+        [],
+    ),
     "failed alerts": (
         with_conditions(failed_features=("alerts",)),
         ("alert-delivery", "alerts is down", ("b",), "journalctl"),
@@ -167,6 +177,13 @@ def test_spare_leader_is_unknown_without_a_majority() -> None:
     """The other nodes look dead from here."""
     cut_off = replace(with_view(HEALTHY, tolerates=-1), alive={"a"})
     assert not_on(report_of(cut_off))["spare-leader"] == "unknown"
+
+
+def test_alert_delivery_is_unknown_without_a_majority_or_before_the_first_sync() -> None:
+    """This node then sends no alert about a job. One sender with a majority is enough."""
+    assert not_on(report_of(with_view(HEALTHY, tolerates=-1)))["alert-delivery"] == "unknown"
+    assert not_on(report_of(replace(HEALTHY, is_synced=False))) == {"alert-delivery": "unknown"}
+    assert not_on(report_of(with_node(healthy_state("abc"), "c", sees_majority=False))) == {}
 
 
 def test_scan_errors_of_observers_and_dead_nodes_are_ignored() -> None:

@@ -31,11 +31,6 @@ KNOWN_FAULTS = [
         ),
     ),
     KnownFault(
-        "without its third connection, an agent sends no alert, and calls alert delivery on",
-        (Rule.OK_WITHOUT_ALERTS,),
-        ("no_client_slots:all:long",),
-    ),
-    KnownFault(
         "no alert names the jobs that have lost their guard, or says that they failed or were repeated",
         (Rule.UNREPORTED, Rule.OK_WITHOUT_ALERTS),
         (

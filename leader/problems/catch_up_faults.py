@@ -1,0 +1,86 @@
+"""The faults of the candidates' crontabs that keep a missed run from starting late.
+
+Every candidate counts. A leader erases the catch-up lines that it lacks (rule R12 in DESIGN.md), so one that
+leads for only a moment after an outage cancels their late runs.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+
+from leader.model.cluster_state import ClusterState
+from leader.model.inventory import GuardedCrontabLine, NodeCronSnapshot
+from leader.model.schedule import EVERY_MINUTE, MINUTE_MS, Schedule
+from leader.problems.model import list_names
+from leader.problems.node_problems import DOCTOR
+from leader.problems.safeguards import SafeguardReason, reason_on
+
+LAUNCHER_REMEDY = "add to root's crontab there: * * * * * leader job catch-up"
+SINGLE_GUARD_REMEDY = "put the whole line under one guard, on a fixed schedule that is longer than the gap"
+SHORT_DELAY_REMEDY = "raise LEADER_CATCH_UP to the longest delay at which the run is still wanted, such as 6h"
+EVERY_MINUTE_REMEDY = "remove LEADER_CATCH_UP from the line, since its next run always comes first"
+NO_CRONTAB_REMEDY = (
+    "install the crontab there, or if it should never lead, as with `leader setup --join --observer`, "
+    "run there: leader config set node.observer true"
+)
+OTHER_CRONTAB_REMEDY = "install the same crontab on all candidates, in the same time zone"
+
+Fault = tuple[str, str]
+"""A message and its remedy."""
+
+
+def catch_up_faults(state: ClusterState, elections: Iterable[str]) -> list[SafeguardReason]:
+    """Return a reason for each fault in these elections, with the nodes that have it."""
+    nodes_by_fault: dict[Fault, set[str]] = {}
+    for election in elections:
+        for node, fault in _election_faults(state, election):
+            nodes_by_fault.setdefault(fault, set()).add(node)
+    return [reason_on(sorted(nodes), *fault) for fault, nodes in nodes_by_fault.items()]
+
+
+def _election_faults(state: ClusterState, election: str) -> Iterator[tuple[str, Fault]]:
+    """Yield each fault of an election's candidates, after the name of its node."""
+    candidates = state.candidates(election)
+    lines = {node.node: [line for line in node.lines(election) if line.catch_up_ms] for node in candidates}
+    jobs = {node: {state.line_fingerprint(line): line.job for line in own} for node, own in lines.items()}
+    all_jobs = {fingerprint: job for own in jobs.values() for fingerprint, job in own.items()}
+    for node in candidates:
+        if not all(line.has_launcher for line in lines[node.node]):
+            yield node.node, ("cron runs no launcher", LAUNCHER_REMEDY)
+        late_start_faults = [_late_start_fault(line, node) for line in lines[node.node]]
+        yield from ((node.node, fault) for fault in late_start_faults if fault)
+        if all_jobs and (fault := _erasure_fault(node, jobs[node.node], all_jobs)):
+            yield node.node, fault
+
+
+def _erasure_fault(
+    node: NodeCronSnapshot, own_jobs: Mapping[str, str], all_jobs: Mapping[str, str]
+) -> Fault | None:
+    """Return why a node would erase catch-up lines as leader. The mappings have job names by fingerprint."""
+    if node.inventory is None:
+        return None
+    if not node.inventory.are_lines_reliable:
+        return "the crontab scan is unreliable", f"run there: {DOCTOR}"
+    if not node.inventory.elections:
+        return "late runs can be cancelled, because the crontab is missing", NO_CRONTAB_REMEDY
+    if lacking := sorted({all_jobs[fingerprint] for fingerprint in all_jobs.keys() - own_jobs.keys()}):
+        return f"the catch-up line of {list_names(lacking)} is missing or differs", OTHER_CRONTAB_REMEDY
+    return None
+
+
+def _late_start_fault(line: GuardedCrontabLine, node: NodeCronSnapshot) -> Fault | None:
+    """Return why a line's `LEADER_CATCH_UP` cannot act, or None if it can."""
+    if path := node.unloaded_path(line):
+        return f"cron may not have reloaded {path}", "restart cron there"
+    name = f"{line.job} ({line.location})"
+    # A run starts at least a minute late, and only until the next one is due.
+    if _is_due_every_minute(line.schedule):
+        return f"{name} is due every minute, so it cannot start late", EVERY_MINUTE_REMEDY
+    if line.catch_up_ms <= MINUTE_MS:
+        return f"{name} allows a delay of at most a minute, so it cannot start late", SHORT_DELAY_REMEDY
+    return None if line.can_start_late else (f"{name} cannot start late", SINGLE_GUARD_REMEDY)
+
+
+def _is_due_every_minute(schedule: Schedule) -> bool:
+    every = EVERY_MINUTE
+    days = schedule.days_of_month == every.days_of_month, schedule.days_of_week == every.days_of_week
+    is_daily = schedule.months == every.months and (any(days) if schedule.matches_either_day else all(days))
+    return is_daily and (schedule.minutes, schedule.hours) == (every.minutes, every.hours)
