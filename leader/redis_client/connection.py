@@ -12,11 +12,14 @@ and the parsers' `_reader` and `_sock`.
 
 import asyncio
 import contextlib
+import errno
 import os
 import re
 import socket
+import ssl
 from collections import deque
 from collections.abc import Callable, Sequence
+from enum import IntEnum
 from typing import Any, NoReturn
 
 import hiredis
@@ -48,6 +51,16 @@ _PARSER_AND_CONNECTION_ERRORS = (TypeError, ValueError, OverflowError, Attribute
 
 _NO_HANDSHAKE: dict[str, Any] = {"protocol": 2, "driver_info": None, "health_check_interval": 0}
 """Turn off HELLO, CLIENT SETINFO and the like, which the minimal ACL does not allow, and extra PINGs."""
+
+
+class _FailureRank(IntEnum):
+    """How far the attempt at one address got. The higher the rank, the more informative the error."""
+
+    NO_ROUTE = 0
+    NO_RESPONSE = 1
+    REFUSED = 2
+    DISCONNECTED = 3
+    TLS_ERROR = 4
 
 
 class _SizeLimitedReplyStream(asyncio.StreamReader):
@@ -186,6 +199,7 @@ class RedisConnection(Connection):
         self._tcp_timeout_s = 2 * request_timeout_s
         self._stream = _SizeLimitedReplyStream(max_bytes)
         self._on_step: Callable[[], None] = lambda: None
+        self._failures: dict[_FailureRank, OSError] = {}
         self._is_aborted = False
         self._abort_error: Exception | None = None
         self._pending: deque[tuple[int, asyncio.Future[list[Any]]]] = deque()
@@ -207,6 +221,15 @@ class RedisConnection(Connection):
             self._reraise(error)
         self._stream.prefix = self._stream.prefix.replace(b"+OK\r\n", b"")  # from AUTH and SELECT
         on_step()
+
+    def failure_behind_timeout(self) -> RedisError | None:
+        """Return an earlier address's failure, if it says more than the timeout that interrupted `open`."""
+        rank = max(self._failures, default=_FailureRank.NO_ROUTE)
+        if self.phase != "connecting" or rank <= _FailureRank.NO_RESPONSE:
+            return None
+        error = redis.ConnectionError(str(self._failures[rank]))
+        error.__cause__ = self._failures[rank]
+        return error
 
     async def is_reusable(self) -> bool:
         """Check, without waiting, that the connection is open and has no unsolicited data."""
@@ -354,6 +377,7 @@ class RedisConnection(Connection):
         return _LastReplyKeepingProtocol(self._stream)
 
     async def _connect_by_name(self) -> asyncio.Transport:
+        """Connect to the first address that works. If none does, raise the most informative error."""
         self.phase = "resolving"
         *others, last = await self._resolver.resolve(self._step_timeout_s)
         slow = []
@@ -363,23 +387,24 @@ class RedisConnection(Connection):
                     return await self._connect_to(address)
             except TimeoutError:
                 slow.append(address)
-            except OSError:
-                continue
+            except OSError as error:
+                self._failures[_rank_failure(error, self.phase)] = error
         # On a slow link the only working address misses the short timeout, so it gets a second try.
-        *others, last = last, *slow
-        for address in others:
-            with contextlib.suppress(OSError):  # includes TimeoutError
+        for address in (last, *slow):
+            try:
                 return await self._connect_to(address)
-        return await self._connect_to(last)
+            except OSError as error:  # includes TimeoutError
+                self._failures[_rank_failure(error, self.phase)] = error
+        raise self._failures[max(self._failures)]
 
     async def _connect_to(self, address: str) -> asyncio.Transport:
         loop = asyncio.get_running_loop()
+        self.phase = "connecting"
         sock = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET)
         try:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)  # detects a vanished peer
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             sock.setblocking(False)
-            self.phase = "connecting"
             # The kernel retries at growing intervals, so a new attempt notices a repaired link sooner.
             async with asyncio.timeout(self._tcp_timeout_s):
                 await loop.sock_connect(sock, (address, self._endpoint.address.port))
@@ -396,6 +421,16 @@ class RedisConnection(Connection):
             self._new_protocol, sock=sock, ssl=tls, server_hostname=name
         )
         return transport
+
+
+def _rank_failure(error: OSError, phase: str) -> _FailureRank:
+    if phase == "handshaking":
+        return _FailureRank.TLS_ERROR if isinstance(error, ssl.SSLError) else _FailureRank.DISCONNECTED
+    if error.errno == errno.ECONNREFUSED:
+        return _FailureRank.REFUSED
+    if isinstance(error, TimeoutError) or error.errno == errno.EHOSTUNREACH:
+        return _FailureRank.NO_RESPONSE
+    return _FailureRank.NO_ROUTE
 
 
 def _encode_command(args: tuple[Any, ...]) -> bytes:

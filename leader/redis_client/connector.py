@@ -160,8 +160,8 @@ class RedisConnector:
             # Only a server that was reached can be overloaded. Any other must be used as soon as it is back.
             if connection.phase in {"handshaking", "answering"}:
                 self._retry_at = clock.now_ns() + int(self._backoff.next_delay_s() * clock.SECOND_NS)
-            self.unreported_error = None
-            return error
+            self.unreported_error = connection.failure_behind_timeout()
+            return self.unreported_error or error
         except RedisError as error:
             self.unreported_error = error
             return error

@@ -2,19 +2,24 @@
 
 import asyncio
 import contextlib
+import errno
 import gc
 import socket
 import ssl
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
+from itertools import permutations
 from pathlib import Path
 
 import psutil
 import pytest
 from redis.exceptions import InvalidResponse, RedisError, ResponseError
 
+from leader.base.clock import SECOND_NS
 from leader.redis_client.connection import MAX_REPLY_BYTES, RedisConnection, execute_blocking
+from leader.redis_client.connector import RedisConnector
 from leader.redis_client.endpoint import RedisCredentials, RedisEndpoint
+from leader.redis_client.problems import RedisErrorContext, explain_failure
 from leader.redis_client.resolver import CachingDnsResolver
 from tests.support.agents import short_directory
 from tests.support.certificates import self_signed_certificate
@@ -172,6 +177,101 @@ async def test_timeout_at_any_step_of_the_tls_handshake_tries_the_next_address(
             await opening
             assert await connection.execute("PING") == "PONG"
             connection.abort()
+
+
+CONNECT_ERRORS = {
+    "127.0.0.2": errno.ECONNREFUSED,
+    "127.0.0.3": errno.EHOSTUNREACH,
+    "127.0.0.4": errno.ETIMEDOUT,
+    "127.0.0.5": errno.ENETUNREACH,
+}
+REFUSING, HOST_DOWN, SILENT, NO_ROUTE = CONNECT_ERRORS
+
+
+async def failure_to_open(url: str, addresses: tuple[str, ...]) -> str:
+    """Return why no connection opens to a name with these addresses, of which only `HOST` is contacted."""
+    loop = asyncio.get_running_loop()
+    connect = loop.sock_connect
+
+    async def connect_or_fail(sock: socket.socket, address: tuple[str, int]) -> None:
+        if code := CONNECT_ERRORS.get(address[0]):
+            raise OSError(code, errno.errorcode[code])
+        await connect(sock, address)
+
+    class FixedAddresses(CachingDnsResolver):
+        async def resolve(self, _timeout_s: float) -> tuple[str, ...]:
+            return addresses
+
+    connection = RedisConnection(
+        RedisEndpoint.from_url(url, RedisCredentials()), FixedAddresses(HOST, 1), WAIT_TIMEOUT_S
+    )
+    with pytest.MonkeyPatch.context() as patch, pytest.raises((RedisError, TimeoutError)) as raised:
+        patch.setattr(loop, "sock_connect", connect_or_fail)
+        await connection.open()
+    if raised.type is TimeoutError:
+        return f"timeout while {connection.phase}"
+    return explain_failure(RedisErrorContext("db", "db:1", "prod"), raised.value).message
+
+
+@pytest.mark.parametrize("other", CONNECT_ERRORS)
+async def test_certificate_error_is_reported_whatever_fails_at_another_address(
+    tmp_path: Path, other: str
+) -> None:
+    """For example, the name also has an IPv6 address, to which this machine has no route."""
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(self_signed_certificate(tmp_path, "server"))
+    async with serve(b"", tls=tls) as server:
+        for addresses in permutations((HOST, other)):
+            assert "presents a certificate" in await failure_to_open(f"rediss://db:{server.port}", addresses)
+
+
+@pytest.mark.parametrize(
+    ("informative", "other", "message"),
+    [
+        (REFUSING, SILENT, "refuses connections"),
+        (REFUSING, HOST_DOWN, "refuses connections"),
+        (HOST_DOWN, NO_ROUTE, "EHOSTUNREACH"),
+        (SILENT, NO_ROUTE, "timeout while connecting"),
+    ],
+)
+async def test_failure_of_the_attempt_that_got_furthest_is_reported(
+    informative: str, other: str, message: str
+) -> None:
+    """The order of the addresses does not matter."""
+    for addresses in permutations((informative, other)):
+        assert message in await failure_to_open("redis://db:1", addresses)
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "expected"),
+    [(REFUSING, SILENT, RedisError), (HOST_DOWN, SILENT, TimeoutError), (REFUSING, HOST, TimeoutError)],
+)
+async def test_timeout_of_the_whole_attempt_hides_no_more_informative_failure(
+    monkeypatch: pytest.MonkeyPatch, first: str, second: str, expected: type[Exception]
+) -> None:
+    """The second address drops all packets, or accepts the connection and then says nothing."""
+    loop = asyncio.get_running_loop()
+    connect, real_time = loop.sock_connect, loop.time
+
+    async def resolve(*_: object) -> tuple[str, ...]:
+        return first, second
+
+    async def connect_until_timeout(sock: socket.socket, address: tuple[str, int]) -> None:
+        if address[0] == first:
+            raise OSError(CONNECT_ERRORS[first], "failed")
+        await (asyncio.Event().wait() if second == SILENT else connect(sock, address))
+
+    monkeypatch.setattr(CachingDnsResolver, "resolve", resolve)
+    monkeypatch.setattr(loop, "sock_connect", connect_until_timeout)
+    async with serve(b"") as server:
+        endpoint = RedisEndpoint.from_url(f"redis://db:{server.port}", RedisCredentials())
+        connector = RedisConnector(endpoint, "test", 1000 * SECOND_NS)
+        connector.connect_timeout_s = 100
+        attempt = asyncio.create_task(connector.connection())
+        await eventually(lambda: server.received if second == HOST else connector._opening)
+        monkeypatch.setattr(loop, "time", lambda: real_time() + 101)
+        with pytest.raises(expected):
+            await attempt
 
 
 async def test_blocking_command_returns_the_raw_reply() -> None:
