@@ -18,6 +18,9 @@
 #ifndef STEPS_PER_LEASE
 #define STEPS_PER_LEASE 1  /* the resolution of time */
 #endif
+#ifndef WATCH_PERCENT
+#define WATCH_PERCENT 100  /* the share of the lease for which a record is watched; R1 requires all of it */
+#endif
 #ifndef ALIAS
 #define ALIAS 0            /* whether addresses 0 and 1 of agent 0 both lead to server 0 */
 #endif
@@ -69,7 +72,7 @@ mtype = {
 #define FAST 10
 #define LEASE (FAST * STEPS_PER_LEASE)
 #define VALIDITY (RULE(r3_drift_margin) -> LEASE * 9 / 10 : LEASE)
-#define WATCH_TIME (RULE(r1_watch_full_lease) -> LEASE : LEASE - FAST)
+#define WATCH_TIME (RULE(r1_watch_full_lease) -> LEASE * WATCH_PERCENT / 100 : LEASE - FAST)
 
 /* A record is held by the current holder of agent 0 or 1, or has one of these values. */
 #define ENDED 2  /* held by a holder that its agent has given up */

@@ -11,6 +11,7 @@ DELAYS = {"SERVERS": 3, "MAX_DELAYED": 1, "STEPS_PER_LEASE": 1}
 RENEWALS = {"SERVERS": 3, "MAX_DELAYED": 0, "STEPS_PER_LEASE": 2}
 ALIAS = {"SERVERS": 3, "MAX_DELAYED": 0, "STEPS_PER_LEASE": 1, "ALIAS": 1}
 ONE_SERVER = {"SERVERS": 1, "MAX_DELAYED": 2, "STEPS_PER_LEASE": 3}
+FINE_TIME = {"SERVERS": 1, "MAX_DELAYED": 0, "STEPS_PER_LEASE": 10}
 # So does each search of the claims.
 THREE_NODES = {"NODES": 3, "OUTAGES": 0}
 OUTAGES = {"NODES": 2, "OUTAGES": 1}
@@ -51,6 +52,7 @@ def cases(kind: str) -> list[tuple[str, str]]:
         pytest.param("lease", RENEWALS, id="lease-renewals"),
         pytest.param("lease", ALIAS, id="lease-alias"),
         pytest.param("lease", ONE_SERVER, id="lease-one-server"),
+        pytest.param("lease", FINE_TIME, id="lease-fine-time"),
         pytest.param("claims", THREE_NODES, id="claims-three-nodes"),
         pytest.param("claims", OUTAGES, id="claims-outages"),
     ],
@@ -67,6 +69,12 @@ def test_removing_a_rule_violates_the_property(model: str, rule: str) -> None:
     """Each rule is needed, and the search would notice its absence."""
     bounds = SPECIAL_BOUNDS.get(rule, SMALL_BOUNDS[model])
     assert search(model, {**bounds, "WITHOUT": rule}).verdict is Verdict.VIOLATED
+
+
+@pytest.mark.parametrize("percent", [70, 90])
+def test_shortened_watch_violates_the_property(percent: int) -> None:
+    """With the full watch, the same search finds no violation."""
+    assert search("lease", {**FINE_TIME, "WATCH_PERCENT": percent}).verdict is Verdict.VIOLATED
 
 
 @pytest.mark.parametrize(("model", "goal"), cases("Goals"))
