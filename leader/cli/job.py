@@ -2,7 +2,6 @@
 
 import json
 import re
-import sys
 import time
 from dataclasses import asdict
 from typing import Annotated
@@ -79,8 +78,7 @@ def logs(
     empty = "it printed nothing, or its command redirects the output"
     print_note(f"{describe_run(name, output.run)}; {extent if output.text else empty}")
     if output.text:
-        encoding = sys.stdout.encoding
-        print(output.text.removesuffix("\n").encode(encoding, "backslashreplace").decode(encoding))
+        print(output.text.removesuffix("\n"))
 
 
 @job.command(short_help="Run a job's crontab line now.")

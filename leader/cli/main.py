@@ -7,6 +7,7 @@ suggest alternatives.
 import contextlib
 import errno
 import importlib
+import io
 import os
 import sys
 from collections.abc import Sequence
@@ -32,6 +33,7 @@ def main(arguments: list[str] | None = None) -> int:
     """Run the command that the arguments name; return its exit code. No traceback reaches the user."""
     arguments = sys.argv[1:] if arguments is None else arguments
     open_streams()
+    set_encoding_error_handlers()
     try:
         return run(arguments)
     except KeyboardInterrupt:
@@ -60,6 +62,14 @@ def open_streams() -> None:
     open_standard_streams()
     sys.stdout = sys.stdout or os.fdopen(1, "w", closefd=False)
     sys.stderr = sys.stderr or os.fdopen(2, "w", closefd=False)
+
+
+def set_encoding_error_handlers() -> None:
+    """Keep a character that the locale's encoding lacks from failing any command."""
+    for stream in (sys.stdout, sys.stderr):
+        if isinstance(stream, io.TextIOWrapper):
+            # An escape sequence loses nothing, but on a terminal it would be wider than its table column.
+            stream.reconfigure(errors="replace" if stream.isatty() else "backslashreplace")
 
 
 def report_errors(arguments: list[str], messages: Sequence[str], code: int) -> int:

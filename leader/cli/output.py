@@ -1,6 +1,5 @@
 """Command output: drawn by rich on a terminal, plain and unwrapped everywhere else."""
 
-import io
 import json
 import os
 import sys
@@ -15,8 +14,6 @@ def show(*parts: OutputPart) -> None:
         return
     from leader.tui.terminal import print_page  # noqa: PLC0415 - piped output does not load rich
 
-    if isinstance(sys.stdout, io.TextIOWrapper):  # print "?" for characters that the encoding lacks
-        sys.stdout.reconfigure(errors="replace")
     print_page(parts, terminal_width(), colour=is_coloured())
 
 
