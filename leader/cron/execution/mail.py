@@ -5,13 +5,14 @@ Sources: the messages and the mailer's arguments of Debian's cron, cronie and Bu
 
 import binascii
 import contextlib
+import getopt
 import os
 import re
 import shutil
 import socket
+import string
 import subprocess
-from collections.abc import Mapping
-from itertools import pairwise
+from collections.abc import Iterable, Mapping
 from typing import IO
 
 from leader.base.immutable import immutable
@@ -26,6 +27,8 @@ MAX_READ_BYTES = 65_536
 DEBIAN_ADDRESS = re.compile(r"[A-Za-z0-9][A-Za-z0-9@!:%.,_+=/-]*")
 CRONIE_ADDRESS = re.compile(r"[A-Za-z0-9][A-Za-z0-9@!:%.,_+-]*")
 """The addresses that each cron accepts. Neither can be mistaken for an option of the mailer."""
+CRONIE_OPTIONS = f"m:x:{string.ascii_letters}{string.digits}"
+"""Only -m and -x take a value. All other options are accepted, for a wrapper or a newer cronie."""
 VARIABLE = re.compile(r"\$\{(\w+)\}|\$(\w+)")
 
 
@@ -87,9 +90,10 @@ def _cronie_mail(local: LocalJobCrontabLine, context: JobContext, command: str) 
     sender = _expand(environment.get("MAILFROM", ""), daemon_variables)
     if not CRONIE_ADDRESS.fullmatch(sender):
         sender = user
-    custom = [value for option, value in pairwise(service.arguments) if option == "-m"]
+    options = _parse_cronie_options(service.arguments)
+    custom = options.get("-m", "").split()
     sendmail = _find_sendmail()
-    if "-s" in service.arguments or custom == ["off"] or not (custom or sendmail):
+    if "-s" in options or custom == ["off"] or not (custom or sendmail):
         return None
     if not CRONIE_ADDRESS.fullmatch(recipient):
         return CronMail()
@@ -102,7 +106,16 @@ def _cronie_mail(local: LocalJobCrontabLine, context: JobContext, command: str) 
         "Precedence: bulk",
         *_common_fields(user, command, environment, encoding),
     )
-    return CronMail(tuple(custom[-1].split()) if custom else default, header)
+    return CronMail(tuple(custom) or default, header)
+
+
+def _parse_cronie_options(arguments: Iterable[str]) -> dict[str, str]:
+    """Return the last value of each option in the daemon's command line."""
+    words = [word for word in arguments if not word.startswith("--")]  # only a wrapper has long options
+    try:
+        return dict(getopt.gnu_getopt(words, CRONIE_OPTIONS)[0])
+    except getopt.GetoptError:  # cronie would not start either, so it must have been started another way
+        return {}
 
 
 def _debian_mail(local: LocalJobCrontabLine, context: JobContext, command: str) -> CronMail | None:

@@ -166,7 +166,18 @@ def test_variables_are_inherited_only_if_cron_started_the_launcher(
 
 
 @pytest.mark.parametrize(
-    ("options", "command"), [("-s", None), ("-m off", None), ("-m '/bin/relay -t'", ("/bin/relay", "-t"))]
+    ("options", "command"),
+    [
+        ("-s", None),
+        ("-ns", None),
+        ("-m off", None),
+        ("-m /bin/relay -moff", None),
+        ("-m '/bin/relay -t'", ("/bin/relay", "-t")),
+        ("-n -m/usr/sbin/mailer", ("/usr/sbin/mailer",)),
+        ("-nPm /bin/relay", ("/bin/relay",)),
+        ("-xsch -m/bin/relay", ("/bin/relay",)),
+        ("-Z --unknown -m/bin/relay", ("/bin/relay",)),
+    ],
 )
 def test_mail_follows_the_options_of_cronie(
     tree: CrontabTree, options: str, command: tuple[str, ...] | None
@@ -179,6 +190,14 @@ def test_mail_follows_the_options_of_cronie(
     line = read_line(tree, CRONIE)
     mail = cron_mail(line, job_context(line), "report")
     assert (mail and mail.command) == command
+
+
+def test_mail_goes_to_sendmail_if_cronies_options_are_invalid(tree: CrontabTree) -> None:
+    """A unit with which cronie cannot start must not stop a late run."""
+    install_mailer(tree, "")
+    install(tree.root, {"etc/systemd/system/crond.service": "[Service]\nExecStart=/usr/sbin/crond -m\n"})
+    line = read_line(tree, CRONIE)
+    assert cron_mail(line, job_context(line), "report").command[0].endswith("/sendmail")
 
 
 def test_failing_mailer_is_reported(tree: CrontabTree) -> None:
