@@ -11,6 +11,7 @@ from leader.base.capacity import MAX_LINES
 from leader.base.fault_log import FaultLog
 from leader.base.logs import log
 from leader.base.paths import CATCH_UP_SUFFIX
+from leader.base.sanitize import name_argument
 from leader.base.scheduling import RedisHeartbeatSchedule, run_in_slices
 from leader.base.steps import Steps
 from leader.catch_up.data_epochs import read_data_epoch
@@ -213,8 +214,13 @@ class CatchUpService:
         if not nodes:
             return ""
         absent = [node for node in nodes if node not in self._cluster.alive()]
-        remedy = f", so {', '.join(absent)} must come back first" if absent else ""
-        return f"the Redis servers have lost data, and {', '.join(nodes)} may have started it{remedy}"
+        condition = f", so {', '.join(absent)} must come back first" if absent else ""
+        # The wait may never end: a forgotten node stays away, and a new one cannot report on earlier runs.
+        return (
+            "the Redis servers have lost data or the quorum was changed, "
+            f"and {', '.join(nodes)} may have started it{condition}; "
+            f"to start it anyway, use leader job run {name_argument(run.key[0])}"
+        )
 
     def _log_waiting_runs(self, runs: Sequence[MissedRunStatus]) -> Steps[None]:
         waiting = {

@@ -137,3 +137,35 @@ def test_missed_runs_start_once_after_all_servers_are_replaced(cluster):
         assert set(start_counts(cluster, "early", "backup", "joint").values()) == {1}
     for path in ("owed-lines/default", "start-reports/web1", "history/early:default"):
         assert new[0].execute("HEXISTS", f"leader:{CLUSTER}:records", path) == ":1\r\n"
+
+
+@pytest.mark.parametrize("server_count", [6])
+def test_run_that_waits_for_a_forgotten_node_offers_a_manual_run(cluster):
+    """The new servers cannot rule out that the node started it. Later runs do not wait for that node."""
+    cluster.start(daily("backup") + daily("report", at="20 2"), TWO_NODES, launcher=True)
+    cluster.wait_until("01:57")
+    gone, (node,) = cluster.leader(), cluster.followers()
+    gone.cron.stop()
+    gone.agent.kill()
+    node.cron.stop()
+    cluster.wait_until("02:03")
+    new_servers = " ".join(server.url for server in cluster.servers[3:])
+    node.output_of(f"leader quorum --set {new_servers} --forget {gone}")
+    node.cron.start()
+    cluster.wait_until("02:18")
+    assert start_counts(cluster, "backup") == {"backup": 0}
+    assert forecast(node, "backup") == (
+        f"waits: the Redis servers have lost data or the quorum was changed, and {gone} may have started it, "
+        f"so {gone} must come back first; to start it anyway, use leader job run backup"
+    )
+    node.output_of("leader job run backup")
+
+    node.cron.stop()
+    cluster.wait_until("02:22")
+    for server in cluster.servers[3:]:
+        server.kill()
+        server.start()
+    node.cron.start()
+    cluster.wait_until("02:27")
+    assert start_counts(cluster, "backup", "report") == {"backup": 1, "report": 1}
+    assert forecast(node, "backup") == ""
