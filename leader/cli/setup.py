@@ -22,20 +22,13 @@ from leader.errors import ConfigurationError, Refused, UsageError
 from leader.problems.configured_safeguards import check_configured_safeguards
 from leader.redis_client.problems import RedisProblem
 from leader.setup import files, services
-from leader.setup.cluster import PORT, create_cluster, generate_new_secrets, load_local_config, shared_files
+from leader.setup.cluster import create_cluster, generate_new_secrets, load_local_config, shared_files
+from leader.setup.firewall import firewall_advice
 from leader.setup.join import join_cluster
 from leader.setup.prompt import read_password, read_token
 from leader.setup.redis_server import find_local_server, runs_servers
 from leader.setup.servers import UNREACHABLE_ERRORS, check_local_server, query_servers
 from leader.setup.tokens import encode_token, find_token
-
-FIREWALLS = {
-    "firewall-cmd": f"firewall-cmd --permanent --add-port={PORT}/tcp && firewall-cmd --reload",
-    "ufw": f"ufw allow {PORT}/tcp",
-    "nft": f"add `tcp dport {PORT} accept` to the input chain in nftables.conf, and reload nftables",
-    "iptables": f"iptables -I INPUT -p tcp --dport {PORT} -j ACCEPT, and save the rules",
-}
-"""Front ends come first, because they manage the rules of the others."""
 
 AddressArguments = Annotated[
     list[str] | None,
@@ -123,6 +116,8 @@ def activate(previous: Config | None, before: files.SetupFiles, *, join: bool, r
         start_services(config, previous, reload=reload, has_new_secrets=has_new_secrets)
     else:
         print_supervisor_steps(config, is_member=previous is not None, has_new_secrets=has_new_secrets)
+    if join and not previous:
+        print(f"This machine has joined cluster {config.cluster} as node {config.node.name}.")
     if has_new_secrets and not join:
         print("The secrets are new, so earlier join tokens are outdated.")
     if not rotate:
@@ -216,10 +211,8 @@ def report_servers(config: Config, *, has_new_secrets: bool) -> None:
 
 def print_next_steps(config: Config) -> None:
     """Print the remaining manual steps: firewall, crontab, alerts and cron."""
-    if find_local_server(config):
-        print(f"All nodes must be able to reach TCP port {PORT} of this machine.")
-        if firewall := next(filter(shutil.which, FIREWALLS), None):
-            print(f"If a firewall is on: {FIREWALLS[firewall]}")
+    if own := find_local_server(config):
+        print(firewall_advice(server.host for server in config.quorum.all_instances if server != own[0]))
     elif runs_servers(config):
         print(
             "No listed address is this machine's, so it runs no Redis server. If one is routed here anyway "

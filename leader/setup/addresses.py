@@ -11,7 +11,7 @@ _ANY_PORT = 9
 
 def local_addresses(host: str) -> list[str]:
     """Return the addresses of `host` that are assigned to this machine, except loopback ones."""
-    return [address for address in _resolve(host) if not is_loopback(address) and _is_assigned(address)]
+    return [address for address in resolve_host(host) if not is_loopback(address) and _is_assigned(address)]
 
 
 def is_own_name(host: str) -> bool:
@@ -19,7 +19,8 @@ def is_own_name(host: str) -> bool:
 
     Debian's /etc/hosts, for example, maps the machine's own name to 127.0.1.1.
     """
-    return host.lower().rstrip(".") == socket.gethostname().lower() or any(map(is_loopback, _resolve(host)))
+    is_host_name = host.lower().rstrip(".") == socket.gethostname().lower()
+    return is_host_name or any(map(is_loopback, resolve_host(host)))
 
 
 def hosts_server(servers: Sequence[RedisServerConfig]) -> bool:
@@ -31,7 +32,8 @@ def hosts_server(servers: Sequence[RedisServerConfig]) -> bool:
     return count == 1 or 0 < count < len(servers)
 
 
-def _resolve(host: str) -> list[str]:
+def resolve_host(host: str) -> list[str]:
+    """Return the IP addresses of `host`, or none if the lookup fails."""
     try:
         found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
     except OSError:

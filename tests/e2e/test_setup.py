@@ -116,6 +116,8 @@ def test_cluster_name_reaches_the_server_and_the_joining_node(nodes: list[Shell]
     assert first.run("leader wait --any --timeout 30s").code == 0
     said, code = second.run(f"echo {token} | leader setup --join")
     assert ("To join" in said, code) == (False, 0), said
+    assert "This machine has joined cluster staging as node " in said
+    assert "has joined" not in second.run(f"echo {token} | leader setup --join").said
     assert first.run(f"leader setup {ADDRESS}").code == 0
     assert all("cluster staging," in node.run("leader config check").said for node in nodes)
     assert_refused(first, f"leader setup --cluster prod {ADDRESS}", "is a node of cluster staging")

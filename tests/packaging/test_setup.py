@@ -154,7 +154,7 @@ def test_setup_rejects_outdated_or_foreign_token_and_duplicate_cluster(pair: lis
         assert second.do("ls -l --time-style=full-iso /etc/leader; cat /etc/leader/* || true") == before
 
     first.do("ln -s true /usr/bin/ufw")
-    assert "ufw allow 7380/tcp" in first.do(f"leader setup {own}; rm /usr/bin/ufw")
+    assert "ufw allow from ADDRESS to any port 7380" in first.do(f"leader setup {own}; rm /usr/bin/ufw")
     old = token_of(first)
     assert_refused(f"leader setup {own}", "so this would be another cluster: to join that one")
     reinstall(first)
