@@ -142,7 +142,7 @@ def _conclude(found: Sequence[DoctorFinding], verdict: Verdict | None) -> Styled
     """Return the start of the last line. It counts the problems again, as they may have scrolled away."""
     counts = [(sum(finding.severity is severity for finding in found), severity) for severity in ORDER]
     numbered = [f"{count} {NUMBERED[severity][count > 1]}" for count, severity in counts if count]
-    problems = verdict.problems if verdict else ()
+    problems = verdict.folded_problems if verdict else ()
     summary = ", ".join(
         [f"{count_problems(len(problems))} of the cluster", *numbered] if problems else numbered
     )

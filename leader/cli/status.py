@@ -136,7 +136,7 @@ def show_history(agent: ReadOnlyAgentClient, election: str, limit: str, *, as_js
 def show_health(agent: ReadOnlyAgentClient, election: str) -> int:
     """Print the health of one election, or of all, and return the exit code."""
     verdict = wait_for_verdict(agent, election, wait_for_leaders=True, refresh=True)
-    severity, output = evaluate_health(verdict)
+    severity, output = evaluate_health(verdict, is_terminal=sys.stdout.isatty())
     print(output)
     return severity
 

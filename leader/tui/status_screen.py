@@ -104,6 +104,8 @@ def _job_lines(verdict: Verdict, jobs: Sequence[JobStatusPresenter]) -> Iterator
     yield job_table(shown, {})
     if len(shown) < len(jobs):
         yield StyledText(f"and {len(jobs) - len(shown)} more: leader jobs", "dim")
+    # The verdict has folded these into one line, which the notes must not undo.
+    messages += [problem.message for problem in verdict.problems if problem.kind == ProblemKind.LOST_RUNS]
     for note in job_notes(shown):
         if not any(note.text in message for message in messages):
             yield note

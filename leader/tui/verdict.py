@@ -7,9 +7,10 @@ from itertools import groupby
 from typing import Any, NamedTuple
 
 from leader.base.immutable import immutable
+from leader.base.plurals import format_count
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView
-from leader.problems.model import CRITICAL, MAX_LISTED_NAMES, Problem, ProblemKind, ProblemReport
+from leader.problems.model import CRITICAL, MAX_LISTED_NAMES, Problem, ProblemKind, ProblemReport, list_names
 from leader.tui.decode import read_agent, read_problems
 from leader.tui.formatting import cell, format_age
 from leader.tui.table import StyledText
@@ -83,6 +84,14 @@ class Verdict:
         return sorted(problems, key=lambda p: (-severity_of(p), p.kind in PAST_KINDS, kinds[p.key[0]]))
 
     @property
+    def folded_problems(self) -> list[Problem]:
+        """The problems for a screen. The lost runs of all recovered jobs are one, which comes last."""
+        problems = self.problems
+        lost = [problem for problem in problems if problem.kind == ProblemKind.LOST_RUNS]
+        others = [problem for problem in problems if problem.kind != ProblemKind.LOST_RUNS]
+        return [*others, _fold_lost_runs(lost)] if len(lost) > 1 else [*others, *lost]
+
+    @property
     def severity(self) -> NagiosCheckSeverity:
         """The severity of the worst problem."""
         if self.is_pending:
@@ -94,17 +103,23 @@ class Verdict:
         """The verdict in a few words, such as "cluster prod has 2 problems"."""
         if self.is_pending:
             return PENDING_MESSAGE
-        return printable(f"cluster {self.view.cluster} has {count_problems(len(self.report.problems))}")
+        return printable(f"cluster {self.view.cluster} has {count_problems(len(self.folded_problems))}")
 
     @property
     def headline(self) -> str:
         """The severity and the summary."""
         return f"{self.severity.name}: {self.summary}"
 
-    def messages(self, max_per_kind: int | None = MAX_LISTED_NAMES) -> list[VerdictMessage]:
-        """Describe the problems. Those of one kind beyond `max_per_kind` are only counted."""
+    def messages(
+        self, max_per_kind: int | None = MAX_LISTED_NAMES, *, fold: bool = True
+    ) -> list[VerdictMessage]:
+        """Describe the problems. Those of one kind beyond `max_per_kind` are only counted.
+
+        Without `fold`, each recovered job with lost runs keeps its own message.
+        """
         messages = []
-        for kind, group in groupby(self.problems, key=lambda problem: problem.key[0]):
+        shown = self.folded_problems if fold else self.problems
+        for kind, group in groupby(shown, key=lambda problem: problem.key[0]):
             problems = list(group)
             listed = problems[:max_per_kind]
             for problem in listed:
@@ -121,6 +136,15 @@ class Verdict:
         elections = tuple(entry for entry in self.view.elections if election in ("", entry.election))
         view = replace(self.view, elections=elections)
         return replace(self, view=view, report=self.report.for_election(election))
+
+
+def _fold_lost_runs(problems: list[Problem]) -> Problem:
+    """Combine the lost runs of recovered jobs into one problem."""
+    jobs = list(dict.fromkeys(problem.job for problem in problems))
+    states = " or ".join(sorted({problem.subject for problem in problems}, reverse=True))  # missed first
+    count = format_count(len(jobs), "recovered job")
+    message = f"{count} had {states} runs in the last hour: {list_names(jobs)}"
+    return Problem(ProblemKind.LOST_RUNS, message, command="leader jobs")
 
 
 def verdict_lines(verdict: Verdict, *, with_commands: bool = False) -> Iterator[StyledText]:
@@ -154,10 +178,10 @@ def describe_problem(problem: Problem, now_ms: int) -> str:
     return printable(f"{'job ' if problem.job else ''}{problem.message}{age}{location}{command}")
 
 
-def verdict_sentences(verdict: Verdict) -> list[str]:
+def verdict_sentences(verdict: Verdict, *, fold: bool = True) -> list[str]:
     """Describe the problems or, if there are none, the leaders and the Redis servers."""
     if verdict.severity is not NagiosCheckSeverity.OK:
-        return [message.text for message in verdict.messages()]
+        return [message.text for message in verdict.messages(fold=fold)]
     view = verdict.view
     led = [
         f"{entry.election}: {'this node' if entry.leader == view.node else entry.leader} leads"

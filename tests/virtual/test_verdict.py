@@ -45,3 +45,21 @@ def test_first_verdict_after_a_reload_has_the_majority_the_leader_and_no_advice(
         assert not verdict.is_pending
         assert (verdict.view.tolerates >= 0, verdict.view.elections[0].leader) == (True, holder)
         assert [entry.name for entry in verdict.view.nodes] == TWO_NODES
+
+
+def test_terminal_folds_the_missed_runs_of_recovered_jobs(cluster):
+    """A pipe and the API keep one problem for each job."""
+    cluster.start("".join(f"* * * * * root leader once {name} -- {name}\n" for name in "abcde"), ONE_NODE)
+    node = cluster.leader()
+    cluster.wait_until("01:57:30")
+    node.cron.stop()
+    cluster.wait_until("02:00:30")
+    node.cron.start()
+    cluster.wait_until("02:02:30")
+    terminal_health = node.run("sh -c 'TERM=dumb leader health'").output
+    page_header = node.request("/")[1].partition("</header>")[0]
+    for text in (node.terminal_output("leader status"), terminal_health, page_header):
+        assert "5 recovered jobs had missed runs in the last hour: a, b, c and 2 more" in text
+        assert text.count("in the last hour") == 1
+    assert "job a had 3 missed runs in the last hour" in health(node)
+    assert [problem["job"] for problem in node.get("/v1/problems")["problems"]] == list("abcde")

@@ -258,7 +258,7 @@ def _messages(verdict: Verdict) -> list[VerdictMessage]:
 def verdict_text(verdict: Verdict) -> Text:
     """Return the verdict for the heading of a pane: the worst problem, and any mute."""
     worst, *others = verdict.messages(max_per_kind=1) or _messages(verdict)
-    more = f"; {len(verdict.problems) - 1} more" if others else ""
+    more = f"; {len(verdict.folded_problems) - 1} more" if others else ""
     mute = (f"; {verdict.mute}", MUTE_STYLE) if verdict.mute else ""
     return Text.assemble(BADGES[worst.severity], f" {worst.text}{more}", mute)
 
