@@ -51,7 +51,7 @@ from leader.setup.services import has_systemd_units
 from leader.tui.formatting import cell
 from leader.tui.safeguards import summarize_states
 from leader.tui.table import OutputPart, StyledText
-from leader.tui.verdict import Verdict, count_problems, verdict_lines
+from leader.tui.verdict import SEVERITY_COLOURS, NagiosCheckSeverity, Verdict, count_problems, verdict_lines
 
 GROUPS = {
     "configuration": "Configuration",
@@ -82,13 +82,17 @@ def format_report(
     is_verbose: bool = False,
     is_terminal: bool = False,
 ) -> list[OutputPart]:
-    """Format the agent's verdict, if one responded, then the findings and the list of checks.
+    """Format the verdict, then the findings and the list of checks.
 
     Without `is_verbose`, notes are abridged and crontabs counted, so that a healthy report fits on a screen.
     If something is wrong, a terminal gets neither of them, so that the verdict does not scroll away.
     """
     detailed = [finding for finding in found if is_verbose or finding.severity is not FindingSeverity.INFO]
-    parts: list[OutputPart] = [*verdict_lines(verdict, with_commands=True), StyledText("")] if verdict else []
+    heading = list(verdict_lines(verdict, with_commands=True)) if verdict else []
+    # The agent's own headline would say OK above a fault that only the doctor sees.
+    if needs_attention(found):
+        heading[:1] = [_headline_with_findings(found, verdict)]
+    parts: list[OutputPart] = [*heading, StyledText("")] if heading else []
     for group in (*GROUPS.values(), CRONTABS):
         members = [finding for finding in detailed if group_of(finding) == group]
         if members:
@@ -105,6 +109,18 @@ def format_report(
     checks = list(checked) if is_verbose else _count_crontabs(list(checked))
     conclusion = _conclude(found, verdict)
     return [*parts, cell(f"{conclusion.text}. Checked: {'; '.join(checks)}.", conclusion.style)]
+
+
+def _headline_with_findings(found: Sequence[DoctorFinding], verdict: Verdict | None) -> StyledText:
+    """Return the first line for a report with a warning or worse. It has the worst severity of all."""
+    faults = [finding for finding in found if finding.severity is not FindingSeverity.INFO]
+    severity = max(NagiosCheckSeverity[fault.severity.name] for fault in faults)
+    summary = f"the doctor found {format_count(len(faults), 'fault')}"
+    if verdict and verdict.problems:
+        severity, summary = max(severity, verdict.severity), f"{verdict.summary}, and {summary}"
+    elif verdict and verdict.is_pending:
+        summary += f"; {verdict.summary}"
+    return StyledText(f"{severity.name}: {summary}", f"bold {SEVERITY_COLOURS[severity]}")
 
 
 def _format_notes(notes: Iterable[DoctorFinding]) -> Iterable[OutputPart]:

@@ -70,6 +70,8 @@ def test_report_groups_findings_and_sorts_by_severity() -> None:
     )
     report = format_report([info, critical, warning], ["3 instances"], is_verbose=True)
     assert format_plain(*report).splitlines() == [
+        "CRITICAL: the doctor found 2 faults",
+        "",
         "Redis servers",
         "  WARNING instance-b: what-warning",
         "      why: why",
@@ -95,6 +97,8 @@ def test_report_abridges_notes_and_counts_crontabs() -> None:
     found.append(DoctorFinding(FindingSeverity.WARNING, "crontab-b", "what", "why", "remedy"))
     checked = ["the agent", *(f"crontab {file}" for file in files)]
     assert format_plain(*format_report(found, checked)).splitlines() == [
+        "WARNING: the doctor found 1 fault",
+        "",
         "Crontabs",
         "  WARNING crontab-b: what",
         "      why: why",

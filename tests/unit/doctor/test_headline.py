@@ -1,0 +1,42 @@
+"""The doctor's first line covers both the cluster's problems and its own findings."""
+
+from dataclasses import replace
+
+import pytest
+
+from leader.cli.doctor import format_report
+from leader.doctor import DoctorFinding, FindingSeverity
+from leader.tui.table import format_plain
+from leader.tui.verdict import PENDING_MESSAGE
+from tests.unit.tui.examples import DEFAULT
+from tests.unit.tui.test_health import job, verdict_of
+
+HEALTHY = verdict_of()
+FAILING_JOB = verdict_of(jobs=(replace(job("failed", 0), in_trouble=True),))
+LEADERLESS = verdict_of(elections=(replace(DEFAULT, leader=""),))
+PENDING = replace(HEALTHY, is_pending=True)
+
+
+@pytest.mark.parametrize("is_terminal", [True, False])
+@pytest.mark.parametrize(
+    ("verdict", "severities", "headline"),
+    [
+        (HEALTHY, "info", "OK: cluster prod has no problems"),
+        (HEALTHY, "info warning", "WARNING: the doctor found 1 fault"),
+        (HEALTHY, "warning critical", "CRITICAL: the doctor found 2 faults"),
+        (FAILING_JOB, "info", "WARNING: cluster prod has 1 problem"),
+        (FAILING_JOB, "critical", "CRITICAL: cluster prod has 1 problem, and the doctor found 1 fault"),
+        (LEADERLESS, "warning", "CRITICAL: cluster prod has 1 problem, and the doctor found 1 fault"),
+        (PENDING, "warning", f"WARNING: the doctor found 1 fault; {PENDING_MESSAGE}"),
+        (None, "critical", "CRITICAL: the doctor found 1 fault"),
+    ],
+)
+def test_first_line_has_the_worst_severity(verdict, severities, headline, is_terminal):
+    """Notes do not count. The cluster's problems stay listed."""
+    found = [
+        DoctorFinding(FindingSeverity(name), "host-a", "what", "why", "do") for name in severities.split()
+    ]
+    first, *rest = format_plain(*format_report(found, ["x"], verdict, is_terminal=is_terminal)).splitlines()
+    assert first == headline
+    assert not any("no problems" in line for line in rest)
+    assert sum(line.startswith("- ") for line in rest) == (len(verdict.problems) if verdict else 0)
