@@ -13,6 +13,7 @@ TENTHS_BELOW_MS = 10 * SECOND_MS
 MINUTES_FROM_MS = 600 * SECOND_MS
 HOURS_FROM_MS = 48 * 3600 * SECOND_MS
 
+NO_MAJORITY_CONSEQUENCE = ", so no job can start here"
 ROLE_STYLES = {"holder": "bold green", "observer": "dim"}
 
 

@@ -18,6 +18,7 @@ from leader.base.snapshot import (
     describe_clock_skew,
 )
 from leader.tui.formatting import (
+    NO_MAJORITY_CONSEQUENCE,
     cell,
     describe_leaderless,
     format_age,
@@ -96,9 +97,10 @@ def quorum_line(view: ClusterStatusView) -> StyledText:
     It says whether a majority of the Redis servers is available, how many more may fail, and which
     elections have no leader.
     """
+    servers = view.verdict + (NO_MAJORITY_CONSEQUENCE if view.tolerates < 0 else "")
     if leaderless := list(describe_leaderless(view.elections)):
-        return cell("; ".join([view.verdict, *leaderless]), "bold red")
-    return cell(view.verdict, "bold red" if view.tolerates < 0 else "green" if view.tolerates else "yellow")
+        return cell("; ".join([servers, *leaderless]), "bold red")
+    return cell(servers, "bold red" if view.tolerates < 0 else "green" if view.tolerates else "yellow")
 
 
 def describe_pause(node: str, pause: NodePauseView) -> str:

@@ -12,7 +12,7 @@ from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView
 from leader.problems.model import CRITICAL, MAX_LISTED_NAMES, Problem, ProblemKind, ProblemReport, list_names
 from leader.tui.decode import read_agent, read_problems
-from leader.tui.formatting import cell, format_age
+from leader.tui.formatting import NO_MAJORITY_CONSEQUENCE, cell, format_age
 from leader.tui.table import StyledText
 
 KINDS_WITH_COMMAND = (
@@ -175,7 +175,8 @@ def describe_problem(problem: Problem, now_ms: int) -> str:
     notes = "; ".join(filter(None, (problem.location, problem.forecast)))
     location = f" ({notes})" if notes else ""
     command = f" ({problem.command})" if problem.command and problem.kind in KINDS_WITH_COMMAND else ""
-    return printable(f"{'job ' if problem.job else ''}{problem.message}{age}{location}{command}")
+    message = problem.message + (NO_MAJORITY_CONSEQUENCE if problem.kind == ProblemKind.NO_MAJORITY else "")
+    return printable(f"{'job ' if problem.job else ''}{message}{age}{location}{command}")
 
 
 def verdict_sentences(verdict: Verdict, *, fold: bool = True) -> list[str]:
