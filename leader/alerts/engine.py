@@ -25,8 +25,10 @@ from leader.alerts.notification_policy import (
 from leader.alerts.resolution import find_resolution, is_refuted_interruption, is_refuted_miss
 from leader.alerts.senders import (
     TakeoverTimer,
+    awaits_other_recoveries,
     choose_outage_senders,
     current_outage_senders,
+    has_joint_recovery,
     plan_outage_senders,
 )
 from leader.base.digests import blake2b_digest
@@ -42,6 +44,7 @@ from leader.model.schedule import HOUR_MS, MINUTE_MS
 from leader.problems.model import (
     EVENT_KINDS,
     FAILURE_KINDS,
+    LOCAL_KINDS,
     NEWER_KINDS,
     NODE_FAULT_KINDS,
     V3_ALERT_KINDS,
@@ -85,8 +88,6 @@ LISTED_AFTER_DELAY = (
 )
 """These are normal during a deploy, a reboot or `leader quorum`. All other kinds are listed at once."""
 OUTAGE_KINDS = (ProblemKind.NO_MAJORITY, ProblemKind.NO_LEADER)
-LOCAL_KINDS = (ProblemKind.NO_MAJORITY, ProblemKind.STORAGE)
-"""Only the affected node sees these, and it sends them without Redis."""
 MAX_REFUSED_USER_ALERTS = 20
 """Their table is small, and an evicted alert would be sent again."""
 BOOT_MINUTES = 5
@@ -224,9 +225,14 @@ class AlertEngine:
             # A held alert is not waiting either, so the time under a mute causes no takeover.
             if effect is MuteEffect.HOLD:
                 return
+            if is_joint := has_joint_recovery(state, alert):
+                reports = (self._find(replace(alert.problem, node=node)) for node in state.notifiers)
+                if awaits_other_recoveries(alert, reports, state.now_ms):
+                    return
             if effect is MuteEffect.COUNT:
                 counted.add(alert.problem.key)
-            before = self._senders_before(state, alert.problem, is_counted=effect is MuteEffect.COUNT)
+                is_joint = True
+            before = self._senders_before(state, alert.problem, is_joint=is_joint)
             if before == ():
                 own.append(alert)
             elif before and self._may_take_over(state, alert, receiver):
@@ -335,19 +341,21 @@ class AlertEngine:
         return rank_nodes(state, senders, problem.election) if self._may_send else []
 
     def _senders_before(
-        self, state: ClusterState, problem: Problem, *, is_counted: bool
+        self, state: ClusterState, problem: Problem, *, is_joint: bool
     ) -> tuple[str, ...] | None:
-        """Return the nodes that try to send an alert before this one, or None if this one must not try."""
-        # One node counts the alerts that ended under a mute, including those of other nodes about themselves.
-        if not is_counted and self.is_sender(state, problem):
+        """Return the nodes that try to send an alert before this one, or None if this one must not try.
+
+        `is_joint` means that one message covers all nodes, so that a node does not send its own problem.
+        """
+        if not is_joint and self.is_sender(state, problem):
             return ()
         order = self._sender_order(state, problem)
-        if problem.kind in LOCAL_KINDS and not is_counted:
+        if problem.kind in LOCAL_KINDS and not is_joint:
             order = [problem.node, *(node for node in order if node != problem.node)]
         if state.view.node not in order:
             return None
         before = tuple(order[: order.index(state.view.node)])
-        return before if before or is_counted else None
+        return before if before or is_joint else None
 
     def _may_take_over(self, state: ClusterState, alert: Alert, receiver: str) -> bool:
         """Return whether a missing delivery to `receiver` means that the first sender has failed."""

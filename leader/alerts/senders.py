@@ -6,9 +6,10 @@ undelivered. It therefore also works if that sender hangs or runs an older relea
 
 from collections.abc import Collection, Iterable
 
-from leader.alerts.notification_policy import CHECKS_PER_MINUTE, Notification
+from leader.alerts.notification_policy import CHECKS_PER_MINUTE, Alert, Notification
 from leader.model.cluster_state import ClusterState
 from leader.model.schedule import MINUTE_MS
+from leader.problems.model import LOCAL_KINDS
 
 ATTEMPTS_BEFORE_TAKEOVER = 2
 MAX_STAGGER_TIMEOUTS = 1.5
@@ -47,6 +48,23 @@ def current_outage_senders(
     if knows_live_nodes and not any(node in state.alive for node in planned):
         return choose_outage_senders(set(state.alive).intersection(state.notifiers))
     return planned
+
+
+def has_joint_recovery(state: ClusterState, alert: Alert) -> bool:
+    """Return whether an alert of `LOCAL_KINDS` is over. One node sends that for all its reporters."""
+    if alert.problem.kind not in LOCAL_KINDS or not alert.is_over(state.now_ms):
+        return False
+    # An older node sends its own recovery at once, and those of other nodes only by a takeover.
+    return not any(node in state.alive for node in state.nodes_without_v4_alerts)
+
+
+def awaits_other_recoveries(alert: Alert, reports: Iterable[Alert | None], now_ms: int) -> bool:
+    """Return whether a joint recovery waits for any of the nodes' `reports` of the same kind to end."""
+    unfinished = [alert, *(report for report in reports if report and not report.is_closed)]
+    ended = [report for report in unfinished if report.is_over(now_ms)]
+    # The wait is limited, because a node may stay cut off.
+    has_waited = any(report.is_over(now_ms - MINUTE_MS) for report in ended)
+    return len(ended) < len(unfinished) and not has_waited
 
 
 def takeover_delay_ms(rank: int, command_timeout_ms: int) -> float:

@@ -53,6 +53,8 @@ class ProblemKind(StrEnum):
 FAILURE_KINDS = (ProblemKind.FAILED, ProblemKind.STOPPED, ProblemKind.INTERRUPTED, ProblemKind.MISSED)
 EVENT_KINDS = (ProblemKind.UNCERTAIN_RUNS, ProblemKind.NO_JOBS, ProblemKind.LATE_START)
 """Events cause one notification. They are never listed and have no recovery."""
+LOCAL_KINDS = (ProblemKind.NO_MAJORITY, ProblemKind.STORAGE)
+"""Only the affected node sees these, and it sends them without Redis. Their messages say "this node"."""
 NODE_FAULT_KINDS = (
     ProblemKind.BARRED,
     ProblemKind.QUORUM_CHANGE,
