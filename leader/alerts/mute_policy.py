@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from leader.alerts.notification_policy import Alert, has_elapsed
 from leader.model.mutes import CLOCK_TOLERANCE_MS, MAX_MUTED_JOBS, Mute
-from leader.problems.model import EVENT_KINDS, ProblemKind
+from leader.problems.model import EVENT_KINDS, AlertResolution, ProblemKind
 
 MUTE_KEY = "cluster"
 MAX_ENTRIES = 2 * MAX_MUTED_JOBS
@@ -90,6 +90,9 @@ class MutePolicy:
         if alert.resolution is None:
             # Some alerts stay open without evidence, such as those of a node that is still off.
             return MuteEffect.NONE if has_elapsed(GRACE_MINUTES, ended_ms, self._now_ms) else MuteEffect.HOLD
+        # A job or node that is gone has not been repaired. A deploy may only have renamed the job.
+        if alert.resolution is AlertResolution.REMOVED:
+            return MuteEffect.NONE
         if alert.resolved_ms > ended_ms and has_elapsed(GRACE_MINUTES, ended_ms, alert.resolved_ms):
             return MuteEffect.NONE
         # Until its recovery is due, the notification would describe the problem as open.
