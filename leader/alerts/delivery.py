@@ -8,6 +8,7 @@ from leader.alerts.messages import (
     AlertMessage,
     build_message,
     build_short_message,
+    describe_muted,
 )
 from leader.alerts.notification_policy import Notification, may_retry
 from leader.base.sanitize import printable
@@ -79,12 +80,11 @@ def _build_with_count(
     counted = [entry.alert.problem for entry in due if entry.was_muted]
     if not counted:
         return build(due)
-    summary = f"{len(counted)} alert{'s' if len(counted) > 1 else ''} ended while muted"
     names = list_names(sorted({problem.job or problem.kind for problem in counted}))
-    line = printable(f"{summary} ({names}): leader jobs; leader history")
+    line = printable(f"{describe_muted(len(counted))} ({names}): leader jobs; leader history")
     described = [entry for entry in due if not entry.was_muted]
     if not described:
-        return AlertMessage(summary, line, due)
+        return AlertMessage(line, due)
     message = build(described)
     text = f"{message.text}\n{line}"
     # Without room for the line, those alerts stay due, and get the next message.

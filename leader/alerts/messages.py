@@ -1,26 +1,30 @@
-"""The messages that `[jobs] on_trouble` commands get."""
+"""The messages that `[jobs] on_trouble` commands get, and their text. `summary.py` has their first line."""
 
-from collections.abc import Container, Iterable, Sequence
+from collections.abc import Container, Sequence
 from itertools import chain
 from typing import NamedTuple
 
 from leader.alerts.notification_policy import Notification
 from leader.base import clock
 from leader.base.durations import format_duration
+from leader.base.plurals import format_count
 from leader.base.sanitize import printable
-from leader.problems.model import EVENT_KINDS, FAILURE_KINDS, AlertResolution, ProblemKind, list_names
-from leader.problems.outages import FORECAST_LABELS, LABELS, Outage
+from leader.problems.model import (
+    EVENT_KINDS,
+    FAILURE_KINDS,
+    LOCAL_KINDS,
+    AlertResolution,
+    ProblemKind,
+    list_names,
+)
+from leader.problems.outages import FORECAST_LABELS, Outage
 
 MAX_TEXT_BYTES = 100_000
 """The kernel starts no command with a variable of more than 128 KiB. Source: MAX_ARG_STRLEN, execve(2)."""
-MAX_SUMMARY_CHARS = 1000
-MAX_SHORT_SUMMARY_BYTES, MAX_SHORT_TEXT_BYTES = 250, 1000
-"""The limits of a short message. Some chat and pager services accept little more."""
+MAX_SHORT_TEXT_BYTES = 1000
+"""The limit of a short message. Some chat and pager services accept little more."""
 MAX_OUTAGE_RANGE_MS = 600_000
 """A wider range shows only how rarely the jobs run, since their last start bounds it."""
-NODE_VIEW_KINDS = (ProblemKind.NO_MAJORITY, ProblemKind.STORAGE)
-"""The problem kinds whose messages refer to "this node"."""
-FAILING, SUCCEEDED_SINCE = "jobs failing", "succeeded since"
 JOB_RESOLUTIONS = {
     AlertResolution.RECOVERED: "has recovered",
     AlertResolution.CLEARED: "was cleared by an operator",
@@ -31,9 +35,10 @@ JOB_RESOLUTIONS = {
 class AlertMessage(NamedTuple):
     """The input of one call of an alert command, and the notifications that it delivers."""
 
-    summary: str
     text: str
     notifications: Sequence[Notification] = ()
+    summary: str = ""
+    """The sender adds it, since it depends on the cluster's current state."""
     outage_jobs: Sequence[str] = ()
     """The failing jobs whose own alerts must wait for a majority. A message about its loss names them."""
 
@@ -50,24 +55,24 @@ class AlertMessage(NamedTuple):
         """Return the message as environment variables."""
         jobs = " ".join(self.jobs)
         if len(jobs.encode()) > MAX_TEXT_BYTES:
-            jobs = _truncate(jobs, MAX_TEXT_BYTES).rpartition(" ")[0]
+            jobs = truncate(jobs, MAX_TEXT_BYTES).rpartition(" ")[0]
         return {"LEADER_SUMMARY": self.summary, "LEADER_TEXT": self.text, "LEADER_JOBS": jobs}
 
 
 def build_message(notifications: Sequence[Notification]) -> AlertMessage:
     """Build the message that describes each notification."""
-    return AlertMessage(format_summary(notifications), format_text(notifications), notifications)
+    return AlertMessage(format_text(notifications), notifications)
 
 
 def build_short_message(notifications: Sequence[Notification]) -> AlertMessage:
     """Build a message for a receiver with a size limit: the first lines, then counts and a command."""
-    summary, text = format_summary(notifications), format_text(notifications)
+    text = format_text(notifications)
     if len(text.encode()) > MAX_SHORT_TEXT_BYTES:
         footer = _format_counts(notifications)
-        start = _truncate(text, MAX_SHORT_TEXT_BYTES - len(footer) - len("\n"))
+        start = truncate(text, MAX_SHORT_TEXT_BYTES - len(footer) - len("\n"))
         whole_lines = start.rpartition("\n")[0]
         text = f"{whole_lines or start}\n{footer}"
-    return AlertMessage(_truncate(summary, MAX_SHORT_SUMMARY_BYTES), text, notifications)
+    return AlertMessage(text, notifications)
 
 
 def _format_counts(notifications: Sequence[Notification]) -> str:
@@ -78,67 +83,43 @@ def _format_counts(notifications: Sequence[Notification]) -> str:
     return f"shortened; in total {new} reported and {resolved} resolved: {commands}"
 
 
-def _truncate(text: str, max_bytes: int) -> str:
+def truncate(text: str, max_bytes: int) -> str:
+    """Cut a text to a number of bytes in UTF-8."""
     return text.encode()[:max_bytes].decode(errors="ignore")  # the last character may be incomplete
 
 
-def format_summary(notifications: Sequence[Notification]) -> str:
-    """Summarize the notifications in one line for a chat or pager. An outage comes first."""
-    outage = _outage_of(notifications)
-    if len(notifications) == 1 and outage is None:
-        return format_line(notifications[0], with_detail=False)[:MAX_SUMMARY_CHARS]
-    parts, groups = [], dict[str, list[str]]()
-    for entry in notifications:
-        problem = entry.alert.problem
-        if entry.outage and problem.job:  # the outage lists it
-            if problem.kind in FAILURE_KINDS and entry.alert.resolution is AlertResolution.RECOVERED:
-                groups.setdefault(SUCCEEDED_SINCE, []).append(problem.job)
-        elif problem.kind in FAILURE_KINDS:
-            groups.setdefault(_group_label(entry), []).append(problem.job)
-        else:
-            parts.append(_format_outcome(entry))
-    labels = sorted(groups, key=lambda label: (label != SUCCEEDED_SINCE, label != FAILING))
-    jobs = [f"{label}: {list_names(groups[label])}" for label in labels]
-    ordered = [*jobs, *parts] if outage or FAILING in groups else [*parts, *jobs]
-    if outage:
-        ordered = [_describe_outage(outage), *_list_outage_jobs(outage, LABELS), *ordered]
-    commands = (entry.alert.problem.command for entry in notifications if entry.reports_problem)
-    advice = next((f" (start with: {command})" for command in commands if command), "")
-    return printable("; ".join(ordered), MAX_SUMMARY_CHARS) + printable(advice, MAX_SUMMARY_CHARS)
+def describe_muted(count: int) -> str:
+    """Count the alerts that began and ended under a mute."""
+    return f"{format_count(count, 'alert')} ended while muted"
 
 
-def _outage_of(notifications: Sequence[Notification]) -> Outage | None:
+def outage_of(notifications: Sequence[Notification]) -> Outage | None:
+    """Return the outage that caused any of the notifications, or None."""
     return next((entry.outage for entry in notifications if entry.outage), None)
 
 
-def _describe_outage(outage: Outage) -> str:
-    """Describe its duration and end, as in "outage of 14s to 35s until 2026-03-01T04:00:14Z"."""
+def format_outage_duration(outage: Outage) -> str:
+    """Format how long an outage lasted, as in "14s to 35s"."""
     durations_ms = outage.until_ms - outage.latest_ms, outage.until_ms - outage.earliest_ms
     durations = [format_duration(round(duration_ms, -3)) for duration_ms in durations_ms]
     is_vague = outage.latest_ms - outage.earliest_ms > MAX_OUTAGE_RANGE_MS
-    duration = f"at least {durations[0]}" if is_vague else " to ".join(dict.fromkeys(durations))
-    return f"outage of {duration} until {clock.utc_iso(outage.until_ms)}"
+    return f"at least {durations[0]}" if is_vague else " to ".join(dict.fromkeys(durations))
 
 
-def _list_outage_jobs(outage: Outage, labels: Iterable[str], omitted: Container[str] = ()) -> list[str]:
-    """Return a clause for each of these labels that has jobs, such as "missed: backup, sync"."""
+def _describe_outage(outage: Outage) -> str:
+    return f"outage of {format_outage_duration(outage)} until {clock.utc_iso(outage.until_ms)}"
+
+
+def _list_forecasts(outage: Outage, omitted: Container[str]) -> list[str]:
+    """Return a line for each forecast that has jobs, such as "will start late: backup, sync"."""
+    labels = FORECAST_LABELS.values()
     groups = {label: [job for job in outage.jobs.get(label, ()) if job not in omitted] for label in labels}
     return [f"{label}: {list_names(jobs)}" for label, jobs in groups.items() if jobs]
 
 
-def _group_label(notification: Notification) -> str:
-    """Return the label under which a summary lists the job of a failure."""
-    resolution = notification.alert.resolution
-    if resolution is None:
-        return FAILING
-    if resolution is AlertResolution.RECOVERED and not notification.is_final:
-        return f"jobs failed, but {SUCCEEDED_SINCE}"
-    return f"jobs {'failed and ' if notification.reports_problem else ''}{resolution}"
-
-
 def _format_outcome(notification: Notification) -> str:
     problem, resolution = notification.alert.problem, notification.alert.resolution
-    reporter = f"{problem.node} reports: " if problem.kind in NODE_VIEW_KINDS else ""
+    reporter = f"{problem.node} reports: " if problem.kind in LOCAL_KINDS else ""
     time = f" at {clock.utc_iso(problem.at_ms)}" if problem.at_ms else ""
     outcome = reporter + problem.message + time
     if resolution is None or not (notification.is_final or problem.kind in FAILURE_KINDS):
@@ -150,27 +131,25 @@ def _format_outcome(notification: Notification) -> str:
     if resolution is AlertResolution.RECOVERED and problem.kind == ProblemKind.STUCK:
         ending = "is no longer stuck"
     elif resolution is AlertResolution.RECOVERED and not notification.is_final:
-        ending = f"has {SUCCEEDED_SINCE}"  # the recovery is announced once it has lasted
+        ending = "has succeeded since"  # the recovery is announced once it has lasted
     return f"{outcome}, and {ending}" if notification.reports_problem else f"{problem.job} {ending}"
 
 
-def format_line(notification: Notification, *, with_detail: bool = True) -> str:
+def format_line(notification: Notification) -> str:
     """Format an alert as one line, with the problem's location and a command for investigating it."""
     problem, is_new = notification.alert.problem, notification.reports_problem
-    # Even a summary has the forecast, because it tells the reader whether to run the job by hand.
-    detail = problem.detail if with_detail else problem.forecast
     outage = _describe_outage(notification.outage) if notification.outage else ""
-    notes = "; ".join(filter(None, (problem.location, outage, detail if is_new else "")))
+    notes = "; ".join(filter(None, (problem.location, outage, problem.detail if is_new else "")))
     command = f": {problem.command}" if problem.command and is_new else ""
     return printable(_format_outcome(notification) + (f" ({notes})" if notes else "") + command)
 
 
 def format_text(notifications: Sequence[Notification]) -> str:
     """Return one line per notification, truncated to fit in an environment variable."""
-    body, outage = bytearray(), _outage_of(notifications)
+    body, outage = bytearray(), outage_of(notifications)
     # A run that may still start late has no alert yet, and so no line of its own.
     described = {entry.alert.problem.job for entry in notifications}
-    forecasts = _list_outage_jobs(outage, FORECAST_LABELS.values(), described) if outage else []
+    forecasts = _list_forecasts(outage, described) if outage else []
     for line in chain(map(format_line, notifications), forecasts):
         body += (b"\n" if body else b"") + line.encode()
         if len(body) > MAX_TEXT_BYTES:

@@ -12,6 +12,7 @@ from leader.alerts.messages import AlertMessage
 from leader.alerts.notification_policy import CHECKS_PER_MINUTE, Notification, waiting_since_ms
 from leader.alerts.notifications import AlertCommandRunner, without_output
 from leader.alerts.records import MAX_FAILURES_PER_NODE
+from leader.alerts.summary import format_summary
 from leader.base import clock
 from leader.base.fault_log import FaultLog
 from leader.base.scheduling import RedisHeartbeatSchedule, run_in_slices, run_in_thread
@@ -100,7 +101,8 @@ class AlertService:
                 "run `leader config set jobs.on_trouble 'COMMAND'`"
             )
         text = f"test alert from {self._node} in cluster {self._cluster_name}: no action is needed"
-        message = AlertMessage(text, text)
+        summary = f"{self._cluster_name}: test alert from {self._node}: no action is needed"
+        message = AlertMessage(text, summary=summary)
         errors = await asyncio.gather(*(receiver.send(message) for receiver in self._receivers))
         for receiver, error in zip(self._receivers, errors, strict=True):
             if not error:
@@ -130,7 +132,7 @@ class AlertService:
         yield from self._update_removed_jobs(state)
         yield from self._engine.update(state, of_jobs, uptime_ms)
         for receiver in self._receivers:
-            yield from self._start_delivery(group, state, receiver, outage_jobs(state, of_jobs))
+            yield from self._start_delivery(group, state, receiver, of_jobs)
         self._publish_failures()
         if self._engine.is_settled:
             yield from self._schedule_check.check(state)
@@ -155,15 +157,21 @@ class AlertService:
             self._scan_histories.put(self._node, history)
 
     def _start_delivery(
-        self, group: asyncio.TaskGroup, state: ClusterState, receiver: AlertCommandRunner, jobs: Sequence[str]
+        self,
+        group: asyncio.TaskGroup,
+        state: ClusterState,
+        receiver: AlertCommandRunner,
+        of_jobs: Sequence[Problem],
     ) -> Steps[None]:
-        """Send a receiver's due notifications in the background. `jobs` is the result of `outage_jobs`."""
+        """Send a receiver's due notifications in the background. `of_jobs` is from `job_problems`."""
         # A delivery that ends between the steps would be repeated, since its alerts may be listed as due.
         was_busy = receiver.is_busy
         due = self._due[receiver.name] = yield from self._engine.due(state, receiver.name, _uptime_ms())
         if not was_busy and (messages := receiver.attempts.plan(due, state.now_ms)):
             receiver.is_busy = True
-            messages = [message._replace(outage_jobs=jobs) for message in messages]
+            for index, message in enumerate(messages):
+                summary = yield from format_summary(state, message.notifications, of_jobs)
+                messages[index] = message._replace(summary=summary, outage_jobs=outage_jobs(state, of_jobs))
             is_first = any(self._engine.is_sender(state, entry.alert.problem) for entry in due)
             group.create_task(
                 self._deliver(receiver, messages, is_first_sender=is_first), name="notification"

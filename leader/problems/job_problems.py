@@ -19,6 +19,7 @@ from leader.problems.model import Problem, ProblemKind
 WARNING_WINDOW_MS = HOUR_MS
 """How long a missed or interrupted run, a freeze or a clock jump stays a warning."""
 STUCK_SKIPS = 3
+FALSE_ALARM = "this may be a false alarm"
 PLANNED_ENDS = (LeadershipEndCause.HANDED_OVER, LeadershipEndCause.PAUSED, LeadershipEndCause.PREEMPTED)
 PLANNED_END_WINDOW_MS = 10_000
 """How long after its scheduled time cron may still be starting a job."""
@@ -139,7 +140,7 @@ def _describe_wrong_clock(state: ClusterState, run: JobHistoryEntry) -> str:
     # Another node's clock may have been corrected since it recorded the miss.
     if run.tick_ms - state.now_ms >= DEFAULT_GAP_MS:
         causes.append(f"the clock of {run.node or 'a node'} dated it in the future")
-    return next((f"; this may be a false alarm: {cause}" for cause in causes if cause), "")
+    return next((f"; {FALSE_ALARM}: {cause}" for cause in causes if cause), "")
 
 
 def _describe_missing_leader(state: ClusterState, election: str, at_ms: int) -> str:

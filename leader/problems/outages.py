@@ -17,12 +17,11 @@ MAX_FAILOVER_LEASES = 2
 """A shorter time without a leader is a failover, not an outage."""
 CALL_DELAY_MS = 5_000
 """A run that was due this long before the last sign of a leader may have been called after it."""
-MISSED, INTERRUPTED, STARTED_LATE = "missed", "interrupted", "started late"
+INTERRUPTED = "interrupted"
 FORECAST_LABELS: dict[str, str] = {
     LateRunOutcome.STARTS: "will start late",
     LateRunOutcome.WAITS: "waiting to start late",
 }
-LABELS = (MISSED, INTERRUPTED, STARTED_LATE, *FORECAST_LABELS.values())
 
 
 class Outage(NamedTuple):
@@ -32,7 +31,7 @@ class Outage(NamedTuple):
     latest_ms: int
     until_ms: int
     jobs: dict[str, list[str]]
-    """The names of the affected jobs, by item of `LABELS`."""
+    """The names of the jobs that it interrupted, and of those with a forecast, by label."""
 
     def covers(self, at_ms: int) -> bool:
         """Return whether a run that was due at this time fell into the outage."""
@@ -85,14 +84,11 @@ def _last_seen_leading_ms(state: ClusterState, period: LeadershipPeriodView, at_
 
 
 def _labels(state: ClusterState, job: JobHistory, outage: Outage) -> Iterator[str]:
-    """Yield an item of `LABELS` for each run of the job that the outage has affected."""
+    """Yield a label for each run of the job that the outage interrupted, or that may start late."""
     for run in job.runs:
         if run.state == RunState.MISSED and outage.covers(run.tick_ms):
-            yield MISSED
             forecast = state.late_run_forecast(job.key)
             if forecast and outage.covers(forecast.tick_ms) and forecast.outcome in FORECAST_LABELS:
                 yield FORECAST_LABELS[forecast.outcome]
-        elif run.is_late and outage.covers(run.tick_ms):
-            yield STARTED_LATE
         elif run.state == RunState.INTERRUPTED and outage.overlaps(run.started_ms, run.wall_end_ms):
             yield INTERRUPTED

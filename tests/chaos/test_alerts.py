@@ -20,7 +20,7 @@ async def test_alert_command_records_jobs_and_text(tmp_path: Path) -> None:
     runner = AlertCommandRunner(command, {"PATH": os.environ["PATH"]})
     alerts = [Alert(Problem(ProblemKind.FAILED, "failed", job=job), 0) for job in ("job1", "job2")]
     failures = [Notification(alert, reports_problem=True, is_final=False) for alert in alerts]
-    for message in (AlertMessage("", "first\n100% *", failures), AlertMessage("", "no leader")):
+    for message in (AlertMessage("first\n100% *", failures), AlertMessage("no leader")):
         assert await runner.send(message) == ""
         reader.poll()
     with (tmp_path / FILE).open("a") as file:

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 
 from leader.alerts.engine import AlertEngine, AlertTables
 from leader.alerts.notification_policy import Notification
+from leader.alerts.summary import format_summary
 from leader.base.clock import utc_iso
 from leader.base.snapshot import ClusterStatusView, LeadershipPeriodView
 from leader.base.steps import run_at_once
@@ -99,6 +100,7 @@ class AlertCluster:
         self.calls: dict[tuple[str, int], list[str]] = {}
         """All recorded states, by job and minute."""
         self.messages: list[tuple[int, Notification]] = []
+        self.summaries: list[str] = []
         self.overrides: dict[str, Any] = {}
         self.has_majority = self.is_receiver_up = True
         self.notifiers, self.leader = names, ""
@@ -242,6 +244,9 @@ class AlertCluster:
         if self.is_receiver_up and name in self.notifiers:
             due = run_at_once(machine.engine.due(state, "pager", self.now_ms - machine.booted_ms))
             self.messages += [(self.now_ms, entry) for entry in due]
+            if due:
+                of_jobs = run_at_once(job_problems(state))
+                self.summaries.append(run_at_once(format_summary(state, due, of_jobs)))
             run_at_once(machine.engine.record_delivery("pager", due, state.now_ms))
 
 

@@ -24,6 +24,10 @@ def test_machine_that_was_shut_down_is_alerted_by_its_node_name(cluster):
     follower.shut_down()
     (alert,) = expect_after(cluster, 5, f"{follower} is down, and Redis server ")
     assert "no spare leader; 2 of 3 Redis servers" in alert.text
+    assert alert.summary == f"test: {follower} is down; jobs continue on {cluster.leader()}"
+    follower.boot()
+    (recovery,) = expect_after(cluster, 1, f"resolved: {follower} is down")
+    assert recovery.summary == f"test: resolved: {follower} is back"
 
 
 def test_pause_of_all_nodes_is_alerted_after_a_minute(cluster):
@@ -53,9 +57,10 @@ def test_three_of_four_nodes_alert_a_lost_majority_with_the_failing_jobs(cluster
     for server in cluster.servers:
         server.start()
     cluster.wait(minutes=3)
-    cluster.alerts.expect(
+    *_, recovery = cluster.alerts.expect(
         *(f"resolved: {name} reports" for name in "acd"), *(f"{job} failed" for job in jobs)
     )
+    assert (recovery.summary, len(recovery.text.splitlines())) == ("test: resolved: jobs run again", 3)
 
 
 @pytest.mark.slow

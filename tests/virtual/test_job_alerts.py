@@ -58,7 +58,7 @@ def test_failures_within_a_minute_share_one_notification(cluster):
     cluster.wait_until("01:56:00")
     (alert,) = expect_after(cluster, 1, *jobs)
     assert [line.split()[0] for line in alert.text.splitlines()] == list(alert.jobs) == jobs
-    assert "job-000, job-001, job-002 and 97 more" in alert.summary
+    assert alert.summary.endswith(": job-000 and 99 others failed")
 
 
 def test_run_that_only_a_follower_calls_is_alerted_as_missed(cluster):

@@ -37,6 +37,21 @@ def test_mute_survives_a_power_cut_and_holds_alerts_until_it_is_ended(cluster):
     assert "muted" not in health(node)
 
 
+def test_failure_of_a_job_that_a_deploy_renamed_under_a_mute_is_sent_in_full(cluster):
+    """The job has no name of its own, so a new argument renames it. It is due again only in a month."""
+    crontab = "SHELL=/usr/bin/leader-once\n57 1 14 * * root billing\n"
+    cluster.job("billing").exit_code = 5
+    cluster.start(crontab, ONE_NODE)
+    cluster.leader().output_of("leader mute --for 1h")
+    cluster.wait_until("01:58")
+    cluster.write_crontab(crontab.replace("billing", "billing --verbose"))
+    cluster.wait(minutes=3)
+    cluster.leader().output_of("leader mute --off")
+    cluster.wait(minutes=1)
+    (alert,) = cluster.alerts.expect("failed on web1 with exit code 5")
+    assert alert.summary.endswith("failed, and is no longer scheduled")
+
+
 def test_mute_of_one_job_holds_only_its_alert_until_it_expires(cluster):
     """It is set on the follower, and the leader obeys it."""
     cluster.start(names=TWO_NODES)

@@ -97,9 +97,21 @@ def test_job_that_fails_and_recovers_repeatedly_during_a_mute_is_only_counted(cl
     for state in ("failed", "done", "failed", "done"):
         cluster.results["pay"] = state
         assert sent(cluster, 5) == []
-    assert [message.summary for message in messages(cluster, 90)] == ["1 alert ended while muted"]
+    assert len(messages(cluster, 90)) == 1
+    assert cluster.summaries == ["prod: resolved: 1 alert ended while muted"]
     cluster.results["pay"] = "failed"
     assert sent(cluster, 2) == ["failed"]
+
+
+def test_failure_of_a_job_that_was_removed_during_a_mute_is_sent_in_full(cluster: AlertCluster) -> None:
+    """A deploy may only have renamed the job, and nothing has made up for the failed run."""
+    mute(cluster, 30)
+    cluster.results["pay"] = "failed"
+    assert sent(cluster, 5) == []
+    cluster.install("abc", [CronEntry("sync", 1), CronEntry("renamed", daily_at=600)])
+    (message,) = messages(cluster, 40)
+    assert message.text.startswith("pay failed on a")
+    assert cluster.summaries == ["prod: pay failed, and is no longer scheduled"]
 
 
 def test_outage_that_ends_together_with_the_mute_is_counted_by_one_node() -> None:
@@ -123,8 +135,8 @@ def test_only_the_leader_counts_the_alerts_that_followers_raised_about_themselve
     delivery.run(600)
     cluster.has_majority = True
     delivery.run(1500)
-    assert [(sender.node, message.summary) for _, sender, message in delivery.received] == [
-        ("a", "3 alerts ended while muted")
+    assert [(sender.node, message.text) for _, sender, message in delivery.received] == [
+        ("a", "3 alerts ended while muted (no-majority): leader jobs; leader history")
     ]
 
 

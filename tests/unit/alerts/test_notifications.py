@@ -12,7 +12,6 @@ from leader.alerts.messages import (
     build_message,
     build_short_message,
     format_line,
-    format_summary,
     format_text,
 )
 from leader.alerts.notification_policy import Alert, AlertDeliveryRecord, Notification
@@ -26,24 +25,23 @@ from leader.records.table import ReplicatedRecordTable
 FAILED = Problem("failed", "pay failed", job="pay", location="/etc/crontab:3", command="leader job logs pay")
 
 
-def test_failure_summary_names_crontab_line_and_logs_command() -> None:
-    """The summary alone is enough."""
-    summary = format_summary([Notification(Alert(FAILED, 0), True, False)])
-    assert summary == "pay failed (/etc/crontab:3): leader job logs pay"
+def test_failure_line_names_crontab_line_and_logs_command() -> None:
+    """The line alone is enough."""
+    line = format_line(Notification(Alert(FAILED, 0), True, False))
+    assert line == "pay failed (/etc/crontab:3): leader job logs pay"
 
 
 @pytest.mark.parametrize("resolution", AlertResolution)
-@pytest.mark.parametrize("count", [1, 5])
-def test_only_success_is_described_as_recovery(resolution: AlertResolution, count: int) -> None:
+def test_only_success_is_described_as_recovery(resolution: AlertResolution) -> None:
     """A cleared or removed job may still be broken."""
-    summary = format_summary([Notification(Alert(FAILED, 0, resolution=resolution), False, True)] * count)
-    assert ("recovered" in summary) == (resolution is AlertResolution.RECOVERED)
+    line = format_line(Notification(Alert(FAILED, 0, resolution=resolution), False, True))
+    assert ("recovered" in line) == (resolution is AlertResolution.RECOVERED)
 
 
 def test_notification_text_always_fits_into_environment_variables() -> None:
     """Otherwise the command could not be started, at any retry."""
     entries = [Notification(Alert(Problem("drift", "\0\n\udcff" + "語" * 300), 0), True, False)] * 500
-    subprocess.run(["true"], env={"A": format_text(entries), "B": format_summary(entries)}, check=True)
+    subprocess.run(["true"], env={"A": format_text(entries)}, check=True)
     assert set(format_text(entries).splitlines()) == {format_line(entries[0]), "and more: leader jobs"}
 
 
@@ -52,7 +50,6 @@ def test_short_message_has_counts_and_a_command(count: int, words: int) -> None:
     """It also fits if a single line is too long."""
     entries = [Notification(Alert(replace(FAILED, message="語" * words), 0), True, False)] * count
     message = build_short_message(entries)
-    assert len(message.summary.encode()) <= 250
     assert len(message.text.encode()) <= 1000
     assert message.text.startswith("語")
     assert f"{count} reported and 0 resolved: leader health" in message.text
@@ -110,7 +107,7 @@ def test_malformed_alert_is_rejected(field: str, value: object) -> None:
 )
 async def test_shared_error_omits_the_commands_output(command: str, shared: str) -> None:
     """Every user of every node can read that error, and the output may quote a token."""
-    error = await AlertCommandRunner(command, {}).send(AlertMessage("summary", "text"))
+    error = await AlertCommandRunner(command, {}).send(AlertMessage("text"))
     assert without_output(error) == shared
 
 
@@ -146,6 +143,7 @@ async def test_stored_alert_reaches_its_command_only_as_data(tmp_path: Path) -> 
     forged = Alert(replace(FAILED, message=attack, location=attack), 0)
     alert = ALERT_SCHEMA.decode(ALERT_SCHEMA.encode(forged))
     runner = AlertCommandRunner(f'echo "$LEADER_TEXT" $LEADER_SUMMARY >{received}', {})
-    assert await runner.send(build_message([Notification(alert, True, False)])) == ""
+    message = build_message([Notification(alert, True, False)])._replace(summary=attack)
+    assert await runner.send(message) == ""
     assert attack in received.read_text()
     assert not marker.exists()

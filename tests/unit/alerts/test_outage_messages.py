@@ -11,7 +11,6 @@ from leader.alerts.notification_policy import Alert, Notification
 from leader.base.clock import utc_iso
 from leader.base.snapshot import LeadershipPeriodView
 from leader.base.steps import run_at_once
-from leader.model.gap import late_nonce_prefix
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.job_status import LateRunForecast, LateRunOutcome
 from leader.model.runs import JobKey
@@ -34,6 +33,7 @@ def cluster() -> AlertCluster:
 def messages(cluster: AlertCluster, minutes: int) -> list[AlertMessage]:
     """Run for a while, and return the messages that were sent."""
     cluster.messages.clear()
+    cluster.summaries.clear()
     cluster.run(minutes)
     batches = groupby(cluster.messages, key=lambda item: item[0])
     return [build_message([notification for _, notification in batch]) for _, batch in batches]
@@ -49,20 +49,19 @@ def stop_all_machines(cluster: AlertCluster) -> None:
 def test_message_after_a_stop_of_all_machines_is_about_the_outage(cluster: AlertCluster) -> None:
     """The agents were down, so they know only bounds of its start."""
     stop_all_machines(cluster)
-    first, *later = messages(cluster, 8)
+    first = messages(cluster, 8)[0]
     outage = f"outage of 55s to 1m until {utc_iso(NIGHT_MS + 55_000)}"
-    assert first.summary == (
-        f"{outage}; missed: night, sync; succeeded since: sync (start with: leader jobs night)"
-    )
     assert [outage in line for line in first.text.splitlines()] == [True, True]
-    assert not any("failing" in message.summary for message in later)
+    assert cluster.summaries == [
+        "prod: night missed a run and will not start late (outage of 55s to 1m); and 1 more",
+    ]
 
 
 def test_outage_without_a_recent_sign_of_a_leader_has_only_a_minimum() -> None:
     """Its upper bound, the time since the last run, would only alarm."""
     outage = Outage(NIGHT_MS - 20 * HOUR_MS, NIGHT_MS, NIGHT_MS + 15_000, {})
     notification = Notification(Alert(Problem("missed", "night was missed"), 0), True, False, outage=outage)
-    assert build_message([notification]).summary.startswith("outage of at least 15s until ")
+    assert "(outage of at least 15s until " in build_message([notification]).text
 
 
 def test_outage_message_names_the_run_that_will_start_late(cluster: AlertCluster) -> None:
@@ -74,25 +73,68 @@ def test_outage_message_names_the_run_that_will_start_late(cluster: AlertCluster
     cluster.overrides["late_run_forecast"] = forecast
     stop_all_machines(cluster)
     first = messages(cluster, 6)[0]
-    assert "; missed: night, sync; will start late: night; " in first.summary
+    assert (
+        cluster.summaries[0]
+        == "prod: resolved: sync missed a run, and has succeeded since; night will start late"
+    )
     assert first.text.splitlines()[1:] == ["will start late: night"]
 
 
-def test_end_of_a_lost_majority_is_reported_with_its_duration(cluster: AlertCluster) -> None:
-    """The agents were running, so the duration is exact."""
+def test_lost_majority_gets_one_recovery_that_says_what_is_left_to_do(cluster: AlertCluster) -> None:
+    """Three nodes have reported it. The agents were running, so the duration is exact."""
     cluster.has_majority = False
-    assert "outage" not in messages(cluster, 3)[0].summary
+    assert "outage" not in messages(cluster, 3)[0].text
+    assert [summary.partition(": it")[0] for summary in cluster.summaries] == [
+        f"prod: {node} cannot start jobs" for node in "abc"
+    ]
     cluster.has_majority = True
-    summaries = [message.summary for message in messages(cluster, 5)]
-    outage = f"outage of 3m until {utc_iso(NIGHT_MS + 175_000)}; missed: night, sync"
-    assert summaries[0].startswith(outage)
-    assert any(summary.startswith(outage) and "resolved: a reports" in summary for summary in summaries)
+    recovery = messages(cluster, 8)[-1]
+    assert cluster.summaries == [
+        "prod: night missed a run and will not start late (outage of 3m); and 1 more",
+        "prod: resolved: jobs run again; sync has recovered; night still needs a run",
+    ]
+    assert recovery.text.count(f"(outage of 3m until {utc_iso(NIGHT_MS + 175_000)})") == 3
+
+
+def test_recovery_waits_a_minute_for_a_node_that_reconnects_later(cluster: AlertCluster) -> None:
+    """A node that takes longer has had an outage of its own, which gets its own recovery."""
+    cluster.has_majority = False
+    messages(cluster, 3)
+    cluster.has_majority, cluster.cut_off = True, "bc"
+    messages(cluster, 1)
+    cluster.cut_off = "c"
+    (recovery,) = (message for message in messages(cluster, 8) if "resolved: " in message.text)
+    assert [entry.alert.problem.node for entry in recovery.notifications if not entry.alert.problem.job] == [
+        *"ab"
+    ]
+    cluster.cut_off = ""
+    assert sum("resolved: c reports" in message.text for message in messages(cluster, 8)) == 1
+
+
+def test_recovery_of_a_follower_that_was_cut_off_does_not_claim_an_outage(cluster: AlertCluster) -> None:
+    """The jobs never stopped."""
+    cluster.cut_off = "c"
+    messages(cluster, 3)
+    cluster.cut_off = ""
+    messages(cluster, 5)
+    assert cluster.summaries == ["prod: resolved: c can reach the Redis servers again; jobs continue on a"]
+
+
+def test_each_node_sends_its_own_recovery_beside_an_older_node(cluster: AlertCluster) -> None:
+    """That node sends its own in any case, and would not send those of the others in time."""
+    cluster.overrides["nodes_without_v4_alerts"] = {"a"}
+    cluster.has_majority = False
+    messages(cluster, 3)
+    cluster.has_majority = True
+    messages(cluster, 8)
+    assert sum("jobs run again" in summary for summary in cluster.summaries) == 3
 
 
 def test_miss_under_a_leader_is_no_outage(cluster: AlertCluster) -> None:
     """Its cron hung."""
     cluster.machines["a"].is_cron_hung = True
-    assert messages(cluster, 3)[0].summary.startswith("jobs failing: night, sync")
+    messages(cluster, 3)
+    assert cluster.summaries == ["prod: night and sync missed a run and will not start late"]
 
 
 def test_job_that_has_succeeded_since_is_not_called_failing(cluster: AlertCluster) -> None:
@@ -101,7 +143,7 @@ def test_job_that_has_succeeded_since_is_not_called_failing(cluster: AlertCluste
     cluster.run(1)
     del cluster.results["sync"]
     (message,) = messages(cluster, 1)
-    assert message.summary.startswith("jobs failing: night; jobs failed, but succeeded since: sync")
+    assert cluster.summaries == ["prod: night failed on a; sync failed, and has succeeded since"]
     assert ", and has succeeded since (" in message.text.splitlines()[1]
 
 
@@ -154,17 +196,16 @@ def test_outage_bounds_follow_the_evidence(
     assert bounds == expected_s
 
 
-def test_outage_lists_interrupted_and_late_runs_but_no_earlier_losses(cluster: AlertCluster) -> None:
+def test_outage_lists_interrupted_runs_but_no_earlier_ones(cluster: AlertCluster) -> None:
     """A failover of one lease is no outage."""
     runs = {
         "long": run("interrupted", -60)._replace(duration_ms=20_000),
-        "night": run("done", 0, term=3, nonce=f"{late_nonce_prefix(2 * MINUTE_MS)}x"),
-        "old": run("missed", -600),
+        "old": run("interrupted", -600),
     }
     jobs = {(name, "default"): JobHistory((name, "default"), (entry,)) for name, entry in runs.items()}
     periods = [leadership(3, 10, None, None), leadership(1, -3600, -40, 50_000)]
     state = replace(cluster.state("a"), leaderships=lambda: periods, jobs=jobs)
     outage = run_at_once(find_outage(state, "default", NIGHT_MS))
-    assert outage.jobs == {"interrupted": ["long"], "started late": ["night"]}
+    assert outage.jobs == {"interrupted": ["long"]}
     periods[1] = leadership(1, -3600, -1, 11_000)
     assert run_at_once(find_outage(state, "default", NIGHT_MS)) is None

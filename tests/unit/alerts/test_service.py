@@ -25,10 +25,12 @@ async def test_node_whose_alerts_failed_sends_only_if_no_other_can(
 
 async def test_test_alert_tries_every_command_and_warns_of_a_missing_program(tmp_path):
     """A failing command does not keep the alert from the next one."""
-    commands = ["/missing/pager", f'echo "$LEADER_TEXT" >{tmp_path}/alert']
+    commands = ["/missing/pager", f'echo "$LEADER_SUMMARY" >{tmp_path}/alert']
     with offline_agent(tmp_path, jobs={"on_trouble": commands}) as agent:
         failure, success = await agent.features.alerts.require().send_test()
         assert failure.startswith("exited with 127")
         assert success == ""
-        assert "test alert from a" in (tmp_path / "alert").read_text()
+        assert (
+            (tmp_path / "alert").read_text().startswith(f"{agent.status.view().cluster}: test alert from a")
+        )
         assert "lacks the program pager" in agent.status.view().untold

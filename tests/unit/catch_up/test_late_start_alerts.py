@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from leader.alerts.messages import format_line, format_summary
+from leader.alerts.messages import format_line
 from leader.catch_up.owed_lines import fingerprint
 from leader.catch_up.selection import latest_miss
 from leader.model.cluster_state import ClusterState, NodeConditions
@@ -124,8 +124,8 @@ def test_waiting_run_is_alerted_after_five_minutes_with_its_reason(cluster: Aler
     cluster.notifiers = "bc"
     assert (sent(cluster, 2), sent(cluster, 1)) == ([], ["missed"])
     ((_, notification),) = cluster.messages
-    for text in (format_line(notification), format_summary([notification])):
-        assert "it is waiting to start late, because c may have started it" in text
+    assert "it is waiting to start late, because c may have started it" in format_line(notification)
+    assert cluster.summaries[-1] == "prod: night missed a run and may start late"
 
 
 def test_run_that_stays_missed_is_alerted_without_the_delay(cluster: AlertCluster) -> None:
@@ -133,6 +133,7 @@ def test_run_that_stays_missed_is_alerted_without_the_delay(cluster: AlertCluste
     set_forecast(cluster, LateRunOutcome.STAYS_MISSED, "its max delay of 1h has passed")
     assert sent(cluster, 2) == ["missed"]
     assert "it will not start late, because its max delay" in format_line(cluster.messages[0][1])
+    assert cluster.summaries[-1] == "prod: night missed a run and will not start late"
 
 
 def test_changing_forecast_sends_no_further_notification(cluster: AlertCluster) -> None:
@@ -154,6 +155,7 @@ def test_notification_has_the_forecast_at_the_time_of_its_delivery(cluster: Aler
     set_forecast(cluster, LateRunOutcome.STARTS)
     assert sent(cluster, 1) == ["missed"]
     assert "it will start late" in format_line(cluster.messages[0][1])
+    assert cluster.summaries[-1] == "prod: night missed a run and will start late"
 
 
 def test_miss_waits_for_its_late_start_although_yesterdays_alert_is_open(cluster: AlertCluster) -> None:

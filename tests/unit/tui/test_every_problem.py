@@ -109,6 +109,12 @@ def without_leader(state: ClusterState) -> ClusterState:
     return with_view(state, elections=(replace(state.view.elections[0], leader=""),))
 
 
+def reaching(state: ClusterState, count: int) -> ClusterState:
+    """Let only a minority of the Redis servers respond."""
+    servers = tuple(replace(server, votes=index < count) for index, server in enumerate(state.view.instances))
+    return with_view(state, tolerates=-1, instances=servers, verdict=f"no majority: {count} of 3 respond")
+
+
 def without_cron(state: ClusterState) -> ClusterState:
     """Stop cron on node b."""
     node = state.inventories["b"]
@@ -167,7 +173,7 @@ BLOCKED_HANDOVER = NodeCronReadinessFault(
     "default", "a", CronReadiness.NO_DAEMON, CronHandoverBlockReason.HOOKS
 )
 FAULTS: dict[ProblemKind, Fault] = {
-    ProblemKind.NO_MAJORITY: seen(with_view, tolerates=-1, verdict="no majority: 1 of 3 respond"),
+    ProblemKind.NO_MAJORITY: seen(reaching, 1),
     ProblemKind.NO_LEADER: seen(without_leader),
     ProblemKind.LEADER_NOT_READY: seen(replace, cron_faults=[BLOCKED_HANDOVER]),
     ProblemKind.SERVER_DOWN: lambda cluster: cluster.power_off("c"),
