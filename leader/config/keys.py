@@ -309,7 +309,7 @@ JOBS = (
         "interrupted or missed, when the cluster has a lasting problem, and on recovery. Their environment "
         "has LEADER_SUMMARY (one line), LEADER_TEXT (a line for each problem) and LEADER_JOBS (the affected "
         "jobs). Try them with leader config test-alert.",
-        """['curl -fsS -d "$LEADER_SUMMARY" https://ntfy.example.org/ops']""",
+        """['curl -fsS -H "Title: $LEADER_SUMMARY" --data-raw "$LEADER_TEXT" https://ntfy.example.org/ops']""",
     ),
     ConfigKeyDoc(
         "keep_output",

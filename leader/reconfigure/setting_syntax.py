@@ -257,7 +257,7 @@ def _parse_shell_commands(key: str, words: Sequence[str]) -> list[str]:
     if len(words) > 1 and any(len(word.split()) == 1 for word in words):
         # Otherwise each argument of an unquoted command would run as a command of its own.
         raise UsageError(
-            f"{key}: put a whole command in single quotes, as in 'logger \"$LEADER_SUMMARY\"', "
+            f"{key}: put a whole command in single quotes, as in 'logger \"$LEADER_TEXT\"', "
             """or write several as a TOML list, as in '["/bin/first", "/bin/second"]'"""
         )
     return list(words)

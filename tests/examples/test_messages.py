@@ -41,7 +41,7 @@ def chat() -> Iterator[Receiver]:
 
 @pytest.mark.timeout(300)
 def test_each_receiver_is_notified_of_failed_job(chat: Receiver, mailbox: Mailbox, tmp_path: Path) -> None:
-    """The formats are a line for a pager, a chat message, a card and a mail."""
+    """The formats are plain text for a pager, a chat message, a card and a mail."""
     secret = tmp_path / "url"
     secret.write_text(f'url = "{chat.url}"\n')
     commands = [*(f"{script} {secret}" for script in (NTFY, SLACK, TEAMS))]
@@ -56,10 +56,11 @@ def test_each_receiver_is_notified_of_failed_job(chat: Receiver, mailbox: Mailbo
             leader = cluster.settle()
             assert leader.run("once", "report", "--", "false").code == 1
             until(lambda: len(chat.heard) == 3 and letters(), "all are notified", ALERT_TIMEOUT_S)
-    summary, slack, teams = sorted(chat.heard)  # the commands run concurrently
-    assert summary.startswith("report failed on a with exit code 1 at 20")
-    text = json.loads(slack)["text"]
-    assert text == summary
+    text, slack, teams = sorted(chat.heard)  # the commands run concurrently
+    assert text.startswith("report failed on a with exit code 1 at 20")
+    summary = f"{settings.cluster}: report failed on a with exit code 1"
+    assert chat.titles == [summary]
+    assert json.loads(slack)["text"] == f"{summary}\n{text}"
     (card,) = json.loads(teams)["attachments"]
     assert card["contentType"] == "application/vnd.microsoft.card.adaptive"
     assert [block["text"] for block in card["content"]["body"]] == [summary, text]

@@ -33,6 +33,7 @@ class Receiver:
         self.response = b""
         self.heard: list[str] = []
         self.kinds: list[str] = []
+        self.titles: list[str] = []
 
     def take(self, body: str, kind: str) -> int:
         """Store or reject one notification, and return the HTTP status."""
@@ -57,6 +58,7 @@ def receiver(tls: ssl.SSLContext | None = None) -> Iterator[Receiver]:
 
         def do_POST(self) -> None:
             body = self.rfile.read(int(self.headers["Content-Length"])).decode()
+            found.titles += self.headers.get_all("Title", ())
             self.send_response(found.take(body, self.headers["Content-Type"]))
             self.send_header("Content-Length", str(len(found.response)))
             self.end_headers()
