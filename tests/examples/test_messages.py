@@ -58,7 +58,7 @@ def test_each_receiver_is_notified_of_failed_job(chat: Receiver, mailbox: Mailbo
             until(lambda: len(chat.heard) == 3 and letters(), "all are notified", ALERT_TIMEOUT_S)
     text, slack, teams = sorted(chat.heard)  # the commands run concurrently
     assert text.startswith("report failed on a with exit code 1 at 20")
-    summary = f"{settings.cluster}: report failed on a with exit code 1"
+    summary = "test: report failed on a with exit code 1"
     assert chat.titles == [summary]
     assert json.loads(slack)["text"] == f"{summary}\n{text}"
     (card,) = json.loads(teams)["attachments"]
