@@ -5,6 +5,7 @@ here, so that their exceptions stop only this feature, and a restart leaves none
 """
 
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
@@ -246,10 +247,14 @@ class FeatureWiring:
         return safeguards
 
     async def _find_own_server(self) -> None:
-        # At boot, the machine may not have its address yet, or names may not resolve.
-        while not await run_in_thread(partial(hosts_server, self._config.quorum.instances)):
+        """Repeat the check until it succeeds, since a booting machine may not have its address yet."""
+        check = partial(hosts_server, self._config.quorum.instances)
+        while True:
+            with suppress(OSError):  # no thread can be started
+                if await run_in_thread(check):
+                    self._features.hosts_server = True
+                    return
             await self._agent.heartbeats.sleep(ADDRESS_CHECK_INTERVAL_NS)
-        self._features.hosts_server = True
 
     def _start_catch_up(self, scope: FeatureScope) -> CatchUpService:
         agent = self._agent

@@ -3,11 +3,12 @@
 import json
 import sys
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pytest
 
+from tests.e2e.daily_jobs import saved
 from tests.e2e.released import Release, install_release
 from tests.integration.long_leases import LONG_LEASE_S, seeded_quorum
 from tests.support.agents import Cluster, Node, Settings, short_directory
@@ -16,6 +17,9 @@ from tests.support.polling import always, until
 from tests.support.receivers import ALERT_TIMEOUT_S, BATCH_DELAY_S, WITHOUT_LONG_ALERT_DELAYS
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs("git"), pytest.mark.timeout(720)]
+
+AS_SERVER_HOST = "from leader.setup import addresses; addresses.hosts_server = lambda _servers: True"
+"""Servers on loopback otherwise count as a development setup."""
 
 
 @dataclass
@@ -122,3 +126,29 @@ def test_refused_file_is_alerted_once_beside_an_older_leader(mixed: MixedCluster
     node.configure(node.settings)
     mixed.wait_for_alert("resolved: ")
     assert [line.startswith("resolved") for line in mixed.alerts(text)] == [False, True]
+
+
+@pytest.mark.parametrize("commit", ["4214a6f6"])
+def test_stopped_released_agent_is_alerted_once_whichever_release_leads(mixed: MixedCluster) -> None:
+    """One released node runs throughout. The other leads when it returns, but cannot send the recovery."""
+    old, new, text = mixed.old, mixed.new, "no node can take over jobs from new"
+    new.program = sys.executable, "-c", AS_SERVER_HOST + WITHOUT_LONG_ALERT_DELAYS
+    for node in (old, new):
+        node.configure(replace(node.settings, elections={"default": 0, "jobs": 1}))
+    other = mixed.cluster.add("other", replace(new.settings, elections={"default": 1, "jobs": 0}))
+    other.program = old.program
+    for node in (other, old, new):
+        node.start()
+    until(lambda: "candidates/cluster" in saved(new, "records-*.log"), "the candidates are recorded")
+    old.stop()
+    mixed.wait_for_alert(f"{text}: the agent has stopped on old")
+    mixed.release.check_schema(request(new, "/v1/problems")[1], "problems")
+    assert text in old.run("health", f"--socket={new.socket}").output
+    always(lambda: len(mixed.alerts()) == 1, "it is neither resolved nor repeated", BATCH_DELAY_S)
+
+    old.start()
+    until(
+        lambda: new.run("step-down", "jobs", "--force", "--to", "old").code == 0, "the released agent leads"
+    )
+    mixed.wait_for_alert(f"resolved: {text}")
+    assert len(mixed.alerts()) == 2

@@ -77,6 +77,18 @@ def test_killed_or_frozen_agent_alerts_and_is_shown_by_the_observer(cluster, fau
 
 
 @pytest.mark.slow
+def test_machine_that_gets_its_address_after_the_agents_start_still_alerts(cluster):
+    """The agent looks for its server again after five minutes."""
+    cluster.start(names=TWO_NODES)
+    leader, _ = stop_followers(cluster)
+    server, leader.server = leader.server, None
+    leader.restart_agent()
+    cluster.wait(minutes=1)
+    leader.server = server
+    expect_after(cluster, 13.9, NO_SPARE)
+
+
+@pytest.mark.slow
 def test_machine_that_is_down_raises_only_the_alert_of_its_server(cluster):
     """That alert says that no spare leader is left."""
     cluster.start(names=TWO_NODES)

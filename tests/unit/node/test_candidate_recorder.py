@@ -83,3 +83,10 @@ def test_live_nodes_are_recorded_only_from_a_current_copy(has_synced, has_majori
     assert recorder.known == expected
     recorder.forget("b")
     assert (recorder.is_known("a"), recorder.is_known("b")) == (bool(expected), False)
+
+
+def test_record_ignores_unknown_fields_and_rejects_invalid_names() -> None:
+    """Its names appear in messages."""
+    assert KNOWN_CANDIDATES_SCHEMA.decode({"elections": KNOWN, "later": 1}) == KNOWN
+    with pytest.raises(ValueError, match="name"):
+        KNOWN_CANDIDATES_SCHEMA.decode({"elections": {"default": {"a; reboot": 1}}})
