@@ -37,7 +37,8 @@ async def test_agent_is_starting_until_it_has_read_the_records_and_the_nodes(age
 async def test_follower_stops_without_waiting_for_replication(agent, monkeypatch) -> None:
     """Only a leader has a checkpoint that its successor needs."""
     monkeypatch.setattr("leader.agent.agent.FINAL_REPLICATION_TIMEOUT_S", 3600)
-    monkeypatch.setattr(agent.records, "has_majority", lambda: True)
+    monkeypatch.setattr(agent.records, "_responding", agent.workers.keys)
+    assert agent.records.has_majority()
     agent.shutdown_signal.trigger(ShutdownPlan("it was stopped"))
     await asyncio.wait_for(agent.run(), WAIT_TIMEOUT_S)
     assert not agent.records.replicated().is_set()
