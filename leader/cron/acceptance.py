@@ -26,8 +26,11 @@ def has_valid_name(name: str, cron: CronDialect) -> bool:
 
 def has_valid_permissions(name: str, status: os.stat_result, cron: CronDialect, root: Path) -> bool:
     """Return whether cron accepts the owner, mode and links of a file below `root`."""
-    if link_problem(name, status, cron, root):
-        return False
+    return not link_problem(name, status, cron, root) and has_valid_owner_and_mode(name, status, cron, root)
+
+
+def has_valid_owner_and_mode(name: str, status: os.stat_result, cron: CronDialect, root: Path) -> bool:
+    """Return whether cron accepts the owner and mode of a file below `root`."""
     owners = system_uids(root)
     if user := crontab_user(name):
         if cron.spool_mode and stat.S_IMODE(status.st_mode) != cron.spool_mode:
@@ -66,12 +69,17 @@ def link_problem(name: str, status: os.stat_result, cron: CronDialect, root: Pat
     return "it is a symbolic link that root does not own" if cron.checks_system_links and is_foreign else ""
 
 
+def ignores_malformed_file(cron: CronDialect) -> bool:
+    """Return whether one malformed line makes this cron ignore the whole file."""
+    return cron.ignored_on_error == DEBIAN.ignored_on_error
+
+
 def launcher_users(crontab: ParsedCrontab, content: bytes) -> Iterator[str]:
     """Yield the users for whom a crontab that cron loads runs `leader job catch-up` every minute."""
     cron = crontab.host.cron
     if "catch-up" not in crontab.text:
         return
-    if cron.ignored_on_error == DEBIAN.ignored_on_error and any(malformed_lines(crontab, content)):
+    if ignores_malformed_file(cron) and any(malformed_lines(crontab, content)):
         return
     for line in crontab.lines:
         if (
@@ -106,8 +114,8 @@ def without_malformed(
     if not malformed:
         yield from lines
         return
-    if crontab.host.cron.ignored_on_error == DEBIAN.ignored_on_error:
-        return  # this cron ignores the whole file
+    if ignores_malformed_file(crontab.host.cron):
+        return
     texts, entries = crontab.text.split("\n"), {entry.number for entry in crontab.crontab.entries}
     settings = (number for number in malformed if number not in entries and "=" in texts[number - 1])
     first_setting = min(settings, default=len(texts))

@@ -6,7 +6,13 @@ from dataclasses import replace
 
 from leader.base.clock import MILLISECOND_NS
 from leader.base.immutable import immutable
-from leader.cron.acceptance import has_valid_name, launcher_users, malformed_lines, without_malformed
+from leader.cron.acceptance import (
+    has_valid_name,
+    ignores_malformed_file,
+    launcher_users,
+    malformed_lines,
+    without_malformed,
+)
 from leader.cron.crontab_file import (
     CrontabFile,
     CrontabTooLargeError,
@@ -18,6 +24,7 @@ from leader.cron.inventory_lines import UnresolvableCronLineError, inventory_lin
 from leader.cron.parser import CronHostEnvironment, ParsedCrontab
 from leader.model.inventory import (
     MAX_ISSUES,
+    SHELL_OVERRIDDEN,
     USER_REFUSED,
     CrontabIssue,
     GuardedCrontabLine,
@@ -27,6 +34,18 @@ from leader.model.schedule import TimeZone
 
 CriticalProblemFinder = Callable[[ParsedCrontab, bytes], Iterable[tuple[int, str]]]
 """Returns the line number and code of the doctor's critical findings."""
+WRONG_PERMISSIONS, UNREADABLE_LINE = "crontab-permissions", "crontab-unreadable"
+MALFORMED_CODES = (
+    "crontab-character",
+    "crontab-encoding",
+    "crontab-no-newline",
+    "crontab-schedule",
+    "crontab-too-long",
+    UNREADABLE_LINE,
+    "crontab-user-missing",
+    "crontab-user-unknown",
+)
+"""The findings that explain why cron rejects a line."""
 
 
 @immutable
@@ -41,6 +60,9 @@ class CrontabFileScan:
     launcher_users: Collection[str] = ()
     changed_ms: int = 0
     """When the file last changed, if it is privileged and has guarded lines."""
+    ignored_files: Sequence[CrontabIssue] = ()
+    ignored_lines: Sequence[GuardedCrontabLine] = ()
+    unguarded_lines: Sequence[GuardedCrontabLine] = ()
 
 
 @immutable
@@ -79,18 +101,37 @@ class CrontabFileScanner:
         if not crontab.uses_leader or (of_other_agents and not (lines or unresolved)):
             return scan
         scan = replace(scan, findings=self._findings(crontab, file.content, of_other_agents))
-        if not is_accepted:
+        malformed = set(malformed_lines(crontab, file.content) if is_accepted else ())
+        if is_accepted:
+            errors = [
+                *self._errors(file.name, IncompleteScanReason.MALFORMED, malformed),
+                *self._errors(file.name, IncompleteScanReason.UNRESOLVED, unresolved),
+            ]
+            scan = replace(scan, lines=list(without_malformed(lines, malformed, crontab)), errors=errors)
+        # Not every user may raise alerts. And cron has never run a file whose name it does not accept.
+        if not (is_privileged(file.name, self.host) and has_valid_name(file.name, self.host.cron)):
             return scan
-        malformed = set(malformed_lines(crontab, file.content))
-        errors = [
-            *self._errors(file.name, IncompleteScanReason.MALFORMED, malformed),
-            *self._errors(file.name, IncompleteScanReason.UNRESOLVED, unresolved),
-        ]
-        scan = replace(scan, lines=list(without_malformed(lines, malformed, crontab)), errors=errors)
-        if not is_privileged(file.name, self.host):
-            return scan
+        scan = replace(scan, changed_ms=self._changed_ms(file))
+        unguarded = self._unguarded_lines(crontab, scan.findings)
+        if not is_accepted or (malformed and ignores_malformed_file(self.host.cron)):
+            return _as_ignored(scan, [*lines, *unguarded], malformed)
         refused = [each for line in crontab.guarded for each in refused_lines(crontab, line, self.zone)]
-        return replace(scan, refused_lines=refused[:MAX_ISSUES], changed_ms=self._changed_ms(file))
+        unguarded = [line for line in unguarded if line.number not in malformed]
+        return replace(scan, refused_lines=refused[:MAX_ISSUES], unguarded_lines=unguarded)
+
+    def _unguarded_lines(
+        self, crontab: ParsedCrontab, findings: Iterable[CrontabIssue]
+    ) -> list[GuardedCrontabLine]:
+        """Return the lines that would have a guard if the `SHELL=` lines that override it were deleted."""
+        overrides = {finding.number for finding in findings if finding.code == SHELL_OVERRIDDEN}
+        if not overrides:
+            return []
+        texts = (
+            "" if number in overrides else text for number, text in enumerate(crontab.text.split("\n"), 1)
+        )
+        lines, _, _ = self._resolve(replace(crontab, text="\n".join(texts)))
+        numbers = {line.entry.number for line in crontab.lines if not (line.is_guarded or line.is_launcher)}
+        return [line for line in lines if line.number in numbers]
 
     def _resolve(self, crontab: ParsedCrontab) -> tuple[list[GuardedCrontabLine], list[int], set[int]]:
         """Group a crontab's leader-only lines by the agent that they connect to.
@@ -128,3 +169,18 @@ class CrontabFileScanner:
     def _changed_ms(self, file: CrontabFile) -> int:
         link = self.host.path(file.name).lstat()
         return max(link.st_ctime_ns, (file.status or link).st_ctime_ns) // MILLISECOND_NS
+
+
+def _as_ignored(
+    scan: CrontabFileScan, lines: Iterable[GuardedCrontabLine], malformed: Collection[int]
+) -> CrontabFileScan:
+    """Return the scan of a file that cron ignores for its malformed lines, or else for its permissions."""
+    if malformed:
+        causes = (f for f in scan.findings if f.code in MALFORMED_CODES and f.number in (0, *malformed))
+        cause = next(causes, CrontabIssue(UNREADABLE_LINE, scan.name, min(malformed)))
+    else:
+        cause = CrontabIssue(WRONG_PERMISSIONS, scan.name)
+    # The cause comes first, so that no limit drops it. An older sender knows only this finding.
+    findings = [cause, *(finding for finding in scan.findings if finding != cause)]
+    ignored = [line for line in lines if line.may_claim]
+    return replace(scan, findings=findings, ignored_files=[cause], ignored_lines=ignored)

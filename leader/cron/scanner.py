@@ -122,8 +122,14 @@ class CrontabScanner:
         lines += _share_limit([scan.lines for scan in others], max_other_lines)[0]
         findings, _ = _share_limit([scan.findings for scan in privileged], MAX_ISSUES)
         findings += _share_limit([scan.findings for scan in others], MAX_ISSUES - len(findings))[0]
-        # Both kinds of lines share the lists of schedules and files, whose length readers limit.
-        max_refused = min(MAX_ISSUES, MAX_LINES - len(lines))
+        # All kinds of lines share the lists of schedules and files, whose length readers limit.
+        room = MAX_LINES - len(lines)
+        refused, _ = _share_limit([scan.refused_lines for scan in privileged], min(MAX_ISSUES, room))
+        unguarded, _ = _share_limit([scan.unguarded_lines for scan in privileged], room - len(refused))
+        room -= len(refused) + len(unguarded)
+        ignored, _ = _share_limit([scan.ignored_lines for scan in privileged], room)
+        # An ignored copy of a file stops no job.
+        scheduled = {line.job_key for line in lines if line.may_claim}
         launcher_users = {user for scan in (*privileged, *others) for user in scan.launcher_users}
         return CrontabInventory(
             tuple(
@@ -136,7 +142,12 @@ class CrontabScanner:
             tuple(_share_limit(errors, MAX_ISSUES)[0]),
             tuple(findings),
             skips_running_lines=self.host.cron.wraps_ranges,
-            refused_lines=tuple(_share_limit([scan.refused_lines for scan in privileged], max_refused)[0]),
+            refused_lines=tuple(refused),
+            ignored_files=tuple(
+                cause for scan in privileged for cause in scan.ignored_files if cause in findings
+            ),
+            ignored_lines=tuple(line for line in ignored if line.job_key not in scheduled),
+            unguarded_lines=tuple(unguarded),
         )
 
 

@@ -8,7 +8,7 @@ from pathlib import PurePath
 
 from leader.base.sanitize import NAME_CHARACTERS
 from leader.base.shell_parser import TextEdit
-from leader.cron.acceptance import has_valid_name, link_problem
+from leader.cron.acceptance import has_valid_name, has_valid_owner_and_mode, link_problem
 from leader.cron.dialects import ANACRON, FIELDS, SYSTEMD, WHITESPACE
 from leader.cron.ownership import SYSTEM, crontab_owner, crontab_user
 from leader.cron.parser import PASTED_CHARACTER, PASTED_CHARACTERS, ParsedCrontab
@@ -63,16 +63,20 @@ def check_permissions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
 
 
 def check_spool_permissions(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
-    """Report a user's crontab that was copied into the spool directory with the wrong mode."""
+    """Report a user's crontab that was copied into the spool directory with the wrong mode or owner."""
     cron = crontab.host.cron
     if crontab.file is None or not crontab_user(crontab.name):
         return
     mode = stat.S_IMODE(crontab.file.st_mode)
+    command = shlex.join(["crontab", "-u", PurePath(crontab.name).name, crontab.name])
+    remedy = f"install it with crontab(1): {command}"
     if cron.spool_mode and mode != cron.spool_mode:
         impact = f"{cron.name} ignores a user's crontab unless its mode is {cron.spool_mode:o}"
-        command = shlex.join(["crontab", "-u", PurePath(crontab.name).name, crontab.name])
-        remedy = f"install it with crontab(1): {command}"
         yield CrontabProblem(CRITICAL, "crontab-permissions", 0, f"its mode is {mode:o}", impact, remedy)
+    elif not has_valid_owner_and_mode(crontab.name, crontab.file, cron, crontab.host.root):
+        summary = f"it belongs to uid {crontab.file.st_uid}, and its mode is {mode:o}"
+        impact = f"{cron.name} ignores such a crontab"
+        yield CrontabProblem(CRITICAL, "crontab-permissions", 0, summary, impact, remedy)
 
 
 def check_links(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:

@@ -13,7 +13,7 @@ from leader.cron.guarded_lines import (
     command_name,
     simple_commands,
 )
-from leader.cron.parser import ONCE_SHELL, CrontabLine, ParsedCrontab
+from leader.cron.parser import CRONTAB_VARIABLES, ONCE_SHELL, CrontabLine, ParsedCrontab
 from leader.cron.syntax import CrontabVariable
 from leader.doctor.cron_problem import (
     CRITICAL,
@@ -22,6 +22,7 @@ from leader.doctor.cron_problem import (
     CrontabProblem,
     format_line_numbers,
 )
+from leader.model.inventory import SHELL_OVERRIDDEN
 
 BASH_BUILTINS = {"source", "[[", "pushd", "popd", "shopt", "declare", "let", "disown", "mapfile"}
 BASH_EXPANSION = re.compile(r"\$\{?(?:RANDOM|PIPESTATUS)\b|\$\{\w+(?:[/^,\[]|:\d)[^{}]*\}")
@@ -76,8 +77,15 @@ def check_guard_scope(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
             summary = f"SHELL={setting.value} overrides the guard in line {guard.number}"
             impact = f"every node runs {format_line_numbers(unguarded)}"
             remedy = f"{_keep_shell_remedy(crontab, setting)}; move jobs for every node to another file"
+            # A section for every node may be intended, but not if its lines have settings of the guard.
+            has_settings = any(name in CRONTAB_VARIABLES for line in unguarded for name in line.assignments)
             yield CrontabProblem(
-                severity, "crontab-shell-overridden", setting.number, summary, impact, remedy
+                CRITICAL if has_settings else severity,
+                SHELL_OVERRIDDEN,
+                setting.number,
+                summary,
+                impact,
+                remedy,
             )
             is_overridden = True
     if guard and not (is_used or is_overridden) and len(crontab.guarded) < len(crontab.lines):

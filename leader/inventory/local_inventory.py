@@ -189,9 +189,9 @@ class LocalCrontabInventory:
         log.info("crontabs scanned", extra={"fields": fields})
 
     def _is_cron_running(self, inventory: CrontabInventory | None) -> bool | None:
-        if inventory is None or not inventory.elections or UNKNOWN_SCHEDULER in inventory.scan_errors:
+        if inventory is None or UNKNOWN_SCHEDULER in inventory.scan_errors:
             return None
-        return self._cron.is_running()
+        return self._cron.is_running() if inventory.elections or inventory.unguarded_lines else None
 
     def _check_clock(self) -> None:
         """Record in this node's cron status when the wall clock has jumped.

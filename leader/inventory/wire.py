@@ -8,6 +8,7 @@ import hashlib
 import json
 from collections.abc import Iterable, Sequence
 from dataclasses import astuple
+from itertools import chain
 from typing import Any, TypeVar
 
 from leader.base.capacity import MAX_LINES
@@ -41,7 +42,12 @@ def digest_of(text: str) -> str:
 
 def encode_inventory(inventory: CrontabInventory) -> str:
     """Serialize a crontab inventory as ASCII. Equal inventories give equal text."""
-    all_lines = (*inventory.lines, *inventory.refused_lines)
+    optional_lines = {
+        "refused_lines": inventory.refused_lines,
+        "ignored_lines": inventory.ignored_lines,
+        "unguarded_lines": inventory.unguarded_lines,
+    }
+    all_lines = (*inventory.lines, *chain(*optional_lines.values()))
     zones = _positions([inventory.zone, *(line.zone for line in all_lines)])
     schedules = _positions(line.schedule for line in all_lines)
     files = _positions(line.file for line in all_lines)
@@ -62,8 +68,10 @@ def encode_inventory(inventory: CrontabInventory) -> str:
         "findings": [astuple(issue) for issue in inventory.findings],
         "skips_running_lines": inventory.skips_running_lines,
     }
-    if inventory.refused_lines:  # otherwise omitted, so that older agents compute the same digest
-        document["refused_lines"] = list(map(row, inventory.refused_lines))
+    # Empty lists are omitted, so that older agents compute the same digest.
+    document |= {key: list(map(row, lines)) for key, lines in optional_lines.items() if lines}
+    if inventory.ignored_files:
+        document["ignored_files"] = [astuple(issue) for issue in inventory.ignored_files]
     if inventory.command_digests:
         document["command_digests"] = [line.command_digest for line in inventory.lines]
     return json.dumps(document, separators=(",", ":"))
@@ -78,7 +86,12 @@ def decode_inventory(text: str) -> CrontabInventory | None:
         zones = [_zone(row) for row in _list(document["zones"], MAX_LINES + 1)]
         schedules = [_schedule(row) for row in _list(document["schedules"], MAX_LINES)]
         files = [_text(name) for name in _list(document["files"], MAX_LINES)]
-        refused_rows = _list(document.get("refused_lines", []), MAX_ISSUES)
+
+        def optional_lines(key: str, max_length: int) -> tuple[GuardedCrontabLine, ...]:
+            return tuple(
+                _line(row, schedules, zones, files) for row in _list(document.get(key, []), max_length)
+            )
+
         rows = _list(document["lines"], MAX_LINES)
         digests = _list(document.get("command_digests", [None] * len(rows)), MAX_LINES)
         return CrontabInventory(
@@ -89,7 +102,10 @@ def decode_inventory(text: str) -> CrontabInventory | None:
             _issues(document["scan_errors"]),
             _issues(document["findings"]),
             bool(document["skips_running_lines"]),
-            tuple(_line(row, schedules, zones, files) for row in refused_rows),
+            optional_lines("refused_lines", MAX_ISSUES),
+            _issues(document.get("ignored_files", [])),
+            optional_lines("ignored_lines", MAX_LINES),
+            optional_lines("unguarded_lines", MAX_LINES),
         )
     except (ValueError, LookupError, TypeError, RecursionError):
         return None

@@ -9,8 +9,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import field, replace
 from enum import StrEnum
 from functools import cached_property
+from typing import NamedTuple
 
 from leader.base.immutable import immutable
+from leader.model.runs import JobKey
 from leader.model.schedule import (
     EVERY_MINUTE,
     HOUR_MS,
@@ -42,7 +44,11 @@ NOT_RELOADED = "crontab-not-reloaded"
 """The finding for a file of which cron may still use an earlier version."""
 USER_REFUSED = "crontab-user-refused"
 """The only finding that is published for the crontab of a user who may not claim jobs."""
+SHELL_OVERRIDDEN = "crontab-shell-overridden"
+"""The finding for a second `SHELL=`, which takes the guard from the lines below it."""
 LOCALTIME = "/etc/localtime"
+MAX_SCAN_DELAY_MS = 10_000
+"""How long cron may have used a changed crontab before a scan shows it."""
 
 
 class CronGuardCommand(StrEnum):
@@ -126,6 +132,11 @@ class GuardedCrontabLine:
         return self.election, self.job, self.guard, self.schedule.text
 
     @property
+    def job_key(self) -> JobKey:
+        """The job's name and election."""
+        return self.job, self.election
+
+    @property
     def location(self) -> str:
         """The file and line number, as in `/etc/cron.d/app:3`."""
         return f"{self.file}:{self.number}"
@@ -182,6 +193,12 @@ class CrontabInventory:
     """Whether this cron does not start a line whose previous run has not ended."""
     refused_lines: tuple[GuardedCrontabLine, ...] = ()
     """The lines whose guard rejects a setting or option. They are only displayed, and never due."""
+    ignored_files: tuple[CrontabIssue, ...] = ()
+    """For each crontab that cron ignores as a whole, the one of the `findings` that says why."""
+    ignored_lines: tuple[GuardedCrontabLine, ...] = ()
+    """The lines of those files. They make no node cron-ready, and never start late."""
+    unguarded_lines: tuple[GuardedCrontabLine, ...] = ()
+    """The lines below a second `SHELL=`, as they would be with their guard. Cron runs them without it."""
 
     @property
     def is_complete(self) -> bool:
@@ -197,6 +214,11 @@ class CrontabInventory:
     def has_failed(self) -> bool:
         """Whether the last crontab scan failed. If so, the fields hold earlier results or default values."""
         return CrontabIssue(IncompleteScanReason.FAILED) in self.scan_errors
+
+    @cached_property
+    def ignored_paths(self) -> frozenset[str]:
+        """The paths of the crontabs that cron ignores."""
+        return frozenset(cause.file for cause in self.ignored_files)
 
     @cached_property
     def _unloaded_paths(self) -> frozenset[str]:
@@ -305,6 +327,13 @@ class NodeCronStatus:
         return [(start_ms, end_ms) for start_ms, end_ms in (before, after) if start_ms < end_ms]
 
 
+class UnguardedPeriod(NamedTuple):
+    """The time in which a second `SHELL=` cancelled a job's guard on one node."""
+
+    since_ms: int
+    until_ms: int | None = None
+
+
 @immutable
 class NodeCronSnapshot:
     """A node's cron status and crontab inventory. The inventory is None if the node has published none."""
@@ -314,11 +343,18 @@ class NodeCronSnapshot:
     inventory: CrontabInventory | None = None
     installed_ms: Mapping[LineKey, int] = field(default_factory=dict)
     """When each line that predates `status.changed_ms` was installed."""
+    interrupted_lines: Mapping[GuardedCrontabLine, int] = field(default_factory=dict)
+    """The lines that cron ran until it ignored their file, with their install times."""
+    unguarded_periods: Mapping[JobKey, UnguardedPeriod] = field(default_factory=dict)
+    """The latest period of each job that has lacked its guard recently."""
 
     @property
     def is_known(self) -> bool:
-        """Whether the scan of this node's crontabs is complete and up to date, so that it lacks no line."""
-        return self.inventory is not None and self.inventory.is_complete and not self.status.is_stale
+        """Whether the scan is complete and up to date, so that a job without a line is in no crontab."""
+        inventory = self.inventory
+        if inventory is None or inventory.ignored_lines or inventory.unguarded_lines:
+            return False
+        return inventory.is_complete and not self.status.is_stale
 
     @property
     def are_lines_reliable(self) -> bool:
@@ -352,9 +388,35 @@ class NodeCronSnapshot:
 
     def has_lines(self, election: str) -> bool | None:
         """Return whether the node has a crontab line for an election, or None if that is unknown."""
-        if self.inventory is not None and election in self.inventory.elections:
+        if self.inventory is None:
+            return None
+        if election in self.inventory.elections:
             return True
-        return False if self.is_known else None
+        # Cron runs unguarded lines here whoever leads, so a hand-over would start their jobs a second time.
+        unguarded = self.inventory.unguarded_lines if self.status.cron_running else ()
+        if any(line.election == election for line in unguarded):
+            return None
+        return False if self.inventory.is_complete and not self.status.is_stale else None
+
+    @cached_property
+    def vanished_lines(self) -> tuple[GuardedCrontabLine, ...]:
+        """The earlier lines of the jobs that an ignored file no longer shows, as after a typo in them."""
+        if self.inventory is None or not self.inventory.ignored_files:
+            return ()
+        listed = {line.job_key for line in (*self.inventory.lines, *self.inventory.ignored_lines)}
+        return tuple(line for line in self.interrupted_lines if line.job_key not in listed)
+
+    @property
+    def stopped_lines(self) -> tuple[GuardedCrontabLine, ...]:
+        """The lines of all jobs that do not start here because cron ignores their file."""
+        return self.inventory.ignored_lines + self.vanished_lines if self.inventory else ()
+
+    def ran_unguarded(self, key: JobKey, at_ms: int) -> bool:
+        """Return whether this node's cron would have run a job without its guard at a time."""
+        period = self.unguarded_periods.get(key)
+        if period is None or self.status.cron_running is False:
+            return False
+        return period.since_ms <= at_ms and (period.until_ms is None or at_ms <= period.until_ms)
 
     def surely_due_times(
         self, line: GuardedCrontabLine, after_ms: int, until_ms: int, *, is_running: bool = False
@@ -377,7 +439,7 @@ class NodeCronSnapshot:
     def updated(self, status: NodeCronStatus, inventory: CrontabInventory) -> "NodeCronSnapshot":
         """Return a copy with a new cron status and crontab scan; unchanged lines keep their install times."""
         if inventory is self.inventory and status.changed_ms == self.status.changed_ms:
-            return NodeCronSnapshot(self.node, status, inventory, self.installed_ms)
+            return replace(self, status=status)
         current = {(line.key, line.zone.name) for line in inventory.lines}
         kept = [
             line
@@ -387,8 +449,40 @@ class NodeCronSnapshot:
             if inventory.unloaded_path(line) or not self.unloaded_path(line)
         ]
         return NodeCronSnapshot(
-            self.node, status, inventory, {line.key: self.line_installed_ms(line) for line in kept}
+            self.node,
+            status,
+            inventory,
+            {line.key: self.line_installed_ms(line) for line in kept},
+            self._next_interrupted_lines(inventory),
+            self._next_unguarded_periods(inventory, status.changed_ms),
         )
+
+    def _next_interrupted_lines(self, inventory: CrontabInventory) -> dict[GuardedCrontabLine, int]:
+        ignored = inventory.ignored_paths
+        was_ignored = self.inventory.ignored_paths if self.inventory else frozenset()
+        dates = {line: at_ms for line, at_ms in self.interrupted_lines.items() if line.file in was_ignored}
+        dates |= {line: self.line_installed_ms(line) for line in self.lines() if line.file in ignored}
+        # A repaired line stays until the next change, because its last lost runs are still to be checked.
+        repaired = {(line.key, line.zone.name) for line in inventory.lines} if dates else set()
+        return {
+            line: at_ms
+            for line, at_ms in dates.items()
+            if line.file in ignored or (line.key, line.zone.name) in repaired
+        }
+
+    def _next_unguarded_periods(
+        self, inventory: CrontabInventory, changed_ms: int
+    ) -> dict[JobKey, UnguardedPeriod]:
+        periods = {
+            key: UnguardedPeriod(since_ms, until_ms or changed_ms)
+            for key, (since_ms, until_ms) in self.unguarded_periods.items()
+            if until_ms is None or changed_ms - until_ms < HOUR_MS
+        }
+        for line in inventory.unguarded_lines:
+            last = self.unguarded_periods.get(line.job_key)
+            since_ms = last.since_ms if last and last.until_ms is None else changed_ms - MAX_SCAN_DELAY_MS
+            periods[line.job_key] = UnguardedPeriod(since_ms)
+        return periods
 
     def line_installed_ms(self, line: GuardedCrontabLine) -> int:
         """Return since when this node is known to have had the line."""
