@@ -151,6 +151,9 @@ class SharedCallRule:
         own_lines, caller_lines = self._own_lines.get(call.job, ()), self._caller_lines.get(call.job, ())
         if not own_lines and not caller_lines:
             return True
+        # When the minute began, cron had another version, which may have started the job without a guard.
+        if any(self._own.line_installed_ms(line) > minute_ms for line in own_lines):
+            return False
         # During a deploy, one node may have a new schedule or have lost the line.
         return _is_scheduled(own_lines, minute_ms) and _is_scheduled(caller_lines, minute_ms)
 

@@ -8,6 +8,7 @@ from leader.base.capacity import MAX_JOBS
 from leader.base.steps import Steps
 from leader.job_history.records import record_key
 from leader.model.cluster_state import ClusterState
+from leader.model.runs import JobKey
 from leader.records.model import ReplicatedTableSchema
 from leader.records.table import ReplicatedRecordTable
 
@@ -22,13 +23,23 @@ class RemovedJobs:
 
     def __init__(self, table: ReplicatedRecordTable[bool]) -> None:
         self._table = table
+        self._in_broken_files: set[JobKey] = set()
+        """The jobs whose lines are ignored or unguarded. An older agent records them as removed."""
 
     def __contains__(self, key: object) -> bool:
         """Return whether the job with this key is remembered as removed."""
-        return isinstance(key, tuple) and self._table.get(record_key(key), False)
+        if not isinstance(key, tuple) or key in self._in_broken_files:
+            return False
+        return self._table.get(record_key(key), False)
 
     def update(self, state: ClusterState) -> Steps[None]:
         """Remember the jobs that have left all crontabs, and forget those that are scheduled again."""
+        inventories = {
+            id(n.inventory): n.inventory for n in state.inventories.values() if n.inventory
+        }.values()
+        self._in_broken_files = {
+            line.job_key for each in inventories for line in (*each.ignored_lines, *each.unguarded_lines)
+        }
         # A node that is cut off, or has just started, may know only its own crontabs.
         if not state.is_synced or state.view.tolerates < 0:
             return

@@ -12,6 +12,7 @@ from leader.model.inventory import CrontabInventory, GuardedCrontabLine, NodeCro
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.job_status import JobCrontabLineView, JobRunSummary, JobStatus
 from leader.model.runs import FINISHED_STATES, MAX_STORED_RUNS, JobKey, RunState
+from leader.model.schedule import Schedule
 
 
 def run_status(run: JobHistoryEntry) -> JobRunSummary:
@@ -59,7 +60,7 @@ def job_status(history: JobHistory, alive: Collection[str] | None, *, with_runs:
 class ClusterCrontabLines:
     """The crontab lines of all nodes, or only those of the jobs named `only`, by job."""
 
-    def __init__(self, nodes: Iterable[NodeCronSnapshot], only: str = "") -> None:
+    def __init__(self, nodes: Collection[NodeCronSnapshot], only: str = "") -> None:
         by_inventory: dict[object, tuple[CrontabInventory, list[str]]] = {}
         for node in nodes:
             if node.inventory is not None:
@@ -68,9 +69,15 @@ class ClusterCrontabLines:
         self.jobs: dict[JobKey, list[tuple[GuardedCrontabLine, list[str]]]] = {}
         """Each line, with the nodes that share its inventory."""
         for inventory, names in by_inventory.values():
-            for line in inventory.lines + inventory.refused_lines:
-                if only in ("", line.job):
-                    self.jobs.setdefault((line.job, line.election), []).append((line, names))
+            self._add(inventory.lines + inventory.refused_lines, names, only)
+            self._add(map(_as_never_due, inventory.ignored_lines + inventory.unguarded_lines), names, only)
+        for node in nodes:
+            self._add(map(_as_never_due, node.vanished_lines), [node.node], only)
+
+    def _add(self, lines: Iterable[GuardedCrontabLine], nodes: list[str], only: str) -> None:
+        for line in lines:
+            if only in ("", line.job):
+                self.jobs.setdefault(line.job_key, []).append((line, nodes))
 
     def views(self, key: JobKey, now_ms: int) -> tuple[JobCrontabLineView, ...]:
         """Return a job's lines, listing a line that several nodes share only once."""
@@ -80,3 +87,8 @@ class ClusterCrontabLines:
             view = JobCrontabLineView(*source, line.may_claim, line.next_run_ms(now_ms), ())
             nodes_by_view.setdefault(view, set()).update(names)
         return tuple(replace(view, nodes=tuple(sorted(names))) for view, names in nodes_by_view.items())
+
+
+def _as_never_due(line: GuardedCrontabLine) -> GuardedCrontabLine:
+    """Return a line that no guard will start, so that it is displayed without a next run."""
+    return replace(line, schedule=Schedule(line.schedule.text, minutes=0))

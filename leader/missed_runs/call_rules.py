@@ -51,6 +51,9 @@ def check_crontabs(miss: UnconfirmedMiss, nodes: Mapping[str, NodeCronSnapshot])
     run, own = miss.run, nodes[miss.run.node]
     if is_false_miss(miss.job_key, run.tick_ms, own, nodes.get(miss.leader)):
         return None
+    # An alert about a run that did start would invite a second one.
+    if any(node.ran_unguarded(miss.job_key, run.tick_ms) for node in nodes.values()):
+        return None
     times = {line.first_pass_ms(run.tick_ms) for line in own.job_lines(*miss.job_key)}
     # If any of the job's lines is also due in the repeated hour, the call is a run of its own.
     repeats_ms = times.pop() if len(times) == 1 else None

@@ -49,7 +49,7 @@ def common_lines(
     """Return the predictable lines with one of the `guards` that all these nodes have, by fingerprint."""
     versions = [
         {
-            _fingerprint(line): line
+            line_fingerprint(line): line
             for line in node.lines(election)
             if line.is_predictable and line.guard in guards
         }
@@ -79,7 +79,8 @@ def update_line_history(
     return LineHistory(lines, now_ms) if lines != history.lines or (lines and is_outdated) else history
 
 
-def _fingerprint(line: GuardedCrontabLine) -> str:
+def line_fingerprint(line: GuardedCrontabLine) -> str:
+    """Return the key of a line in the history."""
     # The dates of offset changes are left out, because each scan lists them for a different period.
     offsets = sorted({line.zone.offset_ms, *(offset for _, offset in line.zone.changes)})
     text = " ".join((*line.key, line.zone.name, *map(str, offsets)))

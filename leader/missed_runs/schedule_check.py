@@ -11,6 +11,7 @@ from typing import NamedTuple, Protocol
 
 from leader.base.capacity import MAX_JOBS, MAX_LINES
 from leader.base.steps import Steps
+from leader.missed_runs.ignored_lines import with_ignored_lines
 from leader.missed_runs.line_history import (
     ONCE_GUARDS,
     REFRESH_INTERVAL_MS,
@@ -84,7 +85,7 @@ class ScheduleChecker:
         if self._checked_minute == state.now_ms // MINUTE_MS:
             return
         # Without lines the check is repeated, or a first scan that ends now would start it a minute late.
-        if state.has_lines:
+        if state.has_lines or any(node.stopped_lines for node in state.inventories.values()):
             self._checked_minute = state.now_ms // MINUTE_MS
         nodes = [node for node in state.alive if node not in state.outdated_nodes]
         nodes = [node for node in nodes if node not in state.nodes_unable_to_check] or nodes
@@ -95,6 +96,7 @@ class ScheduleChecker:
     def _check_election(self, state: ClusterState, election: str) -> Steps[None]:
         checkpoint = self._checkpoints.get(election) or MissedRunCheckpoint(state.now_ms)
         lines = self._line_histories.get(election) or LineHistory({})
+        state = yield from with_ignored_lines(state, election, lines)
         lines, checkpoint = _check_line_history(state, election, lines, checkpoint)
         if state.has_lines:
             missed, checkpoint = yield from check_schedule(state, election, checkpoint)
@@ -267,6 +269,7 @@ def _is_accounted_for(state: ClusterState, run: DueRun, sources: Sources) -> boo
 
     - The run is in the job's history.
     - The job was disabled at the time.
+    - A node ran the job without its guard, which leaves no record.
     - The history no longer reaches back that far.
     - An earlier run was still active, so cron or an older agent may have skipped this one silently.
     """
@@ -276,6 +279,8 @@ def _is_accounted_for(state: ClusterState, run: DueRun, sources: Sources) -> boo
     if disable is not None and disable.since_ms <= run.due_ms and disable.applies_at(run.due_ms):
         return True
     if any(_is_call_for(call, line, run.due_ms) for call in job.runs):
+        return True
+    if any(node.ran_unguarded(key, run.due_ms) for node in state.live_inventories):
         return True
     if not job.covers(run.due_ms, state.now_ms):
         return True
