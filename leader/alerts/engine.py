@@ -41,6 +41,7 @@ from leader.model.job_history import UNCALLED_NONCE_PREFIX, JobHistory
 from leader.model.job_status import LateRunOutcome
 from leader.model.node_ranking import rank_nodes
 from leader.model.schedule import HOUR_MS, MINUTE_MS
+from leader.problems.crontab_problems import urgent_delay_minutes
 from leader.problems.model import (
     EVENT_KINDS,
     FAILURE_KINDS,
@@ -313,7 +314,9 @@ class AlertEngine:
             return True
         if problem.kind in OUTAGE_KINDS and not _has_lasted(BOOT_MINUTES, 0, uptime_ms):
             return False
-        return _has_lasted(ALERT_DELAY_MINUTES[problem.kind], self._first_seen.get(problem.key), uptime_ms)
+        urgent_minutes = urgent_delay_minutes(problem)
+        minutes = ALERT_DELAY_MINUTES[problem.kind] if urgent_minutes is None else urgent_minutes
+        return _has_lasted(minutes, self._first_seen.get(problem.key), uptime_ms)
 
     def is_sender(self, state: ClusterState, problem: Problem) -> bool:
         """Return whether this node raises and resolves a problem's alert, and is the first to send it."""

@@ -3,14 +3,28 @@
 Nodes publish only a finding's code and location, because the doctor's own text may quote a command.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
+from typing import NamedTuple
 
+from leader.base.plurals import format_count
 from leader.model.cluster_state import ClusterState
-from leader.model.inventory import CrontabIssue
+from leader.model.inventory import (
+    MAX_SCAN_DELAY_MS,
+    NOT_RELOADED,
+    SHELL_OVERRIDDEN,
+    USER_REFUSED,
+    CrontabIssue,
+    NodeCronSnapshot,
+)
+from leader.model.job_status import JOB_CONDITIONS, STOPPED_JOBS, UNGUARDED_JOBS, UNGUARDED_RUNS
+from leader.model.runs import JobKey
 from leader.problems.model import REFUSAL_CODES, Problem, ProblemKind, list_names
 from leader.problems.node_problems import DOCTOR
 
 MAX_SUBJECT_CHARS = 200
+MAX_NAMED_JOBS = 10
+"""`leader jobs` shows the others."""
 DESCRIPTIONS: Mapping[str, str] = {
     "crontab-character": "a pasted character breaks a crontab line",
     "crontab-election": "a crontab line names an unknown election",
@@ -45,6 +59,41 @@ DESCRIPTIONS: Mapping[str, str] = {
     "crontab-user-refused": "a job's user is not in [jobs] users",
     "crontab-user-unknown": "a crontab line's user does not exist",
 }
+IGNORED_FILE_REASONS = {**DESCRIPTIONS, "crontab-permissions": "its owner or mode is wrong"}
+
+NO_START, NO_GUARD = "a job in {file} cannot start", "a job in {file} may run on every node"
+CONSEQUENCES: Mapping[str, str] = {
+    "crontab-every-node": "a job in {file} runs on one node only",
+    "crontab-gap": "a job in {file} loses runs",
+    NOT_RELOADED: "jobs in {file} may run at their old times",
+    **dict.fromkeys(("crontab-ignored-name", "crontab-no-cron"), "no job in {file} can start"),
+    **dict.fromkeys(
+        (
+            *REFUSAL_CODES,
+            "crontab-election",
+            "crontab-never",
+            "crontab-not-found",
+            "crontab-shell",
+            "crontab-socket",
+            "crontab-syntax",
+            "crontab-unknown-command",
+            "crontab-user-extra",
+            USER_REFUSED,
+        ),
+        NO_START,
+    ),
+    **dict.fromkeys(
+        (
+            "crontab-forced",
+            "crontab-guard-ends",
+            "crontab-shell-unfit",
+            "crontab-shell-unused",
+            SHELL_OVERRIDDEN,
+        ),
+        NO_GUARD,
+    ),
+}
+"""What a finding costs. For the other codes, that depends on the line or on the cron."""
 
 
 def crontab_problems(state: ClusterState) -> Iterator[Problem]:
@@ -61,11 +110,13 @@ def crontab_problems(state: ClusterState) -> Iterator[Problem]:
             findings.setdefault(finding, []).append(node.node)
         for line in node.inventory.refused_lines:
             refused_jobs.setdefault(line.file, set()).add(line.job)
+    file_faults = _file_faults(state)
+    yield from (fault.problem for fault in file_faults.values())
     reported: set[tuple[str, ...]] = set()
     for finding, nodes in findings.items():
         # One problem covers all such lines of a file. But `leader jobs` finds refused jobs by their line.
         key = (finding.code, finding.location if finding.code in REFUSAL_CODES else finding.file, *nodes)
-        if key in reported:
+        if key in reported or _subject(finding) in file_faults:
             continue
         reported.add(key)
         message = _describe_finding(finding.code, list_names(nodes))
@@ -74,19 +125,121 @@ def crontab_problems(state: ClusterState) -> Iterator[Problem]:
             message = (
                 f"{list_names(sorted(jobs))} cannot start on {list_names(nodes)}: a crontab line is refused"
             )
-        yield Problem(
-            ProblemKind.USER_REFUSED if finding.code == "crontab-user-refused" else ProblemKind.CRONTAB,
-            message,
-            subject=f"{finding.code} {finding.file[-MAX_SUBJECT_CHARS:]}",
-            location=finding.location,
-            command=DOCTOR,
-        )
+        yield _problem(finding, message)
 
 
-def describe_crontab_consequence(state: ClusterState, problem: Problem) -> str:  # noqa: ARG001
+def describe_crontab_consequence(state: ClusterState, problem: Problem) -> str:
     """Summarize a problem of kind `crontab` or `user-refused` in a few words, its consequence first."""
+    if fault := _file_faults(state).get(problem.subject):
+        return fault.summary
     code, _, file = problem.subject.partition(" ")
-    return f"jobs in {file} may not run as intended: {DESCRIPTIONS.get(code, code)}"
+    consequence = CONSEQUENCES.get(code, "jobs in {file} may not run as intended").format(file=file)
+    return f"{consequence}: {DESCRIPTIONS.get(code, f'leader doctor reports {code}')}"
+
+
+def urgent_delay_minutes(problem: Problem) -> int | None:
+    """Return the delay of the alert if a crontab stops or repeats jobs now; None for any other problem."""
+    if problem.kind != ProblemKind.CRONTAB or problem.detail not in JOB_CONDITIONS:
+        return None
+    # A deploy may pass through a broken state. But nothing else would report a run without its guard.
+    return 0 if problem.detail == UNGUARDED_RUNS else 1
+
+
+def is_hidden_by_broken_file(state: ClusterState, problem: Problem) -> bool:
+    """Return whether the problem of an ignored or unguarded file is listed in place of this one."""
+    if problem.kind == ProblemKind.DRIFT and problem.election:  # such a node is not compared with the others
+        inventories = (node.inventory for node in state.candidates(problem.election) if node.inventory)
+        return any(each.ignored_lines or each.unguarded_lines for each in inventories)
+    node = state.inventories.get(problem.node) if problem.kind == ProblemKind.SCAN_INCOMPLETE else None
+    if node is None or node.inventory is None or node.inventory.is_complete:
+        return False
+    return all(error.file in node.inventory.ignored_paths for error in node.inventory.scan_errors)
+
+
+# The faults that affect many jobs at once: an ignored file, and a second `SHELL=`.
+
+
+class _FileFault(NamedTuple):
+    problem: Problem
+    summary: str
+
+
+def _file_faults(state: ClusterState) -> dict[str, _FileFault]:
+    """Return one fault for each file and cause, by the subject of its problem."""
+    affected: dict[str, tuple[CrontabIssue, list[NodeCronSnapshot]]] = {}
+    for node in state.live_inventories:
+        inventory = node.inventory
+        if inventory is None or inventory.has_failed:
+            continue
+        unguarded = {line.file for line in inventory.unguarded_lines}
+        overrides = (f for f in inventory.findings if f.code == SHELL_OVERRIDDEN and f.file in unguarded)
+        for cause in (*inventory.ignored_files, *overrides):
+            affected.setdefault(_subject(cause), (cause, []))[1].append(node)
+    return {
+        subject: (_second_shell if cause.code == SHELL_OVERRIDDEN else _ignored_file)(state, cause, nodes)
+        for subject, (cause, nodes) in affected.items()
+    }
+
+
+def _ignored_file(state: ClusterState, cause: CrontabIssue, nodes: Sequence[NodeCronSnapshot]) -> _FileFault:
+    names = list_names(_nodes_with(state, cause))
+    fault = f"cron on {names} ignores {cause.file}: {IGNORED_FILE_REASONS.get(cause.code, cause.code)}"
+    leaders = {entry.election: entry.leader for entry in state.view.elections}
+    jobs = {
+        line.job_key
+        for node in nodes
+        if node.node in leaders.values()
+        for line in node.stopped_lines
+        if line.file == cause.file and leaders.get(line.election) == node.node
+    }
+    if not jobs:
+        is_leader = any(node.node in leaders.values() for node in nodes)
+        risk = "jobs cannot start" if is_leader else f"{names} cannot take over jobs"
+        return _FileFault(_problem(cause, fault), f"{risk}: cron ignores {cause.file}")
+    stopped = f"{format_count(len(jobs), 'job')} {'has' if len(jobs) == 1 else 'have'} stopped"
+    problem = replace(_problem(cause, f"{fault}; {stopped}: {_list_jobs(jobs)}"), detail=STOPPED_JOBS)
+    return _FileFault(problem, f"{stopped}: cron ignores {cause.file}")
+
+
+def _second_shell(state: ClusterState, cause: CrontabIssue, nodes: Sequence[NodeCronSnapshot]) -> _FileFault:
+    names = _nodes_with(state, cause)
+    inventories = {id(node.inventory): node.inventory for node in nodes if node.inventory}.values()
+    lines = [line for each in inventories for line in each.unguarded_lines if line.file == cause.file]
+    jobs = {line.job_key for line in lines}
+    is_everywhere = set(names).issuperset(state.alive)
+    place = "on every node" if is_everywhere else f"unguarded on {list_names(names)}"
+    running = f"{format_count(len(jobs), 'job')} now {'runs' if len(jobs) == 1 else 'run'} {place}"
+    fault = f"a second SHELL= cancels the guard of {cause.file} on {list_names(names)}"
+    problem = _problem(cause, f"{fault}; {running}: {_list_jobs(jobs)}")
+    since_ms = min(node.status.changed_ms for node in nodes) - MAX_SCAN_DELAY_MS
+    was_due = any(any(line.due_times(since_ms, state.now_ms)) for line in lines)
+    problem = replace(problem, detail=UNGUARDED_RUNS if was_due else UNGUARDED_JOBS)
+    return _FileFault(problem, f"{running}: second SHELL= in {cause.file}")
+
+
+def _nodes_with(state: ClusterState, cause: CrontabIssue) -> list[str]:
+    """Return the live nodes with such a finding. Older agents publish it too, but not the affected lines."""
+    return [
+        node.node
+        for node in state.live_inventories
+        if node.inventory and _subject(cause) in map(_subject, node.inventory.findings)
+    ]
+
+
+def _list_jobs(jobs: Collection[JobKey]) -> str:
+    names = sorted(name for name, _ in jobs)
+    more = len(names) - MAX_NAMED_JOBS
+    return ", ".join(names[:MAX_NAMED_JOBS]) + (f" and {more} more" if more > 0 else "")
+
+
+def _problem(finding: CrontabIssue, message: str) -> Problem:
+    kind = ProblemKind.USER_REFUSED if finding.code == USER_REFUSED else ProblemKind.CRONTAB
+    return Problem(kind, message, subject=_subject(finding), location=finding.location, command=DOCTOR)
+
+
+def _subject(finding: CrontabIssue) -> str:
+    """Return the subject of a finding's problem. Older senders must compute the same, or they resolve it."""
+    return f"{finding.code} {finding.file[-MAX_SUBJECT_CHARS:]}"
 
 
 def _describe_finding(code: str, nodes: str) -> str:

@@ -11,7 +11,7 @@ from leader.election.rules.events import LeaseClaimBlockReason
 from leader.model.cluster_state import ClusterState, NodeConditions
 from leader.model.inventory import NodeCronSnapshot
 from leader.model.job_history import JobHistory, JobHistoryEntry
-from leader.problems.crontab_problems import crontab_problems
+from leader.problems.crontab_problems import crontab_problems, is_hidden_by_broken_file
 from leader.problems.job_problems import WARNING_WINDOW_MS, job_problems
 from leader.problems.model import (
     CRITICAL,
@@ -39,7 +39,7 @@ def find_problems(state: ClusterState, of_jobs: Sequence[Problem] | None = None)
         *_leadership(state, of_jobs),
         *_servers(state),
         *_this_node(state),
-        *node_problems(state),
+        *(problem for problem in node_problems(state) if not is_hidden_by_broken_file(state, problem)),
         *of_jobs,
         *crontab_problems(state),
         *_drift(state),

@@ -8,6 +8,8 @@ from leader.base.clock import SECOND_MS
 from leader.base.snapshot import JobView
 from leader.model.annotations import AnnotationReport
 from leader.model.job_status import (
+    JOB_CONDITIONS,
+    STOPPED_JOBS,
     CommandDifference,
     JobCrontabLineView,
     JobRunSummary,
@@ -67,7 +69,7 @@ class JobStatusPresenter(NamedTuple):
 
     @property
     def is_refused(self) -> bool:
-        """Whether the job cannot start, because its line is invalid or its user may not run jobs."""
+        """Whether no guard starts the job, because of its line, its file or its user."""
         return self.problem is not None and self.problem.kind in REFUSAL_KINDS
 
     @property
@@ -159,8 +161,8 @@ class JobStatusPresenter(NamedTuple):
 
     def _condition(self) -> StyledText | None:
         """Return the state of the job itself, if that matters more than the result of its last run."""
-        if self.is_refused:
-            return StyledText("refused", "bold red")
+        if self.problem and self.is_refused:
+            return StyledText(JOB_CONDITIONS.get(self.problem.detail, "refused"), "bold red")
         if self.problem and self.problem.kind == ProblemKind.STUCK:
             return StyledText("stuck", "bold red")
         if self.is_waiting:
@@ -262,15 +264,23 @@ def summarize_jobs(
     the leader of each election, if all its crontab lines are known. `with_hidden` includes the removed jobs
     that were cleared.
     """
-    by_job, invalid_lines, refused_users = {}, {}, {}
+    by_job, invalid_lines, refused_users, broken_files = {}, {}, {}, {}
+    leaders, annotations = scanned_leaders or {}, annotations or AnnotationReport()
     for problem in problems:
         by_job[problem.job, problem.election] = problem
         if problem.subject.startswith(REFUSAL_CODES):
             invalid_lines[problem.location] = problem
         elif problem.kind == ProblemKind.USER_REFUSED:  # one problem covers all such lines of a file
             refused_users[problem.location.rpartition(":")[0]] = problem
+        elif problem.kind == ProblemKind.CRONTAB and problem.detail in JOB_CONDITIONS:
+            broken_files[problem.subject.partition(" ")[2]] = problem
 
     def problem_of(job: JobStatus) -> Problem | None:
+        for line in job.lines:
+            fault = broken_files.get(line.file) if line.next_run_ms is None else None
+            # A scanned leader ignores no line. The file then stops only the jobs of another election.
+            if fault and (fault.detail != STOPPED_JOBS or job.election not in leaders):
+                return fault
         # An invalid line is never due. Another node may have a valid line at the same location.
         locations = (f"{line.file}:{line.number}" for line in job.lines if line.next_run_ms is None)
         problem = next(filter(None, map(invalid_lines.get, locations)), by_job.get((job.job, job.election)))
@@ -279,7 +289,6 @@ def summarize_jobs(
             return problem
         return next(filter(None, (refused_users.get(line.file) for line in job.lines)), None)
 
-    leaders, annotations = scanned_leaders or {}, annotations or AnnotationReport()
     forecasts = {(each.job, each.election): each for each in annotations.forecasts}
     differences = {(each.job, each.election): each for each in annotations.command_differences}
     jobs = [

@@ -83,7 +83,7 @@ SUMMARIES = {
         "an on_trouble command works again on b",
     ),
     "user-refused": (
-        "jobs in /etc/cron.d/app may not run as intended: a job's user is not in [jobs] users",
+        "a job in /etc/cron.d/app cannot start: a job's user is not in [jobs] users",
         "no user in /etc/cron.d/app is refused any more",
     ),
 }

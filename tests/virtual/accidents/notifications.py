@@ -10,6 +10,7 @@ from tests.virtual.harness.alerts import Notification
 
 EVENT = re.compile(r"may not have run|started \S+ late|no node has a guarded crontab line|^will start late")
 RECOVERY = re.compile(r"(?:resolved|no longer monitored): (.*)")
+UNGUARDED_JOBS = re.compile(r"now runs? (?:on every node|unguarded on [^:]+): ([^(]+)")
 JOB_RECOVERY = re.compile(r"has recovered|was cleared|is no longer")
 
 
@@ -28,7 +29,8 @@ class AlarmLog:
 
     def names(self, job: str, due_ms: int) -> bool:
         """Return whether an alert has named a job since a run was due, or was still open then."""
-        return job in self.open_jobs or self._named_until_ms[job] >= due_ms
+        is_open = job in self.open_jobs or any(job in _unguarded_jobs(line) for line in self.open_alarms)
+        return is_open or self._named_until_ms[job] >= due_ms
 
     def _read(self, line: str, at_ms: int) -> None:
         job = line.partition(" ")[0]
@@ -40,7 +42,7 @@ class AlarmLog:
         elif job in JOBS:
             self._read_job_line(job, line, at_ms)
         elif recovery := RECOVERY.match(line):
-            self._resolve(recovery[1])
+            self._resolve(recovery[1], at_ms)
         else:
             self.open_alarms.append(line)
 
@@ -55,11 +57,20 @@ class AlarmLog:
         elif recovery:
             self.extra_recoveries.append(line)
 
-    def _resolve(self, fault: str) -> None:
+    def _resolve(self, fault: str, at_ms: int) -> None:
         """Close the most similar alarm. A recovery may list other nodes, and leaves out the advice."""
         similar = get_close_matches(fault, self.open_alarms, n=1, cutoff=0.5)
-        same = [line for line in self.open_alarms if line.startswith(fault)]
+        before_jobs = f"{fault.rpartition(' (')[0]}; "  # a list of jobs can make up most of an alarm
+        same = [line for line in self.open_alarms if line.startswith((fault, before_jobs))]
         if same or similar:
-            self.open_alarms.remove(min(same or similar, key=len))
+            alarm = min(same or similar, key=len)
+            self.open_alarms.remove(alarm)
+            self._named_until_ms.update(dict.fromkeys(_unguarded_jobs(alarm), at_ms))
         else:
             self.extra_recoveries.append(fault)
+
+
+def _unguarded_jobs(alarm: str) -> list[str]:
+    """Return the jobs that an alarm names as running without their guard."""
+    listed = UNGUARDED_JOBS.search(alarm)
+    return listed[1].strip().split(", ") if listed else []
