@@ -78,3 +78,11 @@ async def test_line_of_a_user_who_may_not_run_jobs_does_not_date_the_crontabs(in
         statuses.append(inventory.current.status)
     assert [line.may_claim for line in inventory.current.inventory.lines] == [True, False]
     assert statuses[0].changed_ms == statuses[1].changed_ms
+
+
+def test_cron_is_checked_if_all_lines_have_lost_their_guard(inventory, monkeypatch):
+    """Only a running cron starts them, which decides whether their runs are missed."""
+    monkeypatch.setattr(CronDaemonMonitor, "is_running", lambda _monitor: False)
+    lines = CrontabInventory(unguarded_lines=(GuardedCrontabLine("job"),))
+    inventory.current = inventory.current.updated(inventory.current.status, lines)
+    assert inventory.check_cron() is False

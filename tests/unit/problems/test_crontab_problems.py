@@ -176,3 +176,15 @@ def test_broken_file_hides_drift_of_the_crontabs_but_not_of_the_settings(cause) 
     break_file(cluster, "b", cause)
     assert is_hidden_by_broken_file(cluster.state("a"), drift)
     assert not is_hidden_by_broken_file(cluster.state("a"), Problem("drift", "", subject="settings"))
+
+
+def test_ignored_file_stops_only_the_jobs_of_elections_that_its_node_leads() -> None:
+    """Another leader starts the others."""
+    cluster = cluster_with_file(DAILY)
+    break_file(cluster, "a", WRONG_MODE)
+    machine = cluster.machines["a"]
+    backup, pay = machine.inventory.inventory.ignored_lines
+    inventory = replace(machine.inventory.inventory, ignored_lines=(backup, replace(pay, election="db")))
+    machine.inventory = replace(machine.inventory, inventory=inventory, interrupted_lines={})
+    (problem,) = find_problems(cluster.state("a"))
+    assert problem.message.endswith("1 job has stopped: backup")
