@@ -37,6 +37,8 @@ Exchange = Callable[[RedisConnection], Awaitable[_Outcome]]
 
 REQUEST_TIMEOUT_NS = 2 * clock.SECOND_NS
 """The request timeout of commands that run without an agent."""
+PING_TIMEOUT_NS = clock.SECOND_NS // 2
+"""How long an idle connection may take to answer, beyond two round trips. An operator waits for this."""
 
 
 @immutable
@@ -130,7 +132,9 @@ class RedisServerClient:
         async def run(connection: RedisConnection) -> _Outcome:
             # Callers that give up and retry would otherwise queue replies faster than a slow link drains.
             await connection.wait_for_replies()
-            return await exchange(connection)
+            # A request is never sent twice (R8), so a dead connection must be found before it is sent.
+            await connection.close_if_forgotten(PING_TIMEOUT_NS + 2 * (self.round_trip_ns or 0))
+            return await exchange(connection if connection.is_connected else await connector.connection())
 
         try:
             return await self._run(connector, run, timeout_ns or self.transfer_timeout_ns)

@@ -40,6 +40,9 @@ MAX_REPLY_BYTES = 5_242_880
 MAX_MESSAGE_BYTES = 65_536
 """Limit for one Pub/Sub message. A record or a run takes less than 1,000 bytes."""
 
+MAX_UNCHECKED_IDLE_NS = 5 * clock.SECOND_NS
+"""Far below the usual idle timeouts of firewalls and proxies."""
+
 _MAX_STEP_TIMEOUT_S = 0.5
 _READ_BYTES = 262_144
 _PREFIX_BYTES = 4096
@@ -248,6 +251,16 @@ class RedisConnection(Connection):
         if not self._pending:
             return 0
         return clock.now_ns() - max(self._pending_since, self._stream.received_at)
+
+    async def close_if_forgotten(self, timeout_ns: int) -> None:
+        """Close an idle connection unless it answers a PING in time. A firewall may have dropped it."""
+        if self._pending or clock.now_ns() - self._stream.received_at < MAX_UNCHECKED_IDLE_NS:
+            return
+        try:
+            async with asyncio.timeout(timeout_ns / clock.SECOND_NS):
+                await self.execute_pipeline(("PING",))  # an error reply is an answer too
+        except (TimeoutError, RedisError):
+            self.abort()
 
     async def execute(self, *command: str) -> Any:  # noqa: ANN401  any Redis value
         """Send one command and return its reply. Raise `ResponseError` for an error reply."""

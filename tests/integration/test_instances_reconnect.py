@@ -343,6 +343,29 @@ async def test_stuck_bulk_request_delays_no_heartbeat(client: LeaseTestClient, t
     assert await client.instance.exchange_bulk(ping) == "PONG"
 
 
+async def test_forgotten_bulk_connection_fails_no_request_and_repeats_none(
+    client: LeaseTestClient, proxy: Proxy, time: SkippingClock
+) -> None:
+    """A firewall has dropped the idle connection. Several callers find that out together."""
+    await client.instance.exchange_bulk(ping)
+    await time.skip(clock.MINUTE_NS)
+    proxy.lose_connections()
+    calls = (client.instance.exchange_bulk(lambda c: c.execute("INCR", "calls")) for _ in range(3))
+    assert sorted(await asyncio.gather(*calls)) == [1, 2, 3]
+    assert proxy.connections == 3
+
+
+async def test_bulk_connection_is_checked_only_when_idle_and_kept_if_it_answers(
+    client: LeaseTestClient, proxy: Proxy, server: LocalRedisServers, time: SkippingClock
+) -> None:
+    """A check for each page would double the round trips of a transfer."""
+    admin(server, "CONFIG", "RESETSTAT")
+    for idle_ns in (0, 0, clock.MINUTE_NS, 0):
+        await time.skip(idle_ns)
+        await client.instance.exchange_bulk(lambda c: c.execute("TIME"))
+    assert (admin(server, "INFO", "commandstats")["cmdstat_ping"]["calls"], proxy.connections) == (1, 2)
+
+
 async def test_closing_the_client_ends_a_waiting_request(client: LeaseTestClient, proxy: Proxy) -> None:
     """The request fails, and is not cancelled with the attempt."""
     proxy.misbehave(Fault.SWALLOW_ALL)
