@@ -11,7 +11,8 @@ from leader.election.rules.quorum import JointQuorum
 from leader.errors import Refused
 from leader.records import store as store_module
 from leader.records.model import ReplicatedTableSchema, SharedRecord
-from leader.records.store import SharedRecordStore
+from leader.records.replica import MAX_SYNC_FAILURES, ServerReplicationState
+from leader.records.store import SYNC_FAILED_MESSAGE, SharedRecordStore
 from leader.redis_client.error_replies import RedisProblemKind
 from leader.redis_client.problems import RedisNoReplyError, RedisProblem
 from tests.support.polling import WAIT_TIMEOUT_S, eventually
@@ -89,6 +90,43 @@ async def test_first_sync_is_given_up_if_the_servers_keep_failing(tmp_path, serv
         assert not store.has_synced
         server.is_failing = False
         await eventually(lambda: store.has_synced)
+
+
+@pytest.mark.parametrize(
+    ("outages", "keeps_failing"),
+    [("..", False), ("...", True), ("..x..", False), ("..x...", True), ("...x", True)],
+)
+def test_sync_keeps_failing_after_three_failures_without_an_outage_until_it_succeeds(outages, keeps_failing):
+    """Each character is a failed attempt. After an x, the server has missed heartbeats too."""
+    replica = ServerReplicationState(SimpleNamespace(name="1"))
+    for outage in outages:
+        replica.on_failed("no reply")
+        replica.on_retry(was_down=outage == "x")
+    assert replica.keeps_failing is keeps_failing
+    replica.on_synced()
+    assert not replica.keeps_failing
+
+
+@pytest.mark.parametrize(
+    ("responding", "failing", "cause"),
+    [
+        ("123", "", ""),
+        ("123", "1", ""),
+        ("123", "23", "2"),
+        ("12", "2", "2"),
+        ("23", "13", "3"),
+        ("1", "1", ""),
+    ],
+)
+def test_sync_problem_needs_a_responding_majority_and_no_working_one(tmp_path, responding, failing, cause):
+    """Each server's error is its name. That of a server which is down is never the cause."""
+    servers, voters = [SimpleNamespace(name=name) for name in "123"], JointQuorum((tuple("123"),))
+    store = SharedRecordStore(tmp_path / "records", servers, voters, 10, lambda: set(responding), bool)
+    store.start_loading()
+    for name in failing * MAX_SYNC_FAILURES:
+        store._replicas[name].on_failed(name)
+        store._replicas[name].on_retry(was_down=False)
+    assert store.problem == store.sync_problem == (cause and f"{SYNC_FAILED_MESSAGE}: {cause}")
 
 
 async def test_operator_change_without_a_sync_is_refused_or_gets_a_warning(tmp_path, server, monkeypatch):
