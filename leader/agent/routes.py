@@ -213,7 +213,7 @@ def _explain_unclaimed(agent: Agent, election: str) -> str:
 async def _refresh_runs(agent: Agent, job: str = "") -> None:
     """Fetch the recent runs of all jobs, or of the named job, from Redis."""
     await wait_for_event(agent.records.loaded, LOAD_TIMEOUT_S)
-    await agent.jobs.runs.refresh(job)
+    await agent.jobs.runs.refresh(job, is_time_limited=True)
 
 
 def _job_report(agent: Agent, job: str = "") -> Steps[JobStatusReport]:

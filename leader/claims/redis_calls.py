@@ -34,6 +34,19 @@ async def call_jobs(
     )
 
 
+async def call_jobs_in_bulk(
+    instance: RedisServerClient, calls: Sequence[JobRunsRedisRequest], limit: ClaimTableLimit
+) -> JobsLuaScriptReply:
+    """Like `call_jobs`, but on the connection for bulk data, where it delays no heartbeat or claim."""
+    keys, arguments = wire.encode(instance.keyspace, calls, instance.wall_ms(), limit)
+
+    async def call(connection: RedisConnection) -> JobsLuaScriptReply:
+        [reply] = await JOBS_SCRIPT.execute(connection, keys, arguments)
+        return wire.decode(reply, calls)
+
+    return await instance.exchange_bulk(call)
+
+
 async def read_run_digests(instance: RedisServerClient) -> dict[str, str]:
     """Return a digest of each job's stored runs, by job name.
 

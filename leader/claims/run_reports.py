@@ -13,23 +13,28 @@ from leader.base import clock
 from leader.base.capacity import MAX_JOBS
 from leader.base.immutable import immutable
 from leader.base.scheduling import wait_for_event
-from leader.claims.redis_calls import call_jobs, read_run_digests
+from leader.claims.redis_calls import call_jobs, call_jobs_in_bulk, read_run_digests
+from leader.claims.run_cache import CachedRun
 from leader.claims.runs import (
     CLAIM_TABLE_LIMIT,
     ClaimTableLimit,
     JobRunsRedisRequest,
+    JobsLuaScriptReply,
     ReadRuns,
     ReportRunOutcome,
     RunOperationResult,
 )
 from leader.election.rules.events import NS_PER_MS, Instant
 from leader.election.rules.quorum import JointQuorum
+from leader.model.runs import RunRecord
 from leader.redis_client.client import RedisServerClient
 from leader.redis_client.paging import AdaptivePageSize
 from leader.redis_client.problems import RedisNoReplyError, RedisRefusalError
 
 MIN_BATCH_SIZE, MAX_BATCH_SIZE = 10, 100
 """The requests per script call. A call blocks the server's other clients, and its reply the heartbeats."""
+
+RunsByJob = Mapping[str, tuple[RunRecord, ...]]
 
 
 @immutable
@@ -79,6 +84,23 @@ class RedisJobRequestWorker:
             return None
         return digests
 
+    async def read_page(self, jobs: Sequence[str]) -> RunsByJob | None:
+        """Return the runs of some jobs, or None on failure. This uses the connection for bulk data."""
+        reply = await self._send_page([JobRunsRedisRequest(job, ReadRuns()) for job in jobs])
+        return dict(zip(jobs, (result.runs for result in reply.results), strict=True)) if reply else None
+
+    async def write_page(self, runs: Sequence[CachedRun]) -> JobsLuaScriptReply | None:
+        """Report runs again, and return None on failure. This uses the connection for bulk data."""
+        if not self._instance.wall_ms():  # see `_send_batch`
+            return None
+        return await self._send_page([_report_request(ReportRunOutcome(it.run), it.since) for it in runs])
+
+    async def _send_page(self, calls: Sequence[JobRunsRedisRequest]) -> JobsLuaScriptReply | None:
+        try:
+            return await call_jobs_in_bulk(self._instance, calls, self._limit())
+        except (RedisNoReplyError, RedisRefusalError):
+            return None
+
     async def run(self) -> None:
         """Send queued requests until cancelled."""
         while True:
@@ -118,6 +140,12 @@ class RedisJobRequestWorker:
             return [None] * len(calls)
         results = iter(reply.results)
         return [RedisJobReply(reply.process, next(results)) if call in sendable else None for call in calls]
+
+
+def _report_request(report: ReportRunOutcome, since: Instant) -> JobRunsRedisRequest:
+    """Build the request for a report, with the current age of its run, which began at `since`."""
+    age_ms = (clock.now_ns() - since) // NS_PER_MS
+    return JobRunsRedisRequest(report.run.job, replace(report, run=replace(report.run, age_ms=age_ms)))
 
 
 RETRY_PERIOD_NS = 60_000_000_000
@@ -197,9 +225,7 @@ class RedisRunReportWriter:
         return [pending for pending in self._pending.values() if worker.name not in pending.stored_on]
 
     async def _write(self, worker: RedisJobRequestWorker, pending: PendingJobRunReport) -> None:
-        age_ms = (clock.now_ns() - pending.since) // NS_PER_MS
-        report = replace(pending.report, run=replace(pending.report.run, age_ms=age_ms))
-        if await worker.request(JobRunsRedisRequest(report.run.job, report)) is None:
+        if await worker.request(_report_request(pending.report, pending.since)) is None:
             return
         pending.stored_on.add(worker.name)
         if self._voters.spare_votes(pending.stored_on) >= 0:

@@ -86,7 +86,8 @@ class JobRunTracker:
         self._heartbeats = heartbeats
         self._listener_faults = FaultLog("a run of job %s may be missing from the metrics")
         self._reports = RedisRunReportWriter(heartbeats.interval_ns, voters)
-        self._fetcher = ChangedRunFetcher(workers, self.cache, self._merge_stored_runs)
+        timeout_ns = 3 * heartbeats.interval_ns // 10  # a tenth of the lease
+        self._fetcher = ChangedRunFetcher(node, workers, self.cache, self._merge_stored_runs, timeout_ns)
         self._local_runs: dict[str, LocalJobRun] = {}
         self._started_at = clock.now_ns()
         # One interval each to notice the node's return, for its own check, and for its report to arrive.
@@ -98,7 +99,8 @@ class JobRunTracker:
             for worker in self._workers.values():
                 group.create_task(worker.run(), name=f"jobs {worker.name}")
             group.create_task(self._reports.run(self._workers), name="reports")
-            group.create_task(self._maintain(), name="runs")
+            group.create_task(self._refresh_periodically(), name="run refresh")
+            group.create_task(self._heartbeats.poll(self.check_interval_ns, self._check_runs), name="runs")
 
     def add_local(self, run: RunRecord, called_at: Instant) -> None:
         """Start tracking a job run that was granted to a process on this node."""
@@ -195,29 +197,30 @@ class JobRunTracker:
             ReportRunOutcome(run), local.since if local else clock.now_ns() - run.age_ms * NS_PER_MS
         )
 
-    async def _maintain(self) -> None:
-        """Periodically reread job runs from Redis; mark those whose process is gone as interrupted."""
-        schedule = RunCacheRefreshSchedule(self._voters)
+    async def _refresh_periodically(self) -> None:
+        schedule = RunCacheRefreshSchedule(self._workers, self._heartbeats.interval_ns)
 
-        def check() -> bool:
-            is_due = schedule.is_due(clock.now_ns(), self._cluster.recreated_records())
-            if not is_due:
-                self._check_runs(clock.now_ns())
-            return is_due
+        def is_due() -> bool:
+            return schedule.is_due(
+                clock.now_ns(), self._cluster.recreated_records(), self._cluster.responding()
+            )
 
         while True:
-            now, recreated = clock.now_ns(), self._cluster.recreated_records()
+            schedule.on_started(clock.now_ns(), self._cluster.recreated_records())
             self._history.request_sync()
-            schedule.on_refreshed(now, await self.refresh(), recreated)
-            self._check_runs(now)
-            await self._heartbeats.poll(self.check_interval_ns, check)
+            replied = await self.refresh()
+            schedule.on_finished(clock.now_ns(), replied)
+            self._check_runs()  # the refresh may have revealed an orphaned run
+            await self._heartbeats.poll(self.check_interval_ns, is_due)
 
     def sample_returned_nodes(self) -> Mapping[str, Instant]:
         """Return the nodes that may yet report a run as interrupted, with the last time they were absent."""
         has_majority = self._voters.spare_votes(self._cluster.responding()) >= 0
         return self._returns.sample(self._cluster.alive(), clock.now_ns(), has_majority=has_majority)
 
-    def _check_runs(self, now: Instant) -> None:
+    def _check_runs(self) -> None:
+        """Mark the runs whose process is gone as interrupted."""
+        now = clock.now_ns()
         self.sample_returned_nodes()
         for local in tuple(self._local_runs.values()):
             if not local.connected and now - local.disconnected_at > RECONNECT_TIMEOUT_NS:
@@ -275,23 +278,20 @@ class JobRunTracker:
         runs = [local.run for local in self._local_runs.values() if not local.is_connected]
         return {run.job for run in runs if run.election == election}
 
-    async def refresh(self, job: str = "") -> Collection[str]:
-        """Fetch the runs of one job or all jobs from every server; return the servers that replied."""
-        self.cache.evict_jobs()  # the limit falls when an older agent joins
-        return await (self._fetcher.fetch_job(job) if job else self._fetcher.fetch_changed())
+    async def refresh(self, job: str = "", *, is_time_limited: bool = False) -> Collection[str]:
+        """Fetch the runs of one job or all jobs from every server; return the servers that replied.
 
-    def _merge_stored_runs(self, job: str, stored: RunsByServer) -> bool:
-        """Record a job's runs, and return false if a server has lost a run of this node.
-
-        Such a run is sent again, so that no other node repeats it.
+        All jobs can take long on a slow link. With `is_time_limited`, the rest is left to the next refresh.
         """
+        self.cache.evict_jobs()  # the limit falls when an older agent joins
+        if job:
+            return await self._fetcher.fetch_job(job)
+        return await self._fetcher.fetch_changed(is_time_limited=is_time_limited)
+
+    def _merge_stored_runs(self, job: str, stored: RunsByServer, unchanged: Collection[str]) -> None:
         for server, runs in stored.items():
             self.record_runs(server, runs)
         # A minority may never have received a missed run, so its silence does not show a deletion.
-        if self._voters.spare_votes(stored) >= 0:
+        # Neither does the silence of a majority, if an unchanged server may still have the run.
+        if self._voters.spare_votes(stored) >= 0 and not unchanged:
             self.cache.forget_missed((run.nonce for runs in stored.values() for run in runs), job)
-        node = self._node
-        lost = [known for runs in stored.values() for known in self.cache.runs_to_rewrite(node, runs, job)]
-        for known in lost:
-            self._reports.put(ReportRunOutcome(known.run), known.since)
-        return not lost

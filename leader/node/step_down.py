@@ -118,7 +118,7 @@ class PendingStepDown:
         """
         election = self.request.election
         fields = {"fields": {"election": election, "uid": peer.uid, "pid": peer.pid}}
-        await self.jobs.runs.refresh()  # includes runs from before a restart
+        await self.jobs.runs.refresh(is_time_limited=True)  # includes runs from before a restart
         backlog = DrainingJobRuns(self.jobs.runs.running(election))
 
         async def wait_until(is_drained: Callable[[], bool]) -> None:

@@ -34,7 +34,16 @@ class Link:
         self._server_port = server_port
         self._cuts = 0
         self._to_server, self._to_client = asyncio.Lock(), asyncio.Lock()
+        self._packet_bytes = PACKET_BYTES
         self._tasks: set[asyncio.Task[None]] = set()
+
+    def share(self, wire: asyncio.Lock) -> None:
+        """Send both directions through one queue with other links, where a large write delays all others.
+
+        Call this before any connection is opened.
+        """
+        self._to_server = self._to_client = wire
+        self._packet_bytes = MAX_READ_BYTES
 
     async def __aenter__(self) -> Self:
         self._listener = await asyncio.start_server(self._accept, HOST, self.port, backlog=511)
@@ -84,7 +93,7 @@ class Link:
         arrival = 0.0
         while True:
             try:
-                data = await source.read(PACKET_BYTES if self.bits_per_s else MAX_READ_BYTES)
+                data = await source.read(self._packet_bytes if self.bits_per_s else MAX_READ_BYTES)
             except OSError:
                 data = b""
             if self.bits_per_s:

@@ -28,6 +28,7 @@ MAX_TRAFFIC_RATIO = 2
 POLL_S = 0.25
 """Faster polling would take a noticeable part of the agents' core."""
 
+SHARED_LINK = Constraint(bits_per_s=500_000, is_link_shared=True, jobs=30, runs_per_job=10)
 CONSTRAINTS = [
     # The request timeout is a tenth of the lease. The longer lease leaves a busy machine 200 ms of it.
     pytest.param(Constraint(lease_s=10, round_trip_s=0.8), id="round trips of 80 % of the timeout"),
@@ -79,6 +80,33 @@ def test_constrained_cluster_recovers_from_each_trigger(
             leases.append(leases_since(ended_ns, lease_s))
             figures(f"leases to a leader, the records and steady traffic after {name}: {leases}")
             assert cluster.leadership() == leadership, f"the first leader after {name} lost its term"
+
+
+def test_cluster_on_a_shared_link_recovers_from_the_restart_of_one_server(
+    figures: Callable[[str], None],
+) -> None:
+    """The repair shares one queue with the heartbeats to the other two servers."""
+    lease_s = SHARED_LINK.lease_s
+    with constrained_cluster(SHARED_LINK) as cluster:
+        healthy = wait_for_steady_traffic(cluster, "the cluster is healthy before the restart")
+        histories = cluster.stored_histories()
+        server = cluster.quorum.servers[-1]
+        server.kill(0)
+        time.sleep(lease_s)
+        server.start()
+        restarted_ns = now_ns()
+        time.sleep(LEADER_WITHIN_LEASES * lease_s)  # the first term may end in this time
+        leadership = cluster.leadership()
+        assert leadership is not None
+        until(
+            lambda: cluster.stored_histories() == histories,
+            "the restarted server has the job histories",
+            SETTLE_WITHIN_LEASES * lease_s,
+            poll_s=POLL_S,
+        )
+        wait_for_steady_traffic(cluster, "the traffic settles", healthy)
+        figures(f"leases to steady traffic: {leases_since(restarted_ns, lease_s)}")
+        assert cluster.leadership() == leadership
 
 
 def leases_since(start_ns: int, lease_s: int) -> float:

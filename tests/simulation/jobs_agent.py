@@ -110,6 +110,7 @@ class JobAgent(Agent):
         yield clock, "wall_ms", lambda: self.setup.cron_clock.read_ms(self._time.now)
         yield run_reports, "call_jobs", SimulatedRedisClient.call_jobs
         yield run_reports, "read_run_digests", SimulatedRedisClient.read_run_digests
+        yield run_reports, "call_jobs_in_bulk", SimulatedRedisClient.call_jobs_in_bulk
         yield coordinator, "ScheduledRunClaimer", partial(ObservedClaim, self, self._data_losses)
         yield fault_log, "log", SimpleNamespace(error=_raise_unless_injected)
 

@@ -260,8 +260,8 @@ GATE_MUTANTS = (
     in_run_reports(
         "a failed report counts as stored",
         "gate-result-is-retried",
-        "report)) is None:",
-        "report)) is False:",
+        "pending.since)) is None:",
+        "pending.since)) is False:",
     ),
     in_run_reports(
         "a report is not retried once a majority has it",

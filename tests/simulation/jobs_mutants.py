@@ -8,7 +8,6 @@ in_tick_claim = partial(Mutant, "leader/claims/tick_claim.py")
 in_tally = partial(Mutant, "leader/claims/vote_tally.py")
 in_server_model = partial(Mutant, "tests/simulation/jobs_instance.py")
 in_run_cache = partial(Mutant, "leader/claims/run_cache.py")
-in_run_tracker = partial(Mutant, "leader/claims/run_tracker.py")
 in_run_refresh = partial(Mutant, "leader/claims/run_refresh.py")
 in_once_model = partial(Mutant, "tests/simulation/jobs_once.py")
 
@@ -103,11 +102,11 @@ JOB_MUTANTS = (
         "            if self._is_same_tick(known) and",
         "            if known.run.nonce in self._claimed_at and self._is_same_tick(known) and",
     ),
-    in_run_tracker(
+    in_run_refresh(
         "a lost start is not written again",
         "tick-data-loss-written-again",
-        "for known in lost:",
-        "for known in ():",
+        ".extend(rewrites)",
+        ".extend(())",
     ),
     in_run_refresh(
         "who has lost its data once is not looked at again",

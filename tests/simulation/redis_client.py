@@ -76,6 +76,12 @@ class SimulatedRedisClient:
                 self._time.count(f"{SCRIPT_CALL_KINDS[type(call.operation)]}: {result.verdict}")
         return reply
 
+    async def call_jobs_in_bulk(
+        self, calls: Sequence[JobRunsRedisRequest], _limit: object
+    ) -> JobsLuaScriptReply:
+        """Stand in for a call on the connection for bulk data, whose timeout is a lease."""
+        return await self.call_jobs(calls, timeout_ns=10 * self.timeout_ns)
+
     async def read_run_digests(self) -> dict[str, str]:
         """Stand in for the call of `run_digests.lua`. It travels as a read of all jobs."""
         result = await self._send(

@@ -1,5 +1,6 @@
 """A cluster of real agents and TLS servers under a constraint: a slow link, little CPU or many agents."""
 
+import asyncio
 import os
 import ssl
 import sys
@@ -32,6 +33,8 @@ class Constraint:
     lease_s: int = 5
     round_trip_s: float = 0.0
     bits_per_s: int = 0
+    is_link_shared: bool = False
+    """Whether the bandwidth is the total for all servers and both directions."""
     agents: int = 3
     one_core: bool = False
     """Whether all agents and servers share one core."""
@@ -98,6 +101,10 @@ def constrained_cluster(constraint: Constraint) -> Iterator[ConstrainedCluster]:
         directory = stack.enter_context(short_directory())
         quorum = stack.enter_context(tls_quorum(directory))
         links = stack.enter_context(links_to(quorum.ports))
+        if constraint.is_link_shared:
+            wire = asyncio.Lock()
+            for link in links:
+                link.share(wire)
         more = quorum.settings(system_trust=constraint.system_trust)
         settings = Settings([tls_url(link.port) for link in links], f"{constraint.lease_s}s", more=more)
         cluster = Cluster(directory, settings, names="")

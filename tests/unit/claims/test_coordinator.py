@@ -1,6 +1,7 @@
 """The job coordinator's refreshing and reporting of runs, and its handling of faults."""
 
 import asyncio
+from collections.abc import Sequence
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -18,6 +19,7 @@ from leader.claims.runs import (
     ClaimScheduledRun,
     ConfirmHolder,
     JobRunsRedisRequest,
+    ReadRuns,
     ReportRunOutcome,
     RunOperationResult,
     RunOperationVerdict,
@@ -54,6 +56,11 @@ class FakeJobWorker(RedisJobRequestWorker):
     async def read_digests(self) -> dict[str, str]:
         """Report one stored job."""
         return {"report": ""}
+
+    async def read_page(self, jobs: Sequence[str]) -> dict[str, tuple[RunRecord, ...]]:
+        """Read each job like a single one."""
+        replies = {job: await self.request(JobRunsRedisRequest(job, ReadRuns())) for job in jobs}
+        return {job: reply.result.runs for job, reply in replies.items()}
 
     async def request(self, call: JobRunsRedisRequest) -> RedisJobReply | None:
         """Confirm the holder, grant a claim, or record a report."""
@@ -133,6 +140,20 @@ async def test_hung_server_does_not_block_run_refresh(monkeypatch: pytest.Monkey
     jobs = make_coordinator(workers, lease_ms=3_600_000)
     async with asyncio.timeout(WAIT_TIMEOUT_S):
         await jobs.runs.refresh()
+
+
+@pytest.mark.parametrize(
+    ("read", "unchanged", "is_kept"), [("12", "", False), ("1", "", True), ("12", "3", True)]
+)
+async def test_cached_miss_is_forgotten_only_if_a_majority_and_all_that_reply_lack_it(
+    read, unchanged, is_kept
+) -> None:
+    """A server on which the job is unchanged is not read, and may still have the miss."""
+    runs = make_coordinator().runs
+    miss = claim_request("report").run(RunState.MISSED)
+    runs.on_published_run(miss)
+    runs._merge_stored_runs("report", dict.fromkeys(read, ()), unchanged)
+    assert (runs.cache.find(miss) is not None) is is_kept
 
 
 async def test_run_with_pending_claim_is_not_reported_as_interrupted(

@@ -29,12 +29,12 @@ async def test_polling_run_is_interrupted_only_after_its_polls_stop(
     for _ in range(20):
         tracker.on_poll(RUN, LIMIT)
         now += clock.SECOND_NS
-        tracker._check_runs(now)
+        tracker._check_runs()
     assert (tracker.connected_runs(), tracker.unconnected("default")) == ([RUN], set())
     assert f"limit of {LIMIT} connections" in tracker.connection_limit_warning()
     assert reports == [RunState.RUNNING]
     now += RECONNECT_TIMEOUT_NS
-    tracker._check_runs(now)
+    tracker._check_runs()
     assert reports == [RunState.RUNNING, RunState.INTERRUPTED]
     assert not tracker.connection_limit_warning()
 
