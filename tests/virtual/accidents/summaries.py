@@ -1,0 +1,29 @@
+"""Read each summary as a person on call would, on a phone."""
+
+import re
+from collections.abc import Iterator, Sequence
+
+from tests.virtual.harness.alerts import Notification
+
+PREFIX = "test: "
+MAX_CHARS = 120
+DETAIL = re.compile(r"\d+\.\d+\.\d+\.\d+|\d\d:\d\d|leader (?:status|jobs?|doctor|history|config)\b|\[Errno")
+"""An address, a time, a command or an error text."""
+GOOD_NEWS = re.compile(
+    r"^resolved|^no longer monitored|has recovered|is no longer|started \S+ late|^will start late"
+)
+
+
+def misleading_summaries(notifications: Sequence[Notification]) -> Iterator[str]:
+    """Yield what is wrong with the summaries of one accident."""
+    for notification in notifications:
+        summary = notification.summary
+        if not summary.startswith(PREFIX) or len(summary) > MAX_CHARS or DETAIL.search(summary):
+            yield f"not the cluster's name and a short consequence: {summary}"
+        is_recovery = all(map(GOOD_NEWS.search, notification.text.splitlines()))
+        if is_recovery != summary.startswith(f"{PREFIX}resolved: "):
+            yield f"its beginning contradicts its text: {summary}"
+    # Only the problems that a node sends about itself have a reporter.
+    recoveries = [each.summary for each in notifications if re.search(r"resolved: \S+ reports", each.text)]
+    if len(recoveries) > 1:
+        yield f"several recoveries of one outage: {recoveries}"
