@@ -4,6 +4,7 @@ from leader.model.cluster_state import ClusterState
 from leader.model.gap import DEFAULT_GAP_MS
 from leader.model.job_history import JobHistory, JobHistoryEntry, has_start
 from leader.model.runs import RunState
+from leader.problems.crontab_problems import is_hidden_by_broken_file
 from leader.problems.model import FAILURE_KINDS, AlertResolution, Problem, ProblemKind
 from leader.problems.node_problems import find_scan_resolution
 from leader.problems.spare_leader import find_spare_leader_resolution
@@ -27,6 +28,9 @@ def find_resolution(state: ClusterState, problem: Problem) -> AlertResolution | 
     if (problem.job, problem.election) in state.faulty_jobs:
         return None
     if problem.kind in CRON_KINDS and not state.is_cron_state_complete:
+        return None
+    # An older sender still detects such a problem, and would raise its alert again.
+    if is_hidden_by_broken_file(state, problem):
         return None
     if problem.job:
         return _find_job_resolution(state, problem)

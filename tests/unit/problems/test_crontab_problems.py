@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from leader.alerts.resolution import find_resolution
 from leader.doctor import FindingSeverity
 from leader.job_history.status_builder import ClusterCrontabLines
 from leader.model.cluster_state import ScanHistory
@@ -188,3 +189,11 @@ def test_ignored_file_stops_only_the_jobs_of_elections_that_its_node_leads() -> 
     machine.inventory = replace(machine.inventory, inventory=inventory, interrupted_lines={})
     (problem,) = find_problems(cluster.state("a"))
     assert problem.message.endswith("1 job has stopped: backup")
+
+
+def test_alert_that_a_broken_file_hides_is_not_resolved() -> None:
+    """An older sender raised it, and would raise it again."""
+    cluster = cluster_with_file(DAILY)
+    break_file(cluster, "b", TYPO)
+    for problem in (Problem("drift", "", election="default"), Problem("scan-incomplete", "", node="b")):
+        assert find_resolution(cluster.state("a"), problem) is None
