@@ -5,7 +5,7 @@ They are stateless: `engine.py` measures how long a problem has lasted.
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from leader.base.snapshot import ClusterStatusView, JobView, RedisServerView, StallOrClockJumpView
+from leader.base.snapshot import ClusterStatusView, JobView, StallOrClockJumpView
 from leader.base.steps import Steps, run_at_once
 from leader.election.rules.events import LeaseClaimBlockReason
 from leader.model.cluster_state import ClusterState, NodeConditions
@@ -24,8 +24,6 @@ from leader.problems.model import (
 from leader.problems.node_problems import DOCTOR, node_problems
 
 STATUS = "leader status"
-SHUTDOWN_MS = 120_000
-"""How far apart the agent and the Redis server of one machine may stop. systemd waits 90 s for a unit."""
 
 
 def find_problems(state: ClusterState, of_jobs: Sequence[Problem] | None = None) -> list[Problem]:
@@ -121,23 +119,11 @@ def _servers(state: ClusterState) -> Iterator[Problem]:
     for server in state.view.instances:
         if not server.votes:
             message = server.problem or f"Redis server {server.name} has not responded within the last lease"
-            if nodes := _nodes_lost_with(state, server):
+            if nodes := state.nodes_lost_with(server):
                 # The advice about the server would not help a machine that is down.
                 lost = f"{list_names(nodes)} {'is' if len(nodes) == 1 else 'are'} down"
                 message = f"{lost}, and {message.partition('; ')[0]} ({_describe_reserves(state)})"
             yield Problem(ProblemKind.SERVER_DOWN, message, subject=server.name, command=STATUS)
-
-
-def _nodes_lost_with(state: ClusterState, server: RedisServerView) -> list[str]:
-    """Return the nodes that went silent together with a Redis server, which suggests a common machine."""
-    if state.view.tolerates < 0:  # this node may be the one that is cut off
-        return []
-    silent = {node: ms_ago for node, ms_ago in state.last_seen_ms_ago.items() if node not in state.alive}
-    if server.answered_ms_ago is None:  # it was lost before this agent started
-        return sorted(node for node, ms_ago in silent.items() if state.now_ms - ms_ago < state.started_ms)
-    return sorted(
-        node for node, ms_ago in silent.items() if abs(ms_ago - server.answered_ms_ago) < SHUTDOWN_MS
-    )
 
 
 def _describe_reserves(state: ClusterState) -> str:
