@@ -11,7 +11,7 @@ from functools import partial
 from typing import NamedTuple
 
 from leader.alerts.current_facts import forecast_of, with_current_facts
-from leader.alerts.job_alerts import late_start_alerts, overtaken_failure
+from leader.alerts.job_alerts import late_start_alerts, overtaken_failure, was_open_for
 from leader.alerts.mute_policy import MUTE_KEY, MuteEffect, MuteEntries, MutePolicy
 from leader.alerts.notification_policy import (
     COMMAND_TIMEOUT_MS,
@@ -403,7 +403,13 @@ class AlertEngine:
             return
         self._time_interruption(failure, previous, uptime_ms)
         since_ms = self._interrupted_since.get(failure.key)
-        if self.is_sender(state, failure) and (since_ms is None or self._is_raised(failure, uptime_ms)):
+        if not self.is_sender(state, failure):
+            return
+        alert = self._find(failure)
+        if alert is not None and was_open_for(alert, failure, state.now_ms):
+            # A new alarm would replace the recovery. The run is stored, or an older sender would raise one.
+            self._put(replace(alert, problem=failure))
+        elif since_ms is None or self._is_raised(failure, uptime_ms):
             self.raise_alert(failure, state.now_ms, uptime_ms - _since(since_ms, uptime_ms))
 
     def _baseline_ms(self) -> int:

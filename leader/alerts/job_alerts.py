@@ -50,3 +50,10 @@ def overtaken_failure(
     if reported is not None and reported.state in FAILURE_KINDS:
         known_ms = reported.ended_ms
     return failure_problem(state, job, run) if run.ended_ms > known_ms and not state.is_removed(job) else None
+
+
+def was_open_for(alert: Alert, failure: Problem, now_ms: int) -> bool:
+    """Return whether a miss was due while its job's alert was open, but was recorded only after its end."""
+    is_miss = failure.kind == ProblemKind.MISSED
+    # An end in the future comes from a wrong clock, which must hide no miss.
+    return is_miss and alert.problem.at_ms <= failure.at_ms <= alert.resolved_ms <= now_ms

@@ -66,7 +66,7 @@ def test_ignored_file_gets_one_alert_and_its_runs_are_missed(cluster, fault):
     assert problem.startswith(f"cron on web1, web2 ignores {FILE}")
     cluster.write_crontab(CRONTAB)
     cluster.wait_until("02:14:30")
-    cluster.alerts.expect(f"resolved: cron on web1, web2 ignores {FILE}", "sync ")
+    cluster.alerts.expect(f"resolved: cron on web1, web2 ignores {FILE}", "sync has recovered")
     assert starts(cluster, "sync")[-4].startswith("02:11")
     assert not cluster.job("pay").starts
 
