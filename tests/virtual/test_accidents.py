@@ -9,8 +9,8 @@ import pytest
 
 from tests.support.processes import PROJECT
 from tests.virtual.accidents.checker import Limit, Rule
-from tests.virtual.accidents.known_faults import KNOWN_FAULTS, KnownFaultError
 from tests.virtual.accidents.play import TIMINGS, play_accidents, play_routine
+from tests.virtual.accidents.summaries import misleading_summaries
 from tests.virtual.accidents.tables import ACCIDENTS, ROUTINES, Target
 from tests.virtual.harness.mutants import mutated
 
@@ -20,12 +20,9 @@ PAIR_COUNT = 8
 
 
 def case(strikes: dict[str, Target], timing: str, *, is_slow: bool):
-    """Return the parameters for playing accidents together. A known fault makes it an expected failure."""
+    """Return the parameters for playing accidents together."""
     name = "+".join(f"{accident}:{target}" for accident, target in strikes.items()) + f":{timing}"
-    faults = [fault for fault in KNOWN_FAULTS if name in fault.cases]
-    marks = [pytest.mark.xfail(reason=fault.description, raises=KnownFaultError) for fault in faults]
-    known_rules = {rule for fault in faults for rule in fault.rules}
-    return pytest.param(strikes, timing, known_rules, id=name, marks=[*marks, *[pytest.mark.slow] * is_slow])
+    return pytest.param(strikes, timing, id=name, marks=[pytest.mark.slow] * is_slow)
 
 
 def single_cases():
@@ -47,13 +44,11 @@ def pair_cases():
         yield case(strikes, chance.choice(list(TIMINGS)), is_slow=True)
 
 
-@pytest.mark.parametrize(("strikes", "timing", "known_rules"), [*single_cases(), *pair_cases()])
-def test_accident_breaks_no_promise(cluster, strikes, timing, known_rules):
-    """A known fault excuses only the rules that it is known to break."""
-    violations = play_accidents(cluster, strikes, TIMINGS[timing])
-    assert [violation for violation in violations if violation.rule not in known_rules] == []
-    if violations:
-        raise KnownFaultError(violations)
+@pytest.mark.parametrize(("strikes", "timing"), [*single_cases(), *pair_cases()])
+def test_accident_breaks_no_promise(cluster, strikes, timing):
+    """Its notifications can also be understood from their first words."""
+    assert play_accidents(cluster, strikes, TIMINGS[timing]) == []
+    assert list(misleading_summaries(cluster.alerts.received)) == []
 
 
 @pytest.mark.parametrize("timing", ["short", pytest.param("long", marks=pytest.mark.slow)])
@@ -102,9 +97,3 @@ def test_checker_detects_a_mutant(cluster, rule):
 def test_each_exception_quotes_the_manual(limit):
     """A limit that is removed there must not go on excusing failures here."""
     assert limit in " ".join((PROJECT / "leader/manual/guide/promises.md").read_text().split())
-
-
-def test_each_known_fault_names_existing_cases():
-    """A renamed case would lose its mark."""
-    names = {each.id for each in (*single_cases(), *pair_cases())}
-    assert {name for fault in KNOWN_FAULTS for name in fault.cases} <= names
