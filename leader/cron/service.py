@@ -4,9 +4,11 @@ They come from its systemd unit, because only root can read the running daemon's
 """
 
 import contextlib
+import getopt
 import os
 import re
 import shlex
+import string
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
@@ -30,8 +32,8 @@ INIT_SCRIPT_OPTIONS = "$EXTRA_OPTS $DAEMON_ARGS $CRONDARGS"
 """The variables in which those files set the daemon's options."""
 VARIABLE = re.compile(r"\$\{?(\w+)\}?")
 OCTAL = re.compile(r"[0-7]+")
-INHERIT_PATH_OPTION = re.compile(r"-[cfilnps]*P[cfilnps]*")
-"""With -P, as on Ubuntu, cron sets no PATH, so that of pam_env or of its service applies."""
+DAEMON_OPTIONS = f"m:x:{string.ascii_letters}{string.digits}"
+"""Only -m and -x take text. All other options are accepted, for a wrapper or a newer cron."""
 SERVICE_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 PAM_ENV_FILE = re.compile(r"^[^#\n]*\bpam_env\.so\b.*\benvfile=(\S+)", re.MULTILINE)
 PAM_VARIABLE = re.compile(r"""^[ \t]*(?:export )?(\w+)=(["']?)([^#\n]*?)\2(?:#.*)?$""", re.MULTILINE)
@@ -43,6 +45,15 @@ class CronService:
 
     environment: dict[str, str]
     arguments: tuple[str, ...]
+
+    @property
+    def options(self) -> dict[str, str]:
+        """The last value of each option in the daemon's command line."""
+        words = [word for word in self.arguments if not word.startswith("--")]  # those are a wrapper's
+        try:
+            return dict(getopt.gnu_getopt(words, DAEMON_OPTIONS)[0])
+        except getopt.GetoptError:  # cron would not start either, so it must have been started another way
+            return {}
 
 
 def read_cron_service(root: Path) -> CronService:
@@ -66,7 +77,8 @@ def default_path(root: Path, cron: CronDialect) -> str:
     if cron.name not in (DEBIAN.name, CRONIE.name):
         return cron.path
     service = read_cron_service(root)
-    if not any(map(INHERIT_PATH_OPTION.fullmatch, service.arguments)):
+    # With -P, as on Ubuntu, cron sets no PATH, so that of pam_env or of its service applies.
+    if "-P" not in service.options:
         return cron.path
     inherited = service.environment.get("PATH", SERVICE_PATH)
     # cronie copies its own PATH into each entry, where it overrides that of pam_env.

@@ -5,14 +5,12 @@ Sources: the messages and the mailer's arguments of Debian's cron, cronie and Bu
 
 import binascii
 import contextlib
-import getopt
 import os
 import re
 import shutil
 import socket
-import string
 import subprocess
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from typing import IO
 
 from leader.base.immutable import immutable
@@ -27,8 +25,6 @@ MAX_READ_BYTES = 65_536
 DEBIAN_ADDRESS = re.compile(r"[A-Za-z0-9][A-Za-z0-9@!:%.,_+=/-]*")
 CRONIE_ADDRESS = re.compile(r"[A-Za-z0-9][A-Za-z0-9@!:%.,_+-]*")
 """The addresses that each cron accepts. Neither can be mistaken for an option of the mailer."""
-CRONIE_OPTIONS = f"m:x:{string.ascii_letters}{string.digits}"
-"""Only -m and -x take a value. All other options are accepted, for a wrapper or a newer cronie."""
 VARIABLE = re.compile(r"\$\{(\w+)\}|\$(\w+)")
 
 
@@ -90,7 +86,7 @@ def _cronie_mail(local: LocalJobCrontabLine, context: JobContext, command: str) 
     sender = _expand(environment.get("MAILFROM", ""), daemon_variables)
     if not CRONIE_ADDRESS.fullmatch(sender):
         sender = user
-    options = _parse_cronie_options(service.arguments)
+    options = service.options
     custom = options.get("-m", "").split()
     sendmail = _find_sendmail()
     if "-s" in options or custom == ["off"] or not (custom or sendmail):
@@ -107,15 +103,6 @@ def _cronie_mail(local: LocalJobCrontabLine, context: JobContext, command: str) 
         *_common_fields(user, command, environment, encoding),
     )
     return CronMail(tuple(custom) or default, header)
-
-
-def _parse_cronie_options(arguments: Iterable[str]) -> dict[str, str]:
-    """Return the last value of each option in the daemon's command line."""
-    words = [word for word in arguments if not word.startswith("--")]  # only a wrapper has long options
-    try:
-        return dict(getopt.gnu_getopt(words, CRONIE_OPTIONS)[0])
-    except getopt.GetoptError:  # cronie would not start either, so it must have been started another way
-        return {}
 
 
 def _debian_mail(local: LocalJobCrontabLine, context: JobContext, command: str) -> CronMail | None:

@@ -82,6 +82,7 @@ PAM_PATH = {"etc/pam.d/cron": "session required pam_env.so\n", "etc/environment"
         ({CRON_UNIT: "ExecStart=/usr/sbin/cron -fP\n"}, "/usr/local/sbin"),
         ({CRON_UNIT: "Environment=PATH=/srv/bin A=-P\nExecStart=/usr/sbin/cron ${A}\n"}, "/srv/bin"),
         ({"etc/default/cron": 'EXTRA_OPTS="-L 5 -P"\n'}, "/usr/local/sbin"),
+        ({CRON_UNIT: "ExecStart=/usr/sbin/crond -nPm/usr/bin/mailer\n"}, "/usr/local/sbin"),
     ],
 )
 def test_default_path_is_inherited_with_option_p(
