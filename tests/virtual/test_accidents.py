@@ -58,38 +58,62 @@ def test_routine_work_loses_and_repeats_no_run_and_sends_nothing(cluster, routin
     assert play_routine(cluster, ROUTINES[routine], TIMINGS[timing]) == []
 
 
+UNALERTED_JOBS = (
+    "leader/alerts/engine.py",
+    "and problem.kind not in consequences:",
+    "and problem.kind not in consequences and not problem.job:",
+)
 MUTANTS = {
     Rule.REPEATED: (
+        "stopped_cron:follower:short",
         "leader/fastpath.py",
         "message)\n    return code",
         "message)\n    return code if arguments else 0",
     ),
+    Rule.UNREPORTED: ("stopped_cron:all:short", *UNALERTED_JOBS),
     Rule.OK_WITHOUT_JOBS: (
+        "stopped_cron:all:long",
         "leader/problems/problem_rules.py",
         "return [\n        *_leadership(",
         "return [] and [*_leadership(",
     ),
+    Rule.JOB_SHOWN_FINE: (
+        "crontab_typo:all:short",
+        "leader/cron/file_scan.py",
+        "return _as_ignored(scan, [*lines, *unguarded], malformed)",
+        "return scan",
+    ),
+    Rule.OK_WITHOUT_ALERTS: ("stopped_cron:follower:long", *UNALERTED_JOBS),
+    Rule.OK_WITHOUT_SPARE: (
+        "stopped_agent:followers:long",
+        "leader/problems/spare_leader.py",
+        "if not last or",
+        "if last or not last or",
+    ),
     Rule.NO_RECOVERY: (
+        "stopped_cron:follower:long",
         "leader/alerts/notification_policy.py",
         "return None if last.is_final else",
         "return None if last else",
     ),
     Rule.EXTRA_RECOVERY: (
+        "stopped_cron:follower:long",
         "leader/alerts/notification_policy.py",
         "return Notification(alert, reports_problem=True, is_final=is_over)",
         "return Notification(alert, reports_problem=False, is_final=True) if is_over else None",
     ),
 }
-"""A bug for each rule that no known fault breaks."""
+"""By rule, an accident and a bug that breaks the rule in it."""
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("rule", MUTANTS, ids=lambda rule: rule.name)
 def test_checker_detects_a_mutant(cluster, rule):
-    """Two of the three crons keep running, except where the verdict is the subject."""
-    strikes = {"stopped_cron": Target.ALL if rule is Rule.OK_WITHOUT_JOBS else Target.FOLLOWER}
-    with mutated(*MUTANTS[rule]):
-        violations = play_accidents(cluster, strikes, TIMINGS["short" if rule is Rule.REPEATED else "long"])
+    """A rule that never fires would prove nothing."""
+    case_name, *mutant = MUTANTS[rule]
+    accident, target, timing = case_name.split(":")
+    with mutated(*mutant):
+        violations = play_accidents(cluster, {accident: Target(target)}, TIMINGS[timing])
     assert rule in {violation.rule for violation in violations}
 
 

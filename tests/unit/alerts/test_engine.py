@@ -435,7 +435,7 @@ def test_miss_that_is_recorded_after_a_recovery_alerts_only_if_it_was_due_afterw
     cluster.results["sync"] = "failed"
     assert sent(cluster, 3) == ["failed"]
     cluster.results.clear()
-    assert sent(cluster, 4) == ["failed recovered"]
+    assert sent(cluster, 4) == ["recovered"]
     cluster.record("sync", "missed", cluster.now_ms - minutes_ago * MINUTE_MS + 55_000)
     assert sent(cluster, 90)[-1:] == expected
 
