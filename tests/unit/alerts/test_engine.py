@@ -427,17 +427,18 @@ def test_run_that_finishes_after_a_short_freeze_raises_no_alert(
     assert sent(cluster, 90) == []
 
 
-@pytest.mark.parametrize(("minutes_ago", "expected"), [(4, []), (1, ["missed recovered"])])
+@pytest.mark.parametrize(("minutes_ago", "expected"), [(12, []), (5, ["missed", "recovered"])])
 def test_miss_that_is_recorded_after_a_recovery_alerts_only_if_it_was_due_afterwards(
     cluster: AlertCluster, minutes_ago: int, expected: list[str]
 ) -> None:
     """A run that no node called is recorded two minutes late, when the repaired job has succeeded again."""
-    cluster.results["sync"] = "failed"
-    assert sent(cluster, 3) == ["failed"]
-    cluster.results.clear()
-    assert sent(cluster, 4) == ["recovered"]
-    cluster.record("sync", "missed", cluster.now_ms - minutes_ago * MINUTE_MS + 55_000)
-    assert sent(cluster, 90)[-1:] == expected
+    cluster.record("pay", "failed", cluster.now_ms)
+    assert sent(cluster, 5) == ["failed"]
+    cluster.record("pay", "done", cluster.now_ms)
+    assert sent(cluster, 10) == ["recovered"]
+    cluster.record("pay", "done", cluster.now_ms)
+    cluster.record("pay", "missed", cluster.now_ms - minutes_ago * MINUTE_MS)
+    assert sent(cluster, 90) == expected
 
 
 def test_interrupted_run_that_was_overtaken_is_reported_after_a_minute(cluster: AlertCluster) -> None:
