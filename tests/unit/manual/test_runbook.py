@@ -32,7 +32,9 @@ def rows(chapter: str) -> dict[str, str]:
 def test_runbook_lists_exactly_the_doctor_finding_codes() -> None:
     """These are the literal codes, the codes of non-voting instances, and those that the agent publishes."""
     written = {code for file in SOURCES for code in codes_of(file)}
-    generated = {f"instance-{kind}" for kind in RedisProblemKind} | INCIDENTS | {NOT_RELOADED, SHELL_OVERRIDDEN}
+    generated = (
+        {f"instance-{kind}" for kind in RedisProblemKind} | INCIDENTS | {NOT_RELOADED, SHELL_OVERRIDDEN}
+    )
     assert rows("doctor").keys() == written | generated
 
 
