@@ -13,7 +13,7 @@ from leader.membership.entry import FAILED_PREFIX
 from leader.membership.registry import NodeRegistry
 from leader.model.cluster_state import ClusterState
 from leader.model.cron_readiness import CronHandoverBlock
-from leader.model.inventory import NodeCronSnapshot
+from leader.model.node_cron import NodeCronSnapshot
 
 MAX_SILENCE_LEASES, MIN_SILENCE_NS = 3, 8_000_000_000
 """How long a job may still be running on a silent node: a crashed agent is usually restarted."""

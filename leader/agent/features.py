@@ -37,8 +37,9 @@ from leader.missed_runs.service import PossiblyMissedRunRecorder
 from leader.model.cluster_state import ClusterState
 from leader.model.cron_readiness import CronReadinessReport
 from leader.model.handover import HandoverBlackoutWindow
-from leader.model.inventory import CrontabInventory, NodeCronSnapshot, NodeCronStatus
+from leader.model.inventory import CrontabInventory
 from leader.model.job_status import LateRunForecast
+from leader.model.node_cron import NodeCronSnapshot, NodeCronStatus
 from leader.model.runs import JobKey
 from leader.node.cluster_name import ClusterNameTypoDetector
 from leader.node.history import LeadershipHistory

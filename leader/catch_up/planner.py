@@ -27,9 +27,10 @@ from leader.catch_up.selection import (
 from leader.election.rules.events import Instant
 from leader.membership.registry import NodeRegistry
 from leader.model.gap import DEFAULT_GAP_MS
-from leader.model.inventory import GuardedCrontabLine, NodeCronSnapshot
+from leader.model.inventory import GuardedCrontabLine
 from leader.model.job_history import JobHistory
 from leader.model.job_status import LateRunForecast, LateRunOutcome
+from leader.model.node_cron import NodeCronSnapshot
 from leader.model.runs import JobKey
 from leader.model.view import ClusterView
 

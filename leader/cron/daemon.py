@@ -13,7 +13,7 @@ import psutil
 
 from leader.base import clock
 from leader.cron.ownership import CRON_SPOOLS
-from leader.model.inventory import CronDaemonObservation
+from leader.model.node_cron import CronDaemonObservation
 
 CRON_NAMES = frozenset({"cron", "crond"})
 OTHER_SCHEDULERS = frozenset({"supercronic", "fcron", "go-crond", "yacron", "mcron", "bcron-sched"})

@@ -16,7 +16,7 @@ from leader.model.handover import (
     due_windows,
     window_minute_ms,
 )
-from leader.model.inventory import NodeCronSnapshot
+from leader.model.node_cron import NodeCronSnapshot
 from leader.model.view import LocalCron
 
 UPDATE_INTERVAL_NS = 5 * clock.SECOND_NS

@@ -14,7 +14,8 @@ from leader.cron_failover.external_jobs import ExternalJob, record_caller, recor
 from leader.cron_failover.waiting_calls import CallAnnouncement, LocalCallTracker, SharedCallRule, WaitingCall
 from leader.election.rules.events import NS_PER_MS, Instant
 from leader.model.cron_readiness import CALL_TIMEOUT_MS, CronReadiness
-from leader.model.inventory import CLOCK_CHANGE_MARGIN_MS, NodeCronSnapshot
+from leader.model.inventory import CLOCK_CHANGE_MARGIN_MS
+from leader.model.node_cron import NodeCronSnapshot
 from leader.model.schedule import HOUR_MS, MINUTE_MS
 
 MAX_SILENCE_NS = HOUR_MS * NS_PER_MS

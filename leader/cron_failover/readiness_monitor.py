@@ -42,7 +42,8 @@ from leader.model.cron_readiness import (
     NodeCronReadinessFault,
     cron_faults,
 )
-from leader.model.inventory import CLOCK_CHANGE_MARGIN_MS, NodeCronSnapshot
+from leader.model.inventory import CLOCK_CHANGE_MARGIN_MS
+from leader.model.node_cron import NodeCronSnapshot
 from leader.model.view import ClusterView, LocalCron
 from leader.redis_client.problems import RedisNoReplyError, RedisRefusalError
 

@@ -11,7 +11,8 @@ from leader.base.capacity import MAX_JOBS
 from leader.base.immutable import immutable
 from leader.claims.tick_claim import JobClaimDecision, JobClaimRequest, ScheduledRunClaimer
 from leader.cron_failover.call_pattern import JobCallPattern, minute_of
-from leader.model.inventory import CronGuardCommand, GuardedCrontabLine, NodeCronSnapshot
+from leader.model.inventory import CronGuardCommand, GuardedCrontabLine
+from leader.model.node_cron import NodeCronSnapshot
 
 ANNOUNCE_AFTER_MS = 10_000
 """Earlier than the hand-over, so that the leader can choose among all nodes that wait."""

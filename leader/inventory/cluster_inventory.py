@@ -16,7 +16,8 @@ from leader.inventory.local_inventory import LocalCrontabInventory
 from leader.inventory.store import RedisCronInventoryStore
 from leader.inventory.wire import decode_inventory
 from leader.membership.registry import NodeRegistry
-from leader.model.inventory import CrontabInventory, NodeCronSnapshot, NodeCronStatus
+from leader.model.inventory import CrontabInventory
+from leader.model.node_cron import NodeCronSnapshot, NodeCronStatus
 from leader.redis_client.problems import RedisNoReplyError, RedisRefusalError
 
 SYNC_INTERVAL_LEASES = 6

@@ -3,8 +3,9 @@
 from collections.abc import Iterable
 
 from leader.base.steps import Steps, collect
-from leader.model.inventory import CrontabInventory, NodeCronSnapshot
+from leader.model.inventory import CrontabInventory
 from leader.model.job_status import CommandDifference
+from leader.model.node_cron import NodeCronSnapshot
 from leader.model.runs import JobKey
 
 

@@ -25,14 +25,12 @@ from leader.inventory.wire import digest_of, encode_inventory
 from leader.model.inventory import (
     CRONTAB_POLL_MS,
     USER_REFUSED,
-    CronDaemonObservation,
     CrontabInventory,
     CrontabIssue,
     CrontabScanSettings,
     IncompleteScanReason,
-    NodeCronSnapshot,
-    NodeCronStatus,
 )
+from leader.model.node_cron import CronDaemonObservation, NodeCronSnapshot, NodeCronStatus
 
 POLL_INTERVAL_NS = CRONTAB_POLL_MS * MILLISECOND_NS
 RESCAN_INTERVAL_NS = 60 * MINUTE_NS

@@ -5,7 +5,8 @@ from collections.abc import Callable, Iterable, Mapping
 from leader.base import clock
 from leader.base.snapshot import ElectionView
 from leader.base.steps import Steps, collect
-from leader.model.inventory import CrontabInventory, GuardedCrontabLine, NodeCronSnapshot
+from leader.model.inventory import CrontabInventory, GuardedCrontabLine
+from leader.model.node_cron import NodeCronSnapshot
 from leader.model.schedule import TimeZone
 from leader.server.http import (
     HttpResponse,

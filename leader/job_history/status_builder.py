@@ -8,9 +8,10 @@ This module is separate from `model/job_status.py`, so that commands which displ
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 
-from leader.model.inventory import CrontabInventory, GuardedCrontabLine, NodeCronSnapshot
+from leader.model.inventory import CrontabInventory, GuardedCrontabLine
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.job_status import JobCrontabLineView, JobRunSummary, JobStatus
+from leader.model.node_cron import NodeCronSnapshot
 from leader.model.runs import FINISHED_STATES, MAX_STORED_RUNS, JobKey, RunState
 from leader.model.schedule import Schedule
 

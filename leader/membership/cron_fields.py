@@ -18,7 +18,7 @@ from leader.model.cron_readiness import (
     CronReadiness,
     CronReadinessReport,
 )
-from leader.model.inventory import NodeCronStatus
+from leader.model.node_cron import NodeCronStatus
 
 OTHER_ELECTIONS = "*"
 MAX_DIGEST_CHARS = 300

@@ -14,7 +14,7 @@ from leader.base.validators import require_int
 from leader.election.rules.events import LeaseClaimBlockReason
 from leader.membership.cron_fields import decode_readiness, encode_readiness, read_cron_status
 from leader.model.cron_readiness import CronReadinessReport
-from leader.model.inventory import NodeCronStatus
+from leader.model.node_cron import NodeCronStatus
 
 MAX_REASON_CHARS, MAX_CAUSE_CHARS = 500, 40
 """Length limits, in characters, for text from other nodes."""

@@ -17,9 +17,9 @@ from leader.config.model import Config
 from leader.election.configuration import quorum_voters
 from leader.missed_runs.call_rules import UnconfirmedMiss, check_crontabs, check_history, is_confirmed
 from leader.missed_runs.records import open_unconfirmed_miss_file
-from leader.model.inventory import NodeCronSnapshot
 from leader.model.job_history import JobHistory
 from leader.model.job_status import JobDisableRecord
+from leader.model.node_cron import NodeCronSnapshot
 from leader.model.runs import MAX_STORED_RUNS, JobKey, RunRecord
 from leader.model.view import ClusterView
 from leader.records.store import SharedRecordStore

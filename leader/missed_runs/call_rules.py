@@ -18,9 +18,10 @@ from dataclasses import replace
 from leader.base.immutable import immutable
 from leader.missed_runs.schedule_check import DRIFT_PERIOD_MS
 from leader.model.gap import DEFAULT_GAP_MS
-from leader.model.inventory import GuardedCrontabLine, NodeCronSnapshot
+from leader.model.inventory import GuardedCrontabLine
 from leader.model.job_history import JobHistory, JobHistoryEntry, has_start
 from leader.model.job_status import JobDisableRecord
+from leader.model.node_cron import NodeCronSnapshot
 from leader.model.runs import JobKey, RunRecord
 from leader.model.schedule import MINUTE_MS
 

@@ -8,7 +8,8 @@ All times are by the local wall clock. No election decision depends on this modu
 
 from leader.base.immutable import immutable
 from leader.model.cron_readiness import CronReadiness
-from leader.model.inventory import CRONTAB_POLL_MS, CronDaemonObservation, NodeCronSnapshot
+from leader.model.inventory import CRONTAB_POLL_MS
+from leader.model.node_cron import CronDaemonObservation, NodeCronSnapshot
 
 CRON_STARTUP_MS = 500
 """How long a new daemon may take to read the clock. It starts no job of the minute that it reads."""

@@ -20,7 +20,7 @@ from leader.missed_runs.gaps import (
     LeaderlessPeriodTracker,
 )
 from leader.model.cron_readiness import CronReadiness
-from leader.model.inventory import NodeCronSnapshot
+from leader.model.node_cron import NodeCronSnapshot
 from leader.model.view import LocalCron
 
 MAX_PENDING_PERIODS = 100

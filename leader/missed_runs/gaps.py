@@ -13,7 +13,8 @@ from dataclasses import replace
 from leader.base.immutable import immutable
 from leader.model.cron_readiness import CALL_TIMEOUT_MS, CronReadiness
 from leader.model.handover import is_leader_lines
-from leader.model.inventory import CronGuardCommand, GuardedCrontabLine, NodeCronSnapshot
+from leader.model.inventory import CronGuardCommand, GuardedCrontabLine
+from leader.model.node_cron import NodeCronSnapshot
 from leader.model.schedule import DAY_MS, HOUR_MS, MINUTE_MS
 
 MAX_CALL_DELAY_MS = 2_500

@@ -10,7 +10,8 @@ from typing import NamedTuple
 
 from leader.base.capacity import MAX_LINES
 from leader.base.digests import blake2b_digest
-from leader.model.inventory import CronGuardCommand, GuardedCrontabLine, NodeCronSnapshot
+from leader.model.inventory import CronGuardCommand, GuardedCrontabLine
+from leader.model.node_cron import NodeCronSnapshot
 from leader.model.schedule import HOUR_MS, MINUTE_MS
 
 ONCE_GUARDS = CronGuardCommand.ONCE, CronGuardCommand.LEADER_ONCE

@@ -22,8 +22,9 @@ from leader.missed_runs.line_history import (
 )
 from leader.model.cluster_state import ClusterState
 from leader.model.gap import DEFAULT_GAP_MS
-from leader.model.inventory import DRIFT_MINUTES, GuardedCrontabLine, NodeCronSnapshot
+from leader.model.inventory import DRIFT_MINUTES, GuardedCrontabLine
 from leader.model.job_history import JOB_EXPIRY_MS, JobHistory, JobHistoryEntry
+from leader.model.node_cron import NodeCronSnapshot
 from leader.model.node_ranking import choose_node
 from leader.model.runs import MAX_STORED_RUNS, JobKey, RunState
 from leader.model.schedule import DAY_MS, HOUR_MS, MINUTE_MS, YEAR_MS, Schedule, TimeZone

@@ -41,7 +41,8 @@ from leader.missed_runs.reports import (
     publish_uncertain_runs,
 )
 from leader.model.handover import is_leader_lines
-from leader.model.inventory import CRONTAB_POLL_MS, SCAN_TIMEOUT_S, GuardedCrontabLine, NodeCronSnapshot
+from leader.model.inventory import CRONTAB_POLL_MS, SCAN_TIMEOUT_S, GuardedCrontabLine
+from leader.model.node_cron import NodeCronSnapshot
 from leader.model.schedule import MINUTE_MS
 from leader.model.uncertain_runs import PossiblyMissedRunsReport
 from leader.model.view import ClusterView, LocalCron

@@ -16,10 +16,11 @@ from leader.base.snapshot import (
 )
 from leader.base.steps import Steps
 from leader.model.cron_readiness import NodeCronReadinessFault
-from leader.model.inventory import GuardedCrontabLine, NodeCronSnapshot
+from leader.model.inventory import GuardedCrontabLine
 from leader.model.job_history import JobHistory
 from leader.model.job_status import JobDisableRecord, LateRunForecast
 from leader.model.known_candidates import KnownCandidates
+from leader.model.node_cron import NodeCronSnapshot
 from leader.model.run_details import RunDetails
 from leader.model.runs import JobKey
 

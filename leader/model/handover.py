@@ -8,7 +8,8 @@ such a line is due. `leader once` needs no wait, because its claim survives the 
 from collections.abc import Iterable, Mapping
 
 from leader.base.immutable import immutable
-from leader.model.inventory import CronGuardCommand, GuardedCrontabLine, NodeCronSnapshot
+from leader.model.inventory import CronGuardCommand, GuardedCrontabLine
+from leader.model.node_cron import NodeCronSnapshot
 from leader.model.schedule import MINUTE_MS
 
 BEFORE_DUE_MS = 3_000

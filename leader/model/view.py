@@ -5,7 +5,7 @@ from typing import Protocol
 
 from leader.model.cluster_state import ClusterState
 from leader.model.cron_readiness import CronHandoverBlock
-from leader.model.inventory import CronDaemonObservation, NodeCronSnapshot
+from leader.model.node_cron import CronDaemonObservation, NodeCronSnapshot
 
 
 class ClusterView(Protocol):

@@ -24,7 +24,7 @@ from leader.membership.entry import (
 )
 from leader.membership.registry import NodeRegistry
 from leader.model.cron_readiness import CronReadinessReport
-from leader.model.inventory import NodeCronStatus
+from leader.model.node_cron import NodeCronStatus
 from leader.node.health_checker import HealthChecker
 from leader.node.successor_waiter import SuccessorWaiter
 from leader.records.store import SharedRecordStore

@@ -7,7 +7,8 @@ leads for only a moment after an outage cancels their late runs.
 from collections.abc import Iterable, Iterator, Mapping
 
 from leader.model.cluster_state import ClusterState
-from leader.model.inventory import GuardedCrontabLine, NodeCronSnapshot
+from leader.model.inventory import GuardedCrontabLine
+from leader.model.node_cron import NodeCronSnapshot
 from leader.model.schedule import EVERY_MINUTE, MINUTE_MS, Schedule
 from leader.problems.model import list_names
 from leader.problems.node_problems import DOCTOR

@@ -9,15 +9,9 @@ from typing import NamedTuple
 
 from leader.base.plurals import format_count
 from leader.model.cluster_state import ClusterState
-from leader.model.inventory import (
-    MAX_SCAN_DELAY_MS,
-    NOT_RELOADED,
-    SHELL_OVERRIDDEN,
-    USER_REFUSED,
-    CrontabIssue,
-    NodeCronSnapshot,
-)
+from leader.model.inventory import NOT_RELOADED, SHELL_OVERRIDDEN, USER_REFUSED, CrontabIssue
 from leader.model.job_status import JOB_CONDITIONS, STOPPED_JOBS, UNGUARDED_JOBS, UNGUARDED_RUNS
+from leader.model.node_cron import MAX_SCAN_DELAY_MS, NodeCronSnapshot
 from leader.model.runs import JobKey
 from leader.problems.model import REFUSAL_CODES, Problem, ProblemKind, list_names
 from leader.problems.node_problems import DOCTOR

@@ -9,8 +9,8 @@ from leader.base.snapshot import ClusterStatusView, JobView, StallOrClockJumpVie
 from leader.base.steps import Steps, run_at_once
 from leader.election.rules.events import LeaseClaimBlockReason
 from leader.model.cluster_state import ClusterState, NodeConditions
-from leader.model.inventory import NodeCronSnapshot
 from leader.model.job_history import JobHistory, JobHistoryEntry
+from leader.model.node_cron import NodeCronSnapshot
 from leader.problems.crontab_problems import crontab_problems, is_hidden_by_broken_file
 from leader.problems.job_problems import WARNING_WINDOW_MS, job_problems
 from leader.problems.model import (

@@ -20,13 +20,9 @@ from leader.missed_runs.call_rules import UnconfirmedMiss, check_crontabs, check
 from leader.missed_runs.schedule_check import ScheduleChecker
 from leader.model.cluster_state import ClusterState
 from leader.model.gap import DEFAULT_GAP_MS
-from leader.model.inventory import (
-    CrontabInventory,
-    GuardedCrontabLine,
-    NodeCronSnapshot,
-    NodeCronStatus,
-)
+from leader.model.inventory import CrontabInventory, GuardedCrontabLine
 from leader.model.job_history import JobHistory, JobHistoryEntry
+from leader.model.node_cron import NodeCronSnapshot, NodeCronStatus
 from leader.model.runs import DISABLED, SKIPPED, JobKey, RunRecord, RunState
 from leader.model.schedule import DAY_MS, HOUR_MS, MINUTE_MS, UTC, Schedule, TimeZone
 from leader.problems.job_problems import job_problems

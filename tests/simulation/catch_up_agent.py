@@ -14,8 +14,9 @@ from leader.catch_up.owed_line_recorder import OwedLineRecorder
 from leader.catch_up.start_reports import START_REPORT_SCHEMA
 from leader.claims.runs import JobRunsRedisRequest, ReadRuns
 from leader.claims.tick_claim import JobClaimDecision, JobClaimRequest
-from leader.model.inventory import CrontabInventory, GuardedCrontabLine, NodeCronSnapshot, NodeCronStatus
+from leader.model.inventory import CrontabInventory, GuardedCrontabLine
 from leader.model.job_status import MissedRunStatus
+from leader.model.node_cron import NodeCronSnapshot, NodeCronStatus
 from leader.model.runs import JobKey
 from leader.redis_client.problems import RedisNoReplyError
 from tests.simulation.event_loop import Replacement

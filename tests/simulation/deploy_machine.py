@@ -9,7 +9,8 @@ from leader.cron.dialects import CronDialect
 from leader.inventory.local_inventory import SCAN_FAILED
 from leader.inventory.reload_tracker import CronProcess, CronReloadTracker, CronTableState
 from leader.membership.entry import FEATURES, OWED_LINES
-from leader.model.inventory import CronGuardCommand, CrontabInventory, GuardedCrontabLine, NodeCronSnapshot
+from leader.model.inventory import CronGuardCommand, CrontabInventory, GuardedCrontabLine
+from leader.model.node_cron import NodeCronSnapshot
 from leader.model.schedule import HOUR_MS, MINUTE_MS, Schedule, TimeZone
 from tests.simulation.catch_up_agent import CatchUpAgent
 from tests.simulation.catch_up_cluster import LINE, SECOND_NS, TICK_MS

@@ -14,14 +14,8 @@ from leader.missed_runs.gaps import (
     find_uncertain_runs,
 )
 from leader.model.handover import due_windows
-from leader.model.inventory import (
-    CronGuardCommand,
-    CrontabInventory,
-    CrontabIssue,
-    GuardedCrontabLine,
-    NodeCronSnapshot,
-    NodeCronStatus,
-)
+from leader.model.inventory import CronGuardCommand, CrontabInventory, CrontabIssue, GuardedCrontabLine
+from leader.model.node_cron import NodeCronSnapshot, NodeCronStatus
 from leader.model.schedule import DAY_MS, MINUTE_MS, Schedule
 from tests.scenarios.story import play
 

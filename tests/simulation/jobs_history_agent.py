@@ -15,8 +15,8 @@ from leader.errors import Refused
 from leader.job_history.older_agents import older_agent_shares_records
 from leader.job_history.records import record_key
 from leader.missed_runs.call_queue import UnconfirmedMissQueue
-from leader.model.inventory import NodeCronSnapshot
 from leader.model.job_status import JobDisableRecord
+from leader.model.node_cron import NodeCronSnapshot
 from leader.model.runs import JobKey, RunRecord
 from leader.records import file as record_file
 from leader.records import store as record_store

@@ -2,7 +2,8 @@
 
 from dataclasses import replace
 
-from leader.model.inventory import SHELL_OVERRIDDEN, CrontabInventory, CrontabIssue, NodeCronSnapshot
+from leader.model.inventory import SHELL_OVERRIDDEN, CrontabInventory, CrontabIssue
+from leader.model.node_cron import NodeCronSnapshot
 from tests.simulation.alert_cluster import AlertCluster
 
 FILE = "/etc/cron.d/app"

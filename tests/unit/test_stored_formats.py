@@ -48,8 +48,9 @@ from leader.missed_runs.records import (
 )
 from leader.model.cluster_state import ScanHistory
 from leader.model.gap import DEFAULT_GAP_MS, late_delay_ms
-from leader.model.inventory import CrontabInventory, NodeCronSnapshot
+from leader.model.inventory import CrontabInventory
 from leader.model.job_history import JobHistoryEntry
+from leader.model.node_cron import NodeCronSnapshot
 from leader.model.run_details import RunDetails
 from leader.model.schedule import DAY_MS, HOUR_MS, MINUTE_MS
 from leader.model.stop_causes import StopCause

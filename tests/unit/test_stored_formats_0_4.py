@@ -16,7 +16,7 @@ from leader.inventory.command_differences import find_command_differences
 from leader.membership.entry import CONFIG_REFUSED
 from leader.missed_runs.lease_check import date_lines
 from leader.missed_runs.records import IS_LEADER_LINES_SCHEMA, LEASE_CHECK_SCHEMA
-from leader.model.inventory import NodeCronSnapshot
+from leader.model.node_cron import NodeCronSnapshot
 from leader.model.schedule import DAY_MS
 from leader.problems.model import V3_ALERT_KINDS
 from tests.e2e.released import RELEASES_WITH_MUTES

@@ -13,9 +13,10 @@ from leader.missed_runs.call_rules import is_false_miss
 from leader.missed_runs.schedule_check import DueRun, MissedRunCheckpoint, check_schedule
 from leader.model.cluster_state import ClusterState, DeliveryFailure
 from leader.model.cron_readiness import CronHandoverBlockReason, CronReadiness, NodeCronReadinessFault
-from leader.model.inventory import MAX_ISSUES, CrontabIssue, NodeCronSnapshot
+from leader.model.inventory import MAX_ISSUES, CrontabIssue
 from leader.model.job_history import JobHistory, JobHistoryEntry
 from leader.model.job_status import JobDisableRecord
+from leader.model.node_cron import NodeCronSnapshot
 from leader.model.run_details import RunDetails
 from leader.model.schedule import DAY_MS, HOUR_MS, MINUTE_MS, TimeZone
 from leader.problems import job_problems

@@ -36,8 +36,8 @@ from leader.job_history.routes import JobControlRoutes, JobListRoutes
 from leader.job_history.trend_service import register_job_trend_route
 from leader.missed_runs.routes import register_uncertain_run_routes
 from leader.model.annotations import AnnotationReport
-from leader.model.inventory import NodeCronSnapshot
 from leader.model.job_status import JobStatusReport, JobTrendReport
+from leader.model.node_cron import NodeCronSnapshot
 from leader.model.runs import RunRecord, RunState
 from leader.node.operator_commands import HandoverResult, NodePauseResult
 from leader.node.routes import OperatorRoutes, register_history_routes

@@ -9,9 +9,10 @@ from leader.catch_up.owed_lines import fingerprint
 from leader.catch_up.selection import latest_miss
 from leader.model.cluster_state import ClusterState, NodeConditions
 from leader.model.gap import late_nonce_prefix
-from leader.model.inventory import CrontabInventory, CrontabIssue, NodeCronSnapshot
+from leader.model.inventory import CrontabInventory, CrontabIssue
 from leader.model.job_history import JobHistoryEntry
 from leader.model.job_status import LateRunForecast, LateRunOutcome
+from leader.model.node_cron import NodeCronSnapshot
 from leader.model.runs import JobKey, RunRecord, RunState
 from leader.model.schedule import DAY_MS, HOUR_MS, MINUTE_MS, Schedule
 from leader.problems.model import ProblemKind

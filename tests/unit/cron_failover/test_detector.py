@@ -9,14 +9,8 @@ from leader.claims.tick_claim import JobClaimRequest
 from leader.cron_failover.detector import CronReadinessDetector, SavedCronObservations
 from leader.cron_failover.waiting_calls import CallAnnouncement, WaitingCall
 from leader.model.cron_readiness import CronReadiness
-from leader.model.inventory import (
-    CronGuardCommand,
-    CrontabInventory,
-    CrontabIssue,
-    GuardedCrontabLine,
-    NodeCronSnapshot,
-    NodeCronStatus,
-)
+from leader.model.inventory import CronGuardCommand, CrontabInventory, CrontabIssue, GuardedCrontabLine
+from leader.model.node_cron import NodeCronSnapshot, NodeCronStatus
 
 START_MS = 1_800_000_000_000
 LINE = GuardedCrontabLine("job")

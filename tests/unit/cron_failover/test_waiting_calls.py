@@ -21,7 +21,7 @@ from leader.cron_failover.waiting_calls import (
 from leader.cron_failover.wire import decode_calls, encode_calls
 from leader.membership.cron_fields import decode_readiness, encode_readiness
 from leader.model.cron_readiness import CronHandoverBlockReason, CronReadiness, CronReadinessReport
-from leader.model.inventory import NodeCronSnapshot
+from leader.model.node_cron import NodeCronSnapshot
 from leader.model.schedule import MINUTE_MS
 from leader.redis_client.connection import MAX_MESSAGE_BYTES
 

@@ -8,7 +8,8 @@ from leader.base.steps import run_at_once
 from leader.catch_up.owed_lines import fingerprint
 from leader.inventory.command_differences import find_command_differences
 from leader.inventory.wire import decode_inventory, encode_inventory
-from leader.model.inventory import CrontabInventory, GuardedCrontabLine, NodeCronSnapshot
+from leader.model.inventory import CrontabInventory, GuardedCrontabLine
+from leader.model.node_cron import NodeCronSnapshot
 
 
 def inventory_with(*digests: int | None) -> CrontabInventory:

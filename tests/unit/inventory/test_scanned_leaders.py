@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from leader.inventory.routes import scanned_leaders
-from leader.model.inventory import NodeCronSnapshot
+from leader.model.node_cron import NodeCronSnapshot
 from tests.unit.problems.safeguard_examples import healthy_state
 
 

@@ -29,14 +29,12 @@ from leader.model.inventory import (
     LOCALTIME,
     MAX_ISSUES,
     NOT_RELOADED,
-    CronDaemonObservation,
     CrontabInventory,
     CrontabIssue,
     CrontabScanSettings,
     GuardedCrontabLine,
-    NodeCronSnapshot,
-    NodeCronStatus,
 )
+from leader.model.node_cron import CronDaemonObservation, NodeCronSnapshot, NodeCronStatus
 from leader.model.schedule import HOUR_MS, MINUTE_MS, TimeZone
 from tests.support.inventories import CrontabTree
 from tests.support.polling import until

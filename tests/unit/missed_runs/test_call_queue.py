@@ -26,7 +26,8 @@ from leader.missed_runs.call_rules import UnconfirmedMiss
 from leader.missed_runs.records import MAX_MISS_FILE_BYTES, MISS_FILE, open_unconfirmed_miss_file
 from leader.missed_runs.schedule_check import DRIFT_PERIOD_MS
 from leader.model.gap import DEFAULT_GAP_MS, MAX_GAP_MS
-from leader.model.inventory import CrontabInventory, GuardedCrontabLine, NodeCronSnapshot
+from leader.model.inventory import CrontabInventory, GuardedCrontabLine
+from leader.model.node_cron import NodeCronSnapshot
 from leader.model.runs import MAX_STORED_RUNS, RunRecord, RunState
 from leader.model.schedule import MINUTE_MS
 from tests.support.inventories import CrontabTree

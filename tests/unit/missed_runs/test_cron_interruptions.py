@@ -6,15 +6,8 @@ import pytest
 
 from leader.missed_runs.cron_interruptions import CronInterruptionDetector
 from leader.missed_runs.gaps import MAX_CALL_DELAY_MS, find_uncertain_runs
-from leader.model.inventory import (
-    CronDaemonObservation,
-    CronGuardCommand,
-    CrontabInventory,
-    CrontabIssue,
-    GuardedCrontabLine,
-    NodeCronSnapshot,
-    NodeCronStatus,
-)
+from leader.model.inventory import CronGuardCommand, CrontabInventory, CrontabIssue, GuardedCrontabLine
+from leader.model.node_cron import CronDaemonObservation, NodeCronSnapshot, NodeCronStatus
 
 LINE = GuardedCrontabLine("job", guard=CronGuardCommand.IS_LEADER)
 CRONTABS = {"install": (LINE,), "edit": (replace(LINE, job="other"),), "remove": ()}

@@ -8,7 +8,8 @@ from leader.base import clock
 from leader.missed_runs.gap_observer import GapObserver
 from leader.missed_runs.gaps import LastKnownLeader, LeaderCronOutageTracker, LeaderlessPeriod
 from leader.model.cron_readiness import CronReadiness, CronReadinessReport
-from leader.model.inventory import CrontabInventory, GuardedCrontabLine, NodeCronSnapshot
+from leader.model.inventory import CrontabInventory, GuardedCrontabLine
+from leader.model.node_cron import NodeCronSnapshot
 from leader.model.schedule import Schedule
 from tests.unit.agent.offline_agent import offline_agent, register_node_b
 

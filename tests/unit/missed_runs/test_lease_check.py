@@ -15,14 +15,8 @@ from leader.missed_runs.gaps import MAX_CALL_DELAY_MS, LeaderlessPeriod, find_un
 from leader.missed_runs.lease_check import IsLeaderCheckpoint, date_lines
 from leader.missed_runs.records import IS_LEADER_LINES_SCHEMA, LEASE_CHECK_SCHEMA
 from leader.model.cron_readiness import CronReadiness
-from leader.model.inventory import (
-    CronDaemonObservation,
-    CronGuardCommand,
-    CrontabInventory,
-    GuardedCrontabLine,
-    NodeCronSnapshot,
-    NodeCronStatus,
-)
+from leader.model.inventory import CronGuardCommand, CrontabInventory, GuardedCrontabLine
+from leader.model.node_cron import CronDaemonObservation, NodeCronSnapshot, NodeCronStatus
 from leader.model.schedule import DAY_MS, Schedule
 from leader.records.table import ReplicatedRecordTable
 

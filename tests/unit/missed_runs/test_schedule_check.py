@@ -18,13 +18,9 @@ from leader.inventory.local_inventory import LocalCrontabInventory
 from leader.missed_runs.line_history import MAX_REMEMBERED_LINES, LineHistory, RememberedLine
 from leader.missed_runs.records import LINE_HISTORY_SCHEMA
 from leader.missed_runs.schedule_check import MissedRunCheckpoint
-from leader.model.inventory import (
-    CronGuardCommand,
-    CrontabInventory,
-    CrontabIssue,
-    NodeCronSnapshot,
-)
+from leader.model.inventory import CronGuardCommand, CrontabInventory, CrontabIssue
 from leader.model.job_history import UNKNOWN_GAP_MS, JobHistory, JobHistoryEntry
+from leader.model.node_cron import NodeCronSnapshot
 from leader.model.schedule import HOUR_MS, MINUTE_MS, UTC
 from leader.records.table import ReplicatedRecordTable
 from tests.simulation.alert_cluster import START_MS, AlertCluster, CronEntry

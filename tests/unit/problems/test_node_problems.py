@@ -9,7 +9,8 @@ from leader.alerts.records import V3_ALERT_SCHEMA, SplitAlertTable
 from leader.alerts.resolution import find_resolution
 from leader.membership.entry import published_features
 from leader.model.cluster_state import DeliveryFailure, NodeConditions, ScanHistory
-from leader.model.inventory import CrontabInventory, NodeCronSnapshot
+from leader.model.inventory import CrontabInventory
+from leader.model.node_cron import NodeCronSnapshot
 from leader.problems.model import NODE_FAULT_KINDS, Problem
 from leader.problems.node_problems import SCAN_WARNING_MS, find_scan_resolution, update_scan_history
 from leader.problems.problem_rules import find_problems, report_from_status

@@ -14,7 +14,8 @@ from leader.model.cron_readiness import (
     CronReadiness,
     NodeCronReadinessFault,
 )
-from leader.model.inventory import CronGuardCommand, CrontabInventory, NodeCronSnapshot
+from leader.model.inventory import CronGuardCommand, CrontabInventory
+from leader.model.node_cron import NodeCronSnapshot
 from leader.model.schedule import Schedule
 from leader.problems.problem_rules import find_problems
 from leader.problems.safeguard_rules import STARTUP_MS, CronFailoverCheck, without_evidence

@@ -28,7 +28,8 @@ from leader.cron.dialects import DEBIAN
 from leader.cron.execution import job_context, late_run, mail, pam
 from leader.election import lease_files, store
 from leader.jobs import claimed_run, output_relay, start, supervisor
-from leader.model.inventory import CronDaemonObservation, CrontabScanSettings
+from leader.model.inventory import CrontabScanSettings
+from leader.model.node_cron import CronDaemonObservation
 from leader.reconfigure import local_agent
 from leader.redis_client.script import LuaScript
 from leader.setup import addresses
