@@ -24,13 +24,7 @@ def find_resolution(state: ClusterState, problem: Problem) -> AlertResolution | 
 
     Return None if the problem may still exist, for example because the affected node is offline.
     """
-    # A problem that could not be evaluated is not detected either, but it has not gone away.
-    if (problem.job, problem.election) in state.faulty_jobs:
-        return None
-    if problem.kind in CRON_KINDS and not state.is_cron_state_complete:
-        return None
-    # An older sender still detects such a problem, and would raise its alert again.
-    if is_hidden_by_broken_file(state, problem):
+    if _may_be_hidden(state, problem):
         return None
     if problem.job:
         return _find_job_resolution(state, problem)
@@ -50,6 +44,16 @@ def find_resolution(state: ClusterState, problem: Problem) -> AlertResolution | 
     if problem.kind == ProblemKind.LEADER_NOT_READY:  # a new term hides the problem for a grace period
         able -= {fault.node for fault in state.cron_faults if fault.election == problem.election}
     return AlertResolution.RECOVERED if state.leader_of(problem.election) in able else None
+
+
+def _may_be_hidden(state: ClusterState, problem: Problem) -> bool:
+    """Return whether a problem may be undetected although it has not gone away."""
+    if (problem.job, problem.election) in state.faulty_jobs:  # it could not be evaluated
+        return True
+    if problem.kind in CRON_KINDS and not state.is_cron_state_complete:
+        return True
+    # An older sender still detects such a problem, and would raise its alert again.
+    return is_hidden_by_broken_file(state, problem)
 
 
 def _find_job_resolution(state: ClusterState, problem: Problem) -> AlertResolution | None:
