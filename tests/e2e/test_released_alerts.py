@@ -11,7 +11,8 @@ import pytest
 from tests.e2e.daily_jobs import saved
 from tests.e2e.released import Release, install_release
 from tests.integration.long_leases import LONG_LEASE_S, seeded_quorum
-from tests.support.agents import Cluster, Node, Settings, short_directory
+from tests.support.agents import Cluster, Node, Settings, hung, short_directory
+from tests.support.example_jobs import install_crontab
 from tests.support.job_api import problem_kinds, request, run_job
 from tests.support.polling import always, until
 from tests.support.receivers import ALERT_TIMEOUT_S, BATCH_DELAY_S, WITHOUT_LONG_ALERT_DELAYS
@@ -152,3 +153,37 @@ def test_stopped_released_agent_is_alerted_once_whichever_release_leads(mixed: M
     )
     mixed.wait_for_alert(f"resolved: {text}")
     assert len(mixed.alerts()) == 2
+
+
+@pytest.mark.parametrize("commit", ["4214a6f6"])
+def test_ignored_file_is_alerted_once_although_the_released_node_takes_over(mixed: MixedCluster) -> None:
+    """That node sees only an invalid line, under the same key."""
+    line = "0 3 29 2 * root leader once pay -- true\n"
+    for node in (mixed.old, mixed.new):
+        install_crontab(node, f"{line}*/10 * * * root true\n")
+    mixed.start(leader=mixed.new)
+    mixed.wait_for_alert("1 job has stopped: pay")
+    until(lambda: '"deliveries":{"' in saved(mixed.old, "records-*.log"), "the delivery is recorded")
+    assert mixed.new.run("step-down", "--force", "--to", "old").code == 0
+    always(lambda: len(mixed.alerts()) == 1, "it is neither resolved nor repeated", 1.5 * BATCH_DELAY_S)
+    for node in (mixed.old, mixed.new):
+        crontab = node.directory / "cron/etc/cron.d/jobs"
+        crontab.write_text(crontab.read_text().partition(line)[0] + line)
+    mixed.wait_for_alert("resolved: ")
+    assert len(mixed.alerts()) == 2
+
+
+@pytest.mark.parametrize("commit", ["4214a6f6"])
+def test_lost_majority_beside_a_released_node_gets_each_recovery_once(mixed: MixedCluster) -> None:
+    """The released node sends its own recovery, so the current leader must not send that too."""
+    mixed.start(leader=mixed.new)
+    until(
+        lambda: '["new","old"]' in saved(mixed.old, "records-*.log"),
+        "both nodes are chosen as senders",
+        ALERT_TIMEOUT_S,
+    )
+    with hung(mixed.cluster.quorum, 2):
+        for name in ("old", "new"):
+            mixed.wait_for_alert(f"{name} reports: no majority")
+    until(lambda: len(mixed.alerts("resolved: ")) == 2, "both recoveries arrive", 2 * ALERT_TIMEOUT_S)
+    always(lambda: len(mixed.alerts()) == 4, "neither is repeated", BATCH_DELAY_S)
