@@ -10,7 +10,7 @@ from typing import NamedTuple
 from leader.alerts.current_facts import forecast_of
 from leader.alerts.notification_policy import Notification
 from leader.model.cluster_state import ClusterState
-from leader.model.job_status import LateRunOutcome
+from leader.model.job_status import JOB_CONDITIONS, LateRunOutcome
 from leader.problems.crontab_problems import describe_crontab_consequence
 from leader.problems.job_problems import FALSE_ALARM
 from leader.problems.model import AlertResolution, Problem, ProblemKind, list_names
@@ -46,8 +46,6 @@ STOPPING_KINDS = (
     ProblemKind.NO_MAJORITY,
     ProblemKind.NO_LEADER,
     ProblemKind.LEADER_NOT_READY,
-    ProblemKind.CRONTAB,
-    ProblemKind.USER_REFUSED,
     ProblemKind.NO_JOBS,
 )
 ALARMS: dict[str, str] = {
@@ -106,7 +104,7 @@ def describe_notification(state: ClusterState, notification: Notification, *, ha
     if problem.kind == ProblemKind.UNCERTAIN_RUNS:
         return _describe_uncertain_runs(state, problem)
     if resolution is None or not notification.is_final:
-        urgency = Urgency.JOBS_STOPPED if problem.kind in STOPPING_KINDS else Urgency.WEAKENED
+        urgency = Urgency.JOBS_STOPPED if _stops_jobs(problem) else Urgency.WEAKENED
         return Clause(urgency, _describe_alarm(state, problem))
     if resolution is AlertResolution.REMOVED:
         return Clause(Urgency.RESOLVED, _describe_removal(state, problem))
@@ -153,6 +151,9 @@ def _describe_miss(state: ClusterState, problem: Problem) -> Clause:
     # A run by hand could be the second one.
     if FALSE_ALARM in problem.message:
         return Clause(Urgency.NEEDS_A_PERSON, "may have missed a run, or a clock is wrong")
+    line = state.lines.get((problem.job, problem.election))
+    if line and any(node.unloaded_path(line) for node in state.live_inventories):
+        return Clause(Urgency.NEEDS_A_PERSON, "missed a run, but may run at an old time instead")
     forecast = _late_start_forecast(state, problem)
     urgency = Urgency.HEALS_ITSELF if forecast == LATE_START else Urgency.NEEDS_A_PERSON
     return Clause(urgency, f"missed a run and {forecast}")
@@ -188,6 +189,10 @@ def _runs_per_month(state: ClusterState, problem: Problem, job: str = "") -> int
 # The cluster and its nodes.
 
 
+def _stops_jobs(problem: Problem) -> bool:
+    return problem.kind in STOPPING_KINDS or problem.detail in JOB_CONDITIONS
+
+
 def _describe_alarm(state: ClusterState, problem: Problem) -> str:
     match problem.kind:
         case ProblemKind.NO_MAJORITY:
@@ -209,7 +214,7 @@ def _describe_alarm(state: ClusterState, problem: Problem) -> str:
 
 
 def _describe_recovery(state: ClusterState, problem: Problem, *, had_outage: bool) -> Clause:
-    urgency = Urgency.JOBS_RESUMED if problem.kind in STOPPING_KINDS else Urgency.RESOLVED
+    urgency = Urgency.JOBS_RESUMED if _stops_jobs(problem) else Urgency.RESOLVED
     match problem.kind:
         case ProblemKind.NO_MAJORITY if had_outage and _leaders_with_working_cron(state):
             return Clause(urgency, "jobs run again")

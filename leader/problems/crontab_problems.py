@@ -59,7 +59,7 @@ NO_START, NO_GUARD = "a job in {file} cannot start", "a job in {file} may run on
 CONSEQUENCES: Mapping[str, str] = {
     "crontab-every-node": "a job in {file} runs on one node only",
     "crontab-gap": "a job in {file} loses runs",
-    NOT_RELOADED: "jobs in {file} may run at their old times",
+    NOT_RELOADED: "jobs in {file} may keep old times",
     **dict.fromkeys(("crontab-ignored-name", "crontab-no-cron"), "no job in {file} can start"),
     **dict.fromkeys(
         (

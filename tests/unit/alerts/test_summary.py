@@ -10,7 +10,8 @@ from leader.alerts.summary import format_summary
 from leader.base.steps import run_at_once
 from leader.missed_runs.gaps import LeaderlessPeriod
 from leader.missed_runs.reports import build_report
-from leader.model.inventory import GuardedCrontabLine
+from leader.model.inventory import NOT_RELOADED, CrontabIssue, GuardedCrontabLine
+from leader.model.job_status import STOPPED_JOBS
 from leader.model.schedule import HOUR_MS
 from leader.problems.job_problems import FALSE_ALARM
 from leader.problems.model import AlertResolution, Problem, ProblemKind
@@ -165,6 +166,20 @@ def test_summary_invites_no_run_by_hand_that_could_be_the_second(state) -> None:
     assert summarize(catching_up, alarm("missed", job="sync")) == "prod: sync missed a run and may start late"
     doubtful = alarm("missed", f"was missed; {FALSE_ALARM}: a clock is ahead", "night")
     assert summarize(state, doubtful) == "prod: night may have missed a run, or a clock is wrong"
+
+
+def test_summary_invites_no_run_by_hand_while_cron_may_have_an_old_crontab() -> None:
+    """Cron may start the job at its old time. So the end of that problem does not ask for a run either."""
+    state = with_lines(AlertCluster([SYNC]).state("a"), "abc", file="/etc/cron.d/app")
+    node = state.inventories["a"]
+    marked = replace(node.inventory, findings=(CrontabIssue(NOT_RELOADED, "/etc/cron.d/app"),))
+    state = replace(state, inventories={**state.inventories, "a": replace(node, inventory=marked)})
+    miss = alarm("missed", job="sync")
+    assert summarize(state, miss) == "prod: sync missed a run, but may run at an old time instead"
+    for detail, is_asked in (("", False), (STOPPED_JOBS, True)):
+        recovery = ended(alarm("crontab", detail=detail))
+        summary = run_at_once(format_summary(state, [recovery], [miss.alert.problem]))
+        assert summary.endswith("sync still needs a run") == is_asked
 
 
 @pytest.mark.parametrize(
