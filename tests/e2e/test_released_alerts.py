@@ -170,7 +170,8 @@ def test_ignored_file_is_alerted_once_although_the_released_node_takes_over(mixe
         crontab = node.directory / "cron/etc/cron.d/jobs"
         crontab.write_text(crontab.read_text().partition(line)[0] + line)
     mixed.wait_for_alert("resolved: ")
-    assert len(mixed.alerts()) == 2
+    # These nodes have no cron daemon, which is a problem of its own once the file is repaired.
+    assert [line.startswith("resolved") for line in mixed.alerts("invalid schedule")] == [False, True]
 
 
 @pytest.mark.parametrize("commit", ["4214a6f6"])
