@@ -3,8 +3,10 @@
 from collections.abc import Callable
 from dataclasses import asdict, fields
 from functools import partial
+from urllib.parse import parse_qsl
 
 from leader.base.immutable import immutable
+from leader.base.sanitize import is_valid_name
 from leader.base.snapshot import LeadershipStatus
 from leader.election.driver import ElectionDriver
 from leader.server.http import (
@@ -85,13 +87,19 @@ class ElectionRoutes:
         """
         if election not in self._driver.electors:
             return no_such_election(self._driver.electors, election)
+        query = dict(parse_qsl(request.query, keep_blank_values=True))
         # New jobs could prolong a drain indefinitely, but a run that was already granted must start.
-        if self._is_draining(election) and request.query != "claimed":
+        if self._is_draining(election) and "claimed" not in query:
             return error_response(
                 503, f"this node is about to hand {election} over, so no new job starts here"
             )
         first_event = {"event": "guarding", **asdict(self._identity)}
-        subscribe = partial(self._driver.guards.register, election)
+        subscribe = partial(
+            self._driver.guards.register,
+            election,
+            stops_on_drain="stop-on-drain" in query,
+            service=query["service"] if is_valid_name(query.get("service")) else "",
+        )
         return HttpResponse(200, json_line(first_event), subscribe=subscribe, is_for_job=True)
 
 

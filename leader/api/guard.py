@@ -15,6 +15,8 @@ from leader.fastpath import build_request, connect, parse_response, quote, remai
 MAX_GREETING_BYTES = 65_536
 STOP_EVENT = b'"ends"'
 """Marks the event that tells guards to stop their work."""
+DRAIN_EVENT = b'"event": "drain"'
+"""Marks the event that asks for a stop while the node keeps leading. A guard must have requested it."""
 
 
 class HandoverGuardGreeting:
@@ -29,13 +31,19 @@ class HandoverGuardGreeting:
         self.lease_ms = lease_ms
 
 
-def build_guard_request(election: str, *, for_claimed_run: bool = False) -> bytes:
-    """Encode the request that makes the agent delay a leadership hand-over until a job has ended.
+def guard_query(*, is_granted: bool, stops_on_drain: bool, service: str) -> str:
+    """Return the query string that describes a guard's work. An older agent reads only `claimed`.
 
-    `for_claimed_run` marks a scheduled run that the agent has already granted. During
-    `leader step-down --drain`, the agent accepts the request only for such runs.
+    `is_granted` marks work that has started, or a scheduled run that the agent has granted. During a drain,
+    the agent accepts no other work.
     """
-    query = "?claimed" if for_claimed_run else ""
+    parameters = {"claimed": is_granted, "stop-on-drain": stops_on_drain, f"service={service}": bool(service)}
+    query = "&".join(parameter for parameter, applies in parameters.items() if applies)
+    return query and f"?{query}"
+
+
+def build_guard_request(election: str, query: str = "") -> bytes:
+    """Encode the request that makes the agent delay a leadership hand-over until a job has ended."""
     return build_request("GET", f"/v1/elections/{quote(election)}/guard{query}")
 
 
@@ -82,13 +90,12 @@ class HandoverGuardConnection:
         election: str,
         deadline_ns: int,
         *,
-        for_claimed_run: bool = False,
+        query: str = "",
         open_socket: Callable[[], socket.socket] = lambda: socket.socket(socket.AF_UNIX),
     ) -> None:
         """Connect to the agent's socket at `path` and register a running job.
 
-        `for_claimed_run` marks a scheduled run that the agent has already granted. The agent accepts such a
-        run even during `leader step-down --drain`. By default, forked children share the socket.
+        `query` is from `guard_query`. By default, forked children share the socket.
 
         Raises:
             AgentUnreachable: the agent did not respond in time, or rejected the request.
@@ -99,7 +106,7 @@ class HandoverGuardConnection:
             raise guard_error(path, error) from error
         try:
             connect(self._socket, path, deadline_ns)
-            self._socket.sendall(build_guard_request(election, for_claimed_run=for_claimed_run))
+            self._socket.sendall(build_guard_request(election, query))
             greeting, self._received = self._read_greeting(deadline_ns)
         except (OSError, ValueError) as error:
             self._socket.close()
@@ -140,6 +147,11 @@ class HandoverGuardConnection:
             raise AgentUnreachable("the agent closed the connection: see its log")
         self._received += received
         return STOP_EVENT in self._received
+
+    @property
+    def is_drain_requested(self) -> bool:
+        """Whether `must_end` has read the agent's request to stop at the job's own pace."""
+        return DRAIN_EVENT in self._received
 
     def leave(self) -> None:
         """Signal to the agent that the job has ended, and wake any thread that polls the descriptor."""

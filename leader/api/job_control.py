@@ -1,10 +1,12 @@
-"""Requests for the status and output of jobs, and for stopping, disabling, clearing and muting them."""
+"""Requests for the status and output of jobs, and to stop, disable, clear, mute and drain them."""
 
 import json
+import os
 from collections.abc import Mapping
 from typing import Literal, TypeVar
 
 from leader.api.queries import AgentClientBase
+from leader.api.token import drain_exemption
 from leader.api.transport import (
     NOT_FOUND,
     check_control_response,
@@ -49,6 +51,13 @@ class JobChangeResult:
     changed: bool
     warning: str
     jobs: tuple[JobStatus, ...]
+
+
+@immutable
+class DrainResult:
+    """The outcome of `drain_and_pause`. `warning` is set if no other node can lead."""
+
+    warning: str
 
 
 @immutable
@@ -158,6 +167,19 @@ def set_mute(client: AgentClientBase, job: str | None, for_ms: int, reason: str)
 def end_mute(client: AgentClientBase, job: str | None) -> MuteChangeResult:
     """End a job's mute, or all mutes if `job` is None. It can fail like `set_mute`."""
     return _request(client, MuteChangeResult, "/v1/unmute", {"job": job})
+
+
+def drain_and_pause(client: AgentClientBase, reason: str, for_ms: int | None, timeout_ms: int) -> DrainResult:
+    """Pause the node after its jobs and services. The client's timeout must exceed `timeout_ms`.
+
+    Raises:
+        LeaderError: the drain timed out or is refused, or the agent is unreachable or outdated.
+    """
+    body: dict[str, object] = {"reason": reason, "for_ms": for_ms, "timeout_ms": timeout_ms}
+    election = os.environ.get("LEADER_ELECTION", "")
+    if sender := drain_exemption(os.environ, election):
+        body |= {"within_election": election, **sender}
+    return _request(client, DrainResult, "/v1/drain-and-pause", body)
 
 
 def _request(

@@ -14,7 +14,9 @@ It is pure: times and responses go in, and the next action comes out. A driver (
 5. **No response** stops the work, after a last query, when only the grace period is left before the deadline.
 6. **A run time limit** stops the work regardless of leadership.
 7. **Work that must stop** is signalled once. If it can be killed, it is killed after the grace period, and
-   early enough to be gone by the deadline.
+   early enough to be gone by the deadline. Until then it reconnects a lost guard.
+
+A stop without a time limit, as for a drain, is no event here. That work remains subject to all the rules.
 
 | Action  | The driver must                         | It then calls                                    |
 | ------- | --------------------------------------- | ------------------------------------------------ |
@@ -39,6 +41,7 @@ class JobSupervisionAction:
 CONNECT_AFTER_DENIAL = "join after a no"
 
 REASON_HANDOVER = "this node hands its leadership over"
+REASON_DRAIN = "this node is drained"
 REASON_NOT_LEADER = "this node no longer leads"
 REASON_NEW_TERM = "this node leads with term"
 REASON_UNCONFIRMED = "it is no longer certain that this node leads"
@@ -92,9 +95,7 @@ class JobStopPolicy:
     def next_action(self, now: int) -> tuple[str, int]:
         """Return the job supervisor's next action (wait, connect, query, stop or kill) and its deadline."""
         if self._kill_at_ns is not None:
-            return (
-                JobSupervisionAction.WAIT if now < self._kill_at_ns else JobSupervisionAction.KILL
-            ), self._kill_at_ns
+            return self._next_action_while_stopping(now, self._kill_at_ns)
         if now >= self.ends_by_ns:
             self.end(REASON_TIME_LIMIT)
         if self.stop_reason is not None:
@@ -114,6 +115,16 @@ class JobStopPolicy:
             if self._step == JobSupervisionAction.QUERY
             else JobSupervisionAction.CONNECT
         ), now + timeout_ns
+
+    def _next_action_while_stopping(self, now: int, kill_at_ns: int) -> tuple[str, int]:
+        if now >= kill_at_ns:
+            return JobSupervisionAction.KILL, kill_at_ns
+        if self._has_guard:
+            return JobSupervisionAction.WAIT, kill_at_ns
+        # A restarted agent that knows nothing of this work would release the lease while it still runs.
+        if now < self._next_query_ns:
+            return JobSupervisionAction.WAIT, min(self._next_query_ns, kill_at_ns)
+        return JobSupervisionAction.CONNECT, min(now + self._poll_interval_ns, kill_at_ns)
 
     def record_response(self, now: int, term: int | None, until_ns: int = 0) -> None:
         """Record the result of a leadership query to the agent.

@@ -9,8 +9,8 @@ import typer
 
 from leader.api.claims import validate_name
 from leader.api.client import Client
-from leader.api.job_control import end_mute, fetch_job_status, set_mute
-from leader.api.operations import LeadershipWaitState
+from leader.api.job_control import drain_and_pause, end_mute, fetch_job_status, set_mute
+from leader.api.operations import MARGIN_S, LeadershipWaitState
 from leader.api.queries import fetch_document
 from leader.api.token import drain_exemption
 from leader.api.transport import election_path
@@ -25,6 +25,7 @@ MS_PER_SECOND = 1000
 CONTROL_TIMEOUT = "10s"
 """The timeout for control requests, which write to disk or contact every Redis server."""
 QUERY_TIMEOUT = "1s"
+DRAIN_TIMEOUT = "5m"
 SUCCESSOR_TIMEOUT_S = 1.0
 SAFEGUARD_TIMEOUT_S = 1.0
 
@@ -74,17 +75,20 @@ def wait(
 def step_down(
     election: str = typer.Argument("default", help="The election to hand over.", metavar="ELECTION"),
     to: str | None = typer.Option(None, "--to", help="The node that should lead next.", metavar="NODE"),
-    drain: bool = typer.Option(False, "--drain", help="Wait for the jobs that are running here now."),
+    drain: bool = typer.Option(
+        False, "--drain", help="First wait for the running jobs, and stop the services."
+    ),
     force: bool = typer.Option(False, "--force", help="Even if a cron job is due or no other node can lead."),
     socket: SocketOption = "",
-    timeout: TimeoutOption = "5m",
+    timeout: TimeoutOption = DRAIN_TIMEOUT,
 ) -> None:
     """Hand leadership over to the best candidate or the named node.
 
     This node then does not run for leader for one lease period. If a cron job that uses `leader is-leader` is
     due, the handover waits up to 13 s. Jobs under `leader run` are stopped first. --drain instead waits for
-    them and for the running `leader once` jobs; scheduled jobs still start meanwhile. The command fails if
-    this node is not the leader or no other node can take over.
+    them and for the running `leader once` jobs, and then lets the services stop at their own pace; scheduled
+    jobs still start meanwhile. The command fails if this node is not the leader or no other node can take
+    over.
     """
     successor = None if to is None else validate_name(to, "--to")
     agent = make_client(socket, QUERY_TIMEOUT)
@@ -103,10 +107,10 @@ def step_down(
 
 
 def print_running_jobs(agent: Client, election: str) -> None:
-    """Print the running jobs that `leader step-down --drain` is waiting for."""
+    """Print the running jobs that a drain is waiting for."""
     running = "all other jobs" if drain_exemption(os.environ, election) else agent.work(election)
     if running:
-        print(f"waiting for {running} to end; Ctrl-C cancels and changes nothing", file=sys.stderr)
+        print(f"waiting for {running} to end; Ctrl-C cancels and kills nothing", file=sys.stderr)
 
 
 def print_due_line(agent: Client, election: str) -> None:
@@ -135,25 +139,46 @@ def print_new_leader(agent: Client, election: str, before: str) -> None:
 def pause(
     for_: str | None = typer.Option(None, "--for", help="End the pause after this time.", metavar="D"),
     reason: str = typer.Option("", "--reason", help="The reason, which `leader status` shows.", metavar="R"),
+    drain: bool = typer.Option(False, "--drain", help="Also wait until no job or service runs here."),
     socket: SocketOption = "",
-    timeout: TimeoutOption = CONTROL_TIMEOUT,
+    timeout: str | None = typer.Option(
+        None, "--timeout", help="How long to wait: 10s, or 5m with --drain.", metavar="D"
+    ),
 ) -> None:
-    """Hand over all leadership, and keep this node from leading until `leader resume`."""
+    """Hand over all leadership, and keep this node from leading until `leader resume`.
+
+    Use --drain before a reboot, on any node. It waits for the running jobs, lets the services stop at their
+    own pace, and hands over when no cron job is due.
+    """
     from leader.cli.problems import fetch_safeguards_lost_by_pause  # noqa: PLC0415 - only needed here
 
     for_ms = parse_for_option(for_)
     if for_ms == 0:
         raise UsageError("--for is empty or zero: leave it out for a pause that lasts until `leader resume`")
-    agent = make_client(socket, timeout)
+    default_timeout = DRAIN_TIMEOUT if drain else CONTROL_TIMEOUT
+    agent = make_client(socket, default_timeout if timeout is None else timeout)
     # The short timeout keeps a mere warning from delaying the pause.
     lost = fetch_safeguards_lost_by_pause(Client(socket or None, min(agent.timeout, SAFEGUARD_TIMEOUT_S)))
-    done = agent.pause(reason, for_ms, timeout=agent.timeout)
+    if drain:
+        warning = _drain_and_pause(agent, reason, for_ms)
+    else:
+        warning = agent.pause(reason, for_ms, timeout=agent.timeout)["warning"]
     for safeguard in lost:  # printed only now, because a refused pause switches nothing off
         print(f"leader: warning: with this pause, {safeguard.describe()}", file=sys.stderr)
     left = "until `leader resume`" if for_ms is None else f"for {for_}"
     print(f"this node is paused {left}, even across restarts")
-    if done["warning"]:
-        print(f"leader: {done['warning']}", file=sys.stderr)
+    if warning:
+        print(f"leader: {warning}", file=sys.stderr)
+
+
+def _drain_and_pause(agent: Client, reason: str, for_ms: int | None) -> str:
+    """Say what the drain waits for, run it, and return the agent's warning."""
+    quick = Client(agent.socket_path, MARGIN_S)
+    for entry in fetch_document(quick, "/v1/status")["elections"]:
+        print_running_jobs(quick, entry["election"])
+        print_due_line(quick, entry["election"])
+    waiting = Client(agent.socket_path, agent.timeout + MARGIN_S)
+    return drain_and_pause(waiting, reason, for_ms, round(agent.timeout * MS_PER_SECOND)).warning
 
 
 def resume(socket: SocketOption = "", timeout: TimeoutOption = CONTROL_TIMEOUT) -> None:

@@ -45,7 +45,7 @@ def is_leader(
     raise NotImplementedError
 
 
-def run(
+def run(  # noqa: PLR0913, PLR0917 - one for each option
     election: str = typer.Argument("default", help="The election whose leader runs it.", metavar="ELECTION"),
     command: list[str] = COMMAND,
     grace: str = typer.Option(
@@ -56,6 +56,15 @@ def run(
     ),
     forever: bool = typer.Option(
         False, "--forever", help="After the command was stopped, wait to lead again."
+    ),
+    service: str = typer.Option(
+        "",
+        "--service",
+        help="Keep a daemon running, and move it to another node if it fails.",
+        metavar="NAME",
+    ),
+    stop_on_drain: bool = typer.Option(
+        False, "--stop-on-drain", help="A drain stops the command, instead of waiting for its end."
     ),
     socket: SocketOption = "",
 ) -> None:

@@ -7,7 +7,7 @@
     cluster or node name
 
 Kept elections are renewed until exit and resumed by the next process (rule R5); the others are handed over.
-The agent and the simulation share `shut_down`, and `drain`, which ends one leadership after its jobs.
+The agent and the simulation share `shut_down`, and `drain`, which ends leaderships after their jobs.
 
 A planned handover waits for the election's guards (rule R4). A guard is a connection from `leader run` that
 is notified when its job must stop, and closes once the job is gone.
@@ -15,7 +15,8 @@ is notified when its job must stop, and closes once the job is gone.
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Collection, Iterable
+from dataclasses import dataclass
 from typing import Protocol, TypeVar
 
 from leader.base import clock
@@ -105,24 +106,36 @@ async def shut_down(
 
 
 async def drain(
-    election: str,
+    elections: Collection[str],
     member: NodeElectionCoordinator,
     has_jobs: Callable[[], bool],
     is_shutting_down: Callable[[], bool],
     wait_until: Callable[[Callable[[], bool]], Awaitable[None]],
     hand_over: Callable[[], ResultT],
 ) -> ResultT | None:
-    """Wait for an election's running jobs to finish, then call `hand_over` and return its result.
+    """Wait for the elections' running jobs to finish, then call `hand_over` and return its result.
 
     New `leader run` jobs are blocked until this function returns, fails or is cancelled. Return None if the
     agent starts to shut down while jobs remain. A restarted agent does not continue the wait.
     """
-    member.begin_drain(election)
+    for election in elections:
+        member.begin_drain(election)
     try:
         await wait_until(lambda: is_shutting_down() or not has_jobs())
         return None if has_jobs() else hand_over()
     finally:
-        member.end_drain(election)
+        for election in elections:
+            member.end_drain(election)
+
+
+@dataclass(slots=True, eq=False)
+class Guard:
+    """One connection of work that a hand-over waits for."""
+
+    listener: EventListener
+    stops_on_drain: bool
+    service: str
+    is_drained: bool = False
 
 
 class HandoverBlockingJobs:
@@ -135,22 +148,25 @@ class HandoverBlockingJobs:
         """Start empty. Jobs started before an agent restart may reconnect until `reconnect_deadline`."""
         self.on_finished: Callable[[str, int], None] = lambda _election, _term: None
         self._reconnect_deadline = reconnect_deadline
-        self._guards: defaultdict[str, list[EventListener]] = defaultdict(list)
+        self._guards: defaultdict[str, list[Guard]] = defaultdict(list)
         self._terms: dict[str, int] = {}
         """The term whose jobs must stop, by election."""
 
-    def register(self, election: str, listener: EventListener) -> Callable[[], None]:
+    def register(
+        self, election: str, listener: EventListener, *, stops_on_drain: bool = False, service: str = ""
+    ) -> Callable[[], None]:
         """Make leadership handovers wait for a job until the returned function is called.
 
         `listener` is notified when the job must stop.
         """
-        self._guards[election].append(listener)
+        guard = Guard(listener, stops_on_drain, service)
+        self._guards[election].append(guard)
         if election in self._terms:
             # The job got its yes just before the hand-over began, and has missed the notification (R4).
             listener(_stop_event(election, self._terms[election]))
 
         def unregister() -> None:
-            self._guards[election].remove(listener)
+            self._guards[election].remove(guard)
             self._check_finished(election)
 
         return unregister
@@ -162,8 +178,8 @@ class HandoverBlockingJobs:
     def stop_jobs(self, election: str, term: int) -> None:
         """Ask all registered jobs of an election to stop, because the leadership of `term` is ending."""
         self._terms[election] = term
-        for listener in tuple(self._guards[election]):
-            listener(_stop_event(election, term))
+        for guard in self.of(election):
+            guard.listener(_stop_event(election, term))
         left_ns = self._reconnect_deadline - clock.now_ns()
         if left_ns > 0:
             # Jobs from before a restart may still run without having reconnected. Releasing now could overlap
@@ -171,10 +187,21 @@ class HandoverBlockingJobs:
             asyncio.get_running_loop().call_later(left_ns / 1e9, self._check_finished, election)
         self._check_finished(election)
 
+    def request_drain(self, election: str) -> None:
+        """Ask the guards that stop on a drain to do so, once each. This node keeps leading meanwhile."""
+        for guard in self.of(election):
+            if guard.stops_on_drain and not guard.is_drained:
+                guard.is_drained = True
+                guard.listener({"event": "drain"})
+
     def _check_finished(self, election: str) -> None:
         """Let a leadership handover proceed, through `on_finished`, once its jobs have all stopped."""
         if election in self._terms and self.are_gone(election):
             self.on_finished(election, self._terms[election])
+
+    def of(self, election: str) -> tuple[Guard, ...]:
+        """Return the guards that a handover of this election must wait for."""
+        return tuple(self._guards[election])
 
     def count(self, election: str) -> int:
         """Return the number of jobs that a handover of this election must wait for."""
@@ -185,7 +212,15 @@ class HandoverBlockingJobs:
 
         The result is False just after an agent restart, while running jobs may still reconnect.
         """
-        return not self._guards[election] and clock.now_ns() >= self._reconnect_deadline
+        return not self._guards[election] and not self.may_reconnect()
+
+    def has_other_than_services(self, election: str) -> bool:
+        """Return whether a hand-over may stop work that the next leader would not start again."""
+        return any(not guard.service for guard in self._guards[election]) or self.may_reconnect()
+
+    def may_reconnect(self) -> bool:
+        """Return whether jobs from before a restart of the agent may still be running without a guard."""
+        return clock.now_ns() < self._reconnect_deadline
 
 
 def _stop_event(election: str, term: int) -> dict[str, object]:

@@ -5,10 +5,11 @@ A response counts from just before its request was sent (rule R6), so no pause o
 
 import time
 
-from leader.api.guard import HandoverGuardConnection
+from leader.api.guard import HandoverGuardConnection, guard_query
 from leader.api.lease_policy import JobStopPolicy
 from leader.base.clock import MILLISECOND_NS, now_ns
-from leader.errors import AgentUnreachable, UnknownElection
+from leader.base.durations import format_duration
+from leader.errors import AgentUnreachable, UnknownElection, UsageError
 from leader.fastpath import (
     EXIT_LEADER,
     ArgumentError,
@@ -29,8 +30,18 @@ class JobLeadershipClient:
 
     guard: HandoverGuardConnection | None = None
 
-    def __init__(self, path: str, election: str, *, for_claimed_run: bool = False) -> None:
+    def __init__(
+        self,
+        path: str,
+        election: str,
+        *,
+        for_claimed_run: bool = False,
+        stops_on_drain: bool = False,
+        service: str = "",
+    ) -> None:
         self._for_claimed_run = for_claimed_run
+        self._stops_on_drain = stops_on_drain
+        self._service = service
         self.path = path
         self.election = election
         self.term, self.until_ns = 0, 0
@@ -60,15 +71,20 @@ class JobLeadershipClient:
         self.until_ns = sent_ns + int(headers["leader-remaining-ms"]) * MILLISECOND_NS
         return self.term
 
-    def open_guard(self, deadline_ns: int) -> HandoverGuardConnection:
+    def open_guard(self, deadline_ns: int, *, is_running: bool = False) -> HandoverGuardConnection:
         """Open the connection that registers this job with the agent, which can then ask the job to stop.
+
+        `is_running` means that the job has started, so that even a draining agent must accept it.
 
         Raises:
             AgentUnreachable: the agent times out or accepts no more such connections.
         """
-        self.guard = HandoverGuardConnection(
-            self.path, self.election, deadline_ns, for_claimed_run=self._for_claimed_run
+        query = guard_query(
+            is_granted=self._for_claimed_run or is_running,
+            stops_on_drain=self._stops_on_drain,
+            service=self._service,
         )
+        self.guard = HandoverGuardConnection(self.path, self.election, deadline_ns, query=query)
         return self.guard
 
     def close_guard(self) -> None:
@@ -88,38 +104,69 @@ class JobLeadershipClient:
         return JobStopPolicy(now_ns(), lease_ns, self.term, self.until_ns, grace_ns, margin_ns)
 
 
+def check_grace(grace_ms: int | None, lease_ms: int) -> None:
+    """Validate `--grace`, the time before the lease expires at which the job gets SIGTERM.
+
+    With too large a value, even a slightly late lease renewal would stop the job.
+
+    Raises:
+        UsageError: `grace_ms` exceeds half of the lease duration.
+    """
+    if grace_ms is not None and grace_ms > lease_ms // 2:
+        raise UsageError(
+            f"--grace {format_duration(grace_ms)} is more than half of the lease, "
+            f"{format_duration(lease_ms)}: use a shorter one, or raise quorum.lease"
+        )
+
+
+def try_to_lead(
+    lease: JobLeadershipClient, *, retry_unknown: bool
+) -> tuple[HandoverGuardConnection | None, str]:
+    """Register a running job with the agent if this node is the leader.
+
+    Return the connection that keeps the job registered, or else None and the obstacle. That is empty if the
+    node merely does not lead. With `retry_unknown`, an election that does not exist is such an obstacle,
+    since a reload may restore it.
+
+    Raises:
+        UnknownElection: the election does not exist, and `retry_unknown` is false.
+    """
+    try:
+        term = lease.query(now_ns() + REQUEST_TIMEOUT_NS)
+        if term:
+            guard = lease.open_guard(now_ns() + REQUEST_TIMEOUT_NS)
+            # The leadership may have moved before the agent knew of this job.
+            if term := lease.query(now_ns() + REQUEST_TIMEOUT_NS):
+                return guard, ""
+    except AgentUnreachable as error:
+        term, lease.reason = None, str(error)
+    except UnknownElection as error:
+        if not retry_unknown:
+            lease.close_guard()
+            raise
+        term, lease.reason = None, str(error)
+    lease.close_guard()
+    return None, lease.reason if term is None else ""
+
+
 def wait_to_lead(
     lease: JobLeadershipClient, until_ns: int, program: str, *, retry_unknown: bool = False
 ) -> HandoverGuardConnection | None:
-    """Wait until this node is the leader, then register a running job with the agent.
+    """Repeat `try_to_lead`, and return its connection, or None if the deadline `until_ns` passes.
 
-    Return the connection that keeps the job registered, or None if the deadline `until_ns` passes.
-    Leadership is checked again after registering, in case it has just moved. `program` prefixes messages.
-    With `retry_unknown`, keep waiting if the election does not exist, since a reload may restore it.
+    `program` prefixes messages.
 
     Raises:
         UnknownElection: the election does not exist, and `retry_unknown` is false.
     """
     began_ns, reported = now_ns(), ""
     while True:
-        term = None
-        try:
-            term = lease.query(now_ns() + REQUEST_TIMEOUT_NS)
-            if term:
-                guard = lease.open_guard(now_ns() + REQUEST_TIMEOUT_NS)
-                if lease.query(now_ns() + REQUEST_TIMEOUT_NS):
-                    return guard
-                lease.close_guard()
-        except AgentUnreachable as error:
-            lease.reason = str(error)
-        except UnknownElection as error:
-            lease.close_guard()
-            if not retry_unknown:
-                raise
-            lease.reason = str(error)
+        guard, obstacle = try_to_lead(lease, retry_unknown=retry_unknown)
+        if guard is not None:
+            return guard
         is_long = now_ns() - began_ns > REPORT_AFTER_NS < until_ns - began_ns
-        if term is None and lease.reason != reported and is_long:
-            reported = lease.reason
+        if obstacle not in ("", reported) and is_long:
+            reported = obstacle
             print_error(program, f"waiting to lead: {reported}")
         time.sleep(max(0, min(POLL_INTERVAL_S, (until_ns - now_ns()) / 1e9)))
         if now_ns() >= until_ns:

@@ -1,28 +1,25 @@
 """`leader run`: run a command only while this node leads.
 
 It waits for leadership (`lease.py`), then runs the command under a supervisor (`supervisor.py`).
+`service.py` has `--service`.
 """
 
 import os
 
-from leader.api.guard import HandoverGuardConnection
 from leader.api.lease_policy import NEVER_NS
 from leader.base.clock import MILLISECOND_NS, now_ns
-from leader.base.durations import format_duration
 from leader.base.paths import client_socket
 from leader.errors import LeaderError, UsageError
-from leader.jobs.lease import JobLeadershipClient, wait_to_lead
+from leader.jobs.lease import JobLeadershipClient, check_grace, wait_to_lead
 from leader.jobs.options import ParsedArguments, parse_job_arguments
 from leader.jobs.processes import ignored_signals
 from leader.jobs.start import job_environment, open_standard_streams, print_error
-from leader.jobs.supervisor import ForegroundJobRunner
+from leader.jobs.supervisor import STOPPED, ForegroundJobRunner
 
 PROGRAM = "leader run"
-STOPPED = 75
-"""The command was stopped because leadership was lost, or never started. Source: sysexits.h, EX_TEMPFAIL."""
 
-WITH_VALUE = ("--grace", "--timeout", "--socket")
-FLAGS = ("--forever",)
+WITH_VALUE = ("--grace", "--timeout", "--service", "--socket")
+FLAGS = ("--forever", "--stop-on-drain")
 
 
 def main(arguments: list[str]) -> int | None:
@@ -50,15 +47,17 @@ def run(args: ParsedArguments) -> int:
         )
     path, election = client_socket(os.environ, args.values.get("--socket")), (*args.positionals, "default")[0]
     grace_ms, timeout_ms = args.milliseconds("--grace"), args.milliseconds("--timeout")
+    if "--service" in args.values:
+        return run_service(args, path, election, grace_ms)
     ignored, has_run = ignored_signals(), False
     while True:
         until_ns = NEVER_NS if timeout_ms is None else now_ns() + timeout_ms * MILLISECOND_NS
-        lease = JobLeadershipClient(path, election)
+        lease = JobLeadershipClient(path, election, stops_on_drain="--stop-on-drain" in args.values)
         guard = wait_to_lead(lease, until_ns, PROGRAM, retry_unknown=has_run)
         if guard is None:
             print_error(PROGRAM, f"the command was not started: {lease.reason}")
             return STOPPED
-        check_grace(args, grace_ms, guard)
+        check_grace(grace_ms, guard.lease_ms)
         foreground = ForegroundJobRunner(
             PROGRAM, ignored, lease.create_policy(guard.lease_ms, grace_ms), lease
         )
@@ -66,24 +65,26 @@ def run(args: ParsedArguments) -> int:
         result = foreground.run(args.command, environment)
         if not result.stop_reason:
             return result.exit_code
-        print_error(PROGRAM, f"the command was stopped: {result.stop_reason}")
+        print_error(PROGRAM, result.describe_stop())
         if "--forever" not in args.values or foreground.termination_requested:
             return STOPPED
         has_run = True
 
 
-def check_grace(args: ParsedArguments, grace_ms: int | None, guard: HandoverGuardConnection) -> None:
-    """Validate `--grace`, the time before the lease expires at which the job gets SIGTERM.
-
-    With too large a value, even a slightly late lease renewal would stop the job.
+def run_service(args: ParsedArguments, path: str, election: str, grace_ms: int | None) -> int:
+    """Run the command as a service until a signal ends it.
 
     Raises:
-        UsageError: `grace_ms` exceeds half of the lease duration.
+        LeaderError: the arguments are invalid, or the agent refuses the service.
     """
-    if grace_ms is not None and grace_ms > guard.lease_ms // 2:
-        guard.close()
+    from leader.api.claims import validate_name  # noqa: PLC0415 - would slow down the start of other commands
+    from leader.jobs.service import ServiceLoop  # noqa: PLC0415 - likewise
+
+    name = validate_name(args.values["--service"], "--service")
+    if name.startswith("-"):
+        raise UsageError(f"--service needs a name before {name}, as in: --service worker")
+    if "--timeout" in args.values:
         raise UsageError(
-            f"--grace {args.values['--grace']} is more than half of the lease, "
-            f"{format_duration(guard.lease_ms)}: "
-            "use a shorter one, or raise quorum.lease"
+            "a service waits until this node leads, however long that takes: leave out --timeout"
         )
+    return ServiceLoop(path, validate_name(election, "the election"), name, args.command, grace_ms).run()

@@ -11,7 +11,7 @@ import os
 import select
 from _collections_abc import Mapping
 
-from leader.api.lease_policy import REASON_HANDOVER, JobStopPolicy, JobSupervisionAction
+from leader.api.lease_policy import REASON_DRAIN, REASON_HANDOVER, JobStopPolicy, JobSupervisionAction
 from leader.base.clock import MILLISECOND_NS, now_ns
 from leader.errors import AgentUnreachable, UnknownElection, suppress
 from leader.jobs import processes
@@ -23,8 +23,11 @@ if TYPE_CHECKING:
 
     from leader.api.run_reporting import JobRunLivenessConnection
     from leader.jobs.lease import JobLeadershipClient
+    from leader.jobs.service_registration import ServiceRegistration
 
 SIGNALLED = 128
+STOPPED = 75
+"""The command was stopped because leadership was lost, or never started. Source: sysexits.h, EX_TEMPFAIL."""
 MAX_POLL_MS = 3_600_000
 REASON_STOP_REQUEST = "an operator stopped it with `leader job stop`"
 REASON_SUPERVISOR_KILLED = "its supervisor was killed"
@@ -39,6 +42,11 @@ FORWARDED = tuple(
 class JobExitStatus:
     """A finished job's `waitpid` status, plus the reason if `leader` terminated the job."""
 
+    was_killed = False
+    """Whether `leader` had to send SIGKILL to any of its processes."""
+    left_processes = False
+    """Whether other processes outlived the main one. It is known only for a service."""
+
     def __init__(self, status: int, stop_reason: str) -> None:
         self.status = status
         self.stop_reason = stop_reason
@@ -49,6 +57,10 @@ class JobExitStatus:
         if os.WIFSIGNALED(self.status):
             return SIGNALLED + os.WTERMSIG(self.status)
         return os.WEXITSTATUS(self.status)
+
+    def describe_stop(self) -> str:
+        """Say how and why `leader` ended the job."""
+        return f"the command was {'killed' if self.was_killed else 'stopped'}: {self.stop_reason}"
 
 
 class _Pipe:
@@ -101,12 +113,17 @@ class SignalPipe:
             os.close(self.reading)
             os.close(self._writing)
 
+    def wait(self, until_ns: int, descriptor: int = -1) -> bytes:
+        """Wait for a signal, for data on `descriptor`, or until `until_ns`; return the signals' numbers."""
+        poll = select.poll()
+        for each in (self.reading, descriptor):
+            if each >= 0:
+                poll.register(each, select.POLLIN)
+        return os.read(self.reading, 256) if self.reading in dict(poll.poll(_remaining_ms(until_ns))) else b""
+
     def wait_for_termination(self, until_ns: int) -> bool:
         """Wait for a signal until `until_ns`, and return whether a terminating one has arrived."""
-        poll = select.poll()
-        poll.register(self.reading, select.POLLIN)
-        numbers = os.read(self.reading, 256) if poll.poll(_remaining_ms(until_ns)) else b""
-        return any(number in TERMINATING_SIGNALS for number in numbers)
+        return any(number in TERMINATING_SIGNALS for number in self.wait(until_ns))
 
 
 def _remaining_ms(until_ns: int) -> int:
@@ -117,13 +134,15 @@ def _remaining_ms(until_ns: int) -> int:
 class ForegroundJobRunner:
     """Runs a job in the foreground: starts and monitors its supervisor process, and forwards signals."""
 
+    _shares_terminal = True
+
     def __init__(
         self,
         program: str,
         ignored: frozenset[int],
         policy: JobStopPolicy,
         lease: "JobLeadershipClient | None" = None,
-        run_connection: "JobRunLivenessConnection | None" = None,
+        run_connection: "JobRunLivenessConnection | ServiceRegistration | None" = None,
     ) -> None:
         """Prepare to run a job until it exits or `policy` stops it.
 
@@ -136,7 +155,7 @@ class ForegroundJobRunner:
         self._lease = lease
         self._ignored = ignored
         self._run_connection = run_connection
-        self._terminal = open_terminal()
+        self._terminal = open_terminal() if self._shares_terminal else None
         self._job_has_terminal = self._terminal is not None
         self._group = 0
         self._deadline_ns = policy.deadline_ns
@@ -149,6 +168,7 @@ class ForegroundJobRunner:
         """The supervisor's pid, until it has been reaped or killed."""
         self._unrelated_children: set[int] = set()
         self._has_forwarded_stop = False
+        self._was_killed = self._left_processes = False
 
     def run(
         self, argv: list[str], environment: Mapping[str, str], outer_signals: SignalPipe | None = None
@@ -194,13 +214,16 @@ class ForegroundJobRunner:
             return bool(processes.children() - self._unrelated_children)
         return processes.has_children()  # this also finds the processes that `hidepid` hides in /proc
 
+    def _create_supervisor(self) -> "JobSupervisor":
+        return JobSupervisor(self._policy, self._lease)
+
     def _run_supervisor(self, command: JobCommand, control: "_Pipe", report: "_Pipe") -> "NoReturn":
         """Run the supervisor in the forked child, reporting OS errors to the parent."""
         try:
             control.writing.close()
             report.reading.close()
             ends = {"control": control.reading.fileno(), "report": report.writing.fileno()}
-            JobSupervisor(self._policy, self._lease).run(command, self._ignored, **ends)
+            self._create_supervisor().run(command, self._ignored, **ends)
         except OSError as error:
             report.writing.write(f"failed {error.errno}\n".encode())
         finally:
@@ -230,6 +253,7 @@ class ForegroundJobRunner:
             elif now_ns() >= self._deadline_ns:
                 self._kill_job(REASON_SUPERVISOR_HUNG)
         processes.reap()
+        self._result.was_killed, self._result.left_processes = self._was_killed, self._left_processes
         return self._result
 
     def _poll(self, poll: "select.poll", timeout_ms: int, control: int) -> list[tuple[int, int]]:
@@ -264,6 +288,10 @@ class ForegroundJobRunner:
                 self._deadline_ns = int(rest)
             case "stopped":
                 self._suspend(int(rest))
+            case "killed":
+                self._was_killed = True
+            case "leftovers":
+                self._left_processes = True
             case "ended":
                 status, _, stop_reason = rest.partition(" ")
                 self._result = JobExitStatus(int(status), stop_reason)
@@ -314,7 +342,7 @@ class ForegroundJobRunner:
         self._supervisor = 0  # it may be hung, so nothing may wait for it
         if self._group:
             processes.kill_all(self._group)
-        self._result = JobExitStatus(int(signal.SIGKILL), reason)
+        self._result, self._was_killed = JobExitStatus(int(signal.SIGKILL), reason), True
 
 
 class JobSupervisor:
@@ -326,6 +354,8 @@ class JobSupervisor:
         self._status: int | None = None
         self._pid = 0
         self._done = False
+        self._slow_stop_reason = ""
+        self._has_signalled_tree = False
         self._report = -1
         self._wakeup_pipe: tuple[int, int] = (-1, -1)
 
@@ -349,7 +379,7 @@ class JobSupervisor:
             self._step(control)
         os.set_blocking(report, True)
         status = signal.SIGKILL if self._status is None else self._status
-        self._send_report(f"ended {status} {self._policy.stop_reason or ''}")
+        self._send_report(f"ended {status} {self._policy.stop_reason or self._slow_stop_reason}")
         os._exit(0)
 
     def _install_signal_handlers(self) -> None:
@@ -414,7 +444,11 @@ class JobSupervisor:
     def _read_control(self, control: int) -> None:
         if not os.read(control, 1):
             self._kill()  # the process that started it was killed
-        elif self._policy.stop_reason is None:  # a job that is already ending keeps its deadline
+        else:
+            self._on_stop_request()
+
+    def _on_stop_request(self) -> None:
+        if self._policy.stop_reason is None:  # a job that is already ending keeps its deadline
             # A time limit that ends now gives the job the usual grace period.
             self._policy.ends_by_ns = min(self._policy.ends_by_ns, now_ns())
             self._policy.end(REASON_STOP_REQUEST)
@@ -437,6 +471,8 @@ class JobSupervisor:
         try:
             if self._lease.guard.must_end():
                 self._policy.end(REASON_HANDOVER)
+            elif self._lease.guard.is_drain_requested:
+                self._stop_slowly(REASON_DRAIN)
         except AgentUnreachable:
             self._lease.close_guard()
             self._policy.guard_lost(now_ns())
@@ -444,7 +480,7 @@ class JobSupervisor:
     def _open_guard(self, deadline_ns: int) -> None:
         assert self._lease is not None
         try:
-            self._lease.open_guard(deadline_ns)
+            self._lease.open_guard(deadline_ns, is_running=True)
         except AgentUnreachable:
             self._policy.guard_failed(now_ns())
         else:
@@ -470,10 +506,25 @@ class JobSupervisor:
         if self._lease is None and not self._policy.stop_reason:
             self._done = True
         elif processes.has_children():
+            self._signal_stop()
+
+    def _stop_slowly(self, reason: str) -> None:
+        """Send SIGTERM, and let the job take its time for as long as this node leads.
+
+        The policy is not told. It keeps querying the lease, and so still kills the job by the deadline.
+        """
+        if self._policy.stop_reason is None:
+            self._slow_stop_reason = self._slow_stop_reason or reason
+            self._signal_stop()
+
+    def _signal_stop(self) -> None:
+        if not self._has_signalled_tree:
+            self._has_signalled_tree = True
             processes.signal_tree(signal.SIGTERM, self._pid)
             processes.signal_tree(signal.SIGCONT, self._pid)
 
     def _kill(self) -> None:
+        self._send_report("killed")
         if not processes.kill_all(self._pid):
             self._done = True
             reason = f"{self._policy.stop_reason or ''}; {REASON_SURVIVOR}"

@@ -7,7 +7,7 @@ Each command is logged with the client's uid and pid.
 import asyncio
 import contextlib
 import logging
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Protocol, TypeVar
 
@@ -58,7 +58,7 @@ class HandoverResult:
     term: int
     successor: str
     warning: str = ""
-    """Set if the successor cannot start the cron jobs."""
+    """Set if the successor cannot start the cron jobs or the services."""
 
 
 @immutable
@@ -79,7 +79,7 @@ class CronHandoverChecks(Protocol):
         """Return whether a hand-over must wait because a cron job is due."""
 
     async def confirm_successor(self, election: str, successor: str, *, is_chosen: bool) -> str:
-        """Return a warning if cron cannot start jobs on the new leader; otherwise ""."""
+        """Return a warning if the new leader cannot start the cron jobs or the services; otherwise ""."""
 
 
 class OperatorCommandHandler:
@@ -174,9 +174,7 @@ class OperatorCommandHandler:
         Raises:
             Refused: the step-down is not possible; nothing has changed.
         """
-        pending = PendingStepDown(
-            request, self._driver, self._jobs, self._cron_failover.must_wait, self._shutdown_signal
-        )
+        pending = self._pending([request])
         await self._wait_until_ready(request.election)
         try:
             chosen = self._choose_successor(request)
@@ -195,6 +193,10 @@ class OperatorCommandHandler:
             request.election, successor, is_chosen=request.to is not None
         )
         return HandoverResult(request.election, self._node, holder.term, successor, warning)
+
+    def _pending(self, requests: Sequence[StepDownRequest]) -> PendingStepDown:
+        must_wait = self._cron_failover.must_wait
+        return PendingStepDown(requests, self._driver, self._jobs, must_wait, self._shutdown_signal)
 
     def _hand_over(self, request: StepDownRequest, peer: PeerCredentials) -> tuple[LeaseHolder, str]:
         """Start the leadership handover; return the outgoing lease holder and the successor's name.
@@ -273,6 +275,27 @@ class OperatorCommandHandler:
             Refused: the pause cannot be saved to disk.
         """
         return await self._run_shielded(self._pause(reason, for_ms, peer))
+
+    async def drain_and_pause(
+        self, requests: Sequence[StepDownRequest], reason: str, for_ms: int | None, peer: PeerCredentials
+    ) -> NodePauseResult:
+        """Drain all elections, pause, and wait until nothing runs here. `requests` has one per election.
+
+        Raises:
+            Refused: the drain timed out, the agent is shutting down, or the pause cannot be saved.
+        """
+        pending, member = self._pending(requests), self._driver.member
+        for request in requests:
+            await self._driver.wait_resumed(request.election)
+        # Saving the pause takes a moment after the drain, in which the services must not start again.
+        with contextlib.ExitStack() as stack:
+            for request in requests:
+                member.begin_drain(request.election)
+                stack.callback(member.end_drain, request.election)
+            await pending.drain(peer, lambda: True)
+            result = await self.pause(reason, for_ms, peer)
+        await pending.wait_until_idle()
+        return result
 
     async def _pause(self, reason: str, for_ms: int | None, peer: PeerCredentials) -> NodePauseResult:
         now_ms = clock.wall_ms()

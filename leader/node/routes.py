@@ -1,7 +1,7 @@
 """Routes for operator commands, which need permission, and for the leadership history."""
 
 from collections.abc import Awaitable, Callable, Collection
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from functools import partial
 
 from leader.base import clock
@@ -9,7 +9,7 @@ from leader.base.durations import MAX_PAUSE_MS
 from leader.base.snapshot import LeadershipHistoryView
 from leader.errors import Refused
 from leader.node.history import LeadershipHistory
-from leader.node.operator_commands import OperatorCommandHandler
+from leader.node.operator_commands import NodePauseResult, OperatorCommandHandler
 from leader.node.step_down import StepDownRequest
 from leader.server.http import (
     HttpRequest,
@@ -43,6 +43,8 @@ class OperatorRoutes:
         """Register the routes."""
         routes.post("/v1/elections/{election}/step-down", partial(self._authorize, self._step_down))
         routes.post("/v1/pause", partial(self._authorize, self._pause))
+        # It has its own route, because an older agent would ignore a field and pause at once.
+        routes.post("/v1/drain-and-pause", partial(self._authorize, self._drain_and_pause))
         routes.post("/v1/resume", partial(self._authorize, self._resume))
         routes.post("/v1/nodes/{node}/forget", partial(self._authorize, self._forget))
         routes.get("/v1/elections/{election}/work", self._work)
@@ -65,9 +67,8 @@ class OperatorRoutes:
             drains=body.flag("drain"),
             is_forced=body.flag("force"),
             timeout_ms=body.number("timeout_ms", MAX_DURATION_MS),
-            within_term=body.number("within_term", 0),
-            within_job=body.name("within_job", "") if body.has("within_job") else "",
         )
+        request = _with_sender(request, body)
         if election not in self._elections:
             return no_such_election(self._elections, election)
 
@@ -81,16 +82,25 @@ class OperatorRoutes:
 
     def _pause(self, body: JsonRequestBody, peer: PeerCredentials) -> HttpResponse:
         """Handle an API request to pause this node, which prevents it from being the leader."""
-        reason = body.text("reason", MAX_REASON_LENGTH)
-        for_ms = body.number("for_ms", 0, MAX_PAUSE_MS) if body.has("for_ms") else None
-        if for_ms == 0:
-            raise BadRequestError(
-                "for_ms must be more than 0: leave it out for a pause that lasts until it is resumed"
-            )
+        reason, for_ms = _read_pause(body)
 
         async def action() -> object:
-            paused = await self._commands.pause(reason, for_ms, peer)
-            return {**asdict(paused.pause), "warning": paused.warning}
+            return _describe_pause(await self._commands.pause(reason, for_ms, peer))
+
+        return _defer_action(action)
+
+    def _drain_and_pause(self, body: JsonRequestBody, peer: PeerCredentials) -> HttpResponse:
+        """Pause this node after its work, and respond once nothing runs here."""
+        reason, for_ms = _read_pause(body)
+        timeout_ms = body.number("timeout_ms", MAX_DURATION_MS)
+        sender = body.name("within_election", "") if body.has("within_election") else ""
+        requests = []
+        for election in self._elections:
+            request = StepDownRequest(election, None, drains=True, is_forced=False, timeout_ms=timeout_ms)
+            requests.append(_with_sender(request, body) if election == sender else request)
+
+        async def action() -> object:
+            return _describe_pause(await self._commands.drain_and_pause(requests, reason, for_ms, peer))
 
         return _defer_action(action)
 
@@ -119,6 +129,27 @@ class OperatorRoutes:
         running = self._commands.work(election)
         due = {"due_line": running.due_line} if running.due_line else {}
         return json_response(200, {"election": election, "running": str(running) if running else "", **due})
+
+
+def _with_sender(request: StepDownRequest, body: JsonRequestBody) -> StepDownRequest:
+    """Add the job that has sent the request, if any."""
+    job = body.name("within_job", "") if body.has("within_job") else ""
+    return replace(request, within_term=body.number("within_term", 0), within_job=job)
+
+
+def _read_pause(body: JsonRequestBody) -> tuple[str, int | None]:
+    """Return the reason and the length of a requested pause."""
+    reason = body.text("reason", MAX_REASON_LENGTH)
+    for_ms = body.number("for_ms", 0, MAX_PAUSE_MS) if body.has("for_ms") else None
+    if for_ms == 0:
+        raise BadRequestError(
+            "for_ms must be more than 0: leave it out for a pause that lasts until it is resumed"
+        )
+    return reason, for_ms
+
+
+def _describe_pause(result: NodePauseResult) -> object:
+    return {**asdict(result.pause), "warning": result.warning}
 
 
 def _defer_action(action: Callable[[], Awaitable[object]]) -> HttpResponse:

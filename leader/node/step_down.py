@@ -1,8 +1,12 @@
-"""The waiting that precedes a step-down: for a due `is-leader` line and, with `--drain`, for running jobs."""
+"""The waiting that precedes a planned hand-over: for a due `is-leader` line and, with `--drain`, for work.
+
+A drain first waits for the jobs. It then asks the services to stop, and keeps leading until they have. So a
+slow service has the drain's whole timeout, and a drain that is cancelled kills nothing.
+"""
 
 import asyncio
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import field, replace
 from typing import TypeVar
 
@@ -57,39 +61,52 @@ class RunningJobsSummary:
     """Whether the agent has just restarted, so that earlier work may still reconnect."""
     due_line: str = ""
     """The location of an `is-leader` line that delays a step-down right now."""
+    services: tuple[str, ...] = ()
+    """The work that a drain stops. The name is empty under `--stop-on-drain` alone."""
+
+    @property
+    def has_jobs(self) -> bool:
+        """Whether any work may be running that a drain does not stop."""
+        return bool(self.guarded or self.jobs or self.is_returning)
 
     def __bool__(self) -> bool:
         """Return whether any job may still be running.
 
         This is also true just after an agent restart, when running jobs may not have reconnected yet.
         """
-        return bool(self.guarded or self.jobs or self.is_returning)
+        return self.has_jobs or bool(self.services)
 
     def __str__(self) -> str:
         """List the running jobs for a message, for example "job backup and job report"."""
         run = "a command or block" if self.guarded == 1 else f"{self.guarded} commands or blocks"
-        parts = [f"{run} under `leader run`"] if self.guarded else []
+        parts = [f"{run} under `leader run` without --stop-on-drain"] if self.guarded else []
         parts += ["what ran before the agent's restart"] if self.is_returning else []
-        return " and ".join([*parts, *(f"job {job}" for job in self.jobs)]) or "nothing"
+        parts += (f"job {job}" for job in self.jobs)
+        parts += (f"service {name}" if name else "a command with --stop-on-drain" for name in self.services)
+        return " and ".join(parts) or "nothing"
 
 
 def running_work(election: str, driver: ElectionDriver, jobs: JobCoordinator) -> RunningJobsSummary:
     """Return the jobs running on this node under its leadership of an election."""
-    count = driver.guards.count(election)
-    is_reconnecting = count == 0 and not driver.guards.are_gone(election)
+    guards = driver.guards.of(election)
     return RunningJobsSummary(
-        election, count, tuple(sorted(set(jobs.runs.running(election).values()))), is_reconnecting
+        election,
+        guarded=sum(not guard.stops_on_drain for guard in guards),
+        jobs=tuple(sorted(set(jobs.runs.running(election).values()))),
+        is_returning=driver.guards.may_reconnect(),
+        services=tuple(sorted({guard.service for guard in guards if guard.stops_on_drain})),
     )
 
 
 @immutable
 class PendingStepDown:
-    """A request to give up the leadership that is waiting for running or imminent jobs.
+    """A request to give up leaderships that is waiting for running or imminent jobs.
 
     The node leads normally while the request waits.
     """
 
-    request: StepDownRequest
+    requests: Sequence[StepDownRequest]
+    """One for each election. They have the same timeout."""
     driver: ElectionDriver
     jobs: JobCoordinator
     is_in_blackout: Callable[[str], bool]
@@ -116,23 +133,31 @@ class PendingStepDown:
         Raises:
             Refused: the drain timed out, the agent is shutting down, or no successor is left.
         """
-        election = self.request.election
-        fields = {"fields": {"election": election, "uid": peer.uid, "pid": peer.pid}}
+        elections = [request.election for request in self.requests]
+        fields = {"fields": {"election": ",".join(elections), "uid": peer.uid, "pid": peer.pid}}
         await self.jobs.runs.refresh(is_time_limited=True)  # includes runs from before a restart
-        backlog = DrainingJobRuns(self.jobs.runs.running(election))
+        backlog = DrainingJobRuns(nonce for name in elections for nonce in self.jobs.runs.running(name))
+
+        def remaining_work() -> list[RunningJobsSummary]:
+            return [work for request in self.requests if (work := self._remaining_work(request, backlog))]
 
         async def wait_until(is_drained: Callable[[], bool]) -> None:
             while not is_drained() or self._is_line_due():
-                if self._has_timed_out and (work := self._remaining_work(backlog)):
-                    raise self._timeout_error(work)
+                remaining = remaining_work()
+                if remaining and self._has_timed_out:
+                    raise self._timeout_error(remaining[0])
+                # The services keep working for as long as the jobs do.
+                if not any(work.has_jobs for work in remaining):
+                    for work in remaining:
+                        self.driver.guards.request_drain(work.election)
                 await self._sleep()
 
         log.info("draining: this node hands over when its running jobs have finished", extra=fields)
         try:
             result = await drain(
-                election,
+                elections,
                 self.driver.member,
-                has_jobs=lambda: bool(self._remaining_work(backlog)),
+                has_jobs=lambda: bool(remaining_work()),
                 is_shutting_down=lambda: self.shutdown_signal.plan is not None,
                 wait_until=wait_until,
                 hand_over=hand_over,
@@ -144,34 +169,49 @@ class PendingStepDown:
             raise self._shutdown_error()
         return result
 
-    def _remaining_work(self, backlog: DrainingJobRuns) -> RunningJobsSummary:
-        """Return the jobs that must finish before this node steps down.
+    async def wait_until_idle(self) -> None:
+        """Wait until a paused node has released its leases, and the runs that began in its drain have ended.
 
-        These are:
+        Raises:
+            Refused: the drain timed out, or the agent is shutting down.
+        """
+        for request in self.requests:
+            election = request.election
+            backlog = DrainingJobRuns(self.jobs.runs.running(election))
+            while (work := self._remaining_work(request, backlog)) or self.driver.electors[election].tenure:
+                if work and self._has_timed_out:
+                    raise self._timeout_error(work, is_paused=True)
+                await self._sleep()
+                # A claim that was under way at the pause may have been won since.
+                backlog = DrainingJobRuns(self.jobs.runs.running(election))
+
+    def _remaining_work(self, request: StepDownRequest, backlog: DrainingJobRuns) -> RunningJobsSummary:
+        """Return the work that must end before this node hands an election over.
+
+        That is:
 
         - Unfinished jobs that were already running when the step-down was requested (`backlog`).
         - Jobs that are just starting.
-        - Jobs that a loss of leadership would stop, such as those with `--stop-on-loss`.
+        - Work that a loss of leadership would stop, such as services and jobs with `--stop-on-loss`.
 
         If a job requested the step-down, that job is excluded.
         """
-        request, election = self.request, self.request.election
+        election = request.election
         work, tenure = running_work(election, self.driver, self.jobs), self.driver.electors[election].tenure
         jobs = backlog.remaining(self.jobs.runs.running(election)) | self.jobs.starting(election)
-        if tenure is not None and tenure.holder.term == request.within_term:
-            if request.within_job:
-                jobs.discard(request.within_job)
-            else:
-                work = replace(work, guarded=max(0, work.guarded - 1))
+        jobs.discard(request.within_job)
+        if not request.within_job and tenure is not None and tenure.holder.term == request.within_term:
+            # If the sender is part of a service, stopping that would cancel the request.
+            work = replace(work, guarded=work.guarded - 1) if work.guarded else replace(work, services=())
         return replace(work, jobs=tuple(sorted(jobs)))
 
     @property
     def _has_timed_out(self) -> bool:
-        return clock.now_ns() - self.requested_at >= self.request.timeout_ms * NS_PER_MS
+        return clock.now_ns() - self.requested_at >= self.requests[0].timeout_ms * NS_PER_MS
 
     def _is_line_due(self) -> bool:
-        may_wait = not (self.request.is_forced or self._has_timed_out)
-        return may_wait and self.is_in_blackout(self.request.election)
+        waiting = (request.election for request in self.requests if not request.is_forced)
+        return not self._has_timed_out and any(map(self.is_in_blackout, waiting))
 
     async def _sleep(self) -> None:
         """Sleep for one polling interval while waiting for jobs.
@@ -187,16 +227,21 @@ class PendingStepDown:
             async with asyncio.timeout(POLL_INTERVAL_S):
                 await self.shutdown_signal.wait()
 
-    def _timeout_error(self, work: RunningJobsSummary) -> Refused:
-        node = self.driver.electors[work.election].settings.node
+    def _timeout_error(self, work: RunningJobsSummary, *, is_paused: bool = False) -> Refused:
+        elector = self.driver.electors[work.election]
+        if elector.leads(clock.now_ns()):
+            outcome = f"remains the leader of {work.election}"
+        else:
+            outcome = "is paused" if is_paused else f"does not lead {work.election}, and nothing has changed"
         return Refused(
-            f"after {format_duration(self.request.timeout_ms)} the drain is still waiting for {work}; "
-            f"{node} remains the leader of {work.election}; end it, or use a longer --timeout"
+            f"after {format_duration(self.requests[0].timeout_ms)} the drain is still waiting for {work}; "
+            f"{elector.settings.node} {outcome}; end it, or use a longer --timeout"
         )
 
     def _shutdown_error(self) -> Refused:
         assert self.shutdown_signal.plan is not None
+        elections = ", ".join(request.election for request in self.requests)
         return Refused(
-            f"{self.shutdown_signal.plan.reason}, and no longer waits for jobs of {self.request.election}: "
+            f"{self.shutdown_signal.plan.reason}, and no longer waits for jobs of {elections}: "
             "check the leader with `leader status`, and retry if necessary"
         )

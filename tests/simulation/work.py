@@ -116,7 +116,7 @@ class Workload:
         outcome: bool | None = False
         try:
             outcome = await drain(
-                election,
+                [election],
                 agent.member,
                 has_jobs=lambda: bool(self._jobs.get(election) or backlog.remaining(runs)),
                 is_shutting_down=lambda: agent.leaving is not None,

@@ -61,7 +61,7 @@ FIELDS = {
     AgentIdentity: "cluster node lease_ms",
     HandoverResult: "election node term successor warning",
     NodePauseResult: "pause warning",
-    RunningJobsSummary: "election guarded jobs is_returning due_line",
+    RunningJobsSummary: "election guarded jobs is_returning due_line services",
     NodeRegistryEntry: "node version generation started_ms incarnation contends sees_majority paused"
     " fit reason vitals priorities roles processes ended ahead_s leaves readiness cron features",
     PublishedLeadershipEndCause: "election term cause reason",

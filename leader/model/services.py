@@ -1,0 +1,116 @@
+"""The state of the commands under `leader run --service`, as the nodes report it to each other."""
+
+from collections.abc import Mapping
+from enum import StrEnum
+from typing import Any
+
+from leader.base.immutable import immutable
+from leader.base.validators import require_int, require_name, require_string, require_timestamp_ms
+
+MAX_SERVICES = 32
+"""The services of one node, in all its elections. Their reports must fit into its registry entry."""
+MAX_EXIT_CODE = 255
+FAILING_MARK_MS = 3_600_000
+"""How long a service that is not started again counts as failing. Its node may have been repaired since."""
+
+
+class ServiceState(StrEnum):
+    """The state of a service on one node."""
+
+    WAITING = "waiting"
+    RUNNING = "running"
+    FAILING = "failing"
+    ABSENT = "absent"
+    """Only a leader reports this, a minute after its hand-over for the service was due."""
+
+
+class ServiceMoveBlockReason(StrEnum):
+    """The reason why a leader does not hand over although it does not run a service."""
+
+    OPERATOR = "operator"
+    FAILS_WIDELY = "fails-widely"
+    NO_SUCCESSOR = "no-successor"
+    JOBS = "jobs"
+    GUARD = "guard"
+
+
+@immutable
+class ServiceReport:
+    """One node's report on one service."""
+
+    election: str
+    name: str
+    state: ServiceState
+    is_stable: bool = False
+    """Whether the command has been running for a minute."""
+    exit_code: int | None = None
+    """The last exit code of a failing service; None if its command does not even start."""
+    failed_ms: int = 0
+    """Since when it has been failing, by its node's clock."""
+    blocker: str = ""
+    """The `ServiceMoveBlockReason` of a leader whose hand-over is overdue."""
+
+    @property
+    def is_down(self) -> bool:
+        """Whether the service is known not to work on this node."""
+        return self.state in (ServiceState.FAILING, ServiceState.ABSENT)
+
+    @classmethod
+    def from_json(cls, values: Mapping[str, Any]) -> "ServiceReport":
+        """Decode untrusted JSON, ignoring unknown fields; raise KeyError, TypeError or ValueError."""
+        exit_code, blocker = values["exit_code"], require_string(values["blocker"])
+        return cls(
+            require_name(require_string(values["election"])),
+            require_name(require_string(values["name"])),
+            ServiceState(values["state"]),
+            bool(values["is_stable"]),
+            None if exit_code is None else require_int(exit_code, maximum=MAX_EXIT_CODE),
+            require_timestamp_ms(values["failed_ms"]),
+            blocker and require_name(blocker),
+        )
+
+
+@immutable
+class ServiceStatus:
+    """One service in the whole cluster. It is an item of `/v1/services`."""
+
+    election: str
+    name: str
+    leader: str
+    """Empty if nobody is known to lead."""
+    is_leader_reporting: bool
+    """False if the leader's agent reports no services, as one of an older release."""
+    nodes: Mapping[str, ServiceReport]
+    """The reports of the live nodes."""
+
+    @property
+    def on_leader(self) -> ServiceReport | None:
+        """The leader's report, if it has one."""
+        return self.nodes.get(self.leader)
+
+    def nodes_in_state(self, state: ServiceState) -> list[str]:
+        """Return the sorted names of the nodes, other than the leader, on which it has this state."""
+        others = (node for node, report in self.nodes.items() if report.state is state)
+        return sorted(node for node in others if node != self.leader)
+
+    @classmethod
+    def from_json(cls, values: Mapping[str, Any]) -> "ServiceStatus":
+        """Decode an item of `/v1/services`; raise KeyError, TypeError or ValueError."""
+        nodes = {str(node): ServiceReport.from_json(report) for node, report in dict(values["nodes"]).items()}
+        election, name, leader = (require_string(values[key]) for key in ("election", "name", "leader"))
+        return cls(election, name, leader, bool(values["is_leader_reporting"]), nodes)
+
+
+def service_statuses(
+    reports: Mapping[str, tuple[ServiceReport, ...]], leaders: Mapping[str, str]
+) -> list[ServiceStatus]:
+    """Group the nodes' reports by service. `leaders` has the elections to list, each with its leader."""
+    by_service: dict[tuple[str, str], dict[str, ServiceReport]] = {}
+    for node, of_node in sorted(reports.items()):
+        for report in of_node:
+            if report.election in leaders:
+                by_service.setdefault((report.election, report.name), {})[node] = report
+    return [
+        ServiceStatus(election, name, leaders[election], leaders[election] in reports, nodes)
+        for (election, name), nodes in sorted(by_service.items())
+    ]
