@@ -15,7 +15,7 @@ from typing import Any
 
 from leader.agent.cluster_state import read_cluster_state
 from leader.agent.cluster_view import AgentClusterView
-from leader.agent.features import AgentFeatures, SupervisedCronPolicy
+from leader.agent.features import AgentFeatures, SupervisedHandoverPolicy
 from leader.agent.job_wiring import make_job_components
 from leader.agent.runtime_files import AgentDirectories
 from leader.agent.status import AgentStatus
@@ -64,6 +64,7 @@ from leader.node.successor_waiter import SuccessorWaiter
 from leader.node.watchdog import WatchdogController, configured_device
 from leader.records.store import SharedRecordStore
 from leader.redis_client.client import RedisServerClient
+from leader.service_failover.registry import LocalServiceRegistry
 
 FINAL_REPLICATION_TIMEOUT_S = 0.5
 
@@ -164,6 +165,8 @@ class Agent:
             last_scan=self.features.last_scan,
         )
         self.event_bus.subscribe(self.owed_lines.on_event)
+        self.services = LocalServiceRegistry(directories.runtime, socket)
+        self.event_bus.subscribe(self.services.on_event)
         self.mutes = MuteService(self.records, self.event_bus, self.cluster)
         self.candidates = CandidateRecorder(self.records, self.registry, self.lease_ns)
         self.controller = self._make_controller(PauseStore(directories.state), instances)
@@ -242,9 +245,7 @@ class Agent:
         scope = resume_scope(self.config, directories.runtime)
         holders = ResumableLeaseStore(directories.runtime, scope, self.hooks.elections)
         resumable = holders.load()
-        policies = {
-            name: SupervisedCronPolicy(name, self.features.cron_failover) for name in self.config.elections
-        }
+        policies = {name: SupervisedHandoverPolicy(name, self.features) for name in self.config.elections}
         electors = make_electors(self.config, self._incarnation, self.heartbeats, terms, resumable, policies)
         guards = HandoverBlockingJobs(
             reconnect_deadline=self._started_at + self.lease_ns // 10 if resumable else 0

@@ -21,12 +21,14 @@ from leader.membership.entry import (
     OWED_LINES,
     QUORUM_CHANGE,
     SAFEGUARDS,
+    SERVICE_FAILOVER,
     SYNC_FAILING,
 )
 from leader.membership.registry import NodeRegistry
 from leader.model.cluster_state import ClusterState, NodeConditions
 from leader.model.cron_readiness import CronReadiness
 from leader.model.known_candidates import KnownCandidates
+from leader.model.services import ServiceStatus, service_statuses
 from leader.model.view import ClusterView
 from leader.records.store import SharedRecordStore
 
@@ -78,7 +80,20 @@ def read_cluster_state(  # noqa: PLR0913 - the snapshot covers all components
         is_synced=records.has_synced,
         nodes_unable_to_check=cluster.nodes_with_failed(ALERTS, INVENTORY),
         is_cron_state_complete=not cluster.nodes_with_failed(INVENTORY, CRON_FAILOVER),
+        services=read_services(cluster, status, registry, features),
+        is_service_state_complete=not cluster.nodes_with_failed(SERVICE_FAILOVER),
     )
+
+
+def read_services(
+    cluster: ClusterView, status: ClusterStatusView, registry: NodeRegistry, features: AgentFeatures
+) -> list[ServiceStatus]:
+    """Return the services of the live nodes, in the elections of this node."""
+    alive = cluster.alive()
+    reports = {node: entry.services for node, (_, entry) in registry.nodes().items() if node in alive}
+    reports[status.node] = features.service_reports()  # this node's own entry may be out of date
+    known = {node: services for node, services in reports.items() if services is not None}
+    return service_statuses(known, {entry.election: entry.leader for entry in status.elections})
 
 
 def _conditions(

@@ -51,6 +51,7 @@ from leader.node.history import LeadershipHistory
 from leader.node.history_file import LeadershipHistoryFile
 from leader.node.history_recorder import LeadershipHistoryRecorder
 from leader.redis_client.client import RedisServerClient
+from leader.service_failover.monitor import ServiceFailoverMonitor
 from leader.setup.addresses import hosts_server
 
 ADDRESS_CHECK_INTERVAL_NS = 5 * MINUTE_NS
@@ -95,6 +96,7 @@ class FeatureWiring:
         features.inventory.start(self._start_inventory)
         features.leadership_history.start(self._start_leadership_history)
         features.cron_failover.start(self._start_cron_failover)
+        features.service_failover.start(self._start_service_failover)
         features.job_history.start(self._start_job_history)
         features.job_trend.start(self._start_job_trend)
         features.alerts.start(self._start_alerts)
@@ -145,6 +147,7 @@ class FeatureWiring:
             registry=agent.registry,
             event_bus=agent.event_bus,
             policies=policies,
+            unsuitable_nodes=self._features.unsuitable_nodes,
             runtime_directory=self._directories.runtime,
             make_timer=scope.timer,
         )
@@ -178,6 +181,23 @@ class FeatureWiring:
         scope.add_task(uncertain_runs.file.run)
         scope.on_close(uncertain_runs.close)
         return CronFailoverComponents(policies, readiness, blackouts, uncertain_runs)
+
+    def _start_service_failover(self, scope: FeatureScope) -> ServiceFailoverMonitor:
+        agent = self._agent
+        monitor = ServiceFailoverMonitor(
+            self._config.node.name,
+            driver=agent.driver,
+            services=agent.services,
+            registry=agent.registry,
+            cron=self._features,
+            runtime_directory=self._directories.runtime,
+            make_timer=scope.timer,
+        )
+        scope.listen(agent.services.listeners, monitor.update)
+        scope.subscribe(agent.event_bus.subscribe, monitor.on_event)
+        if scope.is_restart:  # the services are connected already, and must not be published as absent
+            monitor.update()
+        return monitor
 
     def _start_job_history(self, scope: FeatureScope) -> JobHistoryComponents:
         agent = self._agent

@@ -30,7 +30,13 @@ from leader.inventory.cluster_inventory import ClusterCrontabInventory
 from leader.inventory.local_inventory import LocalCrontabInventory, configured_cron_root
 from leader.job_history.recent_runs import RecentRunDisplay
 from leader.job_history.trend_service import JobTrendService
-from leader.membership.entry import ALERTS, CRON_FAILOVER, INVENTORY, PublishedLeadershipEndCause
+from leader.membership.entry import (
+    ALERTS,
+    CRON_FAILOVER,
+    INVENTORY,
+    SERVICE_FAILOVER,
+    PublishedLeadershipEndCause,
+)
 from leader.membership.registry import NodeRegistry
 from leader.missed_runs.call_queue import UnconfirmedMissQueue
 from leader.missed_runs.service import PossiblyMissedRunRecorder
@@ -41,9 +47,11 @@ from leader.model.inventory import CrontabInventory
 from leader.model.job_status import LateRunForecast
 from leader.model.node_cron import NodeCronSnapshot, NodeCronStatus
 from leader.model.runs import JobKey
+from leader.model.services import ServiceReport
 from leader.node.cluster_name import ClusterNameTypoDetector
 from leader.node.history import LeadershipHistory
 from leader.node.history_recorder import LeadershipHistoryRecorder
+from leader.service_failover.monitor import ServiceFailoverMonitor
 
 
 @immutable
@@ -80,30 +88,33 @@ class JobHistoryComponents:
     misses: UnconfirmedMissQueue
 
 
-class SupervisedCronPolicy:
-    """The `HandoverPolicy` of one election. While cron failover is down, it has no effect."""
+class SupervisedHandoverPolicy:
+    """The `HandoverPolicy` of one election. A feature that is down has no effect."""
 
-    def __init__(self, election: str, feature: SupervisedFeature[CronFailoverComponents]) -> None:
+    def __init__(self, election: str, features: "AgentFeatures") -> None:
         self._election = election
-        self._feature = feature
+        self._features = features
+        self._cron = features.cron_failover
+
+    def unsuitable_successors(self) -> frozenset[str]:
+        """Return the nodes that cannot run this node's services."""
+        return self._features.unsuitable_nodes(self._election)
 
     def ranks_last(self, now: Instant) -> bool:
         """Return whether this node is the last choice for leader."""
-        return self._feature.call(lambda cron: cron.policies[self._election].ranks_last(now), default=False)
+        return self._cron.call(lambda cron: cron.policies[self._election].ranks_last(now), default=False)
 
     def on_registry(
         self, candidates: tuple[CandidateNode, ...], holder: LeaseHolder | None, now: Instant
     ) -> None:
         """Pass the other nodes' cron reports to the policy."""
-        self._feature.call(
-            lambda cron: cron.policies[self._election].on_registry(candidates, holder, now), None
-        )
+        self._cron.call(lambda cron: cron.policies[self._election].on_registry(candidates, holder, now), None)
 
     def on_event(
         self, event: HandoverPolicyEvent, term: int, led_since: Instant, now: Instant
     ) -> HandoverProposal | None:
         """Pass an event to the policy, and return the hand-over that is due, if any."""
-        return self._feature.call(
+        return self._cron.call(
             lambda cron: cron.policies[self._election].on_event(event, term, led_since, now), None
         )
 
@@ -128,6 +139,7 @@ class AgentFeatures:
         lease_s = config.quorum.held_lease_ms / SECOND_MS
         self.inventory = SupervisedFeature[InventoryComponents](INVENTORY, lease_s)
         self.cron_failover = SupervisedFeature[CronFailoverComponents](CRON_FAILOVER, lease_s)
+        self.service_failover = SupervisedFeature[ServiceFailoverMonitor](SERVICE_FAILOVER, lease_s)
         self.leadership_history = SupervisedFeature[LeadershipHistoryComponents]("leadership_history")
         self.job_history = SupervisedFeature[JobHistoryComponents]("job_history")
         self.job_trend = SupervisedFeature[JobTrendService]("job_trend")
@@ -142,6 +154,7 @@ class AgentFeatures:
         self.all: tuple[SupervisedFeature[Any], ...] = (
             self.inventory,
             self.cron_failover,
+            self.service_failover,
             self.leadership_history,
             self.job_history,
             self.job_trend,
@@ -180,14 +193,16 @@ class AgentFeatures:
     def on_announcement(self, announcement: HandoverAnnouncement) -> None:
         """Pass on another node's announcement of a hand-over."""
         self.cron_failover.call(lambda cron: cron.readiness.on_announcement(announcement), None)
+        self.service_failover.call(lambda monitor: monitor.on_announcement(announcement), None)
 
     def on_calls_announced(self, announcement: CallAnnouncement) -> None:
         """Pass on a node's announcement of its calls of `leader once`."""
         self.cron_failover.call(lambda cron: cron.readiness.on_calls_announced(announcement), None)
 
     def on_registry_read(self) -> None:
-        """Update the other nodes' inventories."""
+        """Update the other nodes' inventories and services."""
         self.inventory.call(lambda parts: parts.cluster.on_registry_read(), None)
+        self.service_failover.call(lambda monitor: monitor.update(), None)
 
     def on_stall(self, stall: FreezeOrClockJump) -> None:
         """Record a process freeze, suspend or clock jump."""
@@ -212,6 +227,10 @@ class AgentFeatures:
         """Return the status of this node's cron and crontabs; as before the first scan while that is down."""
         return self.inventory.call(lambda parts: parts.local.current.status, NodeCronStatus())
 
+    def service_reports(self) -> tuple[ServiceReport, ...] | None:
+        """Return the state of this node's services, or None while that is down."""
+        return self.service_failover.call(lambda monitor: monitor.reports(), None)
+
     def own_ends(self) -> tuple[PublishedLeadershipEndCause, ...]:
         """Return the reasons why this node recently stopped being leader."""
         return self.leadership_history.call(lambda parts: parts.history.own_ends(), ())
@@ -230,11 +249,25 @@ class AgentFeatures:
         """Return whether a hand-over must wait because a cron job is due."""
         return self.cron_failover.call(lambda cron: cron.blackouts.must_wait(election), default=False)
 
+    def external_jobs(self, election: str) -> Mapping[str, tuple[str, ...]]:
+        """Return the other callers of each recurring job that is in none of this node's crontabs."""
+        return self.cron_failover.call(lambda cron: cron.readiness.external_jobs(election), None) or {}
+
+    def unsuitable_nodes(self, election: str) -> frozenset[str]:
+        """Return the candidates that are known to be unable to run this node's services."""
+        return self.service_failover.call(
+            lambda monitor: monitor.unsuitable_nodes(election), frozenset[str]()
+        )
+
     async def confirm_successor(self, election: str, successor: str, *, is_chosen: bool) -> str:
-        """Return a warning if cron is known to be unable to start jobs on the new leader; otherwise ""."""
-        return await self.cron_failover.call_async(
+        """Return a warning if the new leader cannot start the cron jobs or the services; otherwise ""."""
+        for_cron = await self.cron_failover.call_async(
             lambda cron: cron.readiness.confirm_successor(election, successor, is_chosen=is_chosen), ""
         )
+        for_services = await self.service_failover.call_async(
+            lambda monitor: monitor.confirm_successor(election, successor, is_chosen=is_chosen), ""
+        )
+        return "; ".join(filter(None, (for_cron, for_services)))
 
     # Status.
 

@@ -26,6 +26,7 @@ from leader.base.steps import STEPS_PER_SLICE, Steps
 from leader.election.rules.events import LeadershipEndCause
 from leader.model.job_status import JobStatus
 from leader.model.runs import JobKey
+from leader.model.services import ServiceReport, ServiceState
 from leader.problems.model import EVENT_KINDS, FAILURE_KINDS, Problem, ProblemKind
 from leader.server.http import HttpResponse, sliced
 from leader.server.router import FeatureRoutes
@@ -59,6 +60,7 @@ class MetricsSnapshot:
     """None while the alerts are down or the job history is loading."""
     features: Mapping[str, bool] = field(default_factory=dict)
     """Whether each supervised feature is up, by name."""
+    services: Sequence[ServiceReport] = ()
 
 
 def register_metrics_route(
@@ -114,13 +116,14 @@ def _render_in_steps(
 
 
 def agent_metrics(snapshot: MetricsSnapshot) -> Iterator[Metric]:
-    """Yield the metrics of the agent, its elections, its Redis servers and its features."""
+    """Yield the metrics of the agent, its elections, its Redis servers, its features and its services."""
     view, counters = snapshot.view, snapshot.counters
     yield from _agent(view, ready=snapshot.is_ready)
     yield from _elections(view)
     yield from _transitions(view, counters)
     yield from _instances(view.instances, counters)
     yield _features(snapshot.features)
+    yield _services(snapshot.services)
 
 
 def _agent(view: ClusterStatusView, *, ready: bool) -> Iterator[Metric]:
@@ -301,6 +304,19 @@ def _features(states: Mapping[str, bool]) -> Metric:
     )
     for name, is_up in states.items():
         metric.add_metric([name], is_up)
+    return metric
+
+
+def _services(reports: Sequence[ServiceReport]) -> Metric:
+    # Many Prometheus setups attach a label `service` to every target.
+    metric = GaugeMetricFamily(
+        "leader_service_state",
+        "1 for the state of a service on this node, and 0 for the others.",
+        labels=["leader_service", "election", "state"],
+    )
+    for report in reports:
+        for state in ServiceState:
+            metric.add_metric([report.name, report.election, state], report.state is state)
     return metric
 
 

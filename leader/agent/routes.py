@@ -11,6 +11,7 @@ from functools import partial
 from typing import Any
 
 from leader.agent.agent import Agent
+from leader.agent.cluster_state import read_services
 from leader.agent.counters import AgentMetricCounters
 from leader.agent.election_routes import AgentIdentity, ElectionRoutes
 from leader.agent.loading_routes import LOAD_TIMEOUT_S, RoutesAfterLoading
@@ -60,6 +61,7 @@ from leader.records.store import LOADING_MESSAGE
 from leader.server.peers import PeerCredentials
 from leader.server.permissions import ApiPermissions
 from leader.server.router import FeatureRoutes, Router
+from leader.service_failover.routes import ServiceRegistrationRoute, register_service_list_route
 from leader.tui.verdict import Verdict
 from leader.tui.web.model import WebPageData
 
@@ -100,6 +102,8 @@ def _register_core(router: Router, agent: Agent, permissions: ApiPermissions) ->
     claims = ClaimRoutes(config, driver, agent.jobs, permissions, _claim_callbacks(agent))
     claims.register(router.feature("claims"))
     OperatorRoutes(agent.controller, driver.electors, permissions).register(router.feature("node"))
+    services = ServiceRegistrationRoute(agent.services, driver.electors, identity.lease_ms, permissions)
+    services.register(router.feature("service_registration"))
     job_control = RoutesAfterLoading("job_control", router, nullcontext, agent.records.loaded)
     JobControlRoutes(lambda: agent.job_service, permissions).register(job_control)
     history, run_control = agent.job_service.history, agent.job_service.run_control
@@ -147,6 +151,10 @@ def _register_features(router: Router, agent: Agent, permissions: ApiPermissions
     )
     register_uncertain_run_routes(
         routes_of(features.cron_failover), lambda: features.cron_failover.require().uncertain_runs
+    )
+    register_service_list_route(
+        routes_of(features.service_failover),
+        lambda: read_services(agent.cluster, agent.status.view(), agent.registry, features),
     )
     register_history_routes(
         routes_of(features.leadership_history), lambda: features.leadership_history.require().history
@@ -289,6 +297,7 @@ def _metrics_snapshot(agent: Agent, of_jobs: Sequence[Problem] | None) -> Metric
         counters=counters,
         problems=report.problems if report else None,
         features=features.states(),
+        services=features.service_reports() or (),
     )
 
 

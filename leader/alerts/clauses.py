@@ -66,6 +66,7 @@ ALARMS: dict[str, str] = {
 RECOVERIES: dict[str, str] = {
     ProblemKind.NO_LEADER: "{jobs} run again",
     ProblemKind.LEADER_NOT_READY: "{jobs} run again",
+    ProblemKind.SERVICE_DOWN: "service {subject} runs again",
     ProblemKind.CRONTAB: "the fault in {file} is gone",
     ProblemKind.USER_REFUSED: "no user in {file} is refused any more",
     ProblemKind.CRON_DOWN: "cron runs again on {node}",
@@ -104,7 +105,8 @@ def describe_notification(state: ClusterState, notification: Notification, *, ha
     if problem.kind == ProblemKind.UNCERTAIN_RUNS:
         return _describe_uncertain_runs(state, problem)
     if resolution is None or not notification.is_final:
-        urgency = Urgency.JOBS_STOPPED if _stops_jobs(problem) else Urgency.WEAKENED
+        is_service = problem.kind == ProblemKind.SERVICE_DOWN
+        urgency = Urgency.JOBS_STOPPED if _stops_jobs(problem) or is_service else Urgency.WEAKENED
         return Clause(urgency, _describe_alarm(state, problem))
     if resolution is AlertResolution.REMOVED:
         return Clause(Urgency.RESOLVED, _describe_removal(state, problem))
@@ -240,6 +242,7 @@ def _fill(template: str, state: ClusterState, problem: Problem) -> str:
     of_election = f" of {problem.election}" if len(state.view.elections) > 1 else ""
     return template.format(
         node=problem.node,
+        subject=problem.subject,
         job=f"job{of_election}",
         jobs=f"jobs{of_election}",
         jobs_status=_describe_jobs_status(state),
@@ -262,6 +265,8 @@ def _describe_lost_majority(state: ClusterState, node: str) -> str:
 def _describe_removal(state: ClusterState, problem: Problem) -> str:
     if problem.kind == ProblemKind.NO_SPARE:
         return "the stopped nodes are no longer expected back"
+    if problem.kind == ProblemKind.SERVICE_DOWN:
+        return f"service {problem.subject} is no longer monitored: no node has it"
     if not problem.node:
         return f"no node takes part in the election {problem.election} any more"
     if problem.node in state.alive:

@@ -55,6 +55,7 @@ from leader.problems.model import (
     ProblemReport,
 )
 from leader.problems.problem_rules import find_problems
+from leader.problems.service_problems import service_moves
 from leader.records.model import ReplicatedTable
 
 ALERT_DELAY_MINUTES: dict[str, int] = {
@@ -66,6 +67,7 @@ ALERT_DELAY_MINUTES: dict[str, int] = {
     ProblemKind.NO_MAJORITY: 1,
     ProblemKind.NO_LEADER: 1,
     ProblemKind.LEADER_NOT_READY: 1,
+    ProblemKind.SERVICE_DOWN: 1,  # a hand-over may repair it
     ProblemKind.STORAGE: 1,
     ProblemKind.JOB_LIMIT: 1,
     ProblemKind.NO_JOBS: 5,
@@ -184,6 +186,7 @@ class AlertEngine:
         if self._receivers:
             # This comes first, so that a failure of the late run is a new alert, which is sent at once.
             yield from self._report_late_starts(state)
+            self._report_service_moves(state)
             for problem in problems.values():
                 self._time_interruption(problem, previous, uptime_ms)
                 if self.is_sender(state, problem) and self._is_raised(problem, uptime_ms):
@@ -390,6 +393,15 @@ class AlertEngine:
                     if self.is_sender(state, alert.problem):
                         self._put(alert)
             yield
+
+    def _report_service_moves(self, state: ClusterState) -> None:
+        for move in service_moves(state):
+            last = self._find(move)
+            # An alert that was open at or after the failure has told of it, and of the recovery.
+            is_new = last is None or (last.is_closed and max(last.raised_ms, last.resolved_ms) < move.at_ms)
+            if is_new and self.is_sender(state, move):
+                alert = last.reopened(move, state.now_ms) if last else Alert(move, move.at_ms)
+                self._put(replace(alert, raised_ms=move.at_ms))
 
     def _time_interruption(self, problem: Problem, previous: FirstSeen, uptime_ms: int) -> None:
         if problem.kind == ProblemKind.INTERRUPTED:

@@ -146,7 +146,7 @@ ALERT_SCHEMA = ReplicatedTableSchema(
 NODE_ALERT_SCHEMA = replace(ALERT_SCHEMA, name="node-alerts", max_records=1000 + MAX_LINES)
 V3_ALERT_SCHEMA = replace(ALERT_SCHEMA, name="alerts-v3", max_records=50, old_max_records=None)
 """It is small because the stamps of all tables must fit into one Redis reply."""
-V4_ALERT_SCHEMA = replace(V3_ALERT_SCHEMA, name="alerts-v4", max_records=12)
+V4_ALERT_SCHEMA = replace(V3_ALERT_SCHEMA, name="alerts-v4", max_records=300)
 ALERT_SCHEMAS = (ALERT_SCHEMA, NODE_ALERT_SCHEMA, V3_ALERT_SCHEMA, V4_ALERT_SCHEMA)
 SCAN_HISTORY_SCHEMA: ReplicatedTableSchema[ScanHistory] = ReplicatedTableSchema(
     "scan-histories", 1000, 1000, ScanHistory._asdict, _decode_scan_history

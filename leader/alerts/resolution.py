@@ -7,6 +7,7 @@ from leader.model.runs import RunState
 from leader.problems.crontab_problems import is_hidden_by_broken_file
 from leader.problems.model import FAILURE_KINDS, AlertResolution, Problem, ProblemKind
 from leader.problems.node_problems import find_scan_resolution
+from leader.problems.service_problems import find_service_resolution
 from leader.problems.spare_leader import find_spare_leader_resolution
 
 CRON_KINDS = (
@@ -28,6 +29,8 @@ def find_resolution(state: ClusterState, problem: Problem) -> AlertResolution | 
         return None
     if problem.job:
         return _find_job_resolution(state, problem)
+    if problem.kind == ProblemKind.SERVICE_DOWN:
+        return find_service_resolution(state, problem)
     if problem.node and problem.node not in state.alive:
         # A node also deregisters for a restart, a reboot or a reload with new quorum settings.
         may_return = problem.node in state.inventories or problem.node in state.recently_seen

@@ -10,7 +10,7 @@ from leader.api.queries import ReadOnlyAgentClient, fetch_document
 from leader.base.clock import SECOND_MS, SECOND_NS, now_ns
 from leader.base.snapshot import ClusterStatusView, ElectionView, LeadershipHistoryView
 from leader.cli.output import show, show_json
-from leader.cli.problems import fetch_safeguards, fetch_verdict
+from leader.cli.problems import fetch_safeguards, fetch_services, fetch_verdict
 from leader.errors import AgentUnreachable, UnknownElection, UsageError
 from leader.jobs.options import parse_arguments
 from leader.problems.model import ProblemKind
@@ -85,7 +85,9 @@ def _overview(agent: ReadOnlyAgentClient) -> list[OutputPart]:
 
     verdict = wait_for_verdict(agent)
     jobs = fetch_jobs_for_status(agent, verdict.view, verdict.problems)
-    return (terminal_status if sys.stdout.isatty() else piped_status)(verdict, jobs, fetch_safeguards(agent))
+    if not sys.stdout.isatty():
+        return piped_status(verdict, jobs, fetch_safeguards(agent))
+    return terminal_status(verdict, jobs, fetch_safeguards(agent), fetch_services(agent))
 
 
 def show_safeguards(agent: ReadOnlyAgentClient, election: str, *, as_json: bool) -> None:

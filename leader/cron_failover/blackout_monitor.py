@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Collection
+from dataclasses import replace
 
 from leader.base import clock
 from leader.base.logs import log
@@ -20,6 +21,8 @@ from leader.model.node_cron import NodeCronSnapshot
 from leader.model.view import LocalCron
 
 UPDATE_INTERVAL_NS = 5 * clock.SECOND_NS
+MAX_STOP_MS = 20_000
+"""The longest stop of a service that a window allows for. A line for every minute must leave a gap."""
 
 
 class HandoverBlackoutMonitor:
@@ -34,7 +37,7 @@ class HandoverBlackoutMonitor:
         self._preempting = [name for name, elector in driver.electors.items() if elector.settings.preempt]
         self._windows: dict[str, HandoverBlackoutWindow] = {}
         self._computed_for: tuple[NodeCronSnapshot, int] | None = None
-        self._logged: HandoverBlackoutWindow | None = None
+        self._logged_end_ms = 0
 
     async def run(self, heartbeats: RedisHeartbeatSchedule) -> None:
         """Periodically pass the next cron job's start time to the election state machines, until cancelled.
@@ -51,7 +54,7 @@ class HandoverBlackoutMonitor:
         now_ms = clock.wall_ms()
         offset_ns = clock.now_ns() - now_ms * NS_PER_MS
         for election in self._preempting:
-            window = self._windows_at(now_ms).get(election)
+            window = self._window_at(election, now_ms)
             bounds_ms = (window.start_ms, window.end_ms) if window else (now_ms, now_ms)
             self._driver.feed(election, PreemptionDeferred(*(ms * NS_PER_MS + offset_ns for ms in bounds_ms)))
 
@@ -67,7 +70,7 @@ class HandoverBlackoutMonitor:
         A blackout window is the time around a cron job's start, during which this node must keep leading.
         """
         now_ms = clock.wall_ms()
-        window = self._windows_at(now_ms).get(election)
+        window = self._window_at(election, now_ms)
         if window is None or not window.contains(now_ms):
             return None
         elector = self._driver.electors.get(election)
@@ -77,8 +80,8 @@ class HandoverBlackoutMonitor:
     def must_wait(self, election: str) -> bool:
         """Return whether a handover must wait because a cron job is due, and log each such delay once."""
         window = self.open_window(election)
-        if window is not None and window != self._logged:
-            self._logged = window
+        if window is not None and window.end_ms != self._logged_end_ms:
+            self._logged_end_ms = window.end_ms
             log.info(
                 "the hand-over waits until %s, because the `is-leader` line at %s is due",
                 clock.utc_iso(window.end_ms),
@@ -86,6 +89,15 @@ class HandoverBlackoutMonitor:
                 extra={"fields": {"election": election}},
             )
         return window is not None
+
+    def _window_at(self, election: str, now_ms: int) -> HandoverBlackoutWindow | None:
+        """Return an election's next window. It opens earlier while a service runs."""
+        window = self._windows_at(now_ms).get(election)
+        if window is None or not any(guard.stops_on_drain for guard in self._driver.guards.of(election)):
+            return window
+        # Nobody leads until the service has stopped, and its grace is up to half of the lease.
+        stop_ms = min(self._driver.electors[election].lease_ns // 2 // NS_PER_MS, MAX_STOP_MS)
+        return replace(window, start_ms=window.start_ms - stop_ms)
 
     def _windows_at(self, now_ms: int) -> dict[str, HandoverBlackoutWindow]:
         """Return, by election, the next period in which a due cron job delays leadership handovers.
@@ -102,8 +114,8 @@ class HandoverBlackoutMonitor:
 async def wait_for_blackouts(must_wait: Callable[[str], bool], elections: Collection[str]) -> None:
     """Delay a leadership handover while cron is about to start a job in one of these elections.
 
-    The wait lasts at most `BEFORE_DUE_MS + AFTER_DUE_MS`, even if the system clock changes.
+    The wait lasts at most as long as the longest window, even if the system clock changes.
     """
-    deadline = clock.now_ns() + (BEFORE_DUE_MS + AFTER_DUE_MS) * NS_PER_MS
+    deadline = clock.now_ns() + (MAX_STOP_MS + BEFORE_DUE_MS + AFTER_DUE_MS) * NS_PER_MS
     while any(map(must_wait, elections)) and clock.now_ns() < deadline:  # noqa: ASYNC110 - cron's exit raises no event
         await asyncio.sleep(POLL_INTERVAL_S)

@@ -43,8 +43,8 @@ class CronReadinessObserved(HandoverPolicyEvent):
 
     A leader with a broken cron steps down only on this event, so that it never acts on outdated information.
 
-    A leader change would also disturb leadership hooks (`has_hooks`), running jobs that need the leadership
-    (`has_guard`) and jobs that are started outside cron (`external_jobs`).
+    A leader change would also disturb leadership hooks (`has_hooks`), work other than services that needs the
+    leadership (`has_guard`) and jobs that are started outside cron (`external_jobs`).
     """
 
     state: CronReadiness
@@ -54,6 +54,8 @@ class CronReadinessObserved(HandoverPolicyEvent):
     """For each recurring job outside this node's crontabs, the other nodes that call it too."""
     callers: frozenset[str] = frozenset()
     """If cron is silent, the nodes that made the call that it missed."""
+    unsuitable_nodes: frozenset[str] = frozenset()
+    """The nodes that cannot run this node's services. They take over only if no other node can."""
 
 
 @immutable
@@ -208,6 +210,10 @@ class CronHandoverPolicy:
 
     # Rules 2 and 3.
 
+    def unsuitable_successors(self) -> frozenset[str]:
+        """Return the nodes that cannot run this node's services, as of the last observation."""
+        return self._observed.unsuitable_nodes
+
     def handover_at(self, led_since: Instant) -> Instant | None:
         """Return when this leader should step down because its cron is broken, or None if cron works.
 
@@ -228,7 +234,9 @@ class CronHandoverPolicy:
         """
         if not self._is_due(led_since, now) or self.handover_block(term, led_since, now):
             return None
-        successor = self._successor(self._calling_all_jobs(), led_since, now)
+        able = self._calling_all_jobs()
+        suitable = tuple(other for other in able if other.node not in self.unsuitable_successors())
+        successor = self._successor(suitable, led_since, now) or self._successor(able, led_since, now)
         assert successor is not None
         self.successors.begin_attempt(successor, term, now)
         if self._observed.state is CronReadiness.SILENT:

@@ -3,8 +3,6 @@
 The decisions are in `leader/cron_failover/detector.py` and `policy.py`.
 """
 
-import asyncio
-import contextlib
 import logging
 import time
 from collections.abc import Callable, Iterator, Mapping
@@ -29,11 +27,11 @@ from leader.cron_failover.policy import (
 from leader.cron_failover.state_file import SavedCronFailoverState, open_cron_failover_file
 from leader.cron_failover.waiting_calls import CallAnnouncement
 from leader.election.driver import ElectionDriver
-from leader.election.notifications import publish_announcement
+from leader.election.notifications import announce_operator_choice
 from leader.election.rules.calls import HandoverAnnouncement
 from leader.election.rules.events import NS_PER_MS, Instant
 from leader.election.store import boot_id
-from leader.election.worker import RedisElectionWorker, responding_workers
+from leader.election.worker import RedisElectionWorker
 from leader.membership.entry import WAITING_CALLS
 from leader.membership.registry import NodeRegistry
 from leader.model.cron_readiness import (
@@ -45,7 +43,6 @@ from leader.model.cron_readiness import (
 from leader.model.inventory import CLOCK_CHANGE_MARGIN_MS
 from leader.model.node_cron import NodeCronSnapshot
 from leader.model.view import ClusterView, LocalCron
-from leader.redis_client.problems import RedisNoReplyError, RedisRefusalError
 
 FAULT_INTERVAL_NS = 4 * clock.SECOND_NS
 IDLE_INTERVAL_NS = 7 * clock.SECOND_NS
@@ -70,10 +67,14 @@ class CronReadinessMonitor:
         registry: NodeRegistry,
         event_bus: AgentEventBus,
         policies: Mapping[str, CronHandoverPolicy],
+        unsuitable_nodes: Callable[[str], frozenset[str]],
         runtime_directory: Path,
         make_timer: Callable[[Callable[[], None]], CoalescingTimer],
     ) -> None:
-        """Load the saved state into `policies`, which has the policy that each election's elector uses."""
+        """Load the saved state into `policies`, which has the policy that each election's elector uses.
+
+        `unsuitable_nodes` returns the candidates that cannot run this node's services of an election.
+        """
         self._driver = driver
         self._inventory = inventory
         self._cluster = cluster
@@ -84,6 +85,7 @@ class CronReadinessMonitor:
         self._lease_ns = config.quorum.held_lease_ms * NS_PER_MS
         self._electors = driver.electors
         self._policies = policies
+        self._unsuitable_nodes = unsuitable_nodes
         self._state_file = open_cron_failover_file(runtime_directory, boot_id(), lambda: self._memories)
         saved = self._state_file.load() or {}
         self._memories: dict[str, SavedCronFailoverState] = {
@@ -154,6 +156,11 @@ class CronReadinessMonitor:
         if election not in self._detectors or elector.tenure is None or not elector.leads(now):
             return None
         return self._policies[election].handover_block(elector.tenure.holder.term, elector.role_since, now)
+
+    def external_jobs(self, election: str) -> Mapping[str, tuple[str, ...]]:
+        """Return the other callers of each recurring job that is in none of this node's crontabs."""
+        detector = self._detectors.get(election)
+        return recurring_jobs(detector.evidence.external_jobs, clock.now_ns()) if detector else {}
 
     def _own_faults(self, now: Instant) -> list[NodeCronReadinessFault]:
         return cron_faults(
@@ -230,9 +237,10 @@ class CronReadinessMonitor:
         return CronReadinessObserved(
             state,
             has_hooks=election in self._driver.hooks.elections,
-            has_guard=not self._driver.guards.are_gone(election),
+            has_guard=self._driver.guards.has_other_than_services(election),
             external_jobs=recurring_jobs(detector.evidence.external_jobs, now),
             callers=detector.callers,
+            unsuitable_nodes=self._unsuitable_nodes(election),
         )
 
     def _older_nodes(self) -> Iterator[NodeCronSnapshot]:
@@ -265,8 +273,6 @@ class CronReadinessMonitor:
 
         Such a node normally gives up the leadership again. If the operator chose the node explicitly
         (`is_chosen`), this method also tells it to keep leading.
-
-        That message is encoded as a handover from the node to itself, for compatibility with older agents.
         """
         state = self._policies[election].fault_of(successor)
         if state is None:
@@ -274,14 +280,8 @@ class CronReadinessMonitor:
         cause = state.describe(successor, election)
         if not is_chosen:
             return f"{cause}: no cron job runs until a node that is ready takes over"
-        announcement = HandoverAnnouncement(successor, {election: successor})
-        workers = responding_workers(self._driver.workers, clock.now_ns())
-        await asyncio.gather(*(self._announce(worker, announcement) for worker in workers))
+        await announce_operator_choice(self._driver.workers, election, successor, self._lease_ns // 10)
         return f"{cause}: no cron job runs until you fix that or run `leader step-down` there"
-
-    async def _announce(self, worker: RedisElectionWorker, announcement: HandoverAnnouncement) -> None:
-        with contextlib.suppress(RedisNoReplyError, RedisRefusalError):
-            await publish_announcement(worker.instance, announcement, self._lease_ns // 10)
 
     def on_announcement(self, announcement: HandoverAnnouncement) -> None:
         """Handle a message that an operator chose this node to lead even though its cron is not working.

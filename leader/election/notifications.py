@@ -12,6 +12,7 @@ import contextlib
 import json
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
+from leader.base import clock
 from leader.base.scheduling import CoalescingTimer
 from leader.election.rules.calls import (
     HandoverAnnouncement,
@@ -23,7 +24,7 @@ from leader.election.rules.calls import (
 from leader.election.rules.elector import Elector
 from leader.election.rules.events import NS_PER_MS, ElectorEvent, HandoverAnnounced
 from leader.election.wire import encode_announcement
-from leader.election.worker import RedisElectionWorker
+from leader.election.worker import RedisElectionWorker, responding_workers
 from leader.redis_client.client import RedisServerClient
 from leader.redis_client.problems import RedisNoReplyError, RedisRefusalError
 
@@ -134,6 +135,22 @@ async def publish_announcement(
     text = json.dumps(encode_announcement(announcement), separators=(",", ":"))
     channel = instance.keyspace.successors_channel
     await instance.exchange(lambda connection: connection.execute("PUBLISH", channel, text), timeout_ns)
+
+
+async def announce_operator_choice(
+    workers: Mapping[str, RedisElectionWorker], election: str, successor: str, timeout_ns: int
+) -> None:
+    """Tell a new leader that an operator chose it, so that it keeps leading despite a known fault.
+
+    The message is a handover from that node to itself, for compatibility with older agents.
+    """
+    announcement = HandoverAnnouncement(successor, {election: successor})
+
+    async def send(worker: RedisElectionWorker) -> None:
+        with contextlib.suppress(RedisNoReplyError, RedisRefusalError):
+            await publish_announcement(worker.instance, announcement, timeout_ns)
+
+    await asyncio.gather(*map(send, responding_workers(workers, clock.now_ns())))
 
 
 MAX_ROUND_TRIP_NS = 3 * NS_PER_MS

@@ -3,6 +3,7 @@
 import json
 import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import field, fields
 from itertools import accumulate
 from typing import Any
@@ -15,6 +16,7 @@ from leader.election.rules.events import LeaseClaimBlockReason
 from leader.membership.cron_fields import decode_readiness, encode_readiness, read_cron_status
 from leader.model.cron_readiness import CronReadinessReport
 from leader.model.node_cron import NodeCronStatus
+from leader.model.services import MAX_SERVICES, ServiceReport
 
 MAX_REASON_CHARS, MAX_CAUSE_CHARS = 500, 40
 """Length limits, in characters, for text from other nodes."""
@@ -108,6 +110,7 @@ REJECTED_PREFIX = "rejected:"
 FAILED_PREFIX = "failed:"
 """Marks the items of an entry's `features` that name a supervised feature which is down."""
 ALERTS, INVENTORY, CRON_FAILOVER = "alerts", "inventory", "cron_failover"
+SERVICE_FAILOVER = "service_failover"
 """The supervised features whose failure matters to other nodes."""
 
 
@@ -171,6 +174,8 @@ class NodeRegistryEntry:
     """Its cron readiness by election; None for an older agent."""
     cron: NodeCronStatus | None = None
     features: tuple[str, ...] = ()
+    services: tuple[ServiceReport, ...] | None = None
+    """None for an older agent, and while service failover is down."""
 
     def marked(self, prefix: str) -> tuple[str, ...]:
         """Return the items of `features` that have this prefix, without it."""
@@ -236,9 +241,20 @@ def decode(node: str, text: str) -> NodeRegistryEntry | None:
             leaves=bool(values.get("leaves", False)),
             cron=read_cron_status(values.get("cron")),
             features=tuple(map(_sanitize, values.get("features", ()))),
+            services=_services(values.get("services")),
         )
     except (ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError):
         return None
+
+
+def _services(values: object) -> tuple[ServiceReport, ...] | None:
+    if not isinstance(values, list):
+        return None
+    reports = []
+    for value in values[: 2 * MAX_SERVICES]:
+        with suppress(ValueError, KeyError, TypeError):  # a newer release may have other states
+            reports.append(ServiceReport.from_json(value))
+    return tuple(reports)
 
 
 def _vitals(values: dict[str, Any] | None) -> HostResourceUsage | None:

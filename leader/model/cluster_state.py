@@ -23,6 +23,7 @@ from leader.model.known_candidates import KnownCandidates
 from leader.model.node_cron import NodeCronSnapshot
 from leader.model.run_details import RunDetails
 from leader.model.runs import JobKey
+from leader.model.services import ServiceStatus
 
 SHUTDOWN_MS = 120_000
 """How far apart the agent and the Redis server of one machine may stop. systemd waits 90 s for a unit."""
@@ -132,6 +133,10 @@ class ClusterState:
     """The nodes that cannot look for missed runs, because their alerts or their inventory are down."""
     is_cron_state_complete: bool = True
     """False while the inventory or cron failover is down on a live node."""
+    services: Sequence[ServiceStatus] = ()
+    """Sorted by election and name."""
+    is_service_state_complete: bool = True
+    """False while service failover is down on a live node."""
     contain_fault: Callable[[str], AbstractContextManager[object]] = nullcontext
     """Creates a context that logs and suppresses an exception, given a job's name."""
     faulty_jobs: set[JobKey] = field(default_factory=set)

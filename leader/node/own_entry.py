@@ -25,6 +25,7 @@ from leader.membership.entry import (
 from leader.membership.registry import NodeRegistry
 from leader.model.cron_readiness import CronReadinessReport
 from leader.model.node_cron import NodeCronStatus
+from leader.model.services import ServiceReport
 from leader.node.health_checker import HealthChecker
 from leader.node.successor_waiter import SuccessorWaiter
 from leader.records.store import SharedRecordStore
@@ -62,6 +63,9 @@ class PublishedFeatureState(Protocol):
 
     def cron_status(self) -> NodeCronStatus:
         """Return the status of this node's cron and crontabs."""
+
+    def service_reports(self) -> tuple[ServiceReport, ...] | None:
+        """Return the state of this node's services, or None if it is unknown."""
 
     def own_ends(self) -> tuple[PublishedLeadershipEndCause, ...]:
         """Return the reasons why this node recently stopped being leader."""
@@ -137,6 +141,7 @@ class NodeRegistryEntryBuilder:
             ahead_s=self._ahead_s(),
             leaves=self.successor_waiter.is_waiting,
             cron=self.features.cron_status(),
+            services=self.features.service_reports(),
             features=published_features(
                 self.features.failed(),
                 has_receivers=bool(self.config.jobs.on_trouble) and can_send,

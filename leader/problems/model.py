@@ -48,10 +48,18 @@ class ProblemKind(StrEnum):
     LATE_START = "late-start"
     CONFIG_REFUSED = "config-refused"
     NO_SPARE = "no-spare"
+    SERVICE_DOWN = "service-down"
+    SERVICE_MOVED = "service-moved"
 
 
 FAILURE_KINDS = (ProblemKind.FAILED, ProblemKind.STOPPED, ProblemKind.INTERRUPTED, ProblemKind.MISSED)
-EVENT_KINDS = (ProblemKind.UNCERTAIN_RUNS, ProblemKind.NO_JOBS, ProblemKind.LATE_START)
+SERVICE_KINDS = (ProblemKind.SERVICE_DOWN, ProblemKind.SERVICE_MOVED)
+EVENT_KINDS = (
+    ProblemKind.UNCERTAIN_RUNS,
+    ProblemKind.NO_JOBS,
+    ProblemKind.LATE_START,
+    ProblemKind.SERVICE_MOVED,
+)
 """Events cause one notification. They are never listed and have no recovery."""
 LOCAL_KINDS = (ProblemKind.NO_MAJORITY, ProblemKind.STORAGE)
 """Only the affected node sees these, and it sends them without Redis. Their messages say "this node"."""
@@ -69,7 +77,7 @@ NEWER_KINDS = (*NODE_FAULT_KINDS, ProblemKind.LATE_START)
 """The kinds whose alerts version 0.2 must neither see nor send."""
 V3_ALERT_KINDS = (ProblemKind.CONFIG_REFUSED, ProblemKind.USER_REFUSED)
 """The kinds of the third alert table, which version 0.3 must neither see nor send."""
-V4_ALERT_KINDS = (ProblemKind.NO_SPARE,)
+V4_ALERT_KINDS = (ProblemKind.NO_SPARE, *SERVICE_KINDS)
 """The kinds of the fourth alert table, which version 0.4 must neither see nor send."""
 
 
@@ -96,6 +104,10 @@ class Problem:
     @property
     def key(self) -> tuple[str, ...]:
         """The deduplication key for alerts. For example, all failures of one job share a key."""
+        if (
+            self.kind in SERVICE_KINDS
+        ):  # the alert stays open while the service fails on one node after another
+            return str(ProblemKind.SERVICE_DOWN), self.election, "", "", ""
         kind = ProblemKind.FAILED if self.kind in FAILURE_KINDS else self.kind
         return str(kind), self.election, self.job, self.node, self.subject
 

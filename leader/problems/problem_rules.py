@@ -22,6 +22,7 @@ from leader.problems.model import (
     list_names,
 )
 from leader.problems.node_problems import DOCTOR, node_problems
+from leader.problems.service_problems import service_problems
 
 STATUS = "leader status"
 
@@ -35,6 +36,7 @@ def find_problems(state: ClusterState, of_jobs: Sequence[Problem] | None = None)
         of_jobs = run_at_once(job_problems(state))
     return [
         *_leadership(state, of_jobs),
+        *service_problems(state),
         *_servers(state),
         *_this_node(state),
         *(problem for problem in node_problems(state) if not is_hidden_by_broken_file(state, problem)),

@@ -86,7 +86,7 @@ def control_denial_reason(peer: PeerCredentials | None, group: str) -> str:
 def claim_denial_reason(peer: PeerCredentials | None, group: str, users: Collection[str]) -> str:
     """Return the reason why a client process may not run jobs, or "" if it is authorized.
 
-    Root, the agent's own user, members of `group` and the listed `users` may run jobs with `leader once`.
+    Root, the agent's own user, members of `group` and the listed `users` may run jobs and services.
     """
     forbidden = control_denial_reason(peer, group)
     if not forbidden or peer is None:
@@ -95,7 +95,7 @@ def claim_denial_reason(peer: PeerCredentials | None, group: str, users: Collect
     if user in users:
         return ""
     return (
-        f"user {user} may not run jobs under leader once: add it to [jobs] users on each node with "
+        f"user {user} may not run jobs or services: add it to [jobs] users on each node with "
         f"`{add_job_user_command(user)}`; or {_how_to_join(user, group)}"
     )
 

@@ -3,12 +3,14 @@
 from collections.abc import Iterator, Sequence
 
 from leader.base.snapshot import ClusterStatusView, NodeView
+from leader.model.services import ServiceStatus
 from leader.problems.model import MAX_LISTED_NAMES, ProblemKind, list_names
 from leader.problems.safeguards import SafeguardReport
 from leader.tui.formatting import cell, format_age
 from leader.tui.job_list import JobStatusPresenter
 from leader.tui.jobs import BLANK, job_notes, job_table, piped_job_table
 from leader.tui.safeguards import brief_safeguard_lines, safeguard_lines
+from leader.tui.services import service_lines
 from leader.tui.status import (
     NodeEligibilityState,
     cluster_notes,
@@ -34,9 +36,12 @@ KINDS_IN_PIPED_TABLES = (
 
 
 def terminal_status(
-    verdict: Verdict, jobs: Sequence[JobStatusPresenter], safeguards: SafeguardReport | None
+    verdict: Verdict,
+    jobs: Sequence[JobStatusPresenter],
+    safeguards: SafeguardReport | None,
+    services: Sequence[ServiceStatus] = (),
 ) -> list[OutputPart]:
-    """Summarize the verdict, leaders, jobs, nodes, Redis servers and safeguards, in that order."""
+    """Summarize the verdict, leaders, services, jobs, nodes, Redis servers and safeguards, in that order."""
     view, footer = verdict.view, headline(verdict.view)._replace(style="dim")
     if verdict.is_pending:
         return [*verdict_lines(verdict), footer]
@@ -49,6 +54,7 @@ def terminal_status(
         cluster += brief_safeguard_lines(safeguards)
     job_lines = list(_job_lines(verdict, jobs))
     heading = [*verdict_lines(verdict), *_leader_lines(view)]
+    heading += service_lines(services, with_election=len(view.elections) > 1)
     return [*heading, *((BLANK, *job_lines) if job_lines else ()), BLANK, *cluster, footer]
 
 

@@ -121,13 +121,18 @@ def test_stamps_of_all_full_tables_fit_into_one_reply() -> None:
     """Agents of 0.3 and earlier read them that way, and so does an agent whose ACL lacks HSCAN."""
     key_chars = {schema.name: 2 * MAX_NAME_LENGTH + 1 for schema in JOB_SCHEMAS}
     key_chars |= {schema.name: len(alert_key(Problem(ProblemKind.FAILED, ""))) for schema in ALERT_SCHEMAS}
-    schemas, overhead = find_table_schemas(), STAMP_DIGITS + 2 * BULK_STRING_OVERHEAD
+    schemas = find_table_schemas()
     assert schemas > {*JOB_SCHEMAS, *ALERT_SCHEMAS}
-    sizes = (
-        max_records(schema)
-        * (len(f"{schema.name}/") + key_chars.get(schema.name, MAX_NAME_LENGTH) + overhead)
-        for schema in schemas
-    )
+
+    def reply_bytes(chars: int) -> int:
+        return len(f"${chars}\r\n") + chars + len("\r\n")
+
+    def record_bytes(table: str) -> int:
+        field_chars = len(f"{table}/") + key_chars.get(table, MAX_NAME_LENGTH)
+        return reply_bytes(field_chars) + reply_bytes(STAMP_DIGITS)
+
+    sizes = [len(f"*{2 * MAX_SHARED_RECORDS}\r\n")]
+    sizes += (max_records(schema) * record_bytes(schema.name) for schema in schemas)
     assert sum(sizes) < MAX_REPLY_BYTES
     assert sum(map(max_records, schemas)) <= MAX_SHARED_RECORDS
 

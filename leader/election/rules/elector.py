@@ -232,8 +232,17 @@ class Elector:
     def _successor_selector(self, now: Instant) -> SuccessorSelector:
         known, settings = self.election_state, self.settings
         return SuccessorSelector(
-            settings.election, settings.node, known.candidates, known.first_seen, now, self.lease_ns
+            settings.election,
+            settings.node,
+            known.candidates,
+            known.first_seen,
+            now,
+            self.lease_ns,
+            self._unsuitable_successors(),
         )
+
+    def _unsuitable_successors(self) -> frozenset[str]:
+        return self._policy.unsuitable_successors() if self._policy is not None else frozenset()
 
     @property
     def is_released(self) -> bool:
@@ -729,7 +738,9 @@ class Elector:
         tenure = self.tenure
         if tenure is None or tenure.stage is not TenureStage.LEADING:
             return
-        better = preemption.choose(self.election_state.candidates, tenure.began, now)
+        unsuitable = self._unsuitable_successors()
+        suitable = (other for other in self.election_state.candidates if other.node not in unsuitable)
+        better = preemption.choose(suitable, tenure.began, now)
         if better is not None and not self._deferral.start <= now < self._deferral.end:
             preemption.begin_attempt(better, tenure.holder.term, now)
             self._yield(f"{better} has a higher priority", LeadershipEndCause.PREEMPTED, now, better)

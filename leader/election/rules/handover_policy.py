@@ -1,8 +1,8 @@
 """The interface through which another feature influences which node leads.
 
-A policy can rank this node last, and can ask it to hand over. It cannot make a node lead or bar it from
-leading, and its hand-over follows rule R4 like any other. So safety never depends on a policy.
-`leader/cron_failover/policy.py` implements one.
+A policy can rank this node last, advise against a successor, and ask this node to hand over. It cannot make a
+node lead or bar it from leading, and its hand-over follows rule R4 like any other. So safety never depends on
+a policy. `leader/cron_failover/policy.py` implements one.
 """
 
 from typing import Protocol
@@ -25,6 +25,9 @@ class HandoverPolicy(Protocol):
 
     def ranks_last(self, now: Instant) -> bool:
         """Return whether this node is the last choice for leader."""
+
+    def unsuitable_successors(self) -> frozenset[str]:
+        """Return the nodes that must not preempt this one, and that are its last choice as a successor."""
 
     def on_registry(
         self, candidates: tuple[CandidateNode, ...], holder: LeaseHolder | None, now: Instant

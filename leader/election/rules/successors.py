@@ -111,6 +111,8 @@ class SuccessorSelector:
     """When each incarnation of a node was first seen."""
     now: Instant
     lease_ns: int
+    unsuitable: frozenset[str] = frozenset()
+    """The nodes that the hand-over policy advises against."""
 
     def best(self) -> SuccessorChoice:
         """Choose the best-ranked eligible node, preferring those that could lead immediately."""
@@ -137,9 +139,10 @@ class SuccessorSelector:
         ]
 
     def _eligible(self) -> list[CandidateNode]:
-        """Return the nodes that can lead. Nodes that rank last are included only as a last resort."""
+        """Return the nodes that can lead. Those that rank last or are unsuitable are a last resort."""
         eligible = [candidate for candidate in self.candidates if not self.ineligibility_reason(candidate)]
-        return [candidate for candidate in eligible if not candidate.ranks_last] or eligible
+        preferred = [candidate for candidate in eligible if not candidate.ranks_last] or eligible
+        return [candidate for candidate in preferred if candidate.node not in self.unsuitable] or preferred
 
     def named(self, node: str) -> SuccessorChoice:
         """Select `node` as the next leader, or return the reason why it cannot take over."""

@@ -1,0 +1,89 @@
+"""The problem of a service that does not run on its leader, and the event of one that has moved.
+
+An election has one alert for both, since their table is small. So each names only its first service.
+"""
+
+from collections.abc import Iterator
+from itertools import groupby, islice
+
+from leader.model.cluster_state import ClusterState
+from leader.model.services import ServiceMoveBlockReason, ServiceReport, ServiceState, ServiceStatus
+from leader.problems.model import AlertResolution, Problem, ProblemKind, list_names
+
+MAX_PROBLEMS = 200
+"""More alerts could overflow their table, and an evicted alert would be sent again."""
+BLOCKERS: dict[str, str] = {
+    ServiceMoveBlockReason.OPERATOR: "an operator chose it with `leader step-down --to`",
+    ServiceMoveBlockReason.FAILS_WIDELY: "the service fails on three nodes",
+    ServiceMoveBlockReason.NO_SUCCESSOR: "no other node is ready to run all services",
+    ServiceMoveBlockReason.JOBS: "the nodes that have the service would not start all of its scheduled jobs",
+    ServiceMoveBlockReason.GUARD: "a hand-over would stop other work under `leader run` or --stop-on-loss",
+}
+
+
+def service_problems(state: ClusterState) -> Iterator[Problem]:
+    """Yield a problem for each election whose leader reports a service as failing or absent."""
+    down = [(service, own) for service in state.services if (own := service.on_leader) and own.is_down]
+    for _, of_election in islice(groupby(down, lambda pair: pair[0].election), MAX_PROBLEMS):
+        (service, report), *others = of_election
+        if report.state is ServiceState.ABSENT:
+            fault = f"the leader {service.leader} has no `leader run` for it"
+        else:
+            fault = f"it fails on {service.leader}{_describe_exit(report)}"
+        message = f"service {service.name} is down: {fault}"
+        if report.blocker in BLOCKERS:  # a newer release may have other reasons
+            message += f"; {service.leader} still leads {service.election} because {BLOCKERS[report.blocker]}"
+        detail = f"also down: {list_names([other.name for other, _ in others])}" if others else ""
+        yield _problem(ProblemKind.SERVICE_DOWN, message, service, detail=detail)
+
+
+def service_moves(state: ClusterState) -> list[Problem]:
+    """Return each election's latest move: a service that failed on another node, and works on the leader.
+
+    It waits for a minute of running. A service that is broken everywhere then causes one alert, not three.
+    """
+    moves = []
+    for service in filter(_is_stable, state.services):
+        if failed := service.nodes_in_state(ServiceState.FAILING):
+            node = max(failed, key=lambda node: service.nodes[node].failed_ms)
+            report = service.nodes[node]
+            cause = f"it failed on {node}{_describe_exit(report)}"
+            message = f"service {service.name} moved to {service.leader}: {cause}"
+            moves.append(_problem(ProblemKind.SERVICE_MOVED, message, service, at_ms=report.failed_ms))
+    latest = {move.election: move for move in sorted(moves, key=lambda move: move.at_ms)}
+    return list(latest.values())[:MAX_PROBLEMS]
+
+
+def find_service_resolution(state: ClusterState, problem: Problem) -> AlertResolution | None:
+    """Return how a service's problem has ended, or None if it may not have.
+
+    A new leader or a restart hides the problem for a while, so only a minute of running is a recovery.
+    """
+    key = problem.election, problem.subject
+    service = next((each for each in state.services if (each.election, each.name) == key), None)
+    if service is not None:
+        return AlertResolution.RECOVERED if _is_stable(service) else None
+    # A node that is rebooting, or that cannot report its services right now, may still have it.
+    is_any_away = any(node not in state.alive for node in state.recently_seen)
+    return None if is_any_away or not state.is_service_state_complete else AlertResolution.REMOVED
+
+
+def _is_stable(service: ServiceStatus) -> bool:
+    return service.on_leader is not None and service.on_leader.is_stable
+
+
+def _describe_exit(report: ServiceReport) -> str:
+    return " without starting" if report.exit_code is None else f" with exit code {report.exit_code}"
+
+
+def _problem(kind: str, message: str, service: ServiceStatus, *, detail: str = "", at_ms: int = 0) -> Problem:
+    return Problem(
+        kind,
+        message,
+        election=service.election,
+        node=service.leader,
+        subject=service.name,
+        detail=detail,
+        command="leader status",
+        at_ms=at_ms,
+    )

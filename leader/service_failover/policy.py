@@ -1,0 +1,244 @@
+"""The rules by which leadership goes to a node that can run an election's services.
+
+1. A leader hands over if a service is failing there, or has been absent for long enough.
+2. The successor has had that service waiting for 30 s. It also has every service that works on the leader,
+   a cron that is no worse, and all of the leader's jobs.
+3. If there is none, or a hand-over could do harm, the leader stays and publishes the reason.
+4. Preemption and the choice of a successor avoid the nodes that lack a service of the leader.
+
+No rule changes eligibility or rank, so none leaves an election without a leader, and safety depends on none.
+Leadership cannot cycle: each hand-over gains a service and loses none, a node that fails stays marked for an
+hour, and rule 4 keeps preemption from moving it back.
+"""
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import field, replace
+
+from leader.base.immutable import immutable
+from leader.election.rules.events import NS_PER_MS, CandidateNode, Instant
+from leader.election.rules.handover_policy import HandoverProposal
+from leader.election.rules.successors import best_candidate, is_live
+from leader.model.services import FAILING_MARK_MS, ServiceMoveBlockReason, ServiceReport, ServiceState
+
+MINUTE_NS = 60_000 * NS_PER_MS
+MIN_WAITING_NS = 30_000 * NS_PER_MS
+ABSENCE_NS = MINUTE_NS
+"""Outlasts a restart of the service's unit."""
+ROLLOUT_NS = 10 * MINUTE_NS
+"""The absence of a service that only a few nodes have. A rollout must not pull the leadership along."""
+REPORT_DELAY_NS = MINUTE_NS
+MIN_TERM_NS = 5000 * NS_PER_MS
+"""Time for the news that an operator has chosen this leader."""
+RETRY_SUCCESSOR_NS = 10 * MINUTE_NS
+MAX_FAILING_NODES = 3
+"""A service that fails on this many nodes is broken itself."""
+
+
+@immutable
+class ServiceObservation:
+    """What one node knows about an election's services."""
+
+    local: Mapping[str, ServiceReport]
+    candidates: tuple[CandidateNode, ...] = ()
+    remote: Mapping[str, Mapping[str, ServiceState]] = field(default_factory=dict)
+    """By node and service. A node of an older release has none."""
+    term: int = 0
+    """The term in which this node leads, or 0."""
+    led_since: Instant = 0
+    holder: str = ""
+    is_draining: bool = False
+    has_other_guards: bool = False
+    """Whether a hand-over would stop work that is no service."""
+    can_take_jobs: Callable[[CandidateNode], bool] = lambda _candidate: True
+    """Returns whether a node's cron is no worse than this one's, and calls the same jobs."""
+
+
+@immutable
+class OperatorPin:
+    """The services that were down on this node when an operator chose it to lead `term`."""
+
+    term: int = 0
+    services: frozenset[str] = frozenset()
+
+
+class ServiceHandoverPolicy:
+    """Decides whether the leader of one election hands over for a service."""
+
+    def __init__(self, election: str, lease_ns: int) -> None:
+        self.pin = OperatorPin()
+        self.reports: dict[str, ServiceReport] = {}
+        """What this node publishes, by service."""
+        self.unsuitable_nodes: frozenset[str] = frozenset()
+        """The candidates that cannot run all services of this node (rule 4)."""
+        self.proposal: HandoverProposal | None = None
+        self._election = election
+        self._lease_ns = lease_ns
+        self._observed = ServiceObservation({})
+        self._others: list[CandidateNode] = []
+        """The other candidates whose agents are alive, including paused ones."""
+        self._registered_at: dict[str, Instant] = {}
+        self._waiting_since: dict[tuple[str, str], Instant] = {}
+        self._idle_since: dict[str, Instant] = {}
+        """Since when a service has been absent or waiting, although this node leads."""
+        self._common_since: dict[str, Instant] = {}
+        """Since when most other candidates have had a service."""
+        self._stuck: dict[str, tuple[Instant, int]] = {}
+        """The services that did not start here, with the time of that on both clocks."""
+        self._named_at: dict[str, Instant] = {}
+        """The successors that have not been seen leading since this node named them."""
+        self._chosen_at: Instant | None = None
+
+    @property
+    def is_pending(self) -> bool:
+        """Whether this node leads without running all services, so that time alone can change the result."""
+        is_down = any(report.is_down for report in self.reports.values())
+        return bool(self._observed.term and (self._idle_since or is_down))
+
+    @property
+    def is_unused(self) -> bool:
+        """Whether no node has a service in this election, and this one has not had any lately."""
+        return not self._registered_at and not self._expected_services()
+
+    def on_chosen(self, now: Instant) -> None:
+        """Record that an operator has named this node as the next leader."""
+        self._chosen_at = now
+
+    def on_handover(self, successor: str, now: Instant) -> None:
+        """Record that the proposal is being carried out."""
+        self._named_at[successor] = now
+
+    def observe(self, observed: ServiceObservation, now: Instant, wall_ms: int) -> None:
+        """Update `reports`, `unsuitable_nodes` and `proposal`. Call this after each change."""
+        if observed.term != self._observed.term:
+            self._idle_since = {}
+        self._observed = observed
+        self._others = [c for c in observed.candidates if c.priority > 0 and now - c.seen_at < self._lease_ns]
+        self._named_at.pop(observed.holder, None)
+        self._update_timers(now)
+        self.reports = {
+            name: self._own_report(report, now, wall_ms) for name, report in observed.local.items()
+        }
+        self._stuck = {name: since for name, since in self._stuck.items() if name in observed.local}
+        self._update_pin(now)
+        self.unsuitable_nodes = frozenset(
+            other.node for other in observed.candidates if not self._has_all(other.node, self._registered_at)
+        )
+        self.proposal = None
+        if observed.term:
+            for name in sorted(self._expected_services()):
+                self._consider_handover(name, now)
+
+    def missing_on(self, node: str) -> list[str]:
+        """Return the services that another node would not run as the leader."""
+        return sorted(name for name in self._expected_services() if not self._has_all(node, [name]))
+
+    # The state.
+
+    def _services_of(self, node: str) -> Mapping[str, ServiceState]:
+        return self._observed.remote.get(node, {})
+
+    def _has_all(self, node: str, names: Iterable[str]) -> bool:
+        # The previous leader's entry may still show a service as running.
+        usable = (ServiceState.WAITING, ServiceState.RUNNING)
+        return all(self._services_of(node).get(name) in usable for name in names)
+
+    def _expected_services(self) -> set[str]:
+        return set(self._observed.local).union(*(self._services_of(other.node) for other in self._others))
+
+    def _update_timers(self, now: Instant) -> None:
+        observed, expected = self._observed, self._expected_services()
+        # A unit that restarts, or stops before its agent, must not change the choice of a successor.
+        recent = {name: at for name, at in self._registered_at.items() if now - at < ABSENCE_NS}
+        self._registered_at = recent | dict.fromkeys(observed.local, now)
+        self._waiting_since = {
+            (other.node, name): self._waiting_since.get((other.node, name), now)
+            for other in self._others
+            for name, state in self._services_of(other.node).items()
+            if state is ServiceState.WAITING
+        }
+        self._common_since = {
+            name: self._common_since.get(name, now)
+            for name in expected
+            if 2 * sum(name in self._services_of(other.node) for other in self._others) > len(self._others)
+        }
+        active = {name for name, own in observed.local.items() if own.state is not ServiceState.WAITING}
+        idle = expected - active if observed.term and not observed.is_draining else ()
+        self._idle_since = {name: self._idle_since.get(name, now) for name in idle}
+
+    def _own_report(self, report: ServiceReport, now: Instant, wall_ms: int) -> ServiceReport:
+        """Mark a service as failing if it keeps waiting on the leader, as when its `leader run` is frozen."""
+        name = report.name
+        if now - self._idle_since.get(name, now) >= ABSENCE_NS:
+            self._stuck[name] = now, self._stuck.get(name, (now, wall_ms))[1]
+        if name not in self._stuck:
+            return report
+        stuck_at, failed_ms = self._stuck[name]
+        if report.state is ServiceState.WAITING and now - stuck_at < FAILING_MARK_MS * NS_PER_MS:
+            return replace(report, state=ServiceState.FAILING, failed_ms=failed_ms)
+        del self._stuck[name]
+        return report
+
+    def _update_pin(self, now: Instant) -> None:
+        term = self._observed.term
+        if term and self._chosen_at is not None and now - self._chosen_at < self._lease_ns + MIN_TERM_NS:
+            usable = {name for name, report in self.reports.items() if not report.is_down}
+            self.pin, self._chosen_at = OperatorPin(term, frozenset(self._expected_services() - usable)), None
+        running = {name for name, report in self.reports.items() if report.state is ServiceState.RUNNING}
+        self.pin = OperatorPin(self.pin.term, self.pin.services - running)
+
+    # Rules 1 to 3.
+
+    def _consider_handover(self, name: str, now: Instant) -> None:
+        report, due_at = self.reports.get(name), self._due_at(name)
+        if due_at is None or now < due_at or self._observed.is_draining:
+            return
+        successor, blocker = self._choose_successor(name, now)
+        if report is not None:
+            self.reports[name] = replace(report, blocker=blocker)
+        elif now >= due_at + REPORT_DELAY_NS:
+            self.reports[name] = ServiceReport(self._election, name, ServiceState.ABSENT, blocker=blocker)
+        if successor and self.proposal is None:
+            fault = "is failing" if report else "is absent"
+            self.proposal = HandoverProposal(successor, f"the service {name} {fault} on this node")
+
+    def _due_at(self, name: str) -> Instant | None:
+        """Return the time from which this leader should hand over for a service, or None if it works."""
+        if name in self.reports:
+            return self._observed.led_since + MIN_TERM_NS if self.reports[name].is_down else None
+        if name not in self._idle_since:
+            return None
+        absent_since = self._idle_since[name]
+        if name not in self._common_since:
+            return absent_since + ROLLOUT_NS
+        return min(max(absent_since, self._common_since[name]) + ABSENCE_NS, absent_since + ROLLOUT_NS)
+
+    def _choose_successor(self, name: str, now: Instant) -> tuple[str, str]:
+        """Return the node that should take over for a service, or else the reason why none does."""
+        observed = self._observed
+        if self.pin.term == observed.term and name in self.pin.services:
+            return "", ServiceMoveBlockReason.OPERATOR
+        failing = sum(
+            self._services_of(other.node).get(name) is ServiceState.FAILING for other in self._others
+        )
+        if failing + (name in self.reports) >= MAX_FAILING_NODES:
+            return "", ServiceMoveBlockReason.FAILS_WIDELY
+        able = [other for other in self._others if self._can_run(other, name, now)]
+        if not able:
+            return "", ServiceMoveBlockReason.NO_SUCCESSOR
+        if observed.has_other_guards:
+            return "", ServiceMoveBlockReason.GUARD
+        able = list(filter(observed.can_take_jobs, able))
+        complete = [other for other in able if not self.missing_on(other.node)]
+        successor = best_candidate(self._election, complete or able)
+        return (successor, "") if successor else ("", ServiceMoveBlockReason.JOBS)
+
+    def _can_run(self, other: CandidateNode, name: str, now: Instant) -> bool:
+        if not (is_live(other, now, self._lease_ns) and other.sees_majority):
+            return False
+        # It did not take over the last time, and each attempt stops the other services.
+        if other.node in self._named_at and now - self._named_at[other.node] < RETRY_SUCCESSOR_NS:
+            return False
+        # A service that is only restarting here still counts, or it would pull the leadership back.
+        down = {service for service, report in self.reports.items() if report.is_down}
+        has_waited = now - self._waiting_since.get((other.node, name), now) >= MIN_WAITING_NS
+        return has_waited and self._has_all(other.node, self._registered_at.keys() - down)

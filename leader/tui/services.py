@@ -1,0 +1,30 @@
+"""The line of each service in `leader status`."""
+
+from collections.abc import Iterator, Sequence
+
+from leader.model.services import ServiceState, ServiceStatus
+from leader.problems.model import list_names
+from leader.tui.formatting import cell
+from leader.tui.table import StyledText
+
+
+def service_lines(services: Sequence[ServiceStatus], *, with_election: bool) -> Iterator[StyledText]:
+    """Yield a line such as "service worker is running on web1; waiting on web2, web3" for each service."""
+    for service in services:
+        name = f"{service.name} of {service.election}" if with_election else service.name
+        parts = [f"service {name} {_describe_leader(service)}"]
+        others = {state: service.nodes_in_state(state) for state in ServiceState}
+        parts += (f"{state} on {list_names(nodes)}" for state, nodes in others.items() if nodes)
+        is_running = service.on_leader is not None and service.on_leader.state is ServiceState.RUNNING
+        is_fine = is_running and not others[ServiceState.FAILING]
+        yield cell("; ".join(parts), "" if is_fine else "yellow")
+
+
+def _describe_leader(service: ServiceStatus) -> str:
+    if not service.leader:
+        return "has no leader"
+    if not service.is_leader_reporting:
+        return f"may be running on {service.leader}, which reports no services"
+    report = service.on_leader
+    exit_code = f" (exit code {report.exit_code})" if report and report.exit_code is not None else ""
+    return f"is {report.state if report else ServiceState.ABSENT} on {service.leader}{exit_code}"
