@@ -1,4 +1,4 @@
-"""Requests for an agent's verdict, problems, safeguards and services, and for a test notification."""
+"""Requests for an agent's verdict, problems and safeguards, and for a test notification."""
 
 from contextlib import suppress
 from dataclasses import replace
@@ -9,7 +9,6 @@ from leader.base import clock
 from leader.base.sanitize import printable
 from leader.base.snapshot import ClusterStatusView, StallOrClockJumpView
 from leader.errors import AgentUnreachable, Refused
-from leader.model.services import ServiceStatus
 from leader.problems.model import ProblemKind, ProblemReport
 from leader.problems.safeguards import Safeguard, SafeguardReport
 from leader.tui.decode import read_agent, read_history, read_job
@@ -64,13 +63,6 @@ def _fetch_failed_features(agent: ReadOnlyAgentClient) -> list[str]:
         return [printable(str(entry["name"])) for entry in features if not entry["up"]]
     except (AgentUnreachable, KeyError, TypeError):
         return []
-
-
-def fetch_services(agent: ReadOnlyAgentClient) -> list[ServiceStatus]:
-    """Fetch the cluster's services; there are none if the agent is older or that feature is down."""
-    with suppress(AgentUnreachable, KeyError, TypeError, ValueError):
-        return list(map(ServiceStatus.from_json, fetch_document(agent, "/v1/services")["services"]))
-    return []
 
 
 def fetch_safeguards(agent: ReadOnlyAgentClient, query: str = "") -> SafeguardReport | None:

@@ -10,7 +10,7 @@ from leader.api.queries import ReadOnlyAgentClient, fetch_document
 from leader.base.clock import SECOND_MS, SECOND_NS, now_ns
 from leader.base.snapshot import ClusterStatusView, ElectionView, LeadershipHistoryView
 from leader.cli.output import show, show_json
-from leader.cli.problems import fetch_safeguards, fetch_services, fetch_verdict
+from leader.cli.problems import fetch_safeguards, fetch_verdict
 from leader.errors import AgentUnreachable, UnknownElection, UsageError
 from leader.jobs.options import parse_arguments
 from leader.problems.model import ProblemKind
@@ -81,13 +81,18 @@ def show_status(agent: ReadOnlyAgentClient, election: str, *, as_json: bool) -> 
 
 def _overview(agent: ReadOnlyAgentClient) -> list[OutputPart]:
     from leader.cli.job_list import fetch_jobs_for_status  # noqa: PLC0415 - would slow down health
+    from leader.membership.service_fields import decode_service_status  # noqa: PLC0415 - likewise
     from leader.tui.status_screen import piped_status, terminal_status  # noqa: PLC0415 - likewise
 
     verdict = wait_for_verdict(agent)
     jobs = fetch_jobs_for_status(agent, verdict.view, verdict.problems)
     if not sys.stdout.isatty():
         return piped_status(verdict, jobs, fetch_safeguards(agent))
-    return terminal_status(verdict, jobs, fetch_safeguards(agent), fetch_services(agent))
+    try:
+        services = list(map(decode_service_status, fetch_document(agent, "/v1/services")["services"]))
+    except (AgentUnreachable, KeyError, TypeError, ValueError):  # an older agent, or the feature is down
+        services = []
+    return terminal_status(verdict, jobs, fetch_safeguards(agent), services)
 
 
 def show_safeguards(agent: ReadOnlyAgentClient, election: str, *, as_json: bool) -> None:

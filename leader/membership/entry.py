@@ -3,7 +3,6 @@
 import json
 import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import field, fields
 from itertools import accumulate
 from typing import Any
@@ -14,9 +13,10 @@ from leader.base.snapshot import HostResourceUsage
 from leader.base.validators import require_int
 from leader.election.rules.events import LeaseClaimBlockReason
 from leader.membership.cron_fields import decode_readiness, encode_readiness, read_cron_status
+from leader.membership.service_fields import decode_service_reports
 from leader.model.cron_readiness import CronReadinessReport
 from leader.model.node_cron import NodeCronStatus
-from leader.model.services import MAX_SERVICES, ServiceReport
+from leader.model.services import ServiceReport
 
 MAX_REASON_CHARS, MAX_CAUSE_CHARS = 500, 40
 """Length limits, in characters, for text from other nodes."""
@@ -241,20 +241,10 @@ def decode(node: str, text: str) -> NodeRegistryEntry | None:
             leaves=bool(values.get("leaves", False)),
             cron=read_cron_status(values.get("cron")),
             features=tuple(map(_sanitize, values.get("features", ()))),
-            services=_services(values.get("services")),
+            services=decode_service_reports(values.get("services")),
         )
     except (ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError):
         return None
-
-
-def _services(values: object) -> tuple[ServiceReport, ...] | None:
-    if not isinstance(values, list):
-        return None
-    reports = []
-    for value in values[: 2 * MAX_SERVICES]:
-        with suppress(ValueError, KeyError, TypeError):  # a newer release may have other states
-            reports.append(ServiceReport.from_json(value))
-    return tuple(reports)
 
 
 def _vitals(values: dict[str, Any] | None) -> HostResourceUsage | None:

@@ -2,14 +2,11 @@
 
 from collections.abc import Mapping
 from enum import StrEnum
-from typing import Any
 
 from leader.base.immutable import immutable
-from leader.base.validators import require_int, require_name, require_string, require_timestamp_ms
 
 MAX_SERVICES = 32
 """The services of one node, in all its elections. Their reports must fit into its registry entry."""
-MAX_EXIT_CODE = 255
 FAILING_MARK_MS = 3_600_000
 """How long a service that is not started again counts as failing. Its node may have been repaired since."""
 
@@ -55,20 +52,6 @@ class ServiceReport:
         """Whether the service is known not to work on this node."""
         return self.state in (ServiceState.FAILING, ServiceState.ABSENT)
 
-    @classmethod
-    def from_json(cls, values: Mapping[str, Any]) -> "ServiceReport":
-        """Decode untrusted JSON, ignoring unknown fields; raise KeyError, TypeError or ValueError."""
-        exit_code, blocker = values["exit_code"], require_string(values["blocker"])
-        return cls(
-            require_name(require_string(values["election"])),
-            require_name(require_string(values["name"])),
-            ServiceState(values["state"]),
-            bool(values["is_stable"]),
-            None if exit_code is None else require_int(exit_code, maximum=MAX_EXIT_CODE),
-            require_timestamp_ms(values["failed_ms"]),
-            blocker and require_name(blocker),
-        )
-
 
 @immutable
 class ServiceStatus:
@@ -92,13 +75,6 @@ class ServiceStatus:
         """Return the sorted names of the nodes, other than the leader, on which it has this state."""
         others = (node for node, report in self.nodes.items() if report.state is state)
         return sorted(node for node in others if node != self.leader)
-
-    @classmethod
-    def from_json(cls, values: Mapping[str, Any]) -> "ServiceStatus":
-        """Decode an item of `/v1/services`; raise KeyError, TypeError or ValueError."""
-        nodes = {str(node): ServiceReport.from_json(report) for node, report in dict(values["nodes"]).items()}
-        election, name, leader = (require_string(values[key]) for key in ("election", "name", "leader"))
-        return cls(election, name, leader, bool(values["is_leader_reporting"]), nodes)
 
 
 def service_statuses(

@@ -5,6 +5,7 @@ from collections.abc import Callable, Collection
 from functools import partial
 
 from leader.errors import Refused
+from leader.membership.service_fields import decode_service_report
 from leader.model.services import ServiceReport, ServiceState, ServiceStatus
 from leader.server.http import (
     HttpRequest,
@@ -66,7 +67,7 @@ class ServiceRegistrationRoute:
 
 def _decode_report(body: bytes) -> ServiceReport | None:
     try:
-        report = ServiceReport.from_json(json.loads(body))
+        report = decode_service_report(json.loads(body))
     except (ValueError, KeyError, TypeError, RecursionError):
         return None
     # Only the agent can draw these conclusions.

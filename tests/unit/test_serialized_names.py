@@ -33,6 +33,7 @@ from leader.model.cron_readiness import CronHandoverBlockReason, CronReadiness
 from leader.model.inventory import CronGuardCommand
 from leader.model.mutes import Mute, MuteChangeResult
 from leader.model.runs import RunState
+from leader.model.services import ServiceMoveBlockReason, ServiceReport, ServiceState, ServiceStatus
 from leader.node.history import LeadershipHistoryEntry, StallHistoryEntry
 from leader.node.operator_commands import HandoverResult, NodePauseResult
 from leader.node.pause import NodePause
@@ -63,7 +64,9 @@ FIELDS = {
     NodePauseResult: "pause warning",
     RunningJobsSummary: "election guarded jobs is_returning due_line services",
     NodeRegistryEntry: "node version generation started_ms incarnation contends sees_majority paused"
-    " fit reason vitals priorities roles processes ended ahead_s leaves readiness cron features",
+    " fit reason vitals priorities roles processes ended ahead_s leaves readiness cron features services",
+    ServiceReport: "election name state is_stable exit_code failed_ms blocker",
+    ServiceStatus: "election name leader is_leader_reporting nodes",
     PublishedLeadershipEndCause: "election term cause reason",
     LeaseResumeScope: "boot machine directory cluster node configuration",
     NodePause: "reason by since_ms until_ms",
@@ -94,7 +97,9 @@ VALUES = {
     ProblemKind: "no-majority no-leader leader-not-ready server-down paused unfit barred undelivered "
     "failed stopped interrupted missed stuck lost-runs cron-down drift crontab user-refused "
     "storage job-limit incident uncertain-runs no-jobs quorum-change feature-down scan-incomplete "
-    "late-start config-refused no-spare",
+    "late-start config-refused no-spare service-down service-moved",
+    ServiceState: "waiting running failing absent",
+    ServiceMoveBlockReason: "operator fails-widely no-successor jobs guard",
     LeaseClaimBlockReason: "other-configuration two-servers",
     RedisProblemKind: "not-authenticated wrong-password no-password-set no-permission protected "
     "replica loading busy out-of-memory cannot-save too-few-replicas cluster "

@@ -21,6 +21,8 @@ FAULTS = {
     "cron_failover.task": "leader.missed_runs.service:PossiblyMissedRunRecorder.run",
     "cron_failover.callback": "leader.cron_failover.detector:CronReadinessDetector.on_call",
     "cron_failover.policy": "leader.cron_failover.policy:CronHandoverPolicy.ranks_last",
+    "service_failover.start": "leader.service_failover.monitor:ServiceFailoverMonitor.__init__",
+    "service_failover.callback": "leader.service_failover.monitor:ServiceFailoverMonitor.update",
     "leadership_history.start": "leader.node.history_file:LeadershipHistoryFile.read",
     "leadership_history.task": "leader.node.history_file:LeadershipHistoryFile.run",
     "leadership_history.callback": "leader.node.history_recorder:LeadershipHistoryRecorder.update",

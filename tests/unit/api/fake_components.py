@@ -48,6 +48,7 @@ from leader.problems.safeguards import Safeguard, SafeguardName, SafeguardReport
 from leader.server.http import HttpRequest, HttpResponse, error_response
 from leader.server.peers import PeerCredentials
 from leader.server.router import Router
+from leader.service_failover.routes import ServiceRegistrationRoute, register_service_list_route
 from leader.tui.verdict import Verdict
 from leader.tui.web.model import WebPageData
 from tests.support.fake_job_history import history_in_memory
@@ -138,7 +139,7 @@ class FakeDriver:
     async def wait_resumed(self, _election: str) -> None:
         await self._source.resumed.wait()
 
-    def _register_guard(self, election: str, listener: EventListener) -> Callable[[], None]:
+    def _register_guard(self, election: str, listener: EventListener, **_kind: object) -> Callable[[], None]:
         guards = self._source.guards.setdefault(election, [])
         guards.append(listener)
         return lambda: guards.remove(listener)
@@ -290,6 +291,9 @@ def fake_router(source: "FakeSource") -> Router:
     register_inventory_routes(router.feature("inventory"), source.node, lambda: inventories)
     register_scanned_leader_route(router.feature("inventory"), dict)
     register_uncertain_run_routes(router.feature("cron_failover"), lambda: SimpleNamespace(reports=tuple))
+    services = ServiceRegistrationRoute(SimpleNamespace(), source.names, source.lease_ms, permissions)
+    services.register(router.feature("service_registration"))
+    register_service_list_route(router.feature("service_failover"), list)
     register_history_routes(router.feature("leadership_history"), lambda: history)
     register_metrics_route(router.feature("metrics"), job_metrics, metrics_snapshot)
     register_page_route(router.feature("page"), page_data)

@@ -9,6 +9,7 @@ from leader.jobs.claimed_run import stop_cause
 from leader.model.stop_causes import StopCause
 
 REASONS = {name: text for name, text in (vars(lease_policy) | vars(supervisor)).items() if "REASON_" in name}
+del REASONS["REASON_DRAIN"]  # a drain never stops a run of `leader once`
 
 
 @pytest.mark.parametrize("name", REASONS)

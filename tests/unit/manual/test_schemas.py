@@ -68,6 +68,7 @@ def test_schemas_match_commands_with_json_option() -> None:
         "inventory",
         "job-status",
         "safeguards",
+        "services",
     }  # these describe routes
 
 

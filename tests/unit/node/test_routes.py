@@ -105,7 +105,7 @@ async def test_work_route_lists_running_jobs_and_drain_rejects_new_guards() -> N
     path = "/v1/elections/default/work"
     assert await ask(source, path, method="GET") == (200, {"election": "default", "running": ""})
     source.operator.running = RunningJobsSummary("default", 2, ("archive", "report"))
-    said = "2 commands or blocks under `leader run` and job archive and job report"
+    said = "2 commands or blocks under `leader run` without --stop-on-drain and job archive and job report"
     assert (await ask(source, path, method="GET"))[1]["running"] == said
     source.operator.draining = True
     assert (await ask(source, "/v1/elections/default/guard", method="GET"))[0] == 503

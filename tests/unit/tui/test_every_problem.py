@@ -29,6 +29,7 @@ from leader.model.job_history import JobHistoryEntry
 from leader.model.job_status import JobStatusReport
 from leader.model.runs import RunRecord, RunState
 from leader.model.schedule import HOUR_MS, MINUTE_MS
+from leader.model.services import ServiceReport, ServiceState, service_statuses
 from leader.problems.model import EVENT_KINDS, ProblemKind, ProblemReport
 from leader.server.http import HttpRequest
 from leader.server.router import Router
@@ -50,6 +51,7 @@ from tests.unit.problems.safeguard_examples import (
 from tests.unit.tui.rendering import render
 
 SYNC = CronEntry("sync", 1)
+RUNNING_SERVICE = ServiceReport("default", "worker", ServiceState.RUNNING, is_stable=True)
 NO_HISTORY = LeadershipHistoryView((), ())
 SEVERITIES = re.compile(r"\b(OK|WARNING|CRITICAL|UNKNOWN)\b")
 NEVER_ALERTED = {
@@ -67,7 +69,8 @@ class Cluster(AlertCluster):
     distort: Callable[[ClusterState], ClusterState] | None = None
 
     def state(self, name: str) -> ClusterState:
-        state = super().state(name)
+        services = service_statuses({"a": (RUNNING_SERVICE,)}, {"default": "a"})
+        state = replace(super().state(name), services=services)
         return self.distort(state) if self.distort else state
 
     def repair(self) -> None:
@@ -169,6 +172,19 @@ def start_late(cluster: Cluster) -> None:
     cluster.jobs["sync", "default"] = cluster.jobs["sync", "default"].with_runs([run])
 
 
+def fail_service_on(node: str) -> Fault:
+    """Return a fault of a service. It is the leader's, unless another node has it."""
+
+    def fail(cluster: Cluster) -> None:
+        failing = ServiceReport(
+            "default", "worker", ServiceState.FAILING, exit_code=3, failed_ms=cluster.now_ms
+        )
+        reports = {"a": (RUNNING_SERVICE,), node: (failing,)}
+        cluster.distort = partial(replace, services=service_statuses(reports, {"default": "a"}))
+
+    return fail
+
+
 BLOCKED_HANDOVER = NodeCronReadinessFault(
     "default", "a", CronReadiness.NO_DAEMON, CronHandoverBlockReason.HOOKS
 )
@@ -206,6 +222,8 @@ FAULTS: dict[ProblemKind, Fault] = {
     ProblemKind.LATE_START: start_late,
     ProblemKind.CONFIG_REFUSED: condition(is_config_refused=True),
     ProblemKind.NO_SPARE: seen(replace, **STOPPED_SPARE),
+    ProblemKind.SERVICE_DOWN: fail_service_on("a"),
+    ProblemKind.SERVICE_MOVED: fail_service_on("b"),
 }
 
 

@@ -14,9 +14,10 @@ Read `cluster.py` and `machine.py` to write a test. The other files explain how 
     loop.py        the event loop and its clock
     system.py      the replaced functions of the standard library
     stand_ins.py   the replaced parts of the product: those that fork, or read /proc
-    patches.py     how both are installed
+    supervision.py the same for the processes around a command that runs under a lease
+    patches.py     how they are installed
     mutants.py     a bug in the running product, to show that a story detects it
 
-Not covered: lease files, `leader run` and `--stop-on-loss`, users' crontabs, TLS, DNS, and the loss of
+Not covered: lease files, a command's own children, users' crontabs, TLS, DNS, and the loss of
 unsynced writes. Hooks and alert commands are real processes, which take no virtual time.
 """

@@ -25,7 +25,7 @@ from tests.virtual.harness.loop import VirtualTimeLoop
 from tests.virtual.harness.machine import LAUNCHER_CRONTAB, Machine
 from tests.virtual.harness.network import RedisServer
 from tests.virtual.harness.process import Process, current_process
-from tests.virtual.harness.shell import Job
+from tests.virtual.harness.shell import Daemon, Job
 
 MIDNIGHT_NS = int(datetime(2026, 1, 14, tzinfo=UTC).timestamp()) * SECOND_NS
 """A Wednesday."""
@@ -48,7 +48,7 @@ class VirtualCluster:
         self.alerts = AlertReceiver(directory / "pager")
         self.log_lines: list[tuple[Machine, str]] = []
         self._started_ns = self.wall_ns_at(START_TIME)
-        self._jobs = defaultdict(Job)
+        self._jobs, self.daemons = defaultdict(Job), defaultdict(Daemon)
         self._log_handler = _LogHandler(self)
 
     def start(
@@ -84,6 +84,10 @@ class VirtualCluster:
     def job(self, name: str) -> Job:
         """Return the program with this name, to set its behaviour or to see its starts."""
         return self._jobs[name]
+
+    def daemon(self, name: str = "worker") -> Daemon:
+        """Return the program of the service with this name."""
+        return self.daemons[name]
 
     def leader(self, election: str = "default") -> Machine:
         """Return the one machine that leads now."""
@@ -169,7 +173,7 @@ class VirtualCluster:
         """Return what has happened, in order, for the report of a failure."""
         lines = [f"{line[:8]} {machine} {line[9:]}" for machine, line in self.log_lines]
         lines += [f"{sent.time} ALERT from {sent.sender}: {sent.text}" for sent in self.alerts.received]
-        for name, job in self._jobs.items():
+        for name, job in (*self._jobs.items(), *self.daemons.items()):
             lines += [f"{start.time} START of {name} on {start.node}" for start in job.starts]
         return "\n".join(sorted(lines, key=lambda line: line[:8]))
 

@@ -41,6 +41,8 @@ class Machine:
             "LEADER_TRACEBACK": "1",
         }
         self.agent: Process | None = None
+        self.services: dict[str, Process] = {}
+        """The `leader run` of each installed service. It starts again at a boot."""
         self.cron = Cron(self)
         self.is_on, self.is_disk_full = True, False
         self.boot_id = self.loop.random.randbytes(16).hex()
@@ -142,6 +144,21 @@ class Machine:
         self.cluster.wait_for(lambda: self.agent is not old, step_s=0.1)
         self.cluster.wait(seconds=shell.PYTHON_START_S + 0.1)
 
+    # Services, in the default election.
+
+    def start_service(self, name: str = "worker") -> None:
+        self.services[name] = self.begin(f"leader run --service {name} -- daemon {name}")
+
+    def stop_service(self, name: str = "worker") -> None:
+        """Send SIGTERM, wait for the exit, and uninstall it."""
+        service = self.services.pop(name)
+        service.signal(signal.SIGTERM)
+        self.cluster.wait_for_process(service)
+
+    def restart_service(self, name: str = "worker") -> None:
+        self.stop_service(name)
+        self.start_service(name)
+
     # Crontabs.
 
     def write_crontab(self, text: str, name: str = "jobs", *, mode: int = 0o644, keep_mtime=False) -> None:
@@ -214,12 +231,15 @@ class Machine:
         shutil.rmtree(self.runtime, ignore_errors=True)
 
     def shut_down(self) -> None:
-        """Stop the agent in order, and power off."""
+        """Stop the services and then the agent, and power off."""
+        for service in self.services.values():
+            service.signal(signal.SIGTERM)
+            self.cluster.wait_for_process(service)
         self.stop_agent()
         self.power_off()
 
     def boot(self) -> None:
-        """Start the Redis server, cron and the agent."""
+        """Start the Redis server, cron, the agent and the services."""
         assert not self.is_on
         self.is_on, self.boot_id = True, self.loop.random.randbytes(16).hex()
         self._booted_ns = self.loop.now_ns - 10 * SECOND_NS
@@ -228,3 +248,5 @@ class Machine:
         self.cluster.apply_link_changes()
         self.cron.start()
         self.start_agent()
+        for name in self.services:
+            self.start_service(name)

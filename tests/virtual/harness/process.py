@@ -171,18 +171,22 @@ def sleep(seconds: float) -> None:
 
 def wait_readable(descriptor: int, timeout_s: float | None, process: Process | None = None) -> bool:
     """Block until a descriptor is readable or `process` has ended; return False after the timeout."""
+    return wait_for_any([descriptor], [process.ended] if process else [], timeout_s)
+
+
+def wait_for_any(descriptors, events, timeout_s: float | None) -> bool:
+    """Block until a descriptor other than -1 is readable or an event is set; return False on timeout."""
+    descriptors = [descriptor for descriptor in descriptors if descriptor >= 0]
 
     async def wait() -> bool:
         loop, readable = asyncio.get_running_loop(), asyncio.Event()
-        waits = [
-            loop.create_task(event.wait()) for event in (readable, *([process.ended] if process else []))
-        ]
-        if descriptor >= 0:
+        waits = [loop.create_task(event.wait()) for event in (readable, *events)]
+        for descriptor in descriptors:
             loop.add_reader(descriptor, readable.set)
         try:
             done, _ = await asyncio.wait(waits, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
         finally:
-            if descriptor >= 0:
+            for descriptor in descriptors:
                 loop.remove_reader(descriptor)
             for task in waits:
                 task.cancel()

@@ -1,11 +1,13 @@
 """The shell and programs of a virtual machine.
 
 The shell knows words, quotes, assignments, `&&`, `||` and `;`. The `leader` programs are the real ones.
-Any program that is not listed here is a job, whose starts the cluster records.
+`daemon NAME` runs until it is stopped. Any other program is a job. The cluster records the starts of both.
 """
 
+import asyncio
 import re
 import shlex
+import signal
 import sys
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -15,7 +17,8 @@ from leader.base.clock import utc_iso
 from leader.cli.main import main as command_line
 from leader.fastpath import is_leader
 from leader.jobs import crontab_shell, once
-from tests.virtual.harness.process import Process, current_process, sleep
+from leader.jobs import run as leader_run
+from tests.virtual.harness.process import Process, current_process, sleep, wait_for_any
 
 PYTHON_START_S, GUARD_START_S = 0.3, 0.03
 """About how long the programs take to load."""
@@ -67,6 +70,25 @@ class Job:
         return [start.node for start in self.starts]
 
 
+@dataclass
+class Daemon:
+    """A program that runs until SIGTERM. It exits within a second on the machines in `broken_on`."""
+
+    broken_on: set = field(default_factory=set)
+    exit_code: int = 3
+    stop_s: float = 0.5
+    starts: list[Start] = field(default_factory=list)
+    clean_stops: int = 0
+    overlaps: int = 0
+    """How often it started while another copy was running, on any machine."""
+    copies: list[Process] = field(default_factory=list)
+
+    @property
+    def node(self) -> str:
+        """The node on which it is running now, or ""."""
+        return next((copy.machine.name for copy in self.copies if copy.is_running), "")
+
+
 def start(argv, added_variables) -> Process:
     """Start a program as a child of the current process."""
     parent = current_process()
@@ -86,6 +108,11 @@ def run(argv) -> int:  # noqa: PLR0911 - one for each program
         case ["leader", "once", *arguments]:
             sleep(GUARD_START_S)
             return once.main(arguments)
+        case ["leader", "run", *arguments]:
+            sleep(GUARD_START_S)
+            return leader_run.main(arguments)
+        case ["daemon", name]:
+            return _run_daemon(name)
         case ["leader", *arguments]:
             sleep(PYTHON_START_S)
             return command_line(arguments)
@@ -128,3 +155,19 @@ def _run_job(name: str) -> int:
     sys.stdout.write(job.output)
     sleep(job.duration_s)
     return exit_code
+
+
+def _run_daemon(name: str) -> int:
+    process, terminated = current_process(), asyncio.Event()
+    cluster = process.machine.cluster
+    daemon = cluster.daemon(name)
+    daemon.overlaps += bool(daemon.node)
+    daemon.copies.append(process)
+    daemon.starts.append(Start(process.machine.name, cluster.wall_ms(), 0, 0))
+    process.handle_signal(signal.SIGTERM, terminated.set)
+    while not wait_for_any([], [terminated], timeout_s=1):
+        if process.machine in daemon.broken_on:
+            return daemon.exit_code
+    sleep(daemon.stop_s)
+    daemon.clean_stops += 1
+    return 0

@@ -33,7 +33,7 @@ from leader.model.node_cron import CronDaemonObservation
 from leader.reconfigure import local_agent
 from leader.redis_client.script import LuaScript
 from leader.setup import addresses
-from tests.virtual.harness import shell
+from tests.virtual.harness import shell, supervision
 from tests.virtual.harness.network import TIME_COMMAND
 from tests.virtual.harness.patches import product_modules, replace, replaces
 from tests.virtual.harness.process import block_on, current_process, sleep, wait_readable
@@ -159,8 +159,7 @@ class _JobRunner:
 
     termination_requested = False
 
-    def __init__(self, _program, _ignored_signals, policy, lease, connection) -> None:
-        assert lease is None, "the harness cannot run a job under a lease"
+    def __init__(self, policy, connection) -> None:
         self._policy, self._connection = policy, connection
 
     def run(self, argv, environment, _signals=None) -> supervisor.JobExitStatus:
@@ -179,19 +178,10 @@ class _JobRunner:
         return False
 
 
-class _SignalPipe:
-    def __init__(self, _numbers) -> None:
-        pass
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_) -> None:
-        pass
-
-    def wait_for_termination(self, until_ns: int) -> bool:
-        sleep(max(0, until_ns - clock.now_ns()) / clock.SECOND_NS)
-        return False
+def _create_runner(program, ignored_signals, policy, lease, connection=None):
+    if lease is None:
+        return _JobRunner(policy, connection)
+    return supervision.LeasedRunner(program, ignored_signals, policy, lease, connection)
 
 
 class _OutputRelay:
@@ -214,8 +204,8 @@ class _OutputRelay:
         pass
 
 
-replace(supervisor, "ForegroundJobRunner", _JobRunner)
-replace(supervisor, "SignalPipe", _SignalPipe)
+replace(supervisor, "ForegroundJobRunner", _create_runner)
+replace(supervisor, "SignalPipe", supervision.SignalPipe)
 replace(output_relay, "JobOutputRelay", _OutputRelay)
 replaces(start, "exec_or_report")(lambda _program, argv, added: shell.start(argv, added).wait())
 

@@ -148,6 +148,20 @@ def _lock(descriptor: int, operation: int, flock=fcntl.flock) -> None:
     current_process().locks[descriptor] = os.fstat(descriptor).st_ino
 
 
+@replaces(fcntl, "fcntl")
+def _control_file(descriptor: int, command: int, *arguments):
+    if command == fcntl.F_OFD_SETLK:
+        current_process().locks[descriptor] = os.fstat(descriptor).st_ino
+    return _control_file.original(descriptor, command, *arguments)
+
+
+@replaces(os, "close")
+def _close(descriptor: int) -> None:
+    """Forget a lock, because another process may get the descriptor's number for the same file."""
+    current_process().locks.pop(descriptor, None)
+    _close.original(descriptor)
+
+
 # Threads and event loops.
 
 
@@ -184,7 +198,13 @@ def _run_event_loop(coroutine):
 replaces(psutil, "pids")(lambda: ())
 replaces(os, "getuid")(lambda: 0)
 replaces(signal, "signal")(lambda _number, _handler: signal.SIG_DFL)
-replaces(os, "kill")(lambda _own_pid, number: current_process().signal(number))
+
+
+@replaces(os, "kill")
+def _kill(pid: int, number: int) -> None:
+    """Any pid other than a virtual one is the real process's, which stands for the caller."""
+    caller = current_process()
+    caller.loop.processes.get(pid, caller).signal(number)
 
 
 @replaces(signal, "pthread_sigmask")
