@@ -96,7 +96,7 @@ def test_job_is_stopped_when_the_quorum_hangs(long_lease: Cluster, tmp_path: Pat
         assert process.wait(WAIT_TIMEOUT_S) == STOPPED
         assert job.alive() == []
     assert (
-        (tmp_path / "output").read_text().splitlines()[-1].startswith("leader run: the command was stopped: ")
+        (tmp_path / "output").read_text().splitlines()[-1].startswith("leader run: the command was killed: ")
     )
 
 
@@ -119,7 +119,7 @@ def test_whole_process_tree_is_killed_before_the_lease_deadline(
         assert process.wait(30) == STOPPED
     assert took_s < LEASE_VALIDITY_S, "no renewal from before the fault lasts longer"
     assert (
-        (tmp_path / "output").read_text().splitlines()[-1].startswith("leader run: the command was stopped: ")
+        (tmp_path / "output").read_text().splitlines()[-1].startswith("leader run: the command was killed: ")
     )
 
 
