@@ -15,10 +15,10 @@ import struct
 
 from leader.base.clock import SECOND_NS, now_ns
 from leader.base.digests import blake2b_digest
-from leader.errors import Refused, suppress
+from leader.errors import Refused
 
-FLOCK_LAYOUT = "hhqqi"
-"""`struct flock`: type, whence, start, length and pid."""
+FLOCK_LAYOUT = "hhqqi0q"
+"""`struct flock`: type, whence, start, length, pid and padding."""
 UPGRADE_TIMEOUT_NS = 10 * SECOND_NS
 """Ample time for a copy that started under an older agent to lock the new agent's private directory."""
 
@@ -27,61 +27,59 @@ class ServiceLock:
     """The lock of one service. It lasts until every process that has inherited it is gone."""
 
     def __init__(self, socket: str, election: str, name: str) -> None:
-        self._public_path = os.path.dirname(socket) or "."  # noqa: PTH120 - see options.py
+        self._socket = socket
         self._private_path = ""
         self._offset = int.from_bytes(blake2b_digest(f"{election}/{name}".encode(), 7))
         self._descriptors: list[int] = []
-        self._public_busy_since: int | None = None
+        self._only_public_busy_since: int | None = None
+
+    @property
+    def _public_path(self) -> str:
+        # Another copy may name the same socket through a symbolic link.
+        return os.path.dirname(os.path.realpath(self._socket))  # noqa: PTH120 - see options.py
 
     def set_private_directory(self, relative_path: str) -> None:
         """Use the directory that the agent names. A lock that is held now extends to it."""
         path = f"{self._public_path}/{relative_path}"
         is_new, self._private_path = path != self._private_path, path
         if is_new and self._descriptors:
-            self._lock_private()
+            self._lock(path)
 
     def try_acquire(self) -> bool:
         """Take the lock unless another copy has it, and return whether it was taken.
 
         Raises:
-            Refused: the socket's directory cannot be locked.
+            Refused: neither directory can be locked.
         """
-        try:
-            is_public_free = self._lock(self._public_path)
-        except OSError as error:
-            raise Refused(
-                f"{self._public_path} cannot be locked ({error.strerror}): let this user read that directory"
-            ) from None
-        now = now_ns()
-        self._public_busy_since = None if is_public_free else self._public_busy_since or now
-        is_private_free = self._lock_private()
-        if is_private_free is None:
-            is_free = is_public_free
-        else:
+        public, private = self._lock(self._public_path), self._lock(self._private_path)
+        if public is None and private is None:
+            raise Refused(f"{self._public_path} cannot be locked: let this user read that directory")
+        now, since = now_ns(), self._only_public_busy_since
+        self._only_public_busy_since = None
+        if private is True and public is False:
             # Any user can hold the public lock, so it must not keep the service from starting for long.
-            is_stranger = now - (self._public_busy_since or now) >= UPGRADE_TIMEOUT_NS
-            is_free = is_private_free and (is_public_free or is_stranger)
-        if is_free:
-            self._public_busy_since = None
-        else:
-            self.release()
-        return is_free
+            if since is not None and now - since >= UPGRADE_TIMEOUT_NS:
+                return True
+            self._only_public_busy_since = now if since is None else since
+        elif False not in (public, private):
+            return True
+        self.release()
+        return False
 
     def release(self) -> None:
         """Close this process's descriptors. Unlocking would also end the lock of a process that survived."""
         while self._descriptors:
             os.close(self._descriptors.pop())
 
-    def _lock_private(self) -> bool | None:
-        """Like `_lock`, but return None if this process has no private directory."""
-        if self._private_path:
-            with suppress(OSError):  # a container may have only the socket
-                return self._lock(self._private_path)
-        return None
+    def _lock(self, path: str) -> bool | None:
+        """Lock this service's byte of a directory, and return whether no other process has locked it.
 
-    def _lock(self, path: str) -> bool:
-        """Lock this service's byte of a directory, and return whether no other process has locked it."""
-        descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+        Return None if this process cannot read the directory. A container may have only the socket.
+        """
+        try:
+            descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+        except (FileNotFoundError, PermissionError):
+            return None
         self._descriptors.append(descriptor)
         os.set_inheritable(descriptor, True)
         fcntl.fcntl(descriptor, fcntl.F_OFD_SETLK, self._encode(fcntl.F_RDLCK))
