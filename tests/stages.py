@@ -75,6 +75,7 @@ PROCESS = [
     "integration/test_library.py",
     "integration/test_library_once.py",
     "integration/test_run_deadline.py",
+    "integration/test_service*.py",
     # TLS.
     "integration/test_instances_tls.py",
     "integration/test_tls.py",

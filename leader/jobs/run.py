@@ -87,4 +87,6 @@ def run_service(args: ParsedArguments, path: str, election: str, grace_ms: int |
         raise UsageError(
             "a service waits until this node leads, however long that takes: leave out --timeout"
         )
+    if os.isatty(0):  # a service runs in the background, where reading the terminal would suspend it
+        os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
     return ServiceLoop(path, validate_name(election, "the election"), name, args.command, grace_ms).run()

@@ -60,17 +60,20 @@ class ServiceLoop:
 
     def _wait_to_start(self) -> HandoverGuardConnection | None:
         """Wait until this node leads and this process has the lock; return None after a signal to end."""
-        began_ns, reported = now_ns(), ""
+        clear_at_ns, reported = now_ns(), ""
         self._wait(0)
         while not self._must_end:
             guard, obstacle = self._try_to_start()
             if guard is not None:
                 return guard
-            if obstacle not in ("", reported) and now_ns() - began_ns > REPORT_AFTER_NS:
+            # A short obstacle, such as a restart of the agent, is routine.
+            if obstacle not in ("", reported) and now_ns() - clear_at_ns > REPORT_AFTER_NS:
                 reported = obstacle
                 print_error(self._program, f"waiting to start: {obstacle}")
             is_idle = self._registration.is_accepted and not obstacle
             self._wait(IDLE_INTERVAL_NS if is_idle else RETRY_INTERVAL_NS)
+            if not obstacle:
+                clear_at_ns, reported = now_ns(), ""
         return None
 
     def _try_to_start(self) -> tuple[HandoverGuardConnection | None, str]:
@@ -98,11 +101,12 @@ class ServiceLoop:
 
     def _wait(self, timeout_ns: int) -> None:
         """Wait for a signal, a message from the agent or the timeout. A signal for the command is dropped."""
-        descriptor = self._registration.maintain()
-        timeout_ns = min(timeout_ns, self._registration.poll_timeout_ms * MILLISECOND_NS)
-        if STOP_SIGNALS.intersection(self._signals.wait(now_ns() + timeout_ns, descriptor)):
+        registration = self._registration
+        until_ns = now_ns() + min(timeout_ns, registration.poll_timeout_ms * MILLISECOND_NS)
+        if STOP_SIGNALS.intersection(self._signals.wait(until_ns, registration.fileno())):
             self._must_end = True
-        self._registration.maintain()
+        # Reading before the wait would lose a notification that has arrived since the last query.
+        registration.maintain()
 
     def _sleep(self, duration_ns: int) -> None:
         until_ns = now_ns() + duration_ns
@@ -122,7 +126,8 @@ class ServiceLoop:
         self._must_end = runner.termination_requested
         if result.stop_reason and (result.was_killed or not self._must_end):
             print_error(self._program, result.describe_stop())
-        while runner.has_survivors() and not self._must_end:
+        # Only a kill leaves survivors. Any other child is unrelated, such as an orphan in a container.
+        while runner.has_survivors() and result.was_killed and not self._must_end:
             self._wait(RETRY_INTERVAL_NS)
         self._lock.release()
         return result

@@ -16,7 +16,7 @@ from leader.jobs.restart_policy import ServiceRestartPolicy
 from leader.jobs.service_lock import ServiceLock
 from leader.model.services import ServiceReport
 
-OK, FORBIDDEN, NOT_FOUND, CONFLICT = 200, 403, 404, 409
+OK, FORBIDDEN, CONFLICT = 200, 403, 409
 MAX_RESPONSE_BYTES = 65_536
 CONNECT_TIMEOUT_NS = 100 * MILLISECOND_NS
 RECONNECT_INTERVAL_NS = SECOND_NS
@@ -33,13 +33,15 @@ class ServiceRegistration:
         self._restarts = restarts
         self._lock = lock
         self._socket: socket.socket | None = None
+        self._outdated: socket.socket | None = None
+        """The connection with the previous state. Until its successor is accepted, it prevents a gap."""
         self._report: ServiceReport | None = None
         self._received = b""
         self._connect_at_ns = 0
         self.is_accepted = False
         """Whether the agent has the current state, and will announce a new leadership."""
         self.is_unsupported = False
-        """Whether the last response was that of an older agent, or of one that lacks the election."""
+        """Whether the last response neither accepted nor refused the service, like an older agent's."""
         self.refusal = ""
         """The reason why the agent will not accept this service, if the last response gave one."""
         self.lease_ms = 0
@@ -57,22 +59,33 @@ class ServiceRegistration:
         """Read the stream, and reconnect if necessary; return the descriptor, or -1 while disconnected."""
         report = self._restarts.report(now_ns())
         if report != self._report:
-            self.close()
+            if self.is_accepted:
+                self._outdated, self._socket = self._socket, None
+            self._disconnect()
             self._report, self._connect_at_ns = report, 0
         if self._socket is not None:
             self._read(self._socket)
         if self._socket is None and now_ns() >= self._connect_at_ns:
             self._connect_at_ns = now_ns() + RECONNECT_INTERVAL_NS
             self._connect(report)
+        return self.fileno()
+
+    def fileno(self) -> int:
+        """Return the descriptor on which the agent's messages arrive, or -1 while disconnected."""
         return -1 if self._socket is None else self._socket.fileno()
 
     def close(self) -> None:
         """End the registration."""
-        if self._socket is not None:
-            with suppress(OSError):  # the supervisor has inherited the descriptor, so closing is not enough
-                self._socket.shutdown(socket.SHUT_RDWR)
-            self._socket.close()
+        self._disconnect()
+        self._close_outdated()
+
+    def _disconnect(self) -> None:
+        _hang_up(self._socket)
         self._socket, self._received, self.is_accepted = None, b"", False
+
+    def _close_outdated(self) -> None:
+        _hang_up(self._outdated)
+        self._outdated = None
 
     def _connect(self, report: ServiceReport) -> None:
         try:
@@ -101,12 +114,21 @@ class ServiceRegistration:
             return
         status, _, body = parse_response(self._received)
         content = json.loads(body.partition(b"\n")[0])
-        self.is_unsupported = status == NOT_FOUND
+        # An agent that cannot register services must not keep them from running.
+        self.is_unsupported = status not in (OK, FORBIDDEN, CONFLICT)
         self.refusal = printable(str(content["error"])) if status in (FORBIDDEN, CONFLICT) else ""
         if status == OK:
             self.lease_ms = int(content["lease_ms"])
             self._lock.set_private_directory(str(content["lock_directory"]))
             self.is_accepted = True
+            self._close_outdated()
+
+
+def _hang_up(connection: socket.socket | None) -> None:
+    if connection is not None:
+        with suppress(OSError):  # the supervisor has inherited the descriptor, so closing is not enough
+            connection.shutdown(socket.SHUT_RDWR)
+        connection.close()
 
 
 def _encode(report: ServiceReport) -> bytes:

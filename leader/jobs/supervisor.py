@@ -375,6 +375,8 @@ class JobSupervisor:
         self._close_streams()
         self._send_report(f"started {self._pid}")
         self._send_report(f"sure {self._policy.deadline_ns}")
+        if self._lease is not None and self._lease.guard is not None:
+            self._read_guard()  # an event that arrived with the greeting wakes no poll
         while processes.has_children() and not self._done:
             self._step(control)
         os.set_blocking(report, True)
@@ -486,6 +488,7 @@ class JobSupervisor:
         else:
             self._policy.guard_connected()
             self._read_guard()
+        self._reap()  # a job that has exited during a slow attempt must not be reported as killed
 
     def _query_lease(self, deadline_ns: int) -> None:
         assert self._lease is not None

@@ -165,3 +165,23 @@ def test_job_stops_at_time_limit_with_or_without_lease() -> None:
     without_lease.stop_signalled(at(500))
     assert without_lease.next_action(at(500)) == (JobSupervisionAction.WAIT, at(510))
     assert without_lease.deadline_ns == at(540)
+
+
+def test_signalled_job_reconnects_a_lost_guard_until_it_is_killed() -> None:
+    """Otherwise a restarted agent would release the lease under it. No attempt delays the kill."""
+    policy = killable_policy()
+    policy.end(REASON_HANDOVER)
+    policy.stop_signalled(at(1000))
+    policy.guard_lost(at(1100))
+    assert policy.next_action(at(1100)) == (JobSupervisionAction.CONNECT, at(2000))
+    policy.guard_failed(at(1101))
+    assert policy.next_action(at(1101)) == (JobSupervisionAction.WAIT, at(1191))
+    assert policy.next_action(at(1191))[0] == JobSupervisionAction.CONNECT
+    policy.guard_connected()
+    assert policy.next_action(at(1192)) == (JobSupervisionAction.WAIT, at(4000))
+
+    policy.guard_lost(at(3900))
+    assert policy.next_action(at(3900)) == (JobSupervisionAction.CONNECT, at(4000))
+    policy.guard_failed(at(3999))
+    assert policy.next_action(at(3999)) == (JobSupervisionAction.WAIT, at(4000))
+    assert policy.next_action(at(4000))[0] == JobSupervisionAction.KILL
