@@ -1,0 +1,125 @@
+"""What `leader step-down --drain` and `leader pause --drain` do to real services and commands."""
+
+import shlex
+import signal
+from collections.abc import Iterator
+
+import pytest
+
+from tests.support.agents import Cluster
+from tests.support.polling import WAIT_TIMEOUT_S, always
+from tests.support.services import SERVICE, DaemonCopies, daemon_copies, wait_for_state
+from tests.support.stubborn_job import is_alive
+
+STOPPED = 75
+CLEAN_MOVE = ["a starts", "a SIGTERM", "a finishes", "b starts"]
+
+
+@pytest.fixture
+def copies() -> Iterator[DaemonCopies]:
+    """Provide a daemon that stops only when the test allows it."""
+    with daemon_copies() as copies:
+        yield copies
+
+
+@pytest.mark.parametrize("command", ["pause", "step-down"])
+@pytest.mark.parametrize("options", [SERVICE, ("--forever", "--stop-on-drain")], ids=["service", "flag"])
+def test_drain_keeps_leading_until_a_slow_daemon_has_finished(
+    endless_lease: Cluster, copies: DaemonCopies, command: str, options: tuple[str, ...]
+) -> None:
+    """The grace period does not apply, and `leader run` then waits for the next leadership."""
+    leader, follower = endless_lease.nodes.values()
+    process = copies.begin(leader, options=(*options, "--grace", "100ms"))
+    copies.begin(follower, options=options)
+    copies.wait_for("a starts")
+    drain = leader.begin(command, "--drain", *(["--force"] if command == "step-down" else []))
+    copies.wait_for("a SIGTERM")
+    always(lambda: leader.leads() and drain.poll() is None, "the drain waits", 1)
+    copies.allow_stop()
+    assert drain.wait(WAIT_TIMEOUT_S) == 0
+    copies.wait_for("b starts")
+    assert copies.events() == CLEAN_MOVE
+    assert process.poll() is None
+    assert copies.output("a").splitlines()[0].endswith("the command was stopped: this node is drained")
+
+
+@pytest.mark.parametrize("ending", ["timeout", "ctrl-c"])
+def test_abandoned_drain_kills_nothing_and_the_service_starts_again(
+    endless_lease: Cluster, copies: DaemonCopies, ending: str
+) -> None:
+    """The node still leads, and is not paused."""
+    leader = endless_lease.nodes["a"]
+    copies.begin(leader, options=(*SERVICE, "--grace", "100ms"))
+    daemon = copies.wait_for("a starts")
+    if ending == "timeout":
+        ended = leader.run("pause", "--drain", "--timeout", "4s")
+        assert ended.code == 1
+        assert "still waiting for service worker; a remains the leader" in ended.stderr
+    else:
+        drain = leader.begin("pause", "--drain")
+        copies.wait_for("a SIGTERM")
+        drain.send_signal(signal.SIGINT)
+        assert drain.wait(WAIT_TIMEOUT_S) == 130
+        leader.wait_for_log("the drain is cancelled")
+    always(lambda: is_alive(daemon), "the daemon keeps stopping", 1)
+    copies.allow_stop()
+    copies.wait_for("a starts", 2)
+    assert copies.events() == ["a starts", "a SIGTERM", "a finishes", "a starts"]
+    assert leader.status()["pause"] is None
+
+
+def test_drain_waits_for_plain_forever_and_names_the_option(
+    endless_lease: Cluster, copies: DaemonCopies
+) -> None:
+    """Its command may be a batch that ends. The services keep working meanwhile."""
+    leader = endless_lease.nodes["a"]
+    copies.begin(leader, "batch", ["--forever"])
+    copies.begin(leader, "service")
+    copies.wait_for("batch starts")
+    copies.wait_for("service starts")
+    ended = leader.run("pause", "--drain", "--timeout", "1s")
+    assert ended.code == 1
+    assert "under `leader run` without --stop-on-drain" in ended.stderr.splitlines()[0]
+    assert not [event for event in copies.events() if "SIG" in event]
+    assert leader.leads()
+
+
+def test_stop_on_drain_without_forever_exits_75(endless_lease: Cluster, copies: DaemonCopies) -> None:
+    """As at any other stop by `leader`, all processes get SIGTERM."""
+    leader = endless_lease.nodes["a"]
+    copies.allow_stop()
+    command = ["sh", "-c", 'trap : TERM; "$@"; exit', "sh", *copies.command("a")]
+    process = copies.begin(leader, options=["--stop-on-drain"], command=command)
+    copies.wait_for("a starts")
+    assert leader.run("pause", "--drain").code == 0
+    assert process.wait(WAIT_TIMEOUT_S) == STOPPED
+    assert copies.events() == CLEAN_MOVE[:3]
+
+
+def test_pause_with_drain_from_inside_a_job_does_not_wait_for_that_job(
+    endless_lease: Cluster, copies: DaemonCopies
+) -> None:
+    """A scheduled reboot does this. The service stops first, and the job survives the hand-over."""
+    leader, follower = endless_lease.nodes.values()
+    copies.allow_stop()
+    for node in (leader, follower):
+        copies.begin(node)
+    copies.wait_for("a starts")
+    ended = leader.run(
+        "once", "reboot", "-c", f"{shlex.join(leader.command('pause', '--drain'))} && echo reboots"
+    )
+    assert (ended.code, ended.output.splitlines()[-1]) == (0, "reboots")
+    assert leader.denies_leadership()
+    copies.wait_for("b starts")
+    assert copies.events() == CLEAN_MOVE
+
+
+def test_pause_with_drain_on_a_follower_does_not_wait_for_its_service(
+    endless_lease: Cluster, copies: DaemonCopies
+) -> None:
+    """The same command prepares the reboot of any node."""
+    follower = endless_lease.nodes["b"]
+    copies.begin(follower)
+    wait_for_state(follower, "waiting")
+    assert follower.run("pause", "--drain").code == 0
+    assert follower.status()["pause"] is not None
