@@ -379,6 +379,7 @@ class JobSupervisor:
             self._read_guard()  # an event that arrived with the greeting wakes no poll
         while processes.has_children() and not self._done:
             self._step(control)
+            self._reap()  # after every step, or an exit during a slow request could be reported as a kill
         os.set_blocking(report, True)
         status = signal.SIGKILL if self._status is None else self._status
         self._send_report(f"ended {status} {self._policy.stop_reason or self._slow_stop_reason}")
@@ -426,7 +427,7 @@ class JobSupervisor:
                 self._kill()
 
     def _wait(self, control: int, until_ns: int) -> None:
-        """Wait for and handle a child's exit, the parent's death or a message from the agent.
+        """Wait for a child's exit, or wait for and handle the parent's death or a message from the agent.
 
         Return by `until_ns` at the latest. `control` is the pipe that closes when the parent process dies.
         """
@@ -441,7 +442,6 @@ class JobSupervisor:
             os.read(self._wakeup_pipe[0], 4096)
         if guard is not None and guard.fileno() in ready:
             self._read_guard()
-        self._reap()
 
     def _read_control(self, control: int) -> None:
         if not os.read(control, 1):
@@ -488,7 +488,6 @@ class JobSupervisor:
         else:
             self._policy.guard_connected()
             self._read_guard()
-        self._reap()  # a job that has exited during a slow attempt must not be reported as killed
 
     def _query_lease(self, deadline_ns: int) -> None:
         assert self._lease is not None
