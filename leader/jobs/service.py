@@ -7,6 +7,7 @@ service_supervisor.py      signals, and the stop
 """
 
 import signal
+from contextlib import closing
 
 from leader.api.guard import HandoverGuardConnection
 from leader.base.clock import MILLISECOND_NS, SECOND_NS, now_ns, wall_ms
@@ -48,7 +49,7 @@ class ServiceLoop:
         Raises:
             LeaderError: an argument is invalid, or the agent refuses the service.
         """
-        with self._signals:
+        with self._signals, closing(self._registration):
             while guard := self._wait_to_start():
                 result = self._run_command(guard)
                 if self._must_end:
