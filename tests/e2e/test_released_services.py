@@ -1,0 +1,142 @@
+"""Services and drains beside version 0.4, which has neither."""
+
+import json
+import sys
+from collections.abc import Iterator
+
+import pytest
+
+from leader.jobs.service_lock import UPGRADE_TIMEOUT_NS
+from tests.e2e.released import Release, install_release
+from tests.integration.long_leases import LONG_LEASE_S, unstarted_cluster
+from tests.support.agents import Cluster, Node, term_of
+from tests.support.job_api import run_job
+from tests.support.polling import NS_PER_S, WAIT_TIMEOUT_S, always, until
+from tests.support.receivers import ALERT_TIMEOUT_S, BATCH_DELAY_S
+from tests.support.services import DaemonCopies, daemon_copies, wait_for_state
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.needs("git"),
+    pytest.mark.timeout(720),
+    pytest.mark.xdist_group("released-services"),
+]
+STOPPED = 75
+
+
+@pytest.fixture(scope="module")
+def release(tmp_path_factory: pytest.TempPathFactory) -> Release:
+    """Install version 0.4."""
+    return install_release(tmp_path_factory.mktemp("release"), "4214a6f6")
+
+
+@pytest.fixture
+def copies() -> Iterator[DaemonCopies]:
+    """Provide a daemon that stops only when the test allows it."""
+    with daemon_copies() as copies:
+        yield copies
+
+
+@pytest.fixture
+def cluster(release: Release, copies: DaemonCopies) -> Iterator[Cluster]:
+    """Provide the nodes `old` and `new`, whose agents have not started. Alerts go to the file `alerts`."""
+    (copies.directory / "alerts").touch()
+    command = f'echo "$LEADER_TEXT" >>{copies.directory}/alerts'
+    with unstarted_cluster(
+        "", 2 * LONG_LEASE_S, more=f"[jobs]\non_trouble = {json.dumps([command])}"
+    ) as cluster:
+        cluster.add("old").program = release.command
+        cluster.add("new")
+        yield cluster
+
+
+def lead(node: Node) -> Node:
+    """Start a node's agent, and wait until it leads."""
+    node.start()
+    until(node.leads, f"{node} leads")
+    return node
+
+
+def test_service_has_one_copy_under_a_released_agent_and_survives_its_upgrade(
+    cluster: Cluster, copies: DaemonCopies
+) -> None:
+    """The running copy then registers, moves its lock, and stops for a drain."""
+    node = lead(cluster.nodes["old"])
+    term = term_of(node)
+    copies.begin(node, "first")
+    copies.wait_for("first starts")
+    copies.begin(node, "second")
+    until(lambda: "another copy is running" in copies.output("second"), "the second copy waits")
+
+    node.kill()
+    node.program = sys.executable, "-m", "leader"
+    node.start()
+    wait_for_state(node, "running")
+    always(lambda: copies.events() == ["first starts"], "one copy runs", 1.5 * UPGRADE_TIMEOUT_NS / NS_PER_S)
+    assert term_of(node) == term
+
+    copies.allow_stop()
+    assert node.run("pause", "--drain").code == 0
+    assert copies.events() == ["first starts", "first SIGTERM", "first finishes"]
+
+
+def test_released_node_is_no_target_and_the_alert_does_not_flap(
+    cluster: Cluster, copies: DaemonCopies
+) -> None:
+    """That node has the service too, but cannot say so. The alert also outlasts its leadership."""
+    old, new = cluster.nodes.values()
+
+    def alerts() -> list[str]:
+        return (copies.directory / "alerts").read_text().splitlines()
+
+    lead(new)
+    cluster.settle()
+    term = term_of(new)
+    (copies.directory / "new.broken").touch()
+    copies.allow_stop()
+    for node in (old, new):
+        copies.begin(node)
+    until(alerts, "the alert arrives", ALERT_TIMEOUT_S)
+    assert "service worker is down" in alerts()[0]
+    assert (new.leads(), term_of(new)) == (True, term)
+    assert run_job(new, "pay") == "yours"
+    assert "service worker is down" in old.run("health", f"--socket={new.socket}").output
+
+    assert new.run("step-down", "--force", "--to", "old").code == 0
+    copies.wait_for("old starts")
+    assert run_job(old, "mail") == "yours"
+    always(
+        lambda: old.leads() and len(alerts()) == 1, "it is neither resolved nor repeated", 2 * BATCH_DELAY_S
+    )
+    assert not copies.has_overlapped()
+
+    (copies.directory / "new.broken").unlink()
+    assert old.run("step-down", "--force", "--to", "new").code == 0
+    until(lambda: len(alerts()) > 1, "the recovery arrives", 2 * ALERT_TIMEOUT_S)
+    assert [line.startswith("resolved") for line in alerts()] == [False, True]
+
+
+def test_released_agent_refuses_pause_with_drain_and_keeps_leading(cluster: Cluster) -> None:
+    """A pause without the drain would kill what the operator meant to wait for."""
+    node = lead(cluster.nodes["old"])
+    ended = cluster.nodes["new"].run("pause", "--drain", f"--socket={node.socket}")
+    assert (ended.code, ended.output) == (1, "")
+    assert ended.stderr == "leader: the running agent is too old for this command: reload it\n"
+    assert node.status()["pause"] is None
+    assert node.leads()
+
+
+def test_released_leader_run_is_awaited_by_a_drain_and_stopped_by_a_handover(
+    cluster: Cluster, copies: DaemonCopies, release: Release
+) -> None:
+    """The current agent treats it as version 0.4 did."""
+    node = lead(cluster.nodes["new"])
+    copies.program = release.command
+    copies.allow_stop()
+    process = copies.begin(node, options=())
+    copies.wait_for("new starts")
+    assert node.run("pause", "--drain", "--timeout", "2s").code == 1
+    assert copies.events() == ["new starts"]
+    assert node.run("pause").code == 0
+    assert process.wait(WAIT_TIMEOUT_S) == STOPPED
+    assert copies.events() == ["new starts", "new SIGTERM", "new finishes"]
