@@ -1,15 +1,24 @@
 """Everyday accidents break no promise, and routine work goes unnoticed.
 
-`accidents/checker.py` states the promise, and `accidents/tables.py` lists what is played.
+`accidents/checker.py` states the promise, and `tables.py` and `service_tables.py` list what is played.
 """
 
 import random
+from dataclasses import replace
 
 import pytest
 
 from tests.support.processes import PROJECT
 from tests.virtual.accidents.checker import Limit, Rule
-from tests.virtual.accidents.play import TIMINGS, play_accidents, play_routine
+from tests.virtual.accidents.play import (
+    TIMINGS,
+    Timing,
+    play_accidents,
+    play_routine,
+    play_service_row,
+    service_faults,
+)
+from tests.virtual.accidents.service_tables import SERVICE_ROWS, SERVICE_SETUPS
 from tests.virtual.accidents.summaries import misleading_summaries
 from tests.virtual.accidents.tables import ACCIDENTS, ROUTINES, Target
 from tests.virtual.harness.mutants import mutated
@@ -56,6 +65,72 @@ def test_accident_breaks_no_promise(cluster, strikes, timing):
 def test_routine_work_loses_and_repeats_no_run_and_sends_nothing(cluster, routine, timing):
     """It begins just before the jobs are due, or while one is running."""
     assert play_routine(cluster, ROUTINES[routine], TIMINGS[timing]) == []
+
+
+def service_cases():
+    """Yield each row in its usual cluster just before the jobs are due, and as slow tests all variants."""
+    for name, row in SERVICE_ROWS.items():
+        for setup in SERVICE_SETUPS:
+            for timing in TIMINGS:
+                is_usual = (setup, timing) == (row.setup, "short")
+                yield pytest.param(name, setup, timing, marks=[pytest.mark.slow] * (not is_usual))
+
+
+@pytest.mark.parametrize(("row", "setup", "timing"), list(service_cases()))
+def test_service_costs_no_run_and_causes_no_flapping(cluster, row, setup, timing):
+    """Only a failure sends messages."""
+    assert play_service_row(cluster, SERVICE_ROWS[row], SERVICE_SETUPS[setup], TIMINGS[timing]) == []
+    summaries, expected = [sent.summary for sent in cluster.alerts.received], SERVICE_ROWS[row].messages
+    assert len(summaries) == len(expected), summaries
+    assert all(map(str.startswith, summaries, (f"test: {start}" for start in expected))), summaries
+    assert list(misleading_summaries(cluster.alerts.received)) == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "name", ["stopped_cron", "crashed_agent", "hung_agent", "server_emptied", "cut_link", "power_cut"]
+)
+def test_accident_on_the_leader_leaves_one_copy_of_a_slow_service(cluster, name):
+    """The service ignores SIGTERM for a minute. The accident's own alerts are enough."""
+    cluster.daemon().stop_s = 60
+    assert play_accidents(cluster, {name: Target.LEADER}, TIMINGS["long"], services=("worker",)) == []
+    assert service_faults(cluster) == []
+    assert [sent.text for sent in cluster.alerts.received if "service worker" in sent.text] == []
+
+
+SERVICE_MUTANTS = {
+    "flapped": (
+        "leader/election/rules/elector.py",
+        "if other.node not in unsuitable)",
+        "if other.node)",
+    ),
+    "lost or repeated": (
+        "leader/service_failover/monitor.py",
+        " and not self._cron.must_wait(election):",
+        ":",
+    ),
+    "does not run on": (
+        "leader/service_failover/policy.py",
+        "if successor and self.proposal is None:",
+        "if False:",
+    ),
+}
+"""By the words of a fault, a bug that causes it when the service fails on the leader."""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fault", SERVICE_MUTANTS)
+def test_service_row_detects_a_mutant(cluster, fault):
+    """The service stays broken to the end, and the other one takes its whole grace to stop."""
+    cluster.daemon("mailer").stop_s = 60
+    row = replace(SERVICE_ROWS["fails_on_the_leader"], play=_break_on_the_leader)
+    with mutated(*SERVICE_MUTANTS[fault]):
+        faults = play_service_row(cluster, row, SERVICE_SETUPS["preempt+two"], Timing("01:59:54", ""))
+    assert any(fault in text for text in faults), faults
+
+
+def _break_on_the_leader(cluster, _repair):
+    cluster.daemon().broken_on = {cluster.leader()}
 
 
 UNALERTED_JOBS = (

@@ -21,7 +21,7 @@ def start(cluster, crontab="", services=("worker",), **options):
 def states(machine, name="worker") -> dict[str, str]:
     """Return the state of a service on each node, as this machine's agent reports it."""
     document = machine.get("/v1/services")
-    check("services", document)
+    check(document, "services")
     (service,) = (service for service in document["services"] if service["name"] == name)
     return {node: report["state"] for node, report in service["nodes"].items()}
 

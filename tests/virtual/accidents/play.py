@@ -1,15 +1,22 @@
 """Play an accident or routine work on a cluster, and return what the checker finds."""
 
+from collections import Counter
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from tests.virtual.accidents.checker import PromiseChecker, Violation
+from tests.virtual.accidents.service_tables import ServiceRow, ServiceSetup
 from tests.virtual.accidents.tables import ACCIDENTS, Target
 from tests.virtual.accidents.workload import CANARY, CRONTAB, JOBS, SYNC_DURATION_S
+from tests.virtual.harness.cluster import NAMES
 
 INSPECTION_SECOND = 50
 MIN_AFTERMATH_MINUTES, MAX_AFTERMATH_MINUTES = 4, 13
 """How long the test goes on after the repair. During a deploy, a missed run is reported after ten minutes."""
+END_TIME = "02:13:50"
+END_TIME_WITH_SERVICES = "02:15:50"
+MINUTELY_LINE = "* * * * * root leader is-leader && poll\n"
+"""A service can move in any minute, so one line that claims nothing is always due."""
 
 
 @dataclass(frozen=True)
@@ -24,9 +31,12 @@ TIMINGS = {"long": Timing("01:58:30", "02:10:55"), "short": Timing("01:59:58", "
 """The long one outlasts every documented delay. The short one strikes just before the jobs are due."""
 
 
-def play_accidents(cluster, strikes: Mapping[str, Target], timing: Timing) -> list[Violation]:
+def play_accidents(
+    cluster, strikes: Mapping[str, Target], timing: Timing, services: tuple[str, ...] = ()
+) -> list[Violation]:
     """Let accidents strike at the same time, repair them, and wait for the last notification."""
     checker = _start(cluster)
+    _start_services(cluster, services)
     cluster.wait_until(timing.strike)
     checker.inspect_displays()
     plays = [ACCIDENTS[name].play(cluster, target.machines(cluster)) for name, target in strikes.items()]
@@ -54,14 +64,70 @@ def play_routine(cluster, work: Callable, timing: Timing) -> list[str]:
     checker = _start(cluster)
     cluster.wait_until(timing.strike)
     work(cluster)
-    cluster.wait_until("02:13:50")
-    wrong_runs = [
+    cluster.wait_until(END_TIME)
+    return [*_wrong_runs(checker), *(notification.text for notification in cluster.alerts.received)]
+
+
+def play_service_row(cluster, row: ServiceRow, setup: ServiceSetup, timing: Timing) -> list[str]:
+    """Let something happen to a service, and return what went wrong with runs, leadership and services."""
+    cluster.job("sync").duration_s = SYNC_DURATION_S
+    cluster.start(CRONTAB, names=(), launcher=True)
+    cluster.crontabs["poll"] = MINUTELY_LINE
+    for name, server in zip(NAMES, cluster.servers, strict=True):
+        priority = 200 if name == NAMES[0] else 100
+        preemption = f"[elections.default]\npriority = {priority}\npreempt = true" if setup.preempt else ""
+        cluster.add_machine(name, replace(cluster.settings, more=cluster.settings.more + preemption), server)
+    cluster.wait_until("01:56:45")
+    checker = PromiseChecker(cluster)
+    _start_services(cluster, (*setup.other_services, *["worker"] * row.is_installed))
+    cluster.wait_until(timing.strike)
+    earlier_terms = _count_terms(cluster)
+    row.play(cluster, timing.repair)
+    cluster.wait_until(END_TIME_WITH_SERVICES)
+
+    faults = _wrong_runs(checker)
+    polls = Counter(minute for minute in cluster.job("poll").minutes if minute >= "01:57")
+    if list(polls.values()) != [1] * 19:
+        faults.append(f"an is-leader run was lost or repeated: {polls}")
+    if (handovers := _count_terms(cluster) - earlier_terms) > row.handovers + setup.preempt:
+        faults.append(f"the leadership flapped: {handovers} hand-overs")
+    return [*faults, *service_faults(cluster)]
+
+
+def service_faults(cluster) -> list[str]:
+    """Return the services that ever had two copies, and the installed ones that do not run on the leader."""
+    installed, leader = {name for it in cluster.machines for name in it.services}, cluster.leader()
+    return [
+        *(
+            f"two copies of {name} ran together"
+            for name, daemon in cluster.daemons.items()
+            if daemon.overlaps
+        ),
+        *(
+            f"{name} does not run on {leader}"
+            for name in installed
+            if cluster.daemon(name).node != leader.name
+        ),
+    ]
+
+
+def _count_terms(cluster) -> int:
+    return len(cluster.machines[0].get("/v1/history")["leaderships"])
+
+
+def _wrong_runs(checker: PromiseChecker) -> list[str]:
+    return [
         f"{job} started {checker.starts_by_run(job)[due_ms]} times for {due_ms}"
         for job in JOBS
         for due_ms in checker.due_runs(job)
         if checker.starts_by_run(job)[due_ms] != 1
     ]
-    return [*wrong_runs, *(notification.text for notification in cluster.alerts.received)]
+
+
+def _start_services(cluster, names) -> None:
+    for machine in cluster.machines:
+        for name in names:
+            machine.start_service(name)
 
 
 def _start(cluster) -> PromiseChecker:

@@ -228,11 +228,6 @@ def _in_turn(cluster) -> Iterator:
         cluster.wait(seconds=SPACING_S)
 
 
-def _runs_a_job(machine) -> bool:
-    jobs = machine.get("/v1/job-status")["jobs"]
-    return any(run["node"] == machine.name for job in jobs for run in job["running"])
-
-
 @routine
 def rolling_reload(cluster):
     """As after an upgrade of the package."""
@@ -251,11 +246,7 @@ def rolling_restart(cluster):
 def rolling_reboot(cluster):
     """The steps of "Rebooting a node" in the manual."""
     for machine in _in_turn(cluster):
-        if machine.leads():
-            machine.output_of("leader step-down --drain")
-        machine.output_of("leader pause")
-        while _runs_a_job(machine):
-            cluster.wait(seconds=5)
+        machine.output_of("leader pause --drain")
         machine.shut_down()
         cluster.wait(seconds=30)
         machine.boot()

@@ -1,0 +1,118 @@
+"""What happens to a service, and the clusters in which `test_accidents.py` plays it.
+
+A row is a function of the cluster and the time of the repair. It concerns the service `worker`.
+"""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from tests.virtual.accidents.tables import SPACING_S, Target, rolling_reboot, rolling_reload
+
+
+@dataclass(frozen=True)
+class ServiceSetup:
+    """A cluster. With `preempt`, web1 has the highest priority."""
+
+    preempt: bool
+    other_services: tuple[str, ...]
+
+
+SERVICE_SETUPS = {
+    "plain": ServiceSetup(preempt=False, other_services=()),
+    "preempt": ServiceSetup(preempt=True, other_services=()),
+    "two": ServiceSetup(preempt=False, other_services=("mailer",)),
+    "preempt+two": ServiceSetup(preempt=True, other_services=("mailer",)),
+}
+
+
+@dataclass(frozen=True)
+class ServiceRow:
+    """A row of the table. `setup` applies if it is played only once."""
+
+    play: Callable
+    setup: str
+    handovers: int
+    """The most that it may cause. With `preempt`, one more returns the leadership to web1."""
+    messages: tuple[str, ...] = ()
+    """The beginning of each summary, in order."""
+    is_installed: bool = True
+    """Whether every node has the service beforehand."""
+
+
+SERVICE_ROWS: dict[str, ServiceRow] = {}
+
+
+def service_row(setup: str, handovers: int, *messages: str, is_installed: bool = True):
+    """Add a row to the table."""
+    return lambda play: SERVICE_ROWS.setdefault(
+        play.__name__, ServiceRow(play, setup, handovers, messages, is_installed)
+    )
+
+
+def _in_turn(cluster, machines, action, spacing_s: float = SPACING_S) -> None:
+    for machine in machines:
+        action(machine)
+        cluster.wait(seconds=spacing_s)
+
+
+@service_row("preempt+two", 1, "service worker moved to")
+def fails_on_the_leader(cluster, repair):
+    """A deploy breaks it there, and a later one repairs it."""
+    leader = cluster.leader()
+    cluster.daemon().broken_on = {leader}
+    cluster.wait_until(repair)
+    cluster.daemon().broken_on = set()
+    leader.restart_service()
+
+
+@service_row("preempt", 2, "service worker is down", "resolved: service worker runs again")
+def fails_everywhere(cluster, repair):
+    """Its database is gone. It recovers without a deploy."""
+    cluster.daemon().broken_on = set(cluster.machines)
+    cluster.wait_until(repair)
+    cluster.daemon().broken_on = set()
+
+
+@service_row("plain", 0, is_installed=False)
+def rolled_out(cluster, _repair):
+    """The followers get it minutes apart, and the leader soon after the last of them."""
+    leader, first, second = Target.ALL.machines(cluster)
+    _in_turn(cluster, [first], lambda it: it.start_service(), spacing_s=240)
+    _in_turn(cluster, [second, leader], lambda it: it.start_service(), spacing_s=45)
+
+
+@service_row("preempt", 1, is_installed=False)
+def rolled_out_slowly(cluster, _repair):
+    """The leader gets it last, and so late that another node takes over."""
+    _in_turn(cluster, Target.ALL.machines(cluster)[::-1], lambda it: it.start_service(), spacing_s=150)
+
+
+@service_row("two", 0)
+def restarted_on_all_nodes(cluster, _repair):
+    """A deploy stops it everywhere, migrates the database for 40 s, and starts it again."""
+    _in_turn(cluster, cluster.machines, lambda it: it.stop_service(), spacing_s=0)
+    cluster.wait(seconds=40)
+    _in_turn(cluster, Target.ALL.machines(cluster)[::-1], lambda it: it.start_service(), spacing_s=2)
+
+
+@service_row("preempt+two", 1)
+def removed(cluster, _repair):
+    """The leader loses it first, and the others minutes later."""
+    _in_turn(cluster, Target.ALL.machines(cluster), lambda it: it.stop_service(), spacing_s=120)
+
+
+@service_row("two", 0)
+def agents_reloaded(cluster, _repair):
+    """The service must not notice."""
+    starts = len(cluster.daemon().starts)
+    rolling_reload(cluster)
+    assert len(cluster.daemon().starts) == starts
+
+
+@service_row("two", 4)
+def nodes_rebooted(cluster, _repair):
+    """The service needs 30 s to stop, which a drain gives it."""
+    worker = cluster.daemon()
+    worker.stop_s, first_copy = 30, worker.copies[-1]
+    rolling_reboot(cluster)
+    assert first_copy.result == 0
