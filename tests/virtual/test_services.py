@@ -279,3 +279,15 @@ def test_drain_on_a_follower_waits_for_its_job_from_an_earlier_term(cluster):
     former.output_of("leader step-down")
     former.output_of("leader pause --drain")
     assert "01:58:41" <= cluster.time <= "01:58:43"
+
+
+@pytest.mark.slow
+def test_hourly_retry_of_a_service_that_is_broken_everywhere_sends_nothing_new(cluster):
+    """The followers' marks expire, so each is tried once more."""
+    start(cluster, MINUTELY)
+    cluster.daemon().broken_on = set(cluster.machines)
+    cluster.wait(minutes=65)
+    cluster.alerts.expect("service worker is down")
+    assert len(cluster.leader().get("/v1/history")["leaderships"]) == 5
+    minutes = cluster.job("sync").minutes
+    assert len(minutes) == len(set(minutes)) == 66

@@ -1,0 +1,80 @@
+"""The problems and messages about services, and when their alert ends."""
+
+from dataclasses import replace
+
+import pytest
+
+from leader.model.services import ServiceMoveBlockReason, ServiceReport, ServiceState, service_statuses
+from leader.problems.model import AlertResolution, Problem, ProblemKind
+from leader.problems.service_problems import (
+    BLOCKERS,
+    find_service_resolution,
+    service_moves,
+    service_problems,
+)
+from leader.tui.services import service_lines
+from tests.simulation.alert_cluster import AlertCluster
+
+WAITING = ServiceReport("default", "worker", ServiceState.WAITING)
+STARTED = replace(WAITING, state=ServiceState.RUNNING)
+STABLE = replace(STARTED, is_stable=True)
+FAILING = replace(WAITING, state=ServiceState.FAILING, exit_code=3, failed_ms=1000)
+DOWN = Problem(ProblemKind.SERVICE_DOWN, "", election="default", node="a", subject="worker")
+
+
+def state_with(**reports):
+    """Return the state of a cluster that node a leads. Each node has a tuple of reports."""
+    return replace(AlertCluster([]).state("a"), services=service_statuses(reports, {"default": "a"}))
+
+
+def test_each_blocker_has_a_message():
+    """Otherwise the alert would not say why nothing moves."""
+    assert BLOCKERS.keys() == set(ServiceMoveBlockReason)
+
+
+def test_election_has_one_problem_for_all_its_services():
+    """A follower's failure is none."""
+    (problem,) = service_problems(state_with(a=(FAILING, replace(FAILING, name="mailer"))))
+    assert (problem.subject, problem.detail, problem.key) == ("mailer", "also down: worker", DOWN.key)
+    assert list(service_problems(state_with(a=(STARTED,), b=(FAILING,)))) == []
+
+
+def test_move_names_the_latest_failure_once_the_service_is_stable():
+    """Until then it may be broken everywhere."""
+    followers = {"b": (replace(FAILING, failed_ms=2000),), "c": (FAILING,)}
+    assert service_moves(state_with(a=(STARTED,), **followers)) == []
+    (move,) = service_moves(state_with(a=(STABLE,), **followers))
+    assert (move.message, move.at_ms) == ("service worker moved to a: it failed on b with exit code 3", 2000)
+
+
+@pytest.mark.parametrize(
+    ("reports", "changes", "resolution"),
+    [
+        ({"a": (STABLE,)}, {}, AlertResolution.RECOVERED),
+        ({"a": (STARTED,)}, {}, None),
+        ({"b": (WAITING,)}, {}, None),
+        ({}, {}, AlertResolution.REMOVED),
+        ({}, {"recently_seen": {"rebooting"}}, None),
+        ({}, {"is_service_state_complete": False}, None),
+    ],
+    ids=["stable", "just started", "older leader", "removed", "reboot", "feature down"],
+)
+def test_alert_ends_only_with_proof(reports, changes, resolution):
+    """What is absent is not healthy."""
+    assert find_service_resolution(replace(state_with(**reports), **changes), DOWN) == resolution
+
+
+@pytest.mark.parametrize(
+    ("reports", "leader", "text"),
+    [
+        ({"a": (STABLE,), "b": (WAITING,)}, "a", "is running on a; waiting on b"),
+        ({"a": (FAILING,)}, "a", "is failing on a (exit code 3)"),
+        ({"a": (), "b": (WAITING,)}, "a", "is absent on a; waiting on b"),
+        ({"b": (WAITING,)}, "a", "may be running on a, which reports no services; waiting on b"),
+        ({"b": (WAITING,)}, "", "has no leader; waiting on b"),
+    ],
+)
+def test_status_line_begins_with_the_state_on_the_leader(reports, leader, text):
+    """Only a running service is shown without a warning's colour."""
+    (line,) = service_lines(service_statuses(reports, {"default": leader}), with_election=False)
+    assert (line.text, line.style) == (f"service worker {text}", "" if "is running" in text else "yellow")

@@ -1,0 +1,239 @@
+"""When a leader hands over for a service, and to which node."""
+
+from dataclasses import replace
+
+import pytest
+
+from leader.base.clock import SECOND_NS
+from leader.election.rules.events import CandidateNode
+from leader.model.services import ServiceMoveBlockReason, ServiceReport, ServiceState
+from leader.service_failover.policy import ServiceHandoverPolicy, ServiceObservation
+
+WAITING, RUNNING, FAILING = ServiceState.WAITING, ServiceState.RUNNING, ServiceState.FAILING
+
+
+class Node:
+    """The leader of term 1. `own` and `others` have the states by service; a test changes them."""
+
+    def __init__(self, own, **others) -> None:
+        self.policy = ServiceHandoverPolicy("default", 10 * SECOND_NS)
+        self.own, self.others = own, others
+        self.second = 0
+        self.observed = {"term": 1}
+        self.candidate_changes = {}
+
+    def observe(self) -> None:
+        now = self.second * SECOND_NS
+        candidates = tuple(
+            replace(CandidateNode(node, 100, True, True, now), **self.candidate_changes.get(node, {}))
+            for node in self.others
+        )
+        local = {name: ServiceReport("default", name, state) for name, state in self.own.items()}
+        observation = ServiceObservation(local, candidates, self.others, **self.observed)
+        self.policy.observe(observation, now, wall_ms=self.second * 1000)
+
+    def run(self, seconds: int) -> tuple[int, str] | None:
+        """Return the second and the successor of the first proposal within this time."""
+        for self.second in range(self.second, self.second + seconds + 1):  # noqa: B020 - the clock
+            self.observe()
+            if self.policy.proposal:
+                return self.second, self.policy.proposal.successor
+        return None
+
+    @property
+    def blocker(self) -> str:
+        return self.policy.reports["worker"].blocker
+
+
+def worker(state):
+    """Return the services of a node that has only the worker."""
+    return {"worker": state}
+
+
+def test_failing_service_moves_once_another_node_has_had_it_waiting_for_30_s():
+    """A node on which it runs or fails is no target."""
+    node = Node(worker(FAILING), b=worker(FAILING), c=worker(RUNNING))
+    assert node.run(100) is None
+    assert node.blocker == ServiceMoveBlockReason.NO_SUCCESSOR
+    node.others["c"] = worker(WAITING)
+    assert node.run(100) == (130, "c")
+
+
+def test_new_leader_waits_for_news_of_an_operators_choice():
+    """As a follower it proposes nothing."""
+    node = Node(worker(FAILING), b=worker(WAITING))
+    node.observed = {}
+    assert node.run(40) is None
+    node.observed = {"term": 2, "led_since": 40 * SECOND_NS}
+    assert node.run(10) == (45, "b")
+
+
+@pytest.mark.parametrize(
+    ("others", "second"),
+    [
+        ({"b": worker(WAITING), "c": worker(WAITING), "d": {}}, 60),
+        ({"b": worker(WAITING), "c": {}}, 600),
+    ],
+    ids=["most have it", "half have it"],
+)
+def test_absent_service_moves_sooner_if_most_other_candidates_have_it(others, second):
+    """It is reported a minute after that."""
+    node = Node({}, **others)
+    assert node.run(1000)[0] == second
+    node.second += 59
+    node.observe()
+    assert node.policy.reports == {}
+    node.second += 1
+    node.observe()
+    assert node.policy.reports["worker"].state is ServiceState.ABSENT
+
+
+def test_last_node_of_a_rollout_gets_a_minute_after_the_majority():
+    """The absence has lasted longer, but was normal until then."""
+    node = Node({}, b=worker(WAITING), c={})
+    assert node.run(300) is None
+    node.others["c"] = worker(WAITING)
+    assert node.run(100)[0] == 360
+
+
+@pytest.mark.parametrize("change", [{"term": 2}, {"is_draining": True}], ids=str)
+def test_absence_counts_again_after_a_new_term_or_a_drain(change):
+    """A drained service counts as running."""
+    node = Node({}, b=worker(WAITING))
+    node.run(50)
+    node.observed |= change
+    node.observe()
+    node.observed.pop("is_draining", None)
+    assert node.run(100)[0] == 110
+
+
+def test_drain_is_not_overtaken_by_a_move():
+    """The operator's request decides what happens."""
+    node = Node(worker(FAILING), b=worker(WAITING))
+    node.observed["is_draining"] = True
+    assert node.run(100) is None
+
+
+@pytest.mark.parametrize(
+    "change",
+    [{"priority": 0}, {"contends": False}, {"sees_majority": False}, {"seen_at": -(10**12)}],
+    ids=lambda change: next(iter(change)),
+)
+def test_node_that_cannot_lead_is_no_target(change):
+    """It has the service waiting."""
+    node = Node(worker(FAILING), b=worker(WAITING))
+    node.candidate_changes["b"] = change
+    assert node.run(100) is None
+    assert node.blocker == ServiceMoveBlockReason.NO_SUCCESSOR
+
+
+@pytest.mark.parametrize("change", [{"priority": 0}, {"seen_at": -(10**12)}], ids=["observer", "dead"])
+def test_service_of_a_node_that_is_no_live_candidate_is_not_expected(change):
+    """Nothing is reported as absent."""
+    node = Node({}, b=worker(WAITING))
+    node.candidate_changes["b"] = change
+    assert (node.run(700), node.policy.reports, node.policy.is_unused) == (None, {}, True)
+
+
+def test_nothing_moves_while_the_service_fails_on_three_nodes():
+    """A fourth node is ready."""
+    node = Node(worker(FAILING), b=worker(FAILING), c=worker(FAILING), d=worker(WAITING))
+    assert node.run(100) is None
+    assert node.blocker == ServiceMoveBlockReason.FAILS_WIDELY
+    del node.others["b"]
+    assert node.run(0) == (100, "d")
+
+
+def test_target_needs_every_service_that_works_on_the_leader():
+    """One that has only just disconnected counts too, and a failing one does not."""
+    node = Node({"worker": FAILING, "mailer": RUNNING}, b=worker(WAITING))
+    assert node.run(100) is None
+    node.own["mailer"] = FAILING
+    assert node.run(0) == (100, "b")
+    del node.own["mailer"]
+    assert node.run(100) == (160, "b")
+
+
+@pytest.mark.parametrize("complete", ["b", "c"])
+def test_target_that_can_run_both_failing_services_is_preferred(complete):
+    """Otherwise a second hand-over would follow."""
+    node = Node({"worker": FAILING, "zipper": FAILING}, b=worker(WAITING), c=worker(WAITING))
+    node.others[complete]["zipper"] = WAITING
+    assert node.run(30) == (30, complete)
+
+
+@pytest.mark.parametrize(
+    ("change", "reason"),
+    [
+        ({"has_other_guards": True}, ServiceMoveBlockReason.GUARD),
+        ({"can_take_jobs": lambda _node: False}, ServiceMoveBlockReason.JOBS),
+    ],
+)
+def test_other_work_blocks_the_move(change, reason):
+    """The reason is published."""
+    node = Node(worker(FAILING), b=worker(WAITING))
+    node.observed |= change
+    assert (node.run(100), node.blocker) == (None, reason)
+
+
+def test_successor_that_did_not_take_over_is_not_named_again_for_ten_minutes():
+    """One that was seen leading may be named at once."""
+    node = Node(worker(FAILING), b=worker(WAITING))
+    node.run(30)
+    node.policy.on_handover("b", 30 * SECOND_NS)
+    assert node.run(1000) == (630, "b")
+    node.policy.on_handover("b", 630 * SECOND_NS)
+    node.observed["holder"] = "b"
+    assert node.run(0) == (630, "b")
+
+
+def test_operators_choice_covers_only_the_services_that_were_down():
+    """It ends once the service has run here, and with the term."""
+    node = Node({"mailer": RUNNING}, b={"worker": WAITING, "mailer": WAITING})
+    node.policy.on_chosen(0)
+    assert node.run(200) is None
+    assert node.blocker == ServiceMoveBlockReason.OPERATOR
+    node.own["mailer"] = FAILING
+    assert node.run(0) == (200, "b")
+
+    node.own = {"mailer": RUNNING, "worker": FAILING}
+    assert node.run(0) is None
+    node.observed["term"] = 2
+    assert node.run(0) == (200, "b")
+    node.observed["term"], node.own["worker"] = 1, RUNNING
+    node.observe()
+    node.own["worker"] = FAILING
+    assert node.run(0) == (200, "b")
+
+
+def test_choice_that_led_to_no_leadership_is_forgotten():
+    """A much later term is not the one that the operator meant."""
+    node = Node(worker(FAILING), b=worker(WAITING))
+    node.observed = {}
+    node.policy.on_chosen(0)
+    node.run(30)
+    node.observed = {"term": 1}
+    assert node.run(0) == (30, "b")
+
+
+def test_service_that_keeps_waiting_on_the_leader_is_failing_for_an_hour():
+    """The mark keeps preemption from returning the leadership."""
+    node = Node(worker(WAITING), b=worker(WAITING))
+    assert node.run(100) == (60, "b")
+    node.observed = {}
+    node.run(3599)
+    assert node.policy.reports["worker"] == ServiceReport("default", "worker", FAILING, failed_ms=60_000)
+    node.run(1)
+    assert node.policy.reports["worker"].state is WAITING
+
+
+def test_nodes_without_a_service_of_the_leader_are_unsuitable_until_a_minute_after_its_stop():
+    """A unit stops before its agent, and the successor is chosen after that."""
+    node = Node(worker(RUNNING), b=worker(WAITING), c=worker(FAILING), d={})
+    node.observe()
+    node.own = {}
+    node.run(59)
+    assert node.policy.unsuitable_nodes == {"c", "d"}
+    node.second += 1
+    node.observe()
+    assert node.policy.unsuitable_nodes == set()
