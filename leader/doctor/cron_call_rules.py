@@ -169,7 +169,15 @@ def check_run_timeout(crontab: ParsedCrontab) -> Iterator[CrontabProblem]:
     """Report recurring `leader run` calls that wait for leadership without a timeout."""
     for line in crontab.calling:
         for script, call in line.calls if line.entry.schedule else ():
-            if call.name == "run" and not call.parsed.error and "--timeout" not in call.parsed.values:
+            if call.name != "run" or call.parsed.error:
+                continue
+            if "--service" in call.parsed.values:  # it accepts no --timeout
+                summary, impact = "leader run --service has a schedule", "each scheduled run adds a process"
+                remedy = "start it once, from a systemd unit or with @reboot"
+                yield CrontabProblem(
+                    WARNING, "crontab-run-unbounded", line.entry.number, summary, impact, remedy
+                )
+            elif "--timeout" not in call.parsed.values:
                 summary = "leader run has no --timeout"
                 impact = (
                     "on a node that does not lead it waits forever, and each scheduled run adds a process"

@@ -251,3 +251,11 @@ def test_crontab_line_of_100000_characters_is_checked(piece: str) -> None:
     long = EVERY + "leader run -- job " + piece * (100_000 // len(piece)) + "\n"
     codes = {each.code for each in check_text("stdin", long, (), HOST)}
     assert {"crontab-run-unbounded", "crontab-syntax"} & codes
+
+
+def test_service_belongs_at_reboot_and_not_on_a_schedule() -> None:
+    """The usual advice, `--timeout`, would be refused."""
+    command = "leader run --service worker -- worker >x 2>&1\n"
+    (finding,) = check_text("stdin", EVERY + command, (), HOST)
+    assert (finding.code, "@reboot" in finding.remedy) == ("crontab-run-unbounded", True)
+    assert list(check_text("stdin", f"@reboot {command}", (), HOST)) == []
