@@ -77,6 +77,7 @@ class ServiceHandoverPolicy:
         self._others: list[CandidateNode] = []
         """The other candidates whose agents are alive, including paused ones."""
         self._registered_at: dict[str, Instant] = {}
+        self._connected_since: dict[str, Instant] = {}
         self._waiting_since: dict[tuple[str, str], Instant] = {}
         self._idle_since: dict[str, Instant] = {}
         """Since when a service has been absent or waiting, although this node leads."""
@@ -150,6 +151,7 @@ class ServiceHandoverPolicy:
         # A unit that restarts, or stops before its agent, must not change the choice of a successor.
         recent = {name: at for name, at in self._registered_at.items() if now - at < ABSENCE_NS}
         self._registered_at = recent | dict.fromkeys(observed.local, now)
+        self._connected_since = {name: self._connected_since.get(name, now) for name in observed.local}
         self._waiting_since = {
             (other.node, name): self._waiting_since.get((other.node, name), now)
             for other in self._others
@@ -168,7 +170,8 @@ class ServiceHandoverPolicy:
     def _own_report(self, report: ServiceReport, now: Instant, wall_ms: int) -> ServiceReport:
         """Mark a service as failing if it keeps waiting on the leader, as when its `leader run` is frozen."""
         name = report.name
-        if now - self._idle_since.get(name, now) >= ABSENCE_NS:
+        # A service that has just been installed is waiting too, and its absence must not count against it.
+        if now - max(self._idle_since.get(name, now), self._connected_since[name]) >= ABSENCE_NS:
             self._stuck[name] = now, self._stuck.get(name, (now, wall_ms))[1]
         if name not in self._stuck:
             return report

@@ -227,6 +227,14 @@ def test_service_that_keeps_waiting_on_the_leader_is_failing_for_an_hour():
     assert node.policy.reports["worker"].state is WAITING
 
 
+def test_service_that_is_installed_after_a_long_absence_is_not_failing():
+    """It waits for a moment before it starts."""
+    node = Node({}, b=worker(WAITING), c={})
+    node.run(300)
+    node.own = worker(WAITING)
+    assert node.run(59) is None
+
+
 def test_nodes_without_a_service_of_the_leader_are_unsuitable_until_a_minute_after_its_stop():
     """A unit stops before its agent, and the successor is chosen after that."""
     node = Node(worker(RUNNING), b=worker(WAITING), c=worker(FAILING), d={})
