@@ -3,8 +3,8 @@
 # Run as root on every node, by the service manager: examples/address/address.sh 10.0.0.100/24 eth0
 #
 # The hooks in leader.toml move the address immediately, and a planned hand-over waits for its removal.
-# An agent that was killed runs no hook. So the service checks once a second: it removes the address unless this node
-# leads, and announces it again if it does. With a lease of 5 s or more that is sooner than another node can
+# An agent that is killed or hung runs no hook. So the service checks once a second: it removes the address unless this
+# node leads, and announces it again if it does. With a lease of 10 s or more that is sooner than another node can
 # lead. A machine that was frozen keeps the address for about a second after it resumes, while its neighbours already
 # know the new location.
 #
@@ -33,8 +33,11 @@ fi
 
 here() { [ -n "$(ip -oneline address show dev "$interface" to "${address%/*}")" ]; }
 
+# An agent does not respond while it reloads, which can outlast the default timeout of 1 s.
+leads() { leader is-leader --timeout 4s "${LEADER_ELECTION:-default}" 2>/dev/null; }
+
 # Do not query the agent after a loss: the hand-over waits for this.
-if [ "$LEADER_EVENT" != lost ] && leader is-leader "${LEADER_ELECTION:-default}" 2>/dev/null; then
+if [ "$LEADER_EVENT" != lost ] && leads; then
     here || ip address add "$address" dev "$interface"
     # run it in the background, since it waits for a reply that never comes
     arping -q -U -c 1 -I "$interface" "${address%/*}" >/dev/null 2>&1 9<&- &

@@ -4,20 +4,21 @@ import fcntl
 import json
 import subprocess
 import sys
+import tomllib
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
-from tests.e2e.timeouts import STABLE_LEASE
 from tests.examples.as_told import environment_of
 from tests.examples.running import started
 from tests.examples.street import VirtualHost, virtual_network
 from tests.support.agents import PROJECT, Cluster, Node, Settings, quorum_of, short_directory
 from tests.support.examples import example
-from tests.support.polling import until
+from tests.support.polling import always, until
 from tests.support.processes import running
+from tests.support.slow_reload import SLOW_RELOAD_S, stalled_reload
 
 pytestmark = [
     pytest.mark.timeout(240),  # many processes, on a machine that may be busy
@@ -25,6 +26,7 @@ pytestmark = [
     pytest.mark.needs("root", "ip", "arping", "flock", "nsenter"),
 ]
 HOOK, CONFIGURATION = example("address/address.sh"), example("address/leader.toml")
+LEASE = tomllib.loads(CONFIGURATION.read_text())["quorum"]["lease"]
 VIRTUAL = "10.9.0.100"
 PORT = 8009
 CLIENT = f"""
@@ -81,7 +83,7 @@ def network() -> Iterator[Network]:
         *hosts, outside = stack.enter_context(virtual_network(4))
         hook = json.dumps([f"{HOOK} {VIRTUAL}/24 eth0"])
         more = f'on_gained = {hook}\non_lost = {hook}\n[api]\nlisten = "0.0.0.0:{PORT}"'
-        settings = Settings(quorum.urls, STABLE_LEASE, elections={"default": 100}, more=more)
+        settings = Settings(quorum.urls, LEASE, elections={"default": 100}, more=more)
         cluster = Cluster(directory, settings, "abc", quorum)
         for node, host in zip(cluster.nodes.values(), hosts, strict=True):
             node.command_prefix = host.command_prefix
@@ -115,6 +117,22 @@ def test_virtual_address_follows_leader(network: Network) -> None:
     cluster.settle()
     network.hosts.pop(third.name).lose_power()
     network.wait_for_address(other_than=third)
+
+
+def test_virtual_address_stays_during_a_reload_and_leaves_a_hung_agent(network: Network) -> None:
+    """Neither agent responds. The hung one must lose the address before another node leads."""
+    leader = network.wait_for_address()
+    network.cluster.settle()
+    leader.reload()
+    always(lambda: network.has_the_address(leader), "the address stays after a reload", 1)
+    with stalled_reload(leader):
+        always(lambda: network.has_the_address(leader), "the address stays", SLOW_RELOAD_S)
+
+    leader = network.wait_for_address()
+    network.cluster.settle()
+    with leader.paused():
+        until(lambda: any(node.leads() for node in network.cluster.others(leader)), "another node leads")
+        assert not network.has_the_address(leader)
 
 
 def test_example_configuration_passes_check() -> None:

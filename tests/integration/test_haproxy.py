@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import replace
 from functools import partial
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -10,10 +11,11 @@ import pytest
 
 from leader.base.clock import now_ns
 from leader.demo.local_servers import LocalRedisServers
-from tests.support.agents import PROJECT, Cluster, Node, Settings, short_directory
-from tests.support.polling import NS_PER_S, until
+from tests.support.agents import PROJECT, Cluster, Node, Settings, quorum_of, short_directory
+from tests.support.polling import NS_PER_S, always, until
 from tests.support.ports import fetch, free_port, serving
 from tests.support.processes import running
+from tests.support.slow_reload import SLOW_RELOAD_S, stalled_reload
 
 pytestmark = [pytest.mark.xdist_group("haproxy"), pytest.mark.needs("haproxy")]
 EXAMPLE = PROJECT / "examples" / "haproxy" / "haproxy.cfg"
@@ -68,17 +70,15 @@ def sends_to(port: int, name: str) -> bool:
     return backend_name(port) == name
 
 
-def test_traffic_follows_the_leader(quorum: LocalRedisServers, figures: Callable[[str], None]) -> None:
-    """After a hand-over and after kill -9, requests reach the new leader within a second of its election.
-
-    There are three balancers, one for each HTTP method of the health check.
-    """
+@contextmanager
+def balanced_cluster(settings: Settings) -> Iterator[tuple[Cluster, dict[str, int]]]:
+    """Run two nodes, and a balancer for each HTTP method of the health check. Yield the balancers' ports."""
     probes, fronts = {name: free_port() for name in "ab"}, {method: free_port() for method in METHODS}
     with ExitStack() as stack:
         directory = stack.enter_context(short_directory())
-        cluster = Cluster(directory, Settings(quorum.urls), "")
+        cluster = Cluster(directory, settings, "")
         for name, port in probes.items():
-            cluster.add(name, Settings(quorum.urls, more=f'[api]\nlisten = "127.0.0.1:{port}"'))
+            cluster.add(name, replace(settings, more=f'[api]\nlisten = "127.0.0.1:{port}"'))
         stack.enter_context(cluster)
         web = {name: stack.enter_context(service(name)) for name in probes}
         for method, front in fronts.items():
@@ -90,6 +90,24 @@ def test_traffic_follows_the_leader(quorum: LocalRedisServers, figures: Callable
                 ("10.0.0.12:80 port 8009", f"127.0.0.1:{web['b']} port {probes['b']}"),
             )
             stack.enter_context(balancer(directory / f"{method}.cfg", text))
+        yield cluster, fronts
+
+
+def test_traffic_stays_on_the_leader_during_a_reload() -> None:
+    """A leader that is marked as down would lose all its sessions."""
+    with quorum_of() as quorum, balanced_cluster(Settings(quorum.urls, "10s")) as (cluster, fronts):
+        leader = cluster.settle(instances=0)
+        reaches_leader = partial(sends_to, fronts["GET"], leader.name)
+        until(lambda: all(reaches_leader() for _ in range(3)), "traffic reaches only the leader")
+        leader.reload()
+        always(reaches_leader, "traffic reaches the reloaded leader", 1)
+        with stalled_reload(leader):
+            always(reaches_leader, "traffic reaches the leader", SLOW_RELOAD_S)
+
+
+def test_traffic_follows_the_leader(quorum: LocalRedisServers, figures: Callable[[str], None]) -> None:
+    """After a hand-over and after kill -9, requests reach the new leader within a second of its election."""
+    with balanced_cluster(Settings(quorum.urls)) as (cluster, fronts):
         moves = [measure_failover(cluster, fronts, end) for end in (Node.stop, Node.kill, Node.stop)]
     for method in METHODS:
         took = [move[method] for move in moves]
