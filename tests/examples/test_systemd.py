@@ -3,12 +3,16 @@
 systemd itself does not run here. The tests run the commands in its order: the condition first.
 """
 
+import subprocess
+from pathlib import Path
+
 import pytest
 
-from tests.examples.as_told import shell
+from tests.examples.as_told import environment_of, shell
 from tests.examples.job_resources import JobResources
 from tests.support.agents import Cluster, Node, ProcessResult
 from tests.support.examples import example
+from tests.support.polling import until
 
 pytestmark = [
     pytest.mark.xdist_group("examples"),
@@ -64,3 +68,18 @@ def test_report_service_runs_job_on_one_node(agents: Cluster, leader: Node, reso
     assert [shell(node, start) for node in nodes] == [ProcessResult(0, "")] * 2
     (entry,) = leader.client(5).jobs("report-of-systemd")
     assert [(run["node"], run["state"]) for run in entry["runs"]] == [(leader.name, "done")]
+
+
+def test_report_that_outlasts_its_period_is_skipped_and_not_missed(
+    agents: Cluster, leader: Node, tmp_path: Path
+) -> None:
+    """The leader's timer does not start a unit that is still active, so only the follower calls."""
+    guard = settings("systemd/report.service")["ExecStart"].removeprefix("/usr/bin/").partition(" -- ")[0]
+    guard = guard.replace("once report", "once slow-report --gap 15s --wait 5s")
+    (follower,) = agents.others(leader)
+    slow = f"{guard} -- sh -c 'sleep 17; touch {tmp_path}/overdue; cat'"
+    with subprocess.Popen(["sh", "-c", slow], env=environment_of(leader), stdin=subprocess.PIPE):
+        until((tmp_path / "overdue").exists, "the run has outlasted its gap")
+        assert shell(follower, f"{guard} -- false").code == 0
+    (entry,) = leader.client(5).jobs("slow-report")
+    assert "missed" not in [run["state"] for run in entry["runs"]]
