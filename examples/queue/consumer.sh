@@ -1,6 +1,6 @@
 #!/bin/sh
 # A singleton daemon that processes the files in a shared directory in order.
-# Run on every node, by the service manager: leader run --forever -- examples/queue/consumer.sh /srv/queue HANDLER
+# Run on every node, by the service manager: leader run --service queue -- examples/queue/consumer.sh /srv/queue HANDLER
 #
 # To add work, write a file elsewhere on that file system, and rename it into QUEUE/new. HANDLER gets its path. If the
 # consumer is stopped, the next one first repeats the file that was being handled: each is handled at least once. If

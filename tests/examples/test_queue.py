@@ -73,26 +73,27 @@ class Queue:
 
 @pytest.fixture
 def queue(agents: Cluster, tmp_path: Path) -> Iterator[Queue]:
-    """Return a queue for which each node runs the example under `leader run --forever`."""
+    """Return a queue for which each node runs the example under `leader run --service`."""
     (tmp_path / "queue/new").mkdir(parents=True)
     (tmp_path / "handler").write_text(HANDLER)
     (tmp_path / "handler").chmod(0o755)
     queue, said = Queue(tmp_path, agents), tmp_path / "said"
     witness = ["flock", "--nonblock", "--conflict-exit-code", str(OVERLAP), str(queue.lock)]
     consumer = [str(CONSUMER), str(tmp_path / "queue"), str(tmp_path / "handler")]
-    command = ["leader", "run", "--forever", "--", *witness, *consumer]
+    command = ["leader", "run", "--service", "queue", "--", *witness, *consumer]
     settings = {"HANDLER_LOG": str(tmp_path / "handler.log"), "PAUSE": "0.05"}
     agents.settle()
     with ExitStack() as stack:
         runs = [stack.enter_context(started(node, command, settings, said)) for node in agents.nodes.values()]
         yield queue
         assert [run.poll() for run in runs] == [None, None], said.read_text()
+        assert f"exited with {OVERLAP}" not in said.read_text()
 
 
 def test_single_consumer_follows_leader_without_overlap(queue: Queue) -> None:
     """After a hand-over and a SIGKILL of the agent, every file has been handled, in term order.
 
-    A second consumer that overlapped the first would fail to get the lock, which would end its `run`.
+    A second consumer that overlapped the first would fail to get the lock, which `run` would report.
     """
     cluster = queue.cluster
     queue.wait_for_consumer()
