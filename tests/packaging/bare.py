@@ -14,6 +14,7 @@ PACKAGE = "leader_test_amd64.deb"
 
 BARE = """
 hostname {name}
+echo {name} > /etc/hostname
 rm -f /usr/bin/redis-server /usr/bin/redis-cli /etc/cron.d/*
 """
 """Leaves only files from Debian's redis-tools, as if the redis-server package were not installed."""

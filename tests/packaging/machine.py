@@ -5,10 +5,11 @@ mounts, network, hostname and cgroups. The root directory stays unchanged, and e
 The container has no kernel, devices or hardware clocks of its own, and no udev, logind or journal.
 """
 
+import os
 import shlex
 import subprocess
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Self
 
@@ -31,15 +32,49 @@ ENTER = CGROUPS + (
     "exec unshare --mount --pid --fork --kill-child --uts --ipc --net --cgroup --mount-proc sh -c"
     ' "$@"'
 )
+REENTER = (
+    'set -e; echo $$ > "$1/cgroups/$2/cgroup.procs"; shift 2; '
+    'exec unshare --mount --pid --fork --kill-child --uts --ipc --cgroup --mount-proc sh -c "$@"'
+)
+"""Runs in the namespaces that a reboot keeps, where the overlay is still mounted."""
 LEAVE = CGROUPS + 'find "$1/cgroups/$2" -depth -type d -exec rmdir {} +'
 
-BOOT = f"""
+CREATE_ROOT = f"""
 set -e
-root=$1/root
 mount -t tmpfs tmpfs "$1/upper"
 mkdir "$1/upper/files" "$1/upper/work"
-mount -t overlay -o "lowerdir=$2,upperdir=$1/upper/files,workdir=$1/upper/work" overlay "$root"
-cd "$root"
+mount -t overlay -o "lowerdir=$2,upperdir=$1/upper/files,workdir=$1/upper/work" overlay "$1/root"
+cd "$1/root"
+mkdir -p .{SHARED}
+: > etc/fstab
+rm -rf etc/systemd/system usr/lib/systemd/system/*.wants usr/sbin/policy-rc.d var/lib/systemd
+rm -f var/lib/man-db/auto-update
+if [ "$2" = {HOST_ROOT} ]; then
+    rm -rf etc/apt/sources.list* var/lib/apt/lists/*
+    touch etc/apt/sources.list
+fi
+mkdir -p etc/systemd/system/service.d
+printf '[Unit]\\n' > etc/systemd/system/machine.target
+printf '[Service]\\nStandardOutput=append:/var/log/%%N.log\\nStandardError=inherit\\n' \
+    > etc/systemd/system/service.d/log.conf
+echo machine > etc/hostname
+"""
+"""The host's services do not start, since no unit wants them.
+
+The host's package sources are removed because there is no network. Another root directory keeps its sources,
+which apt needs to install downloaded packages from its cache.
+
+The man page index is disabled because each installation would rebuild it.
+"""
+
+CLEAN_ROOT = """
+set -e
+cd "$1/root"
+umount --recursive --lazy proc sys run dev
+"""
+BOOT = f"""
+set -e
+cd "$1/root"
 mount -t proc proc proc
 mount --bind proc/sys proc/sys
 mount -o remount,ro,bind proc/sys
@@ -53,33 +88,15 @@ for device in null zero full random urandom tty; do
     touch dev/$device
     mount --bind /dev/$device dev/$device
 done
-mkdir -p dev/shm dev/pts .{SHARED}
+mkdir -p dev/shm dev/pts
 ln -s /proc/self/fd dev/fd
 ln -s pts/ptmx dev/ptmx
 mount --bind "$1/shared" .{SHARED}
-: > etc/fstab
-rm -rf etc/systemd/system usr/lib/systemd/system/*.wants usr/sbin/policy-rc.d var/lib/systemd
-rm -f var/lib/man-db/auto-update
-if [ "$2" = {HOST_ROOT} ]; then
-    rm -rf etc/apt/sources.list* var/lib/apt/lists/*
-    touch etc/apt/sources.list
-fi
-mkdir -p etc/systemd/system/service.d
-printf '[Unit]\\n' > etc/systemd/system/machine.target
-printf '[Service]\\nStandardOutput=append:/var/log/%%N.log\\nStandardError=inherit\\n' \
-    > etc/systemd/system/service.d/log.conf
 mount --make-rshared .
-echo machine > etc/hostname
 exec env -i container=test PATH=/usr/sbin:/usr/bin:/sbin:/bin chroot . \
     /lib/systemd/systemd --unit=machine.target --log-target=console --show-status=no
 """
-"""The host's services do not start, since no unit wants them. /proc/sys is shared, and therefore read-only.
-
-The host's package sources are removed because there is no network. Another root directory keeps its sources,
-which apt needs to install downloaded packages from its cache.
-
-The man page index is disabled because each installation would rebuild it.
-"""
+"""/proc/sys is shared, and therefore read-only."""
 
 
 class Machine:
@@ -97,16 +114,8 @@ class Machine:
         for name in ("root", "upper", "shared"):
             (self._directory / name).mkdir()
         self._directory.chmod(0o755)
-        entering = [str(self._directory), self._cgroup, BOOT, "sh", str(self._directory), str(self._root)]
-        with self._console.open("wb") as console:
-            self._process = subprocess.Popen(
-                ["setpriv", "--pdeathsig", "KILL", "unshare", "--mount", "sh", "-c", ENTER, "sh", *entering],
-                stdin=subprocess.DEVNULL,
-                stdout=console,
-                stderr=console,
-            )
         try:
-            until(self._has_booted, "the machine boots")
+            self._boot(["unshare", "--mount", "sh", "-c", ENTER], CREATE_ROOT + BOOT)
         except BaseException:
             self.__exit__()
             raise
@@ -120,6 +129,17 @@ class Machine:
         until(
             lambda: subprocess.run(leaving, capture_output=True, check=False).returncode == 0, "all has ended"
         )
+
+    def _boot(self, launcher: list[str], script: str) -> None:
+        arguments = [str(self._directory), self._cgroup, script, "sh", str(self._directory), str(self._root)]
+        with self._console.open("ab") as console:
+            self._process = subprocess.Popen(
+                ["setpriv", "--pdeathsig", "KILL", *launcher, "sh", *arguments],
+                stdin=subprocess.DEVNULL,
+                stdout=console,
+                stderr=console,
+            )
+        until(self._has_booted, "the machine boots")
 
     @property
     def _console(self) -> Path:
@@ -167,6 +187,20 @@ class Machine:
         ended = self.run(line, user, within_s)
         assert ended.code == 0, f"{line}\nended with {ended.code}: {ended.output}{ended.stderr}"
         return ended.output.strip()
+
+    def reboot(self, within_s: float = 120) -> None:
+        """Run `reboot`, wait until systemd has exited, and boot again with the enabled units."""
+        assert self._process is not None
+        with ExitStack() as stack:
+            # An open namespace outlives its processes. These hold the files and the address.
+            options = []
+            for option, name in (("--mount", "mnt"), ("--net", "net")):
+                namespace = stack.enter_context(Path(f"/proc/{self._first}/ns/{name}").open("rb"))
+                options.append(f"{option}=/proc/{os.getpid()}/fd/{namespace.fileno()}")
+            self.run("reboot")
+            self._process.wait(within_s)
+            self._boot(["nsenter", *options, "sh", "-c", REENTER], CLEAN_ROOT + BOOT)
+        self.do("systemctl start multi-user.target")
 
     def write(self, path: str, text: str, mode: int = 0o644) -> None:
         """Write a file on the machine, creating its parent directories."""
