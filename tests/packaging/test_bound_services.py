@@ -18,7 +18,7 @@ pytestmark = [
 ]
 EXAMPLES = "/usr/share/doc/leader/examples/systemd"
 WORKER_UNIT, TIMED, TIMER = (
-    "systemd/worker.service",
+    "systemd/bound-worker.service",
     "systemd/health-check.service",
     "systemd/health-check.timer",
 )
@@ -36,8 +36,14 @@ ExecStart=/usr/bin/leader agent --node rival
 ASK_RIVAL = "LEADER_SOCKET=/run/rival/leader.sock leader"
 WORKER = f"""\
 #!/bin/sh
-# Notes at its end what the rival says of itself.
-trap '{ASK_RIVAL} is-leader --timeout 10s; echo $? >> /tmp/ends; exit' TERM
+# Notes at its end what the rival says of itself. /tmp/stop_s makes it stop slowly.
+stop() {{
+    sleep $(cat /tmp/stop_s || echo 0)
+    {ASK_RIVAL} is-leader --timeout 10s
+    echo $? >> /tmp/ends
+    exit
+}}
+trap stop TERM
 echo started >> /tmp/starts
 sleep infinity &
 wait
@@ -50,19 +56,19 @@ def bound(node: Machine) -> Machine:
     node.write(f"{UNITS}/rival.service", RIVAL)
     node.write("/usr/local/bin/worker", WORKER, 0o755)
     node.write("/usr/local/bin/health-check.py", "#!/bin/sh\necho checked >> /tmp/checks\n", 0o755)
-    node.write(f"{UNITS}/worker.service.d/asks.conf", "[Service]\nKillMode=mixed\n")
+    node.write(f"{UNITS}/bound-worker.service.d/asks.conf", "[Service]\nKillMode=mixed\n")
     node.write(f"{UNITS}/health-check.timer.d/often.conf", EACH_SECOND)
     for path in (WORKER_UNIT, TIMED, TIMER):
         node.do(f"cp {EXAMPLES}/{example(path).name} {UNITS}")
     lead(node)
-    node.do("systemctl enable worker; systemctl start rival leader-contend@default")
+    node.do("systemctl enable bound-worker; systemctl start rival leader-contend@default")
     until(lambda: is_worker_running(node), "the worker runs")
     return node
 
 
 def is_worker_running(node: Machine) -> bool:
     """Whether the worker runs."""
-    return node.succeeds("systemctl is-active --quiet worker") and node.succeeds("test -e /tmp/starts")
+    return node.succeeds("systemctl is-active --quiet bound-worker") and node.succeeds("test -e /tmp/starts")
 
 
 def lead_again(node: Machine) -> None:
@@ -86,11 +92,33 @@ def test_bound_service_stops_before_handover_and_restarts_with_leadership(bound:
     assert bound.shown("leader-held@default", "ActiveState") == "active"
 
 
+def test_drain_keeps_leading_until_a_slow_bound_service_has_stopped(bound: Machine) -> None:
+    """Its stop outlasts the lease of 10 s. Any other hand-over would wait for only a third of that."""
+    drop_in = f"{UNITS}/bound-worker.service.d/slow.conf"
+    bound.write(drop_in, "[Service]\nTimeoutStopSec=1min\n")
+    bound.do("systemctl daemon-reload; rm -f /tmp/ends; echo 12 > /tmp/stop_s")
+    bound.do("leader pause --drain --timeout 40s")
+    assert bound.do("cat /tmp/ends") == "1"
+    until(lambda: bound.succeeds(f"{ASK_RIVAL} is-leader"), "the rival leads")
+    assert not is_worker_running(bound)
+    bound.do(f"rm /tmp/stop_s {drop_in}; systemctl daemon-reload")
+    lead_again(bound)
+
+
+def test_bound_service_restarts_after_a_crash_and_a_deploy(bound: Machine) -> None:
+    """With the default start limit, systemd would give up after five starts."""
+    for command in (*["kill --signal=KILL"] * 6, "try-restart"):
+        starts = bound.do("wc -l < /tmp/starts")
+        bound.do(f"systemctl {command} bound-worker")
+        until(lambda: bound.do("wc -l < /tmp/starts") != starts, "the worker starts again")  # noqa: B023
+
+
 def test_bound_service_cannot_be_started_manually_on_follower(bound: Machine) -> None:
     """The unit that it is bound to fails to start."""
     bound.do("leader pause")
     until(lambda: bound.succeeds(f"{ASK_RIVAL} is-leader"), "the rival leads")
-    assert bound.run("systemctl start worker").code != 0
+    assert bound.run("systemctl start bound-worker").code != 0
+    bound.do("systemctl try-restart bound-worker")
     assert not is_worker_running(bound)
     lead_again(bound)
 

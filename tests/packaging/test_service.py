@@ -32,7 +32,8 @@ def drop_in(node: Machine, text: str) -> None:
 def test_units_pass_systemd_analyze_verify(node: Machine) -> None:
     """The programs that the units refer to are installed first."""
     units = "leader.service leader-redis.service leader-contend@default.service leader-held@default.service"
-    examples = "health-check.timer health-check.service report.timer report.service worker.service"
+    examples = "health-check.timer health-check.service report.timer report.service"
+    examples += " worker.service bound-worker.service"
     node.do(f"cd {DROP_INS}; cp {examples} /etc/systemd/system/")
     for name in ("health-check.py", "report.sh", "worker"):
         node.write(f"/usr/local/bin/{name}", "#!/bin/sh\nexec sleep infinity\n", 0o755)
