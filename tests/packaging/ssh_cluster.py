@@ -14,7 +14,7 @@ from tests.packaging.bare import ADDRESSES, PACKAGE, bare_machines
 from tests.packaging.machine import SHARED, Machine
 from tests.support.polling import until
 
-CRONTAB = f"* * * * * root leader once minutely -- sh -c 'date +\\%s >> {SHARED}/runs' 2>> /var/log/job.log\n"
+CRON_LINE = "* * * * * root {guard} sh -c 'date +\\%s >> {runs}' 2>> /var/log/job.log\n"
 RUN_TIMEOUT_S = 100
 """The first checked minute may begin 65 s after cron has started."""
 SSHD_CONFIG = """\
@@ -62,10 +62,13 @@ def enable_ssh(machines: Sequence[Machine]) -> None:
 
 
 @contextmanager
-def minutely_job(machines: Sequence[Machine]) -> Iterator[list[int]]:
+def minutely_job(
+    machines: Sequence[Machine], name: str = "minutely", guard: str = "leader once minutely --"
+) -> Iterator[list[int]]:
     """Run a job from every machine's cron, and check that each minute has one run. Yield those minutes."""
+    runs = f"{SHARED}/{name}.runs"
     for machine in machines:
-        machine.write("/etc/cron.d/minutely", CRONTAB)
+        machine.write(f"/etc/cron.d/{name}", CRON_LINE.format(guard=guard, runs=runs))
         machine.do("systemctl restart cron")
     first = (wall_ms() + 5000) // 60_000 + 1
     minutes: list[int] = []
@@ -74,12 +77,12 @@ def minutely_job(machines: Sequence[Machine]) -> Iterator[list[int]]:
     last = max(first, wall_ms() // 60_000)
 
     def recorded() -> list[int]:
-        files = [file for machine in machines for file in machine.shared.glob("runs")]
+        files = [file for machine in machines for file in machine.shared.glob(f"{name}.runs")]
         return sorted(int(second) // 60 for file in files for second in file.read_text().split())
 
     until(lambda: last in recorded(), "the last minute's run is recorded", RUN_TIMEOUT_S)
     minutes += [minute for minute in recorded() if first <= minute <= last]
-    report = f"hostname; cat {SHARED}/runs /var/log/job.log /var/log/leader.log; leader jobs minutely"
+    report = f"hostname; cat {runs} /var/log/job.log /var/log/leader.log; leader jobs"
     assert minutes == list(range(first, last + 1)), "\n".join(
         [f"minutes {first} to {last}: {minutes}", *(machine.run(report).output for machine in machines)]
     )

@@ -23,6 +23,7 @@ DEBIAN_PACKAGES = {
     "ansible-playbook": "ansible-core",
     "arping": "iputils-arping",
     "busybox": "busybox-static",
+    "celery": "celery python3-redis",
     "crontab": "cron",
     "dpkg-deb": "dpkg",
     "flock": "util-linux",
