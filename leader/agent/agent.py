@@ -247,9 +247,7 @@ class Agent:
         resumable = holders.load()
         policies = {name: SupervisedHandoverPolicy(name, self.features) for name in self.config.elections}
         electors = make_electors(self.config, self._incarnation, self.heartbeats, terms, resumable, policies)
-        guards = HandoverBlockingJobs(
-            reconnect_deadline=self._started_at + self.lease_ns // 10 if resumable else 0
-        )
+        guards = HandoverBlockingJobs()
         open_to_all = self.config.api.socket_mode & stat.S_IWOTH != 0
         leases = LeaseFileWriter(socket, self.config.node.name, self.lease_ns, open_to_all=open_to_all)
         return ElectionDriver(electors, (terms, holders, leases), (guards, self.hooks), self.event_bus)
@@ -284,6 +282,9 @@ class Agent:
             ExceptionGroup: a component of the core failed.
         """
         self.is_reloaded = self._servers.is_reloaded = is_reloaded
+        if any(elector.is_resuming for elector in self.driver.electors.values()):
+            # It counts from here, because no job could reconnect during a slow start (R4).
+            self.driver.guards.expect_reconnects(clock.now_ns() + self.lease_ns // 10)
         async with asyncio.TaskGroup() as group:
             work = self._background_work()
             tasks = [group.create_task(coroutine, name=name) for name, coroutine in work]

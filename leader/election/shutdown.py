@@ -144,13 +144,16 @@ class HandoverBlockingJobs:
     `on_finished` is called with the election and term once all jobs that had to stop are gone.
     """
 
-    def __init__(self, *, reconnect_deadline: Instant = 0) -> None:
-        """Start empty. Jobs started before an agent restart may reconnect until `reconnect_deadline`."""
+    def __init__(self) -> None:
         self.on_finished: Callable[[str, int], None] = lambda _election, _term: None
-        self._reconnect_deadline = reconnect_deadline
+        self._reconnect_deadline: Instant = 0
         self._guards: defaultdict[str, list[Guard]] = defaultdict(list)
         self._terms: dict[str, int] = {}
         """The term whose jobs must stop, by election."""
+
+    def expect_reconnects(self, deadline: Instant) -> None:
+        """Assume until `deadline` that jobs from before a restart of the agent are running."""
+        self._reconnect_deadline = deadline
 
     def register(
         self, election: str, listener: EventListener, *, stops_on_drain: bool = False, service: str = ""

@@ -125,7 +125,7 @@ def test_service_row_detects_a_mutant(cluster, fault):
     cluster.daemon("mailer").stop_s = 60
     row = replace(SERVICE_ROWS["fails_on_the_leader"], play=_break_on_the_leader)
     with mutated(*SERVICE_MUTANTS[fault]):
-        faults = play_service_row(cluster, row, SERVICE_SETUPS["preempt+two"], Timing("01:59:54", ""))
+        faults = play_service_row(cluster, row, SERVICE_SETUPS["preempt+two"], Timing("01:59:51", ""))
     assert any(fault in text for text in faults), faults
 
 

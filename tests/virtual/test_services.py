@@ -2,6 +2,7 @@
 
 import pytest
 
+from leader.agent.feature_wiring import FeatureWiring
 from tests.support.schemas import check
 from tests.virtual.feature_faults import FeatureFaults
 
@@ -291,3 +292,24 @@ def test_hourly_retry_of_a_service_that_is_broken_everywhere_sends_nothing_new(c
     assert len(cluster.leader().get("/v1/history")["leaderships"]) == 5
     minutes = cluster.job("sync").minutes
     assert len(minutes) == len(set(minutes)) == 66
+
+
+def test_agent_that_restarts_slowly_during_a_handover_waits_for_the_stopping_service(cluster, monkeypatch):
+    """The time in which a guard may reconnect counts only from when the socket is served."""
+    leader, worker = start(cluster), cluster.daemon()
+    worker.stop_s = 60
+    leader.output_of("leader pause")
+    leader.agent.kill()
+    start_all = FeatureWiring.start_all
+
+    def start_slowly(wiring) -> None:
+        cluster.loop.now_ns += 1_250_000_000
+        start_all(wiring)
+
+    monkeypatch.setattr(FeatureWiring, "start_all", start_slowly)
+    leader.services["worker"].freeze()  # as in the pause between two attempts to reconnect
+    leader.start_agent()
+    cluster.wait(seconds=0.3)
+    leader.services["worker"].resume()
+    cluster.wait(seconds=15)
+    assert (worker.node, worker.overlaps) == (cluster.leader().name, 0)

@@ -13,7 +13,8 @@ STOP_EVENT: Change = {"event": "ends", "election": "default", "term": 7}
 def make_guards(*, reconnect_deadline: int = 0) -> tuple[HandoverBlockingJobs, list[tuple[str, int]]]:
     """Return an agent's job guards, and a list of the leaderships whose jobs have all stopped."""
     ended: list[tuple[str, int]] = []
-    guards = HandoverBlockingJobs(reconnect_deadline=reconnect_deadline)
+    guards = HandoverBlockingJobs()
+    guards.expect_reconnects(reconnect_deadline)
     guards.on_finished = lambda election, term: ended.append((election, term))
     return guards, ended
 

@@ -7,7 +7,6 @@ import pytest
 
 from leader.base import clock
 from leader.election.rules.events import LeadershipEndCause
-from leader.election.shutdown import HandoverBlockingJobs
 from leader.errors import Refused
 from leader.node.pause import NodePause, PauseStore
 from leader.server.peers import PeerCredentials
@@ -99,6 +98,6 @@ async def test_pause_that_expired_while_agent_was_down_is_reported_and_removed(t
 async def test_drain_after_restart_waits_for_jobs_that_may_reconnect(agent):
     """Jobs of the previous agent have not reconnected yet, and must not be treated as finished."""
     assert not agent.controller.work("default")
-    agent.driver.guards = HandoverBlockingJobs(reconnect_deadline=clock.now_ns() + 10**12)
+    agent.driver.guards.expect_reconnects(clock.now_ns() + 10**12)
     assert agent.controller.work("default")
     assert str(agent.controller.work("default")) == "what ran before the agent's restart"
