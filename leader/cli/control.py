@@ -166,7 +166,8 @@ def pause(
     for safeguard in lost:  # printed only now, because a refused pause switches nothing off
         print(f"leader: warning: with this pause, {safeguard.describe()}", file=sys.stderr)
     left = "until `leader resume`" if for_ms is None else f"for {for_}"
-    print(f"this node is paused {left}, even across restarts")
+    drained = "; no job or service runs here" if drain else ""
+    print(f"this node is paused {left}, even across restarts{drained}")
     if warning:
         print(f"leader: {warning}", file=sys.stderr)
 

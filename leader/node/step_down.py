@@ -233,9 +233,11 @@ class PendingStepDown:
             outcome = f"remains the leader of {work.election}"
         else:
             outcome = "is paused" if is_paused else f"does not lead {work.election}, and nothing has changed"
+        # A service that is stopping may be finishing a task, so nobody is invited to end it.
+        remedy = "end it, or use a longer --timeout" if work.has_jobs else "use a longer --timeout"
         return Refused(
             f"after {format_duration(self.requests[0].timeout_ms)} the drain is still waiting for {work}; "
-            f"{elector.settings.node} {outcome}; end it, or use a longer --timeout"
+            f"{elector.settings.node} {outcome}; {remedy}"
         )
 
     def _shutdown_error(self) -> Refused:

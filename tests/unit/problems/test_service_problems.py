@@ -68,6 +68,7 @@ def test_alert_ends_only_with_proof(reports, changes, resolution):
     ("reports", "leader", "text"),
     [
         ({"a": (STABLE,), "b": (WAITING,)}, "a", "is running on a; waiting on b"),
+        ({"a": (WAITING,)}, "a", "has not started yet on a"),
         ({"a": (FAILING,)}, "a", "is failing on a (exit code 3)"),
         ({"a": (), "b": (WAITING,)}, "a", "is absent on a; waiting on b"),
         ({"b": (WAITING,)}, "a", "may be running on a, which reports no services; waiting on b"),
