@@ -99,8 +99,8 @@ soak: $(STAMP) ## the long tests: as many seeds as two cores do in an hour (MINU
 	@$(BIN)/python -m tests.simulation.exhaustive --minutes 2
 	@$(PYTEST) -n 7 -m "slow and not saturating" --timeout 0
 
-chaos: $(STAMP) ## real agents and servers under faults (MINUTES=n, SEED=s; CHANGES=1 changes the quorum, too); as root
-	@$(BIN)/python -m tests.chaos --minutes $(or $(MINUTES),10) --seed $(or $(SEED),1) $(if $(CHANGES),--changes)
+chaos: $(STAMP) ## real agents and servers under faults (MINUTES=n, SEED=s; CHANGES=1 changes the quorum, too; SERVICES=1 adds services); as root
+	@$(BIN)/python -m tests.chaos --minutes $(or $(MINUTES),10) --seed $(or $(SEED),1) $(if $(CHANGES),--changes) $(if $(SERVICES),--services)
 
 peers: $(STAMP) ## compare leader with Redlock under real faults (MINUTES=n for each, SEEDS=a,b); as root
 	@$(BIN)/python -m tests.chaos.compare --minutes $(or $(MINUTES),10) --seeds $(or $(SEEDS),1)
@@ -108,7 +108,7 @@ peers: $(STAMP) ## compare leader with Redlock under real faults (MINUTES=n for 
 fuzz: $(STAMP) ## fuzz with a million each of API requests, Redis replies, shell lines and crontabs (COUNT=n; ONLY=crontabs)
 	@$(BIN)/python -m tests.fuzz --count $(or $(COUNT),1000000) --jobs 2 $(if $(ONLY),--only $(ONLY))
 
-bench: $(STAMP) ## benchmark against similar tools: one table, in about 90 minutes (QUICK=1; WITHIN=n minutes; RESUME=1 continues; OUT=folder; PARTS="failover once")
+bench: $(STAMP) ## benchmark against similar tools: one table, in about 95 minutes (QUICK=1; WITHIN=n minutes; RESUME=1 continues; OUT=folder; PARTS="failover once")
 	@$(BIN)/python -m tests.benchmarks $(if $(QUICK),--quick) $(if $(RESUME),--resume) $(if $(OUT),--out $(OUT)) \
 	  $(if $(WITHIN),--within $(WITHIN)) $(if $(MINUTES),--minutes $(MINUTES)) $(PARTS)
 

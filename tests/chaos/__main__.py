@@ -32,11 +32,10 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="chaos", description=__doc__)
     parser.add_argument("--minutes", type=float, default=10.0)
     parser.add_argument("--seed", default="1")
-    parser.add_argument(
-        "--mutant", metavar="MUTANT", help="run this protocol mutant, and stop at the first violation"
-    )
+    parser.add_argument("--mutant", metavar="MUTANT", help="run this mutant, and stop at the first violation")
     parser.add_argument("--only", metavar="KIND", action="append", choices=sorted(KINDS), default=[])
     parser.add_argument("--changes", action="store_true", help="change the quorum meanwhile, again and again")
+    parser.add_argument("--services", action="store_true", help="run a service on each node, with its faults")
     parser.add_argument(
         "--no-alert-wait", action="store_true", help="do not wait minutes for the alerts of the last runs"
     )
@@ -46,11 +45,13 @@ def main() -> int:
     directory = Path(tempfile.mkdtemp(prefix="chaos-"))
     system = SystemUnderTest.with_mutant(options.mutant) if options.mutant else LEADER
     rounds = for_minutes(options.minutes)
-    plan = RunPlan(options.seed, rounds, options.only, options.changes, not options.no_alert_wait)
+    waits_for_alerts = not options.no_alert_wait
+    plan = RunPlan(options.seed, rounds, options.only, options.changes, waits_for_alerts, options.services)
     outcome = run(plan, directory, system)
     print(f"seed {options.seed}, {options.minutes:g} minutes")  # noqa: T201 - report output
     print(report(outcome))  # noqa: T201 - likewise
-    wanted = possible_kinds().intersection(options.only or KINDS) | ({CHANGED} if options.changes else set())
+    wanted = possible_kinds(services=options.services).intersection(options.only or KINDS)
+    wanted |= {CHANGED} if options.changes else set()
     lacking = list(coverage_gaps(outcome.history, wanted))
     print("".join(f"lacks: {sentence}\n" for sentence in lacking), end="")  # noqa: T201 - likewise
     is_good = not (outcome.violations or outcome.troubles)
@@ -58,7 +59,7 @@ def main() -> int:
     if is_good and is_proof and not options.keep:
         shutil.rmtree(directory)
     else:
-        print(f"kept in {directory}: timeline, picture.svg, prober, listener, alerts, each node's log")  # noqa: T201
+        print(f"kept in {directory}: timeline, picture.svg, prober, listener, alerts, daemons, the logs")  # noqa: T201
     print(VERDICTS[is_good, is_proof])  # noqa: T201
     return 1 if not is_good else 0 if is_proof else EXIT_LOW_COVERAGE
 

@@ -12,6 +12,8 @@ from itertools import accumulate
 
 from tests.chaos.history import (
     CHANGED,
+    DAEMON_BROKEN,
+    DAEMON_CRASHED,
     NS_PER_MS,
     NS_PER_S,
     SET_CLOCK,
@@ -19,6 +21,7 @@ from tests.chaos.history import (
     History,
     ProbeResponse,
     RecoveryPeriod,
+    ServiceRecovery,
     Tick,
 )
 
@@ -56,6 +59,10 @@ over a failed delivery within three. The last minute is for the tick's wait and 
 """
 MILD = frozenset({"agent killed", "agent ended", "agent reloaded", "stepped down", CHANGED})
 """Faults under which a tick must still start, because the claiming agent returns within the wait."""
+SERVICE_START_WITHIN_NS = 6 * NS_PER_S
+"""Max time until the leader's daemon runs: a slow stop (3.2 s), the restart delay (1 s) and the startup."""
+MAX_BACKOFF_NS = 30 * NS_PER_S
+"""Max delay before a daemon that has exited by itself is started again."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -259,6 +266,33 @@ def all_nodes_are_probed(history: History) -> Iterator[Violation]:
             yield Violation(period.begin, "evidence", "all agreed on a leader, but none was heard to lead")
 
 
+def one_daemon_runs_at_most(history: History) -> Iterator[Violation]:
+    """Check that no copy of the daemon found their shared lock taken."""
+    for event in history.daemons:
+        if event.event == "conflict":
+            what = f"the daemon started on {event.node} with term {event.term}, beside another copy"
+            yield Violation(event.at, "two copies", what)
+
+
+def the_service_recovers(history: History) -> Iterator[Violation]:
+    """Check that the leader's daemon runs again soon after the faults end."""
+    for period in history.service_recoveries:
+        if not period.is_running:
+            yield Violation(period.begin, "service", "the daemon did not run again on the leader")
+        elif (late_ns := service_delay_ns(history, period)) > SERVICE_START_WITHIN_NS:
+            what = (
+                f"the daemon did not run for {late_ns / NS_PER_S:.1f} s, under a leader and with no backoff"
+            )
+            yield Violation(period.begin, "service", what)
+
+
+def service_delay_ns(history: History, period: ServiceRecovery) -> int:
+    """Return the longest time without overload in which the daemon did not run, though no backoff applied."""
+    exits = (DAEMON_CRASHED, DAEMON_BROKEN)
+    backoffs = [f.end + MAX_BACKOFF_NS for f in history.faults if f.kind in exits and f.begin < period.begin]
+    return quiet_ns(history, max([period.begin, *backoffs]), period.end)
+
+
 def recovery_ns(history: History, period: RecoveryPeriod) -> int:
     """Return the longest time without overload in which all agents responded but did not agree."""
     return 0 if period.answered is None else quiet_ns(history, period.answered, period.agreed or period.end)
@@ -302,7 +336,7 @@ def nothing_leaks(history: History) -> Iterator[Violation]:
 
 
 def nothing_crashes(history: History) -> Iterator[Violation]:
-    """Check that no agent exits unexpectedly or logs a traceback."""
+    """Check that no agent or `leader run` exits unexpectedly or logs a traceback."""
     return (Violation(0, "crash", crash) for crash in history.crashes)
 
 
@@ -319,6 +353,8 @@ RULES: tuple[Callable[[History], Iterator[Violation]], ...] = (
     successful_runs_are_not_alerted,
     the_cluster_recovers,
     all_nodes_are_probed,
+    one_daemon_runs_at_most,
+    the_service_recovers,
     nothing_leaks,
     nothing_crashes,
 )
@@ -399,7 +435,8 @@ def has_leader(asked: Sequence[int], begin: int, long_ns: int) -> bool:
 def faults_are_tolerable(history: History, tick: Tick) -> bool:
     """Return whether all faults during the tick's wait are mild or affect only a minority of servers."""
     faults = [fault for fault in during(history, tick, tick.wait) if fault.kind not in MILD]
-    wounds = {name for fault in faults for name in fault.touches}
+    # No fault of a service may cost a scheduled run.
+    wounds = {name for fault in faults for name in fault.touches if not name.startswith("service:")}
     is_at_servers = all(name.startswith("server:") for name in wounds)
     return is_at_servers and len(wounds) <= history.servers - history.majority
 

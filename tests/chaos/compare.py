@@ -37,7 +37,8 @@ def main() -> int:
             for system, outcome in run_both(seed, options.minutes, options.keep or Path(directory)):
                 accounts[system].add(outcome.history)
                 print_summary(seed, system, outcome)
-    lines = table(list(accounts.values()), KINDS.values(), each_kind=options.kinds)
+    kinds = [kind for kind in KINDS.values() if not kind.needs_service]
+    lines = table(list(accounts.values()), kinds, each_kind=options.kinds)
     print(*lines, CAPTION, *accounts.values(), sep="\n")  # noqa: T201 - report output
     return 1 if accounts[LEADER].overlaps else 0
 

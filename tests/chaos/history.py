@@ -1,4 +1,4 @@
-"""The record of a run: probe responses, releases, job starts, alerts and faults.
+"""The record of a run: probe responses, releases, job starts, daemons, alerts and faults.
 
 All timestamps are nanoseconds on the host's boot clock. The files are JSON Lines, so a run can be checked
 again later. This module depends only on the user-visible behavior of `leader`.
@@ -16,6 +16,8 @@ CHANGED = "quorum changed"
 """The operator's action on one node. It is not a fault, but it restarts the agent."""
 SET_CLOCK = "agent's clock set"
 """The kind of fault that sets a node's wall clock by more than a tenth of the lease."""
+DAEMON_CRASHED, DAEMON_BROKEN = "daemon crashed", "daemon broken"
+"""The kinds of fault after which a service's restart may be delayed by a backoff."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +76,28 @@ class JobStart:
 
 
 @dataclass(frozen=True, slots=True)
+class DaemonEvent:
+    """An event that a copy of the service's daemon has recorded."""
+
+    event: str
+    """`started`, `stopping`, `stopped`, `failed` at its start, or `conflict` if another copy had the lock."""
+    at: int
+    node: str
+    term: int
+    pid: int
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceRecovery:
+    """A fault-free period in which the nodes agreed on a leader, and the lab waited for its daemon."""
+
+    begin: int
+    end: int
+    is_running: bool
+    """Whether the daemon was running at the end."""
+
+
+@dataclass(frozen=True, slots=True)
 class AlertMessage:
     """A message that an agent passed to its alert command."""
 
@@ -91,7 +115,7 @@ class FaultInterval:
     begin: int
     end: int
     touches: tuple[str, ...] = ()
-    """Such as `agent:a`, `server:1`, `link:a:1`."""
+    """Such as `agent:a`, `service:a`, `server:1`, `link:a:1`."""
     forgets: tuple[int, ...] = ()
     """Servers whose tick records are unreliable because of possible data loss or a wrong clock."""
 
@@ -147,10 +171,12 @@ class History:
     changes: int = 0
     """Number of completed two-step quorum changes."""
     crashes: list[str] = field(default_factory=list)
-    """One message per unexpected agent exit or log with a traceback."""
+    """One message per unexpected exit of an agent or a `leader run`, and per log with a traceback."""
     alerts: list[AlertMessage] = field(default_factory=list)
     alerts_until: int = 0
     """The time up to which alerts were recorded."""
+    daemons: list[DaemonEvent] = field(default_factory=list)
+    service_recoveries: list[ServiceRecovery] = field(default_factory=list)
 
     @property
     def majority(self) -> int:
@@ -169,6 +195,11 @@ def read_json_lines(file: Path) -> Iterator[dict[str, Any]]:
 def parse_responses(lines: Iterable[dict[str, Any]]) -> list[ProbeResponse]:
     """Parse the responses recorded by the prober."""
     return [ProbeResponse(**line) for line in lines]
+
+
+def parse_daemon_events(lines: Iterable[dict[str, Any]]) -> list[DaemonEvent]:
+    """Parse the events recorded by the daemons."""
+    return [DaemonEvent(**line) for line in lines]
 
 
 def parse_releases(lines: Iterable[dict[str, Any]]) -> list[Release]:

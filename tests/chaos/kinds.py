@@ -13,6 +13,7 @@ from typing import TypedDict, Unpack
 from tests.chaos.lab import Lab
 from tests.chaos.node import LabNode
 from tests.chaos.servers import Server
+from tests.chaos.service import LabService
 
 
 class TargetType(Enum):
@@ -20,6 +21,8 @@ class TargetType(Enum):
 
     AGENT = auto()
     """One agent's process or its resources."""
+    SERVICE = auto()
+    """One node's `leader run --service` or its daemon."""
     SERVER = auto()
     """One server or several."""
     LINK = auto()
@@ -62,6 +65,11 @@ class FaultTarget:
         return self.nodes[0]
 
     @property
+    def service(self) -> LabService:
+        """Return the service of a single-node fault's target."""
+        return self.lab.services[self.node.name]
+
+    @property
     def numbers(self) -> list[int]:
         """Return the numbers of the target servers."""
         return [server.number for server in self.servers]
@@ -85,6 +93,9 @@ class FaultKind:
     """Never targets the last node, so that one agent process lasts the whole run."""
     needs_clock: bool = False
     """Changes a process's wall clock, which requires a compiler."""
+    needs_service: bool = False
+    leader_share: float = 0.5
+    """Probability that a fault of some nodes targets the leader."""
 
 
 class FaultOptions(TypedDict, total=False):
@@ -95,6 +106,8 @@ class FaultOptions(TypedDict, total=False):
     share: ServerScope
     spares_one: bool
     needs_clock: bool
+    needs_service: bool
+    leader_share: float
 
 
 KINDS: dict[str, FaultKind] = {}
@@ -110,6 +123,7 @@ def kind(
 
     def register(play: FaultInjector) -> FaultInjector:
         assert name not in KINDS, name
+        more.setdefault("needs_service", on is TargetType.SERVICE)
         KINDS[name] = FaultKind(name, on, contextmanager(play), effect, **more)
         return play
 

@@ -8,7 +8,7 @@ shared configuration requires. Faults are defined elsewhere.
 import threading
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
 from itertools import cycle, islice
 from pathlib import Path
@@ -17,12 +17,13 @@ from typing import Self
 
 from leader.base.clock import now_ns
 from leader.base.process_group import KillOnExitProcessGroup
-from tests.chaos.checker import SYNC_INTERVAL_NS
+from tests.chaos.checker import MAX_BACKOFF_NS, SYNC_INTERVAL_NS
 from tests.chaos.clocks import compiled_shim
-from tests.chaos.history import NS_PER_MS, NS_PER_S, RecoveryPeriod
+from tests.chaos.history import NS_PER_MS, NS_PER_S, RecoveryPeriod, ServiceRecovery
 from tests.chaos.load import OverloadMonitor
 from tests.chaos.node import LabNode
 from tests.chaos.servers import Server
+from tests.chaos.service import LabService
 from tests.chaos.systems import LEADER, SystemUnderTest
 from tests.chaos.timeline import Timeline
 from tests.chaos.wire import urls
@@ -38,6 +39,7 @@ UsageByNode = dict[str, tuple[int, int, int]]
 RECOVERY_TIMEOUT_NS = 20 * NS_PER_S
 """Longer than the checker allows, so that a slow recovery is still measured."""
 RESTORE_TIMEOUT_NS = RECOVERY_TIMEOUT_NS + SYNC_INTERVAL_NS
+SERVICE_TIMEOUT_NS = RECOVERY_TIMEOUT_NS + MAX_BACKOFF_NS
 MAX_RECOVERY_S = 600.0
 
 
@@ -51,6 +53,7 @@ class LabParameters:
     """How far each node's boot clock is ahead of the host's."""
     spares: int = 0
     """Number of extra servers outside the initial configuration."""
+    has_services: bool = False
 
     @classmethod
     def drawn(cls, random: Random, lease_ms: int) -> Self:
@@ -93,6 +96,8 @@ class Lab:
         self._system = system
         self.servers: list[Server] = []
         self.nodes: dict[str, LabNode] = {}
+        self.services: dict[str, LabService] = {}
+        """By node; empty in a run without services."""
         self.crashes: list[str] = []
         self.load = OverloadMonitor(self._pids, shape.lease_ms)
         self.shim = compiled_shim(directory)
@@ -115,6 +120,8 @@ class Lab:
                 stack.callback(node.close)
                 node.agent_module = self._system.program
                 self.nodes[name] = node
+                if self.shape.has_services:
+                    self.services[name] = LabService(node)
             for node in self.nodes.values():
                 node.give_clock(self.shim)
                 node.configure(replace(node.settings, urls=self.urls[: self.shape.servers]))
@@ -127,6 +134,17 @@ class Lab:
 
     def __exit__(self, *_: object) -> None:
         self._stack.close()
+
+    @contextmanager
+    def running_services(self) -> Iterator[None]:
+        """Run each node's service during the block. After an error, they end with the lab's process group."""
+        for service in self.services.values():
+            service.start()
+        self.wait_for_service()
+        yield
+        self.look_for_crashes()
+        for service in self.services.values():
+            service.stop()
 
     # Inspection.
 
@@ -174,6 +192,25 @@ class Lab:
         restored = self._wait_for_histories()
         self.timeline.recoveries.append(RecoveryPeriod(begin, answered, agreement.since, now_ns(), restored))
         return True
+
+    def wait_for_service(self) -> bool:
+        """Wait until the leader runs the daemon, if there are services; return False on timeout."""
+        if not self.services:
+            return True
+        begin, is_running = now_ns(), True
+        try:
+            self._wait_for(self._leader_runs_daemon, "the daemon runs", SERVICE_TIMEOUT_NS)
+        except AssertionError:
+            is_running = False
+        self.timeline.service_recoveries.append(ServiceRecovery(begin, now_ns(), is_running))
+        self.timeline.log("the daemon runs" if is_running else "no faults, but the daemon does not run")
+        return is_running
+
+    def _leader_runs_daemon(self) -> bool:
+        for name, service in self.services.items():
+            if (last := service.last_event()) and last.event == "started":
+                return self.agreed() == (name, last.term)
+        return False
 
     def _wait_for_histories(self) -> int | None:
         """Wait until no job history is missing, and return the time; None on timeout."""
@@ -227,13 +264,18 @@ class Lab:
         return all(node.runs and node.leadership(timeout_s=REQUEST_TIMEOUT_S) for node in self.nodes.values())
 
     def look_for_crashes(self) -> None:
-        """Record and restart each agent that exited unexpectedly."""
+        """Record and restart each agent and each `leader run` that exited unexpectedly."""
         for node in self.nodes.values():
             if not node.runs:
                 code = node.process.poll() if node.process else None
                 self.crashes.append(f"the agent of {node} ended by itself, with {code}")
                 self.timeline.log(self.crashes[-1])
                 node.start(wait=False)
+        for name, service in self.services.items():
+            if service.process and (code := service.process.poll()) is not None:
+                self.crashes.append(f"`leader run` on {name} ended by itself, with {code}")
+                self.timeline.log(self.crashes[-1])
+                service.start()
 
     def sizes(self) -> UsageByNode:
         """Measure each agent, taking the lowest of several descriptor counts since requests add to them."""
@@ -246,9 +288,7 @@ class Lab:
         return node.pid, min(counts), node.resident
 
     def tracebacks(self) -> list[str]:
-        """Return a message for each agent that logged a traceback."""
-        return [
-            f"the agent of {node} wrote a traceback"
-            for node in self.nodes.values()
-            if "Traceback" in node.log()
-        ]
+        """Return a message for each agent and each service that logged a traceback."""
+        logs = {f"the agent of {node}": node.log() for node in self.nodes.values()}
+        logs |= {f"the service of {name}": service.log() for name, service in self.services.items()}
+        return [f"{writer} wrote a traceback" for writer, log in logs.items() if "Traceback" in log]

@@ -14,7 +14,7 @@ from shutil import which
 from typing import TypeVar
 
 from leader.errors import RedisServerUnusableError
-from tests.chaos import faults_agents, faults_links, faults_memory, faults_servers
+from tests.chaos import faults_agents, faults_links, faults_memory, faults_servers, faults_services
 from tests.chaos.changes import QuorumChanger
 from tests.chaos.clocks import COMPILER
 from tests.chaos.history import CHANGED
@@ -23,12 +23,13 @@ from tests.chaos.lab import NODES, Lab
 from tests.chaos.redis import RedisErrorReply
 
 T = TypeVar("T")
-MODULES = (faults_agents, faults_links, faults_memory, faults_servers)
+MODULES = (faults_agents, faults_links, faults_memory, faults_servers, faults_services)
 """Imported to register their faults."""
 
 LEADER = "the leader"
-LEADER_SHARE = 0.5
-"""Probability that an agent or network fault targets the leader."""
+SINGLE_NODE = (TargetType.AGENT, TargetType.SERVICE)
+SERVICE_WEIGHT = 3
+"""Draws of each service fault per draw of any other kind, which makes them about 40 % of all faults."""
 ROUND_S = 4.0
 """All faults of a round are scheduled to begin within this time."""
 MAX_FAULTS = 5
@@ -53,19 +54,23 @@ class PlannedFault:
         return f"{self.at_s:.2f} s: {self.kind.name} for {self.for_s:.2f} s, {' '.join(whom)}"
 
 
-def kinds_for(effect: ServerEffect, *, clocks: bool) -> list[FaultKind]:
-    """Return the fault kinds compatible with `effect`, including clock faults only if `clocks` is set."""
+def kinds_for(effect: ServerEffect, *, clocks: bool, services: bool = False) -> list[FaultKind]:
+    """Return the fault kinds compatible with `effect`; those of `clocks` and `services` only on request."""
     wanted = {ServerEffect.NONE, ServerEffect.AHEAD, effect}
-    return [kind for kind in KINDS.values() if kind.effect in wanted and (clocks or not kind.needs_clock)]
+    return [
+        kind
+        for kind in KINDS.values()
+        if kind.effect in wanted and (clocks or not kind.needs_clock) and (services or not kind.needs_service)
+    ]
 
 
-def possible_kinds() -> set[str]:
+def possible_kinds(*, services: bool) -> set[str]:
     """Return the names of all fault kinds available on this machine."""
     clocks = which(COMPILER) is not None
     return {
         kind.name
         for effect in (ServerEffect.FORGETS, ServerEffect.LIES)
-        for kind in kinds_for(effect, clocks=clocks)
+        for kind in kinds_for(effect, clocks=clocks, services=services)
     }
 
 
@@ -94,7 +99,7 @@ def plan_round(seed: str, sampler: FaultKindSampler, servers: int, lease_ms: int
 def draw(random: Random, kind: FaultKind, servers: int, lease_ms: int) -> PlannedFault:
     """Plan one fault of the given kind."""
     nodes = drawn_nodes(random, kind)
-    numbers = () if kind.on is TargetType.AGENT else drawn_servers(random, kind.share, servers)
+    numbers = () if kind.on in SINGLE_NODE else drawn_servers(random, kind.share, servers)
     leases = max(kind.least_leases, min(random.choice(LEASES), kind.longest_leases)) * random.uniform(
         0.9, 1.1
     )
@@ -106,10 +111,10 @@ def drawn_nodes(random: Random, kind: FaultKind) -> tuple[str, ...]:
     """Choose a fault's target nodes."""
     if kind.on is TargetType.SERVER:
         return ()
-    if random.random() < LEADER_SHARE:
+    if random.random() < kind.leader_share:
         return (LEADER,)
     return random_subset(
-        random, NODES[:-1] if kind.spares_one else NODES, 1 if kind.on is TargetType.AGENT else len(NODES)
+        random, NODES[:-1] if kind.spares_one else NODES, 1 if kind.on in SINGLE_NODE else len(NODES)
     )
 
 
@@ -134,6 +139,8 @@ def touches(kind: FaultKind, target: FaultTarget) -> list[str]:
     match kind.on:
         case TargetType.AGENT:
             return [f"agent:{target.node}"]
+        case TargetType.SERVICE:
+            return [f"service:{target.node}"]
         case TargetType.SERVER:
             only_one = ["the one clock that is ahead"] if kind.effect is ServerEffect.AHEAD else []
             return [f"server:{number}" for number in target.numbers] + only_one
@@ -156,8 +163,9 @@ class Nemesis:
             effect: FaultKindSampler(
                 [
                     kind
-                    for kind in kinds_for(effect, clocks=lab.shim is not None)
+                    for kind in kinds_for(effect, clocks=lab.shim is not None, services=bool(lab.services))
                     if kind.name in (only or KINDS)
+                    for _ in range(SERVICE_WEIGHT if kind.needs_service else 1)
                 ],
                 f"{seed}:{effect.name}",
             )

@@ -48,7 +48,7 @@ class LabNode(Node):
         self._server_count = len(servers)
         self.boot_s = boot_s
         self.agent_module = LEADER.program
-        """The agent's module and extra arguments."""
+        """The module and extra arguments of the system under test."""
         self.environment["PYTHONPATH"] = str(PROJECT)
         self.clock = WallClock(self.directory / "clock", None)
         self._starts = 0
@@ -147,8 +147,8 @@ class LabNode(Node):
         return self._starts_told >= self._starts and self.answers()
 
     def command(self, *arguments: str) -> list[str]:
-        """Build a `leader` command for the node's namespaces; `agent` runs the system under test."""
-        if arguments[0] != "agent":
+        """Build a `leader` command for the node's namespaces; `agent` and `run` are the system under test."""
+        if arguments[0] not in ("agent", "run"):
             return super().command(*arguments)
         return [*self.command_prefix, sys.executable, "-m", *self.agent_module, *arguments]
 

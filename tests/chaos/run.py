@@ -6,6 +6,7 @@ After a violation, the seed, history, timeline and picture are kept in the run's
 import subprocess
 import sys
 import threading
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, replace
@@ -24,6 +25,7 @@ from tests.chaos.checker import (
     promised,
     recovery_ns,
     restore_ns,
+    service_delay_ns,
     unalerted,
     unsuccessful,
 )
@@ -39,6 +41,7 @@ from tests.chaos.kinds import ServerEffect
 from tests.chaos.lab import Lab, LabParameters, UsageByNode
 from tests.chaos.nemesis import Nemesis
 from tests.chaos.picture import draw
+from tests.chaos.service import read_daemon_events
 from tests.chaos.systems import LEADER, SystemUnderTest
 from tests.chaos.ticks import TickGenerator
 from tests.chaos.timeline import Timeline
@@ -63,6 +66,8 @@ class RunPlan:
     """Whether to change the quorum. This reloads every agent, so resource usage is not compared."""
     waits_for_alerts: bool = True
     """Whether to wait for the alerts of the last runs. Otherwise, runs of the last minutes need no alert."""
+    has_services: bool = False
+    """Whether each node runs a daemon under `leader run --service`, which adds the faults of services."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,7 +101,8 @@ def run(
     `compares` disables ticks, which not every system supports, and resource measurements. It also flushes the
     servers and continues if a round leaves no leader.
     """
-    shape = replace(LabParameters.drawn(Random(plan.seed), LEASE_MS), spares=int(plan.changes))
+    drawn = LabParameters.drawn(Random(plan.seed), LEASE_MS)
+    shape = replace(drawn, spares=int(plan.changes), has_services=plan.has_services)
     timeline = Timeline(directory / "timeline")
     timeline.log(f"seed {plan.seed}: {shape}")
     played: list[ServerEffect] = []
@@ -107,11 +113,13 @@ def run(
         ticks = TickGenerator(lab, directory, alerts.poll)
         sizes: Callable[[], UsageByNode] = dict if compares or plan.changes else lab.sizes
         before = sizes()
-        with observed(lab, directory), nullcontext() if compares else ticks:
+        with observed(lab, directory):
             if lab.wait_for_recovery():
                 before = sizes()
-                played += play(nemesis, lab, plan, system, may_flush=compares)
-                nemesis.finish()
+                # Services and waiting calls hold connections, so they run only between the two measurements.
+                with lab.running_services(), nullcontext() if compares else ticks:
+                    played += play(nemesis, lab, plan, system, may_flush=compares)
+                    nemesis.finish()
         after = sizes()
         if plan.waits_for_alerts and not system.is_mutant:
             wait_for_alerts(lab, ticks, alerts)
@@ -139,6 +147,8 @@ def run(
             [*lab.crashes, *lab.tracebacks()],
             alerts.messages,
             alerts.polled_at,
+            read_daemon_events(directory),
+            timeline.service_recoveries,
         )
     violations = check(history)
     for violation in violations:
@@ -181,15 +191,16 @@ def for_minutes(minutes: float) -> Iterator[ServerEffect]:
 
 
 def has_violation(directory: Path) -> bool:
-    """Return whether the responses recorded so far in `directory` violate a guarantee."""
+    """Return whether the responses and daemon events recorded so far in `directory` violate a guarantee."""
     answers = parse_responses(read_json_lines(directory / "prober"))
-    return bool(check(History(0, LEASE_MS, answers, parse_releases(read_json_lines(directory / "listener")))))
+    releases = parse_releases(read_json_lines(directory / "listener"))
+    return bool(check(History(0, LEASE_MS, answers, releases, daemons=read_daemon_events(directory))))
 
 
 def play(
     nemesis: Nemesis, lab: Lab, plan: RunPlan, system: SystemUnderTest, *, may_flush: bool
 ) -> Iterator[ServerEffect]:
-    """Run and yield each round, waiting for recovery after it; stop if the nodes do not recover.
+    """Run and yield each round, and wait for the nodes and the service to recover; stop if they do not.
 
     A mutant's run stops as soon as a violation is detected.
     """
@@ -200,6 +211,8 @@ def play(
         if system.is_mutant and has_violation(lab.directory):
             return
         if not lab.wait_for_recovery() and not (may_flush and lab.flush_and_recover()):
+            return
+        if not lab.wait_for_service():
             return
         resting.wait(REST_S)
         lab.timeline.log(
@@ -234,12 +247,27 @@ def report(outcome: RunResult) -> str:
         f"at most {longest_s:.2f} s of that while all answer, on a machine that is not overloaded",
         f"the job histories were seen on the servers at most {restore_s:.2f} s later",
         f"(overloaded for {overloaded_s:.1f} s in all)",
+        *format_service(history),
         *map(format_usage, history.sizes),
         *(f"{count:6} {kind}" for kind, count in sorted(counts(history).items())),
         *(f"trouble: {trouble}" for trouble in outcome.troubles),
         *(f"BROKEN {violation}" for violation in outcome.violations),
     ]
     return "\n".join(lines)
+
+
+def format_service(history: History) -> Iterator[str]:
+    """Yield the report's lines about the service, if the run had one."""
+    if periods := history.service_recoveries:
+        events = Counter(event.event for event in history.daemons)
+        nodes = {event.node for event in history.daemons}
+        yield (
+            f"the daemon started {events['started']} times on {len(nodes)} nodes, failed to start "
+            f"{events['failed']} times, and finished {events['stopped']} slow stops"
+        )
+        longest_s = max(period.end - period.begin for period in periods) / NS_PER_S
+        delay_s = max(service_delay_ns(history, period) for period in periods) / NS_PER_S
+        yield f"it ran at most {longest_s:.2f} s after a recovery ({delay_s:.2f} s without backoff or load)"
 
 
 def format_usage(size: ResourceUsage) -> str:

@@ -20,7 +20,7 @@ class SystemUnderTest:
 
     @classmethod
     def with_mutant(cls, mutant: str) -> "SystemUnderTest":
-        """Return a system whose agents run the given protocol mutant."""
+        """Return a system whose agents and services run the given mutant."""
         return cls(f"leader, {mutant}", ("tests.chaos.mutant_agent", mutant), is_mutant=True)
 
 

@@ -11,13 +11,14 @@ import pytest
 from leader.demo.local_servers import LocalRedisServers
 from tests.chaos.faults_memory import evict
 from tests.chaos.kinds import KINDS, ServerEffect
+from tests.chaos.mutant_agent import SLOW_STOP_MUTANT
 from tests.chaos.nemesis import FaultKindSampler, kinds_for, plan_round
 from tests.chaos.redis import Connection
 from tests.support.agents import PROJECT, short_directory
 from tests.support.polling import until
 
 TIMEOUT_S = 1200.0
-"""Far longer than either run takes; each wait inside the lab has its own timeout."""
+"""Far longer than any run takes; each wait inside the lab has its own timeout."""
 
 
 def run_chaos(*options: str, keeps_in: str = "/tmp") -> "subprocess.CompletedProcess[str]":  # noqa: S108 - the usual
@@ -55,6 +56,29 @@ def test_chaos_run_detects_mutated_protocol() -> None:
         done = run_chaos("--minutes", "2", "--seed", "133", *mutant, keeps_in=str(directory))
     assert done.returncode == 1, done.stdout + done.stderr
     assert "BROKEN expiry" in done.stdout
+
+
+@pytest.mark.xdist_group("chaos")
+@pytest.mark.needs("root", "unshare", "nsenter", "gcc")
+@pytest.mark.timeout(TIMEOUT_S)
+def test_chaos_run_with_services_keeps_exactly_one_daemon(figures: Callable[[str], None]) -> None:
+    """Two copies never hold their shared lock together, and one runs again after each round of faults."""
+    done = run_chaos("--services", "--minutes", "1", "--seed", "2742", "--no-alert-wait")
+    figures(done.stdout)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert re.search(r"the daemon started \d+ times on [2-5] nodes", done.stdout), "the service moved"
+
+
+@pytest.mark.xdist_group("chaos")
+@pytest.mark.needs("root", "unshare", "nsenter", "gcc")
+@pytest.mark.timeout(TIMEOUT_S)
+def test_chaos_run_detects_slow_stop_that_outlives_the_lease() -> None:
+    """The mutant's daemon is still stopping when the next leader starts its own."""
+    with short_directory() as directory:
+        mutant = ("--mutant", SLOW_STOP_MUTANT.name, "--only", "agent stopped in a drain")
+        done = run_chaos("--services", "--minutes", "2", *mutant, keeps_in=str(directory))
+    assert done.returncode == 1, done.stdout + done.stderr
+    assert "BROKEN two copies" in done.stdout
 
 
 def test_eviction_fault_causes_no_rejected_writes() -> None:
@@ -110,7 +134,7 @@ def fault_kind_names(*, clocks: bool) -> set[str]:
     return {
         kind.name
         for effect in (ServerEffect.FORGETS, ServerEffect.LIES)
-        for kind in kinds_for(effect, clocks=clocks)
+        for kind in kinds_for(effect, clocks=clocks, services=True)
     }
 
 

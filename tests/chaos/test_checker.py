@@ -9,10 +9,12 @@ import pytest
 
 from tests.chaos.checker import ALERT_WITHIN_NS, RULES, check, promised
 from tests.chaos.history import (
+    DAEMON_CRASHED,
     NS_PER_MS,
     NS_PER_S,
     SET_CLOCK,
     AlertMessage,
+    DaemonEvent,
     FaultInterval,
     History,
     JobStart,
@@ -21,16 +23,18 @@ from tests.chaos.history import (
     RecoveryPeriod,
     Release,
     ResourceUsage,
+    ServiceRecovery,
     Tick,
 )
 
 HERE = Path(__file__).parent
-INDEPENDENT = ("checker.py", "proof.py", "history.py", "prober.py", "listener.py")
+INDEPENDENT = ("checker.py", "proof.py", "history.py", "prober.py", "listener.py", "daemon.py")
 LEASE_MS = 1000
 VALIDITY_MS = 900
 A_TICK = Tick(0, "job", 5_000 * NS_PER_MS, 8_000 * NS_PER_MS)
 LATER_TICK = Tick(1, "other", 100 * NS_PER_S, 8 * NS_PER_S)
 """No probe has found a leader around it, so it need not start."""
+DAEMON_CRASH = FaultInterval(DAEMON_CRASHED, 89 * NS_PER_S, 90 * NS_PER_S, ("service:c",))
 ALERT_WITHIN_S = ALERT_WITHIN_NS // NS_PER_S
 
 
@@ -104,6 +108,23 @@ def with_recovery_responses(*answers: ProbeResponse) -> Callable[[History], None
         history.answers.extend(answers)
 
     return change
+
+
+def with_daemon_after(delay_ms: int, *faults: FaultInterval, is_running: bool = True):
+    """Return a change in which the lab waits this long for the daemon, from second 100 on."""
+
+    def change(history: History) -> None:
+        begin = 100 * NS_PER_S
+        history.service_recoveries.append(ServiceRecovery(begin, begin + delay_ms * NS_PER_MS, is_running))
+        history.faults += faults
+
+    return change
+
+
+def without_start_beside_a_service_fault(history: History) -> None:
+    """Remove the tick's start, and drain a service at that time."""
+    history.starts.clear()
+    history.faults.append(fault_interval("drained", 4900, 8000, "service:c"))
 
 
 def valid_history() -> History:
@@ -275,6 +296,14 @@ VIOLATIONS: dict[str, tuple[str, Callable[[History], None]]] = {
         "leak",
         lambda history: history.sizes.append(ResourceUsage("e", (20, 20), (0, 6_000_000))),
     ),
+    "no start beside a drain": ("missed", without_start_beside_a_service_fault),
+    "a second daemon": (
+        "two copies",
+        lambda history: history.daemons.append(DaemonEvent("conflict", 0, "b", 2, 99)),
+    ),
+    "no daemon": ("service", with_daemon_after(0, is_running=False)),
+    "a daemon too late": ("service", with_daemon_after(6001)),
+    "a daemon too late after a backoff": ("service", with_daemon_after(26_001, DAEMON_CRASH)),
     "a crash": ("crash", lambda history: history.crashes.append("the agent of a ended by itself, with 1")),
 }
 
@@ -319,6 +348,8 @@ ALLOWED: dict[str, Callable[[History], None]] = {
     "an agent that starts slowly": with_recovery(recovery(0, 14_000, 14_100), Overload(0, 0)),
     "a leader whose clock was set before": with_clock_set(fault_interval(SET_CLOCK, 4050, 4090, "agent:c")),
     "a yes while the clock is set": with_clock_set(fault_interval(SET_CLOCK, 4200, 5200, "agent:c")),
+    "a daemon as late as may be": with_daemon_after(6000),
+    "a daemon that waits for its backoff": with_daemon_after(26_000, DAEMON_CRASH),
     "an alerted failure": with_later_run("failed", (70, "other")),
     "a lost run that is alerted twice": with_later_run("lost", (70, "other"), (ALERT_WITHIN_S, "other")),
     "an alert that is not due yet": with_later_run("failed", recorded_s=ALERT_WITHIN_S - 1),

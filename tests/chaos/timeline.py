@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from leader.base.clock import now_ns
-from tests.chaos.history import NS_PER_S, FaultInterval, RecoveryPeriod
+from tests.chaos.history import NS_PER_S, FaultInterval, RecoveryPeriod, ServiceRecovery
 
 
 class Timeline:
@@ -16,6 +16,7 @@ class Timeline:
         self.begin = now_ns()
         self.faults: list[FaultInterval] = []
         self.recoveries: list[RecoveryPeriod] = []
+        self.service_recoveries: list[ServiceRecovery] = []
         self._file = file
         self._lock = threading.Lock()
 
