@@ -22,7 +22,7 @@ def copies() -> Iterator[DaemonCopies]:
         yield copies
 
 
-@pytest.mark.parametrize("command", ["pause", "step-down"])
+@pytest.mark.parametrize("command", ["pause", pytest.param("step-down", marks=pytest.mark.timing)])
 @pytest.mark.parametrize("options", [SERVICE, ("--forever", "--stop-on-drain")], ids=["service", "flag"])
 def test_drain_keeps_leading_until_a_slow_daemon_has_finished(
     endless_lease: Cluster, copies: DaemonCopies, command: str, options: tuple[str, ...]
