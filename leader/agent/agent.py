@@ -340,7 +340,7 @@ class Agent:
 
         # A reload waits too: on a busy machine, the lease file may expire before the new process answers.
         await wait_for_blackouts(self.features.must_wait, self.driver.electors.keys())
-        self.features.on_shutdown()
+        self.features.confirm_is_leader_runs()
         self.driver.flush_terms()
         electors = self.driver.electors
         was_leader = any(elector.tenure is not None for elector in electors.values())

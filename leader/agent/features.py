@@ -237,8 +237,8 @@ class AgentFeatures:
 
     # Hand-overs.
 
-    def on_shutdown(self) -> None:
-        """Confirm the `is-leader` runs up to now, because this process is about to end."""
+    def confirm_is_leader_runs(self) -> None:
+        """Confirm the `is-leader` runs up to now, because this process or its leadership is about to end."""
         self.cron_failover.call(lambda cron: cron.uncertain_runs.update(is_final=True), None)
 
     def open_window(self, election: str) -> HandoverBlackoutWindow | None:

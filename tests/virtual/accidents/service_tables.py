@@ -55,7 +55,7 @@ def _in_turn(cluster, machines, action, spacing_s: float = SPACING_S) -> None:
         cluster.wait(seconds=spacing_s)
 
 
-@service_row("preempt+two", 1, "service worker moved to")
+@service_row("two", 1, "service worker moved to")
 def fails_on_the_leader(cluster, repair):
     """A deploy breaks it there, and a later one repairs it."""
     leader = cluster.leader()
