@@ -23,18 +23,16 @@ from leader.api.run_reporting import (
 )
 from leader.base.clock import MILLISECOND_NS, now_ns
 from leader.errors import AgentUnreachable, suppress
-from leader.jobs.processes import ignored_signals
-from leader.jobs.start import job_environment, print_error
-from leader.jobs.supervisor import (
-    REASON_STOP_REQUEST,
+from leader.jobs.foreground import (
     REASON_SUPERVISOR_HUNG,
     REASON_SUPERVISOR_KILLED,
-    REASON_SURVIVOR,
-    TERMINATING_SIGNALS,
     ForegroundJobRunner,
     JobExitStatus,
-    SignalPipe,
 )
+from leader.jobs.processes import ignored_signals
+from leader.jobs.signal_pipe import TERMINATING_SIGNALS, SignalPipe
+from leader.jobs.start import job_environment, print_error
+from leader.jobs.supervisor import REASON_STOP_REQUEST, REASON_SURVIVOR
 from leader.model.stop_causes import StopCause
 
 TYPE_CHECKING = False

@@ -15,7 +15,9 @@ from leader.base.clock import MILLISECOND_NS, SECOND_NS, now_ns
 from leader.base.durations import format_duration
 from leader.jobs import processes
 from leader.jobs.claimed_run import ClaimedJobRun, JobAttempt
-from leader.jobs.supervisor import FORWARDED, REASON_STOP_REQUEST, SIGNALLED, SignalPipe
+from leader.jobs.foreground import FORWARDED, SIGNALLED
+from leader.jobs.signal_pipe import SignalPipe
+from leader.jobs.supervisor import REASON_STOP_REQUEST
 
 POLL_INTERVAL_NS = SECOND_NS
 """How often the agent is asked during the delay before a retry."""

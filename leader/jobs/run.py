@@ -1,6 +1,6 @@
 """`leader run`: run a command only while this node leads.
 
-It waits for leadership (`lease.py`), then runs the command under a supervisor (`supervisor.py`).
+It waits for leadership (`lease.py`), then runs the command under a supervisor (`foreground.py`).
 `service.py` has `--service`.
 """
 
@@ -10,11 +10,11 @@ from leader.api.lease_policy import NEVER_NS
 from leader.base.clock import MILLISECOND_NS, now_ns
 from leader.base.paths import client_socket
 from leader.errors import LeaderError, UsageError
+from leader.jobs.foreground import STOPPED, ForegroundJobRunner
 from leader.jobs.lease import JobLeadershipClient, check_grace, wait_to_lead
 from leader.jobs.options import ParsedArguments, parse_job_arguments
 from leader.jobs.processes import ignored_signals
 from leader.jobs.start import job_environment, open_standard_streams, print_error
-from leader.jobs.supervisor import STOPPED, ForegroundJobRunner
 
 PROGRAM = "leader run"
 

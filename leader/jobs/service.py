@@ -12,14 +12,15 @@ from contextlib import closing
 from leader.api.guard import HandoverGuardConnection
 from leader.base.clock import MILLISECOND_NS, SECOND_NS, now_ns, wall_ms
 from leader.errors import Refused
+from leader.jobs.foreground import SIGNALLED, STOPPED, JobExitStatus
 from leader.jobs.lease import REPORT_AFTER_NS, JobLeadershipClient, check_grace, try_to_lead
 from leader.jobs.processes import ignored_signals
 from leader.jobs.restart_policy import ServiceRestartPolicy
 from leader.jobs.service_lock import ServiceLock
 from leader.jobs.service_registration import ServiceRegistration
 from leader.jobs.service_supervisor import PASSED_SIGNALS, STOP_SIGNALS, ServiceRunner
+from leader.jobs.signal_pipe import SignalPipe
 from leader.jobs.start import job_environment, print_error
-from leader.jobs.supervisor import SIGNALLED, STOPPED, JobExitStatus, SignalPipe
 from leader.model.services import ServiceState
 
 RETRY_INTERVAL_NS = 500 * MILLISECOND_NS

@@ -10,9 +10,10 @@ import signal
 from leader.api.lease_policy import JobStopPolicy
 from leader.errors import suppress
 from leader.jobs import processes
+from leader.jobs.foreground import ForegroundJobRunner
 from leader.jobs.lease import JobLeadershipClient
 from leader.jobs.service_registration import ServiceRegistration
-from leader.jobs.supervisor import ForegroundJobRunner, JobSupervisor
+from leader.jobs.supervisor import JobSupervisor
 
 STOP_SIGNALS = frozenset[int]((signal.SIGTERM, signal.SIGINT, signal.SIGQUIT))
 PASSED_SIGNALS = frozenset[int]((signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2, signal.SIGWINCH))

@@ -1,348 +1,28 @@
-"""Supervision of a job by two processes, each of which kills the job if the other dies.
+"""The supervisor of a job, a child of the foreground process (`foreground.py`).
 
-The foreground process, which the caller sees, forwards signals and returns the exit code. Its child, the
-supervisor, follows a `JobStopPolicy`: it polls the lease, listens for hand-overs and stops the process tree
-in time. It adopts orphans, so only processes of another user can escape.
+It follows a `JobStopPolicy`: it polls the lease, listens for hand-overs and stops the process tree in time.
+It adopts orphans, so only processes of another user can escape.
 """
 
 import _signal as signal  # type: ignore[import-not-found] # see options.py
-import io
 import os
 import select
-from _collections_abc import Mapping
 
 from leader.api.lease_policy import REASON_DRAIN, REASON_HANDOVER, JobStopPolicy, JobSupervisionAction
-from leader.base.clock import MILLISECOND_NS, now_ns
-from leader.errors import AgentUnreachable, UnknownElection, suppress
+from leader.base.clock import now_ns
+from leader.errors import AgentUnreachable, UnknownElection
 from leader.jobs import processes
-from leader.jobs.processes import HANDLED_SIGNALS, JobCommand, open_terminal, set_foreground_group, spawn
+from leader.jobs.processes import JobCommand, spawn
+from leader.jobs.signal_pipe import open_wakeup_pipe, remaining_ms
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from typing import NoReturn, Self
+    from typing import NoReturn
 
-    from leader.api.run_reporting import JobRunLivenessConnection
     from leader.jobs.lease import JobLeadershipClient
-    from leader.jobs.service_registration import ServiceRegistration
 
-SIGNALLED = 128
-STOPPED = 75
-"""The command was stopped because leadership was lost, or never started. Source: sysexits.h, EX_TEMPFAIL."""
-MAX_POLL_MS = 3_600_000
 REASON_STOP_REQUEST = "an operator stopped it with `leader job stop`"
-REASON_SUPERVISOR_KILLED = "its supervisor was killed"
-REASON_SUPERVISOR_HUNG = "its supervisor does not respond"
 REASON_SURVIVOR = "something that it started belongs to another user and could not be killed"
-TERMINATING_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
-FORWARDED = tuple(
-    n for n in HANDLED_SIGNALS if n not in (signal.SIGCHLD, signal.SIGTTIN, signal.SIGTTOU, signal.SIGTSTP)
-)
-
-
-class JobExitStatus:
-    """A finished job's `waitpid` status, plus the reason if `leader` terminated the job."""
-
-    was_killed = False
-    """Whether `leader` had to send SIGKILL to any of its processes."""
-    left_processes = False
-    """Whether other processes outlived the main one. It is known only for a service."""
-
-    def __init__(self, status: int, stop_reason: str) -> None:
-        self.status = status
-        self.stop_reason = stop_reason
-
-    @property
-    def exit_code(self) -> int:
-        """The job's exit code as a shell reports it: 128 plus the number for a signal."""
-        if os.WIFSIGNALED(self.status):
-            return SIGNALLED + os.WTERMSIG(self.status)
-        return os.WEXITSTATUS(self.status)
-
-    def describe_stop(self) -> str:
-        """Say how and why `leader` ended the job."""
-        return f"the command was {'killed' if self.was_killed else 'stopped'}: {self.stop_reason}"
-
-
-class _Pipe:
-    """A pipe whose ends are both closed when the context exits."""
-
-    def __init__(self) -> None:
-        reading, writing = os.pipe()
-        self.reading, self.writing = io.FileIO(reading, "r"), io.FileIO(writing, "w")
-
-    def __enter__(self) -> "Self":
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.reading.close()
-        self.writing.close()
-
-
-def _open_wakeup_pipe() -> tuple[int, int]:
-    """Create a non-blocking pipe for `signal.set_wakeup_fd`."""
-    ends = os.pipe()
-    for descriptor in ends:
-        os.set_blocking(descriptor, False)
-    return ends
-
-
-class SignalPipe:
-    """A context that catches signals, and provides the descriptor `reading` to read them from.
-
-    Each byte in the pipe is the number of one received signal. A context inside `outer` shares its pipe, so
-    that no signal is lost when the inner one begins or ends.
-    """
-
-    def __init__(self, numbers: set[int], outer: "SignalPipe | None" = None) -> None:
-        self._numbers = numbers
-        self._outer = outer
-        self.reading: int = outer.reading if outer else -1
-
-    def __enter__(self) -> "Self":
-        if self._outer is None:
-            self.reading, self._writing = _open_wakeup_pipe()
-            self._previous_fd = signal.set_wakeup_fd(self._writing, warn_on_full_buffer=False)
-        self._previous_handlers = {number: signal.signal(number, lambda *_: None) for number in self._numbers}
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        for number, handler in self._previous_handlers.items():
-            signal.signal(number, handler)
-        if self._outer is None:
-            signal.set_wakeup_fd(self._previous_fd)
-            os.close(self.reading)
-            os.close(self._writing)
-
-    def wait(self, until_ns: int, descriptor: int = -1) -> bytes:
-        """Wait for a signal, for data on `descriptor`, or until `until_ns`; return the signals' numbers."""
-        poll = select.poll()
-        for each in (self.reading, descriptor):
-            if each >= 0:
-                poll.register(each, select.POLLIN)
-        return os.read(self.reading, 256) if self.reading in dict(poll.poll(_remaining_ms(until_ns))) else b""
-
-    def wait_for_termination(self, until_ns: int) -> bool:
-        """Wait for a signal until `until_ns`, and return whether a terminating one has arrived."""
-        return any(number in TERMINATING_SIGNALS for number in self.wait(until_ns))
-
-
-def _remaining_ms(until_ns: int) -> int:
-    """Return the poll timeout until `until_ns`, rounded up to milliseconds."""
-    return min(max(0, -(-(until_ns - now_ns()) // MILLISECOND_NS)), MAX_POLL_MS)
-
-
-class ForegroundJobRunner:
-    """Runs a job in the foreground: starts and monitors its supervisor process, and forwards signals."""
-
-    _shares_terminal = True
-
-    def __init__(
-        self,
-        program: str,
-        ignored: frozenset[int],
-        policy: JobStopPolicy,
-        lease: "JobLeadershipClient | None" = None,
-        run_connection: "JobRunLivenessConnection | ServiceRegistration | None" = None,
-    ) -> None:
-        """Prepare to run a job until it exits or `policy` stops it.
-
-        `program` is the prefix of error messages, and `ignored` lists the signals that stay ignored. Pass
-        `lease` if the job must stop when leadership is lost. `run_connection` is a connection to the agent
-        that is kept open while the job runs.
-        """
-        self._program = program
-        self._policy = policy
-        self._lease = lease
-        self._ignored = ignored
-        self._run_connection = run_connection
-        self._terminal = open_terminal() if self._shares_terminal else None
-        self._job_has_terminal = self._terminal is not None
-        self._group = 0
-        self._deadline_ns = policy.deadline_ns
-        self.termination_requested = False
-        """Whether a terminating signal arrived, so the job must not be restarted."""
-        self._pending_signals = b""
-        """The signals that arrived before the command had begun."""
-        self._result: JobExitStatus | None = None
-        self._supervisor = 0
-        """The supervisor's pid, until it has been reaped or killed."""
-        self._unrelated_children: set[int] = set()
-        self._has_forwarded_stop = False
-        self._was_killed = self._left_processes = False
-
-    def run(
-        self, argv: list[str], environment: Mapping[str, str], outer_signals: SignalPipe | None = None
-    ) -> JobExitStatus:
-        """Run the command under a supervisor and wait for its result.
-
-        Pass `outer_signals` if the caller is already catching signals.
-
-        Raises:
-            OSError: the system is out of processes or file descriptors.
-        """
-        command = JobCommand(self._program, tuple(argv), environment, self._terminal)
-        processes.adopt_orphans()
-        forwarded = {*FORWARDED, *(() if self._terminal is None else (signal.SIGTSTP,))} - self._ignored
-        # A shell that executes this program leaves it its own children, as in `leader once ... > >(logger)`.
-        self._unrelated_children = processes.children()
-        with _Pipe() as control, _Pipe() as report, SignalPipe(forwarded, outer_signals) as signals:
-            self._supervisor = os.fork()
-            if self._supervisor == 0:
-                self._run_supervisor(command, control, report)
-            control.reading.close()
-            report.writing.close()
-            if self._lease is not None:
-                self._lease.close_guard()
-            try:
-                return self._wait_for_result(
-                    report.reading.fileno(), signals.reading, control.writing.fileno()
-                )
-            finally:
-                self._take_terminal_back()
-                if self._terminal is not None:
-                    os.close(self._terminal)
-
-    def has_survivors(self) -> bool:
-        """Return whether a process of the command is still alive, after `run` has returned."""
-        # The survivors become children of this process only when the supervisor has exited.
-        if self._supervisor:
-            with suppress(ChildProcessError):
-                os.waitpid(self._supervisor, 0)
-            self._supervisor = 0
-        processes.reap()
-        if self._unrelated_children:
-            return bool(processes.children() - self._unrelated_children)
-        return processes.has_children()  # this also finds the processes that `hidepid` hides in /proc
-
-    def _create_supervisor(self) -> "JobSupervisor":
-        return JobSupervisor(self._policy, self._lease)
-
-    def _run_supervisor(self, command: JobCommand, control: "_Pipe", report: "_Pipe") -> "NoReturn":
-        """Run the supervisor in the forked child, reporting OS errors to the parent."""
-        try:
-            control.writing.close()
-            report.reading.close()
-            ends = {"control": control.reading.fileno(), "report": report.writing.fileno()}
-            self._create_supervisor().run(command, self._ignored, **ends)
-        except OSError as error:
-            report.writing.write(f"failed {error.errno}\n".encode())
-        finally:
-            os._exit(1)
-
-    def _wait_for_result(self, report: int, signals: int, control: int) -> JobExitStatus:
-        buffer = b""
-        poll = select.poll()
-        poll.register(report, select.POLLIN)
-        poll.register(signals, select.POLLIN)
-        while self._result is None:
-            ready = {
-                descriptor for descriptor, _ in self._poll(poll, _remaining_ms(self._deadline_ns), control)
-            }
-            if report not in ready and now_ns() >= self._deadline_ns:
-                # This process may have stalled, so check for reports that arrived meanwhile.
-                ready |= {descriptor for descriptor, _ in poll.poll(0)}
-            if signals in ready:
-                self._receive_signals(os.read(signals, 256))
-            if report in ready:
-                chunk = os.read(report, 4096)
-                *lines, buffer = (buffer + chunk).split(b"\n")
-                for text in lines:
-                    self._handle_report(text.decode())
-                if not chunk and self._result is None:
-                    self._kill_job(REASON_SUPERVISOR_KILLED)
-            elif now_ns() >= self._deadline_ns:
-                self._kill_job(REASON_SUPERVISOR_HUNG)
-        processes.reap()
-        self._result.was_killed, self._result.left_processes = self._was_killed, self._left_processes
-        return self._result
-
-    def _poll(self, poll: "select.poll", timeout_ms: int, control: int) -> list[tuple[int, int]]:
-        """Wait up to `timeout_ms` for events on `poll`, while keeping the connection to the agent open.
-
-        Return early if that connection becomes readable or is due for a reconnect. A stop request from the
-        agent is forwarded to the supervisor through the pipe `control`.
-        """
-        if self._run_connection is None:
-            return poll.poll(timeout_ms)
-        descriptor = self._run_connection.maintain()
-        if self._run_connection.is_stop_requested and not self._has_forwarded_stop:
-            self._has_forwarded_stop = True
-            with suppress(BrokenPipeError):  # the supervisor has just ended
-                os.write(control, b"\n")
-        if descriptor >= 0:
-            poll.register(descriptor, select.POLLIN)
-        try:
-            return poll.poll(min(timeout_ms, self._run_connection.poll_timeout_ms))
-        finally:
-            if descriptor >= 0:
-                poll.unregister(descriptor)
-
-    def _handle_report(self, text: str) -> None:
-        kind, _, rest = text.partition(" ")
-        match kind:
-            case "started":
-                self._group = int(rest)
-                # Do it now: the next event may be the end of the command.
-                self._forward_pending_signals()
-            case "sure":
-                self._deadline_ns = int(rest)
-            case "stopped":
-                self._suspend(int(rest))
-            case "killed":
-                self._was_killed = True
-            case "leftovers":
-                self._left_processes = True
-            case "ended":
-                status, _, stop_reason = rest.partition(" ")
-                self._result = JobExitStatus(int(status), stop_reason)
-            case "failed":
-                self._kill_job("")
-                raise OSError(int(rest), os.strerror(int(rest)))
-
-    def _receive_signals(self, numbers: bytes) -> None:
-        """Forward signals to the command, or keep them until it has started."""
-        if any(number in TERMINATING_SIGNALS for number in numbers):
-            self.termination_requested = True
-        self._pending_signals += numbers
-        self._forward_pending_signals()
-
-    def _forward_pending_signals(self) -> None:
-        if self._group:
-            for number in self._pending_signals:
-                self._forward(number)
-            self._pending_signals = b""
-
-    def _forward(self, number: int) -> None:
-        with suppress(ProcessLookupError, PermissionError):
-            os.killpg(self._group, number)
-
-    def _suspend(self, stop_signal: int) -> None:
-        """Suspend this process because the job was suspended, as by Ctrl-Z.
-
-        When the shell resumes this process, resume the job too. The job gets the terminal after `fg`, but not
-        after `bg`. Do nothing if there is no terminal.
-        """
-        if self._terminal is None:
-            return
-        # `fg` sends no signal to a running job, which then stops as soon as it reads from the terminal.
-        needs_terminal = stop_signal in (signal.SIGTTIN, signal.SIGTTOU)
-        if not (needs_terminal and processes.is_in_foreground(self._terminal)):
-            self._take_terminal_back()
-            os.kill(os.getpid(), signal.SIGSTOP)
-        self._job_has_terminal = processes.is_in_foreground(self._terminal)
-        if self._job_has_terminal:
-            set_foreground_group(self._terminal, self._group)
-        self._forward(signal.SIGCONT)
-
-    def _take_terminal_back(self) -> None:
-        if self._terminal is not None and self._job_has_terminal:
-            set_foreground_group(self._terminal, os.getpgrp())
-
-    def _kill_job(self, reason: str) -> None:
-        self._supervisor = 0  # it may be hung, so nothing may wait for it
-        if self._group:
-            processes.kill_all(self._group)
-        self._result, self._was_killed = JobExitStatus(int(signal.SIGKILL), reason), True
 
 
 class JobSupervisor:
@@ -386,7 +66,7 @@ class JobSupervisor:
         os._exit(0)
 
     def _install_signal_handlers(self) -> None:
-        self._wakeup_pipe = _open_wakeup_pipe()
+        self._wakeup_pipe = open_wakeup_pipe()
         signal.set_wakeup_fd(self._wakeup_pipe[1], warn_on_full_buffer=False)
         signal.signal(signal.SIGCHLD, lambda *_: None)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGCHLD})  # as a shell does
@@ -435,7 +115,7 @@ class JobSupervisor:
         poll = select.poll()
         for descriptor in (control, self._wakeup_pipe[0], *((guard.fileno(),) if guard else ())):
             poll.register(descriptor, select.POLLIN)
-        ready = {descriptor for descriptor, _ in poll.poll(_remaining_ms(until_ns))}
+        ready = {descriptor for descriptor, _ in poll.poll(remaining_ms(until_ns))}
         if control in ready:
             self._read_control(control)
         if self._wakeup_pipe[0] in ready:

@@ -14,8 +14,9 @@ from leader.cron.execution.job_context import JobContext, encode, job_context
 from leader.cron.job_lines import LocalJobCrontabLine
 from leader.cron.parser import PERCENT
 from leader.errors import Refused
+from leader.jobs.foreground import SIGNALLED
 from leader.jobs.output_relay import JobOutputRelay
-from leader.jobs.supervisor import SIGNALLED, TERMINATING_SIGNALS
+from leader.jobs.signal_pipe import TERMINATING_SIGNALS
 from leader.model.job_status import escape_output
 
 

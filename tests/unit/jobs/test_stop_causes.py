@@ -4,11 +4,12 @@ import pytest
 
 from leader.api import lease_policy
 from leader.api.lease_policy import REASON_TIME_LIMIT, JobStopPolicy
-from leader.jobs import supervisor
+from leader.jobs import foreground, supervisor
 from leader.jobs.claimed_run import stop_cause
 from leader.model.stop_causes import StopCause
 
-REASONS = {name: text for name, text in (vars(lease_policy) | vars(supervisor)).items() if "REASON_" in name}
+NAMES = vars(lease_policy) | vars(foreground) | vars(supervisor)
+REASONS = {name: text for name, text in NAMES.items() if "REASON_" in name}
 del REASONS["REASON_DRAIN"]  # a drain never stops a run of `leader once`
 
 

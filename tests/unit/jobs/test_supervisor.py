@@ -15,7 +15,8 @@ import os, signal
 from leader.api.lease_policy import NEVER_NS, JobStopPolicy
 from leader.base.clock import MILLISECOND_NS, now_ns
 from leader.jobs.processes import JobCommand, spawn
-from leader.jobs.supervisor import ForegroundJobRunner, SignalPipe
+from leader.jobs.foreground import ForegroundJobRunner
+from leader.jobs.signal_pipe import SignalPipe
 """
 
 IGNORES_SIGTERM = """

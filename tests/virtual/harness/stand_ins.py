@@ -27,7 +27,7 @@ from leader.cron import daemon, host, isolation
 from leader.cron.dialects import DEBIAN
 from leader.cron.execution import job_context, late_run, mail, pam
 from leader.election import lease_files, store
-from leader.jobs import claimed_run, output_relay, start, supervisor
+from leader.jobs import claimed_run, foreground, output_relay, signal_pipe, start, supervisor
 from leader.model.inventory import CrontabScanSettings
 from leader.model.node_cron import CronDaemonObservation
 from leader.reconfigure import local_agent
@@ -162,7 +162,7 @@ class _JobRunner:
     def __init__(self, policy, connection) -> None:
         self._policy, self._connection = policy, connection
 
-    def run(self, argv, environment, _signals=None) -> supervisor.JobExitStatus:
+    def run(self, argv, environment, _signals=None) -> foreground.JobExitStatus:
         job = shell.start(argv, environment)
         while job.is_running:
             descriptor = self._connection.maintain()
@@ -170,9 +170,9 @@ class _JobRunner:
             if self._connection.is_stop_requested or left_ms <= 0:
                 job.kill_tree()
                 reason = REASON_TIME_LIMIT if left_ms <= 0 else supervisor.REASON_STOP_REQUEST
-                return supervisor.JobExitStatus(signal.SIGTERM, reason)
+                return foreground.JobExitStatus(signal.SIGTERM, reason)
             wait_readable(descriptor, min(left_ms, self._connection.poll_timeout_ms) / clock.SECOND_MS, job)
-        return supervisor.JobExitStatus(job.result << 8, "")
+        return foreground.JobExitStatus(job.result << 8, "")
 
     def has_survivors(self) -> bool:
         return False
@@ -204,8 +204,8 @@ class _OutputRelay:
         pass
 
 
-replace(supervisor, "ForegroundJobRunner", _create_runner)
-replace(supervisor, "SignalPipe", supervision.SignalPipe)
+replace(foreground, "ForegroundJobRunner", _create_runner)
+replace(signal_pipe, "SignalPipe", supervision.SignalPipe)
 replace(output_relay, "JobOutputRelay", _OutputRelay)
 replaces(start, "exec_or_report")(lambda _program, argv, added: shell.start(argv, added).wait())
 

@@ -9,7 +9,8 @@ import signal
 
 from leader.base import clock
 from leader.jobs import processes, service_supervisor
-from leader.jobs.supervisor import JobExitStatus, JobSupervisor
+from leader.jobs.foreground import JobExitStatus
+from leader.jobs.supervisor import JobSupervisor
 from tests.virtual.harness import shell
 from tests.virtual.harness.patches import replace, replaces
 from tests.virtual.harness.process import KILLED, Process, current_process, sleep, wait_for_any
