@@ -2,14 +2,14 @@
 
 from collections.abc import Iterator, Sequence
 
-from tests.benchmarks.published import COMPARISONS, OTHERS, PublishedRow
+from tests.benchmarks.published import COMPARISONS, OTHER_NODE, OTHERS, SAME_NODE, PublishedRow
 from tests.benchmarks.rows import OWN, Figure, Row, number
 from tests.benchmarks.runs import Run
 
 TEMPLATE = """\
 # Benchmarks
 
-`make bench` takes about 90 minutes and writes this page. All figures are in `data/`. The guide counts
+`make bench` takes about 95 minutes and writes this page. All figures are in `data/`. The guide counts
 [missed and repeated runs](../../leader/manual/guide/measurements.md). Unless a row says otherwise, times are
 medians, memory is resident size, and CPU is a share of one core at a 10 s lease.
 
@@ -26,6 +26,10 @@ medians, memory is resident size, and CPU is a share of one core at a 10 s lease
 - The time to a leader is measured with TLS and a 2 s lease. It runs from the end of the outage until a client
   reports a leadership that lasts, and is 0 if the earlier leader never gave up. In a restart, the servers are
   down for 3 s; Redis returns empty, etcd with its data. An `etcdctl lock` that exits is restarted at once.
+- A daemon that has run for a minute is timed from SIGKILL until a new copy runs. For the other node, it stays
+  broken on the first. `leader run --service` covers both cases: it moves after three failed restarts.
+  `etcdctl lock` has waiters on both other nodes, and a shell loop with a 1 s delay for each case: inside
+  the lock, which never moves the daemon, or around it, which moves it at every crash.
 - `is-leader` is a shell script that reads local files on the leader, and starts Python on a follower. The
   other commands query a server.
 - An agent is compared with `etcdctl lock`, and a Redis server with an etcd server. Each figure is the
@@ -93,7 +97,7 @@ def _goal(figure: Figure) -> str:
 
 
 def _prefix(figure: Figure) -> str:
-    return f"{figure.name} " if figure.name in ("p99", "worst") else ""
+    return f"{figure.name} " if figure.name in ("p99", "worst", SAME_NODE, OTHER_NODE) else ""
 
 
 def _environments(runs: Sequence[Run]) -> dict[str, list[str]]:

@@ -92,6 +92,8 @@ PLAN: tuple[Group, ...] = (
     ),
     (Step("faults", "", (), (), 1.5, 1.5),),
     (Step("recovery", "", (), ("--times", "1"), 5.5, 1.8),),
+    (Step("service_restart", "", (), ("--times", "2"), 2.6, 1.6),),
+    (Step("service_cost", "", (), None, 2.7),),
     (Step("previous_failover", "", (), ("--quick",), 6.3, 1.0),),
     (Step("once", "", (), ("--starts", "10", "--leaves", "5", "--jobs", "30"), 2.0, 0.5),),
     (Step("previous_release", "", (), ("--quick",), 0.9, 0.5),),

@@ -24,6 +24,7 @@ RECOVERY, RESTART, PAUSE = (
     "a 2 s pause of all servers",
 )
 AGAINST_RELEASE = "{}, against the release"
+DAEMON_CRASH, SAME_NODE, OTHER_NODE = "crash of a daemon", "same node", "other node"
 
 COMPARISONS = (
     PublishedRow("Failover after a crash, 2 s lease", "failover-lease-2-s", CRASH.format(2), LATENCY),
@@ -40,6 +41,7 @@ COMPARISONS = (
         for outage in (RESTART, PAUSE)
         for clients in (3, 30)
     ),
+    PublishedRow("A crashed daemon runs again", "service-restart", DAEMON_CRASH, (SAME_NODE, OTHER_NODE)),
     PublishedRow("`leader is-leader` on the leader", "is-leader", "on the leader", MEDIAN),
     PublishedRow("`leader is-leader` on a follower", "is-leader", "on a follower", MEDIAN),
     PublishedRow(
