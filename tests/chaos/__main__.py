@@ -14,7 +14,7 @@ from tests.chaos.disk import enter_mount_namespace
 from tests.chaos.history import CHANGED
 from tests.chaos.kinds import KINDS
 from tests.chaos.nemesis import possible_kinds
-from tests.chaos.proof import LONG_MINUTES, coverage_gaps
+from tests.chaos.proof import LONG_MINUTES, LONG_MINUTES_WITH_SERVICES, coverage_gaps
 from tests.chaos.run import RunPlan, for_minutes, report, run
 from tests.chaos.systems import LEADER, SystemUnderTest
 
@@ -55,7 +55,8 @@ def main() -> int:
     lacking = list(coverage_gaps(outcome.history, wanted))
     print("".join(f"lacks: {sentence}\n" for sentence in lacking), end="")  # noqa: T201 - likewise
     is_good = not (outcome.violations or outcome.troubles)
-    is_proof = options.minutes < LONG_MINUTES or not lacking
+    long_minutes = LONG_MINUTES_WITH_SERVICES if options.services else LONG_MINUTES
+    is_proof = options.minutes < long_minutes or not lacking
     if is_good and is_proof and not options.keep:
         shutil.rmtree(directory)
     else:

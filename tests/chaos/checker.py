@@ -7,13 +7,10 @@ every rule can fail, each is tested with a fabricated history that it must rejec
 from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
 from itertools import accumulate
 
 from tests.chaos.history import (
     CHANGED,
-    DAEMON_BROKEN,
-    DAEMON_CRASHED,
     NS_PER_MS,
     NS_PER_S,
     SET_CLOCK,
@@ -21,9 +18,11 @@ from tests.chaos.history import (
     History,
     ProbeResponse,
     RecoveryPeriod,
-    ServiceRecovery,
     Tick,
+    Violation,
+    quiet_ns,
 )
+from tests.chaos.service_checker import one_daemon_runs_at_most, the_service_recovers
 
 MAX_NOTIFICATION_DELAY_NS = 50 * NS_PER_MS
 """Max delay between a release and the receipt of its notification."""
@@ -59,22 +58,6 @@ over a failed delivery within three. The last minute is for the tick's wait and 
 """
 MILD = frozenset({"agent killed", "agent ended", "agent reloaded", "stepped down", CHANGED})
 """Faults under which a tick must still start, because the claiming agent returns within the wait."""
-SERVICE_START_WITHIN_NS = 6 * NS_PER_S
-"""Max time until the leader's daemon runs: a slow stop (3.2 s), the restart delay (1 s) and the startup."""
-MAX_BACKOFF_NS = 30 * NS_PER_S
-"""Max delay before a daemon that has exited by itself is started again."""
-
-
-@dataclass(frozen=True, slots=True, order=True)
-class Violation:
-    """The time, rule and description of a violated guarantee."""
-
-    at: int
-    rule: str
-    what: str
-
-    def __str__(self) -> str:
-        return f"{self.rule}: {self.what}"
 
 
 def check(history: History) -> list[Violation]:
@@ -266,33 +249,6 @@ def all_nodes_are_probed(history: History) -> Iterator[Violation]:
             yield Violation(period.begin, "evidence", "all agreed on a leader, but none was heard to lead")
 
 
-def one_daemon_runs_at_most(history: History) -> Iterator[Violation]:
-    """Check that no copy of the daemon found their shared lock taken."""
-    for event in history.daemons:
-        if event.event == "conflict":
-            what = f"the daemon started on {event.node} with term {event.term}, beside another copy"
-            yield Violation(event.at, "two copies", what)
-
-
-def the_service_recovers(history: History) -> Iterator[Violation]:
-    """Check that the leader's daemon runs again soon after the faults end."""
-    for period in history.service_recoveries:
-        if not period.is_running:
-            yield Violation(period.begin, "service", "the daemon did not run again on the leader")
-        elif (late_ns := service_delay_ns(history, period)) > SERVICE_START_WITHIN_NS:
-            what = (
-                f"the daemon did not run for {late_ns / NS_PER_S:.1f} s, under a leader and with no backoff"
-            )
-            yield Violation(period.begin, "service", what)
-
-
-def service_delay_ns(history: History, period: ServiceRecovery) -> int:
-    """Return the longest time without overload in which the daemon did not run, though no backoff applied."""
-    exits = (DAEMON_CRASHED, DAEMON_BROKEN)
-    backoffs = [f.end + MAX_BACKOFF_NS for f in history.faults if f.kind in exits and f.begin < period.begin]
-    return quiet_ns(history, max([period.begin, *backoffs]), period.end)
-
-
 def recovery_ns(history: History, period: RecoveryPeriod) -> int:
     """Return the longest time without overload in which all agents responded but did not agree."""
     return 0 if period.answered is None else quiet_ns(history, period.answered, period.agreed or period.end)
@@ -309,14 +265,6 @@ def max_restore_ns(history: History, period: RecoveryPeriod) -> float:
     kinds = {fault.kind for fault in history.faults if previous_end <= fault.begin <= period.begin}
     sync_ns = SYNC_INTERVAL_NS if kinds & SILENT_LOSSES else 0
     return RESTORE_WITHIN_LEASES * history.lease_ms * NS_PER_MS + sync_ns
-
-
-def quiet_ns(history: History, begin: int, end: int) -> int:
-    """Return the longest continuous time without overload between `begin` and `end`."""
-    within = [one for one in history.overloads if begin < one.end and one.begin < end]
-    begins = [begin, *(one.end for one in within)]
-    ends = [*(one.begin for one in within), end]
-    return max(0, *(after - before for before, after in zip(begins, ends, strict=True)))
 
 
 def overloaded_ns(history: History, begin: int, end: int) -> int:

@@ -184,6 +184,26 @@ class History:
         return self.servers // 2 + 1
 
 
+@dataclass(frozen=True, slots=True, order=True)
+class Violation:
+    """The time, rule and description of a violated guarantee."""
+
+    at: int
+    rule: str
+    what: str
+
+    def __str__(self) -> str:
+        return f"{self.rule}: {self.what}"
+
+
+def quiet_ns(history: History, begin: int, end: int) -> int:
+    """Return the longest continuous time without overload between `begin` and `end`."""
+    within = [one for one in history.overloads if begin < one.end and one.begin < end]
+    begins = [begin, *(one.end for one in within)]
+    ends = [*(one.begin for one in within), end]
+    return max(0, *(after - before for before, after in zip(begins, ends, strict=True)))
+
+
 def read_json_lines(file: Path) -> Iterator[dict[str, Any]]:
     """Yield the objects of a JSON Lines file, ignoring an incomplete last line."""
     if file.exists():

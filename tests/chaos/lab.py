@@ -17,13 +17,14 @@ from typing import Self
 
 from leader.base.clock import now_ns
 from leader.base.process_group import KillOnExitProcessGroup
-from tests.chaos.checker import MAX_BACKOFF_NS, SYNC_INTERVAL_NS
+from tests.chaos.checker import SYNC_INTERVAL_NS
 from tests.chaos.clocks import compiled_shim
 from tests.chaos.history import NS_PER_MS, NS_PER_S, RecoveryPeriod, ServiceRecovery
 from tests.chaos.load import OverloadMonitor
 from tests.chaos.node import LabNode
 from tests.chaos.servers import Server
 from tests.chaos.service import LabService
+from tests.chaos.service_checker import MAX_BACKOFF_NS
 from tests.chaos.systems import LEADER, SystemUnderTest
 from tests.chaos.timeline import Timeline
 from tests.chaos.wire import urls

@@ -4,8 +4,8 @@ from collections.abc import Iterable
 from html import escape
 from pathlib import Path
 
-from tests.chaos.checker import Violation, leader_responses
-from tests.chaos.history import NS_PER_S, History
+from tests.chaos.checker import leader_responses
+from tests.chaos.history import NS_PER_S, History, Violation
 
 LEFT, ROW, PER_S = 240, 16, 40
 COLOURS = ("#1b9e77", "#d95f02", "#7570b3", "#e7298a", "#66a61e", "#e6ab02", "#a6761d", "#666666")

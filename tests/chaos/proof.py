@@ -11,6 +11,8 @@ from tests.chaos.history import CHANGED, History
 
 LONG_MINUTES = 8.0
 """A run at least this long must have full coverage: it draws each fault kind about three times."""
+LONG_MINUTES_WITH_SERVICES = 14.0
+"""The same for a run with services, whose faults take the place of others."""
 
 
 def coverage_gaps(history: History, kinds: Collection[str]) -> Iterator[str]:

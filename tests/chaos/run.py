@@ -18,14 +18,12 @@ from tests.chaos.alerts import AlertReader
 from tests.chaos.changes import LONGER_LEASE_FACTOR, QuorumChanger
 from tests.chaos.checker import (
     ALERT_WITHIN_NS,
-    Violation,
     check,
     counts,
     is_alerted,
     promised,
     recovery_ns,
     restore_ns,
-    service_delay_ns,
     unalerted,
     unsuccessful,
 )
@@ -33,6 +31,7 @@ from tests.chaos.history import (
     NS_PER_S,
     History,
     ResourceUsage,
+    Violation,
     parse_releases,
     parse_responses,
     read_json_lines,
@@ -42,6 +41,7 @@ from tests.chaos.lab import Lab, LabParameters, UsageByNode
 from tests.chaos.nemesis import Nemesis
 from tests.chaos.picture import draw
 from tests.chaos.service import read_daemon_events
+from tests.chaos.service_checker import service_delay_ns
 from tests.chaos.systems import LEADER, SystemUnderTest
 from tests.chaos.ticks import TickGenerator
 from tests.chaos.timeline import Timeline

@@ -28,7 +28,15 @@ from tests.chaos.history import (
 )
 
 HERE = Path(__file__).parent
-INDEPENDENT = ("checker.py", "proof.py", "history.py", "prober.py", "listener.py", "daemon.py")
+INDEPENDENT = (
+    "checker.py",
+    "service_checker.py",
+    "proof.py",
+    "history.py",
+    "prober.py",
+    "listener.py",
+    "daemon.py",
+)
 LEASE_MS = 1000
 VALIDITY_MS = 900
 A_TICK = Tick(0, "job", 5_000 * NS_PER_MS, 8_000 * NS_PER_MS)
