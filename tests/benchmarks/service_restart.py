@@ -24,7 +24,6 @@ from leader.base.clock import MILLISECOND_NS, SECOND_NS, now_ns
 from leader.base.process_group import KillOnExitProcessGroup
 from leader.jobs.restart_policy import STABLE_NS
 from tests.benchmarks import etcd, surroundings
-from tests.benchmarks.nodes import in_memory
 from tests.benchmarks.precedence import describe_priority, realtime_priority
 from tests.benchmarks.published import DAEMON_CRASH, OTHER_NODE, SAME_NODE
 from tests.benchmarks.rows import OWN, Figure, exit_code, report_row
@@ -68,7 +67,9 @@ class Daemon:
 
     def measure_restart_ms(self) -> float:
         """Kill the running copy, and return the milliseconds until the next one runs."""
-        assert not select.select([self._starts], [], [], 0)[0], f"{self.name} has restarted without a crash"
+        assert not select.select([self._starts], [], [], 0)[0], (
+            f"{self._directory} has restarted without a crash"
+        )
         crashed_on = self._node
         if self.case == OTHER_NODE:
             (self._directory / f"broken-{crashed_on}").touch()
@@ -90,9 +91,6 @@ def main() -> int:
         systems = {OWN: stack.enter_context(under_leader(cases))}
         if etcd.is_installed():
             systems[etcd.version()] = stack.enter_context(under_etcd(cases))
-        for daemons in systems.values():
-            for daemon in daemons:
-                daemon.wait_for_start()
         time.sleep(STABLE_NS / SECOND_NS + 1)
         times: dict[tuple[str, str], list[float]] = {}
         for index, case in enumerate(cases):
@@ -123,14 +121,16 @@ def under_leader(cases: list[str]) -> Iterator[list[Daemon]]:
     """Run daemons as services, each in its own election."""
     with (
         created_daemons(cases) as daemons,
-        in_memory() as directory,
+        short_directory() as directory,
         quorum_of(etcd.NODES, transport="tcp") as quorum,
     ):
         settings = Settings(quorum.urls, f"{LEASE_S}s", {daemon.name: 100 for daemon in daemons})
-        with Cluster(Path(directory), settings, NODES, quorum) as cluster:
+        with Cluster(directory, settings, NODES, quorum) as cluster:
             for daemon in daemons:
                 for name, node in cluster.nodes.items():
-                    node.begin("run", daemon.name, "--service", "daemon", "--", *daemon.command(name))
+                    options = daemon.name, "--service", daemon.name
+                    node.begin("run", *options, "--", *daemon.command(name), output=node.log_file)
+                daemon.wait_for_start()  # all of them at once would starve the agents on a small machine
             yield daemons
 
 
@@ -140,16 +140,18 @@ def under_etcd(cases: list[str]) -> Iterator[list[Daemon]]:
     group = KillOnExitProcessGroup()
     with created_daemons(cases) as daemons, short_directory() as directory, ExitStack() as stack:
         servers = stack.enter_context(etcd.start_cluster(directory))
+        processes = stack.enter_context(ExitStack())
+        stack.callback(group.close)  # before `processes` waits for them
         for daemon in daemons:
             lock = servers.command("lock", f"--ttl={LEASE_S}", daemon.name, "--")
             # A loop inside the lock keeps it. A loop around it releases it at the crash, and queues again.
             wrapper = [*lock, *RESTART_LOOP] if daemon.case == SAME_NODE else [*RESTART_LOOP, *lock]
             for node in NODES:
                 command = [*wrapper, *daemon.command(node)]
-                stack.enter_context(
+                processes.enter_context(
                     subprocess.Popen(command, stderr=subprocess.DEVNULL, process_group=group.id)
                 )
-        stack.callback(group.close)
+            daemon.wait_for_start()
         yield daemons
 
 
