@@ -38,6 +38,7 @@ EVERYDAY = [
     "scenarios/*",
     "fuzz/*",
     "models/*",
+    "chaos/test_chaos.py::*mutant_still_matches*",
     "simulation/test_catch_up.py",
     "simulation/test_seeds.py::*leases*",
     "simulation/test_seeds.py::*ticks*",

@@ -81,6 +81,11 @@ def test_chaos_run_detects_slow_stop_that_outlives_the_lease() -> None:
     assert "BROKEN two copies" in done.stdout
 
 
+def test_slow_stop_mutant_still_matches_the_source() -> None:
+    """A change to that line is noticed before the next chaos run."""
+    assert (PROJECT / SLOW_STOP_MUTANT.file).read_text().count(SLOW_STOP_MUTANT.old) == 1
+
+
 def test_eviction_fault_causes_no_rejected_writes() -> None:
     """This holds even if the server had a replica.
 
