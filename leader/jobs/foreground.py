@@ -135,13 +135,14 @@ class ForegroundJobRunner:
                 self._run_supervisor(command, control, report)
             control.reading.close()
             report.writing.close()
-            if self._lease is not None:
-                self._lease.close_guard()
             try:
                 return self._wait_for_result(
                     report.reading.fileno(), signals.reading, control.writing.fileno()
                 )
             finally:
+                # Not earlier: if the supervisor is killed, a hand-over must wait for this process's kill.
+                if self._lease is not None:
+                    self._lease.close_guard()
                 self._take_terminal_back()
                 if self._terminal is not None:
                     os.close(self._terminal)

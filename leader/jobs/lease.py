@@ -88,8 +88,9 @@ class JobLeadershipClient:
         return self.guard
 
     def close_guard(self) -> None:
-        """Close this process's copy of the connection that registers the job with the agent."""
+        """End the connection that registers the job with the agent, also for a process that shares it."""
         if self.guard is not None:
+            self.guard.leave()
             self.guard.close()
             self.guard = None
 

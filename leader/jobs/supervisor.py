@@ -60,6 +60,8 @@ class JobSupervisor:
         while processes.has_children() and not self._done:
             self._step(control)
             self._reap()  # after every step, or an exit during a slow request could be reported as a kill
+        if self._lease is not None:
+            self._lease.close_guard()  # the foreground process may be suspended
         os.set_blocking(report, True)
         status = signal.SIGKILL if self._status is None else self._status
         self._send_report(f"ended {status} {self._policy.stop_reason or self._slow_stop_reason}")

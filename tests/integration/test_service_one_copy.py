@@ -199,3 +199,18 @@ def test_each_mutant_matches_its_source_once() -> None:
     """The mutants run only before a release, so this notices a rename earlier."""
     counts = {name: (PROJECT / mutant.file).read_text().count(mutant.old) for name, mutant in MUTANTS.items()}
     assert counts == dict.fromkeys(MUTANTS, 1)
+
+
+def test_handover_waits_for_leader_run_after_its_supervisor_was_killed() -> None:
+    """Only `leader run` can then kill the daemon's workers. It is suspended, to prolong that moment."""
+    with daemon_copies() as copies, long_lease_cluster(lease_s=ENDLESS_LEASE_S) as cluster:
+        leader, process = start_on_both(cluster, copies)
+        supervisor = psutil.Process(process.pid).children()[0]
+        process.send_signal(signal.SIGSTOP)
+        until(lambda: psutil.Process(process.pid).status() == psutil.STATUS_STOPPED, "it is suspended")
+        supervisor.kill()
+        leader.client().pause()
+        always(lambda: "b starts" not in copies.events(), "the lease is not released", RETRIES_S)
+        process.send_signal(signal.SIGCONT)
+        copies.wait_for("b starts")
+        assert not copies.has_overlapped()
