@@ -24,7 +24,7 @@ from leader.jobs.start import job_environment, print_error
 from leader.model.services import ServiceState
 
 RETRY_INTERVAL_NS = 500 * MILLISECOND_NS
-IDLE_INTERVAL_NS = 10 * SECOND_NS
+IDLE_INTERVAL_NS = 30 * SECOND_NS
 """How often a registered follower queries its agent, which announces a new leadership anyway."""
 
 
@@ -142,9 +142,9 @@ class ServiceLoop:
         message = f"the command exited with {result.exit_code}, and starts again in {delay_s} s"
         if result.left_processes:
             ending = "killed" if result.was_killed else "stopped"
-            message += (
-                f"; processes that it left behind were {ending}: if it forks, use its foreground option"
-            )
+            message += f"; processes that it left behind were {ending}"
+            if result.exit_code < SIGNALLED:  # a daemon that was killed leaves its workers behind too
+                message += ": if it forks, use its foreground option"
         if self._restarts.report(now_ns()).state is ServiceState.FAILING:
             message += "; the service is failing on this node"
         print_error(self._program, message)
