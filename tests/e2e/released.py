@@ -31,6 +31,8 @@ RELEASES_WITH_CATCH_UP = RELEASES[RELEASES.index("d89e9ed2") :]
 """The releases that have late runs, retries, stop requests, trends and safeguards."""
 RELEASES_WITH_MUTES = RELEASES[RELEASES.index("4214a6f6") :]
 """The releases that have mutes, owed lines, dated `is-leader` lines, command digests and `alerts-v3`."""
+RELEASES_WITH_SERVICES = RELEASES[RELEASES.index("4214a6f6") + 1 :]
+"""The releases that have services and `alerts-v4`."""
 
 
 @dataclass(frozen=True, slots=True)

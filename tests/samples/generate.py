@@ -21,6 +21,7 @@ from tests.e2e.released import (
     RELEASES_WITH_CATCH_UP,
     RELEASES_WITH_MUTES,
     RELEASES_WITH_RECORDS,
+    RELEASES_WITH_SERVICES,
     RELEASES_WITH_SETUP,
     Release,
     install_release,
@@ -96,7 +97,11 @@ def main() -> None:
         if commit in RELEASES_WITH_RECORDS:
             files |= record_cluster(release)
         if commit in RELEASES_WITH_CATCH_UP:
-            outage = record_outage(release, has_mutes=commit in RELEASES_WITH_MUTES)
+            outage = record_outage(
+                release,
+                has_mutes=commit in RELEASES_WITH_MUTES,
+                has_services=commit in RELEASES_WITH_SERVICES,
+            )
             files |= {f"{OUTAGE}/{name}": text for name, text in outage.items()}
     for name, text in files.items():
         path = SAMPLES / commit / name

@@ -57,7 +57,7 @@ API_PATHS = (
 STEP_TIMEOUT_S = 240
 
 
-def record_outage(release: Release, *, has_mutes: bool) -> dict[str, str]:
+def record_outage(release: Release, *, has_mutes: bool, has_services: bool) -> dict[str, str]:
     """Take two released agents through missed runs and faults, and return the stored data of node a."""
     with ExitStack() as stack:
         # Node entries list the servers' addresses, which for Unix sockets would be local paths.
@@ -91,11 +91,13 @@ def record_outage(release: Release, *, has_mutes: bool) -> dict[str, str]:
         if has_mutes:
             a.config.write_text(f"no_such_key = 1\n{a.config.read_text()}")
             wait_for_records(a, '"kind":"config-refused"', '"kind":"user-refused"')
+        pins = fail_service(a, b) if has_services else {}
         cause_node_faults(a, b)
         paths = (*API_PATHS, "/v1/annotations") if has_mutes else API_PATHS
+        paths = (*paths, "/v1/services") if has_services else paths
         read_files = partial(read_consistent_files, a, server, partial(read_responses, a, paths))
         files = until(read_files, "the records stop changing", poll_s=1)
-        return files | record_lost_majority(cluster) | {"stamps.json": read_stamps(a)}
+        return files | pins | record_lost_majority(cluster) | {"stamps.json": read_stamps(a)}
 
 
 def wait_for_records(node: CronNode, *texts: str) -> None:
@@ -142,6 +144,17 @@ def miss_runs(cluster: CronCluster, minute: int) -> None:
     wait_for_records(a, '"kind":"late-start"')
     skip_until_startable("report", minute + 10)
     wait_for_records(a, "start-reports/a", "start-reports/b")
+
+
+def fail_service(a: CronNode, b: CronNode) -> dict[str, str]:
+    """Leave a failing service on a, and its alert. Return the file of the operator's choice of that node."""
+    a.begin("run", "--service", "worker", "--", "false")
+    wait_for_records(a, "alerts-v4/", '"kind":"service-down"')
+    run(a, 0, "step-down", "--force", "--to", "b")
+    until(b.leads, "b leads")
+    run(b, 0, "step-down", "--force", "--to", "a")
+    pins = a.directory / "service-pins.json"
+    return {f"runtime/{pins.name}": until(lambda: pins.exists() and pins.read_text(), "a saves the choice")}
 
 
 def cause_node_faults(a: CronNode, b: CronNode) -> None:
