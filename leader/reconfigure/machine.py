@@ -147,7 +147,8 @@ class LocalQuorumChangeHost:
         if running := fetch_running_quorum():
             asyncio.run(check_reload(running, new.config))
         server = _managed_server(new.config)
-        if not server and _managed_server(current.config):
+        old_server = _managed_server(current.config)
+        if not server and old_server:
             # Other nodes still need its vote. "Running but disabled" marks it for `stop_retired_server`.
             systemctl(f"disable {REDIS}")
         if new.text != current.text:
@@ -155,7 +156,8 @@ class LocalQuorumChangeHost:
             files.replace_file(path, restore_line_endings(path.read_bytes().decode(), new.text))
         self._expected_step = step
         is_wanted = any(listed.name == server for listed in new.config.quorum.instances)
-        if is_wanted and not (is_enabled(REDIS) and is_active(REDIS)):
+        # If this machine's address has changed, its running server still listens on the old one.
+        if is_wanted and not (old_server and is_enabled(REDIS) and is_active(REDIS)):
             start_server(new.config, server)
 
     def activate(self) -> None:
