@@ -1,4 +1,4 @@
-"""Apply the example Ansible role to a machine: it installs, configures and starts a node."""
+"""The example Ansible role builds the quick start's cluster, or a node for existing Redis servers."""
 
 import json
 import re
@@ -11,9 +11,13 @@ from pathlib import Path
 
 import pytest
 
+from tests.packaging.bare import PACKAGE, bare_machines, readme_script, token_of
 from tests.packaging.installed import FILE, PORTS, SERVER, term
 from tests.packaging.machine import SHARED, Machine, machine
+from tests.packaging.ssh_cluster import enable_ssh
+from tests.packaging.test_five_minutes import RUN_TIMEOUT_S, run_minutes
 from tests.support.node import PROJECT, ProcessResult
+from tests.support.pages import blocks
 from tests.support.polling import until
 
 LONG_S = 240
@@ -29,9 +33,11 @@ FILES = [
     "ansible/roles/leader/defaults/main.yml",
     "ansible/roles/leader/handlers/main.yml",
     "ansible/roles/leader/tasks/main.yml",
+    "ansible/roles/leader/tasks/setup.yml",
     "ansible/roles/leader/templates/leader.toml.j2",
 ]
-HOST = "web-1"
+HOST = "web1"
+INVENTORY = f"nodes:\n  hosts:\n    {HOST}:\n"
 VARIABLES = {
     "leader_package": f"{SHARED}/leader.deb",
     "leader_instances": [f"redis://127.0.0.1:{port}" for port in PORTS],
@@ -48,7 +54,7 @@ class Target:
     def run_playbook(self, **overrides: object) -> ProcessResult:
         """Run the playbook with these variables."""
         self.machine.write("/root/said.json", json.dumps(VARIABLES | overrides))
-        line = f"HOME=/root ansible-playbook -i hosts.yml -l {HOST} -c local -e @/root/said.json site.yml"
+        line = "HOME=/root ansible-playbook -i hosts.yml -c local -e @/root/said.json site.yml"
         return self.machine.run(f"cd {SHARED}/ansible; {line}", within_s=LONG_S)
 
     def play(self, **overrides: object) -> int:
@@ -64,6 +70,7 @@ def target(deb: Path) -> Iterator[Target]:
     """A machine with three servers, and without leader."""
     with machine() as booted:
         shutil.copytree(ROLE, booted.shared / "ansible")
+        (booted.shared / "ansible/hosts.yml").write_text(INVENTORY)
         shutil.copy(deb, booted.shared / "leader.deb")
         booted.write("/etc/systemd/system/redis@.service", SERVER)
         booted.do("systemctl daemon-reload; systemctl start " + " ".join(f"redis@{port}" for port in PORTS))
@@ -113,6 +120,63 @@ def test_role_undoes_neither_config_set_nor_a_quorum_change(target: Target) -> N
     assert written["fitness"] == {"rise": 3}
     assert not target.machine.succeeds(f"cat {FILE}", user="nobody")
     target.machine.do("leader config test-alert")
+
+
+def play_manual(controller: Machine, options: str = "") -> tuple[str, list[int]]:
+    """Run the manual's commands, and return their output and each host's number of changed tasks."""
+    (commands,) = blocks("sh", "Ansible")
+    # The test's sshd has no SFTP.
+    settings = (
+        "export HOME=/root ANSIBLE_SSH_TRANSFER_METHOD=piped ANSIBLE_PYTHON_INTERPRETER=/usr/bin/python3"
+    )
+    output = controller.do(
+        readme_script(f"{settings}\n{commands.strip()} {options} 2>&1"), within_s=3 * LONG_S
+    )
+    return output, [int(count) for count in re.findall(r"^web\d +: .* changed=(\d+) ", output, re.MULTILINE)]
+
+
+def node_state(node: Machine) -> str:
+    """Return what a restart, a reload or a rewritten file would change."""
+    return node.do(
+        "systemctl show --property=MainPID,ExecReload leader leader-redis;"
+        "stat --format '%n %i %z' /etc/leader/* /etc/cron.d/*"
+    )
+
+
+@pytest.mark.slow
+@pytest.mark.needs("apprise", "cron", "ip", "openssl", "ssh", "sshd", "sudo", "unshare")
+@pytest.mark.timeout(8 * LONG_S)
+def test_role_builds_the_quick_start_cluster_and_second_run_changes_nothing(deb: Path) -> None:
+    """No secret is logged. If the first machine is replaced, it joins instead of creating another cluster."""
+    with bare_machines(deb) as nodes:
+        first, _, controller = nodes
+        enable_ssh(nodes)
+        shutil.copytree(ROLE, controller.shared / "examples/ansible")
+        # No alert may be sent to the example's server.
+        controller.do(f"sed -i s/ntfy.example.org/127.0.0.1/ {SHARED}/examples/ansible/hosts.yml")
+        controller.do(f"cd {SHARED}; mkdir dist; mv {PACKAGE} dist")
+        for node in nodes:
+            node.do("rm -f /etc/crontab /var/spool/cron/crontabs/*; systemctl start cron")
+
+        log, changed = play_manual(controller, "-vvv --diff")
+        assert len(changed) == len(nodes), log
+        assert not re.search(r"eN[o-r][\w-]{200}|PRIVATE KEY", log)
+        assert re.match(r"eN[o-r][\w-]{200}", token_of(first))
+        assert first.do("cat /etc/leader/password") not in log
+
+        before = [node_state(node) for node in nodes]
+        assert play_manual(controller)[1] == [0, 0, 0]
+        assert [node_state(node) for node in nodes] == before
+        until(lambda: run_minutes(nodes), "cron starts the job", RUN_TIMEOUT_S, poll_s=0.5)
+        assert len(run_minutes(nodes)) == len(set(run_minutes(nodes)))
+
+        with pytest.raises(AssertionError, match="Set leader_cluster to prod"):
+            play_manual(controller, "--limit web1 -e leader_cluster=staging")
+
+        first.do("dpkg --purge leader; rm /etc/cron.d/report", within_s=LONG_S)
+        play_manual(controller, "--limit web1")
+        assert len({node.do("cat /etc/leader/password") for node in nodes}) == 1
+        until(lambda: " instances=3;" in first.run("leader health").output, "all servers vote")
 
 
 def test_role_passes_ansible_lint() -> None:

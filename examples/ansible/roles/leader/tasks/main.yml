@@ -1,7 +1,13 @@
 ---
 # A role that installs the package, configures a node, starts its agent, and checks for a leader.
 # Run: site.yml applies it to the group `nodes`
-- name: Bring the package
+- name: Require one list of Redis servers
+  ansible.builtin.assert:
+    that: (leader_addresses | length > 0) != (leader_instances | length > 0)
+    fail_msg: Set either leader_addresses, or leader_instances for existing Redis servers.
+    quiet: true
+
+- name: Copy the package
   ansible.builtin.copy:
     src: "{{ leader_package }}"
     dest: /var/cache/leader.deb
@@ -10,6 +16,41 @@
 - name: Install the package
   ansible.builtin.apt:
     deb: /var/cache/leader.deb
+    update_cache: true # a new machine has no package lists
+    cache_valid_time: 86400
+
+- name: Install apprise if an alert command uses it
+  ansible.builtin.apt:
+    name: apprise
+  when: leader_on_trouble | string is search('apprise')
+
+- name: Check whether the agent runs
+  ansible.builtin.command: systemctl is-active leader # noqa: command-instead-of-module
+  register: leader_agent
+  changed_when: false
+  failed_when: false
+  check_mode: false
+  when: leader_addresses | length > 0
+
+- name: Create or join the cluster
+  ansible.builtin.include_tasks: setup.yml
+  when: leader_addresses | length > 0 and leader_agent.rc != 0
+
+- name: Read the name of the node's cluster
+  ansible.builtin.command:
+    argv: [grep, -oP, '^\s*cluster\s*=\s*.\K[\w.-]+', /etc/leader/leader.toml]
+  register: leader_current_cluster
+  changed_when: false
+  check_mode: false
+  when: leader_addresses | length > 0
+
+# The servers of `leader setup` permit only the keys of their cluster.
+- name: Refuse to rename the cluster
+  ansible.builtin.assert:
+    that: leader_current_cluster.stdout == leader_cluster
+    fail_msg: Set leader_cluster to {{ leader_current_cluster.stdout }}, the name of this node's cluster.
+    quiet: true
+  when: leader_addresses | length > 0
 
 - name: List the keys in the node's configuration
   ansible.builtin.command:
@@ -38,7 +79,7 @@
     owner: root
     group: leader
     mode: "0640"
-  when: leader_password | length > 0
+  when: leader_password | length > 0 and not leader_addresses
   no_log: true
   notify: Reload leader
 
@@ -61,6 +102,17 @@
 
 - name: Apply what was changed
   ansible.builtin.meta: flush_handlers
+
+- name: Install the crontabs
+  ansible.builtin.copy:
+    content: "{{ item.value | trim }}\n" # cron ignores a file without a final newline
+    dest: /etc/cron.d/{{ item.key }}
+    owner: root
+    group: root
+    mode: "0644"
+  loop: "{{ leader_crontabs | dict2items }}"
+  loop_control:
+    label: "{{ item.key }}"
 
 - name: See that some node leads
   ansible.builtin.command: leader wait --any --timeout 30s {{ item }}
