@@ -1,7 +1,12 @@
 """The calls of `leader once` that a node announces, and the rule that makes one evidence of a silent cron.
 
-A hand-over starts the successor's waiting calls. If the two nodes call a job at different times, the job
-would then run twice. So a call is evidence only if they are known to call the job together.
+A hung cron still has a process. Its only symptom is that a follower calls a job and the leader does not.
+The obvious rule is to hand over whenever such a call has waited for a while. But the hand-over starts that
+call, and the leader may already have run the job at another time: after a random delay, or from an older
+crontab. The job would run twice.
+
+So a call is evidence only if both nodes are known to call the job together. Either both crontabs make it
+surely due, or it continues the pattern of their earlier calls (`call_pattern.py`).
 """
 
 from collections.abc import Collection, Iterator, Sequence

@@ -4,6 +4,16 @@ A node that was down cannot tell from the lease whether another node led meanwhi
 each minute in which it led with a running cron, and the next leader reports whatever nobody confirmed. A
 fault therefore need not be observed: it only has to prevent the confirmation.
 
+A confirmation says that cron could call the line, not that it did. So a lost run goes unreported if:
+
+- cron calls over 10 s late, or hangs without causing a hand-over;
+- the crontab is gone for less than 4 s, or a clock step repeats the run's time;
+- the leader has a crontab but knows no `is-leader` line in it, and the next leader was down;
+- no leader has confirmed the line yet, and its file was rewritten after the run;
+- another line of the election has changed, and over 20 elections have `is-leader` lines.
+
+A run that did happen is reported if the leader or its cron fails in the first 15 s of that minute.
+
 All times are by the leader's wall clock. No election decision depends on this module.
 """
 

@@ -1,4 +1,15 @@
-"""Run a crontab line late: with cron's checks before it, and cron's mail after it."""
+"""Run a crontab line late: with cron's checks before it, and cron's mail after it.
+
+The line is a child of the launcher instead of cron, so it differs from a run on schedule:
+
+- It has the launcher's limits, login UID and SELinux context, and nothing from `pam_env` or `pam_group`.
+  Under cronie, a launcher in /etc/cron.d has no PAM session at all.
+- Its umask is the stricter of the launcher's and the user's.
+- Variables that jobs inherit from cron come from the launcher: all under BusyBox, and the locale and MAILFROM
+  under cronie.
+- Its mail is sent when its shell ends, as UTF-8 unless CONTENT_TYPE is set. Output that cron would only log
+  joins the launcher's.
+"""
 
 import contextlib
 import os

@@ -10,6 +10,9 @@ instance stores one *record* for it. The *holder* (node, incarnation, term) has 
 *deadline*; other nodes are *candidates* or *observers*. A *grant* is an instance's reply that its record now
 names the holder. The *term* numbers a leadership and is its fencing token.
 
+Problem. The usual lock is a key with a TTL on a majority of the servers. A server that restarts empty, or
+whose clock is set forward, drops that key early and grants it again, while its holder still relies on it.
+
 Approach. A record has no TTL. To take it over, an agent must have *seen it unchanged* for a full lease on its
 own clock, and then uses compare-and-set on its version. A record that an instance lost, restored from an old
 file or never had is first recreated, and watched like any other. A holder counts 0.9 of a lease from
