@@ -1,4 +1,4 @@
-"""Memory and CPU of idle agents and their servers.
+"""Memory and CPU of idle agents and their servers, and the size of the agents' state directories.
 
     python -m tests.benchmarks.footprint [--quick] [--instances 3] [--elections 1] [--lines 0 [--runs 0]]
 
@@ -44,11 +44,14 @@ def main() -> int:
     seconds = LEASE_S if options.quick else 60  # includes the work that is done once a minute exactly once
     single = options.elections == 1
     case = f"{options.elections} election{'' if single else 's'}, {options.instances} instances"
+    state_directories: list[Path] = []
     with ExitStack() as stack:
         if options.lines:
             case = f"{options.lines} guarded lines"
             case += f", {options.runs} runs each" if options.runs else ""
-            agents, servers = start_agents_with_cron(stack, options.lines, options.runs), []
+            nodes = start_agents_with_cron(stack, options.lines, options.runs)
+            agents, servers = [node.pid for node in nodes], []
+            state_directories = [node.state for node in nodes]
         else:
             agents, servers = start_agents(stack, options.elections, options.instances)
         groups = {(case, OWN): agents}
@@ -72,8 +75,15 @@ def main() -> int:
                 Figure("CPU", max(usage[pid].cpu for pid in pids), "%"),
                 Figure("wakeups", max(usage[pid].wakeups for pid in pids), "/s"),
             ]
+            if state_directories:
+                figures.append(Figure("disk", max(map(size_mb, state_directories)), "MB"))
             report_row(name, system, figures, f"maximum of {len(pids)} processes over {seconds} s")
     return exit_code()
+
+
+def size_mb(directory: Path) -> float:
+    """Return the total size of a directory's files."""
+    return sum(file.stat().st_size for file in directory.iterdir()) / 1e6
 
 
 def start_agents(stack: ExitStack, elections: int, instances: int) -> tuple[list[int], list[int]]:
@@ -104,8 +114,8 @@ def start_agents(stack: ExitStack, elections: int, instances: int) -> tuple[list
     return [node.pid for node in cluster.nodes.values()], [quorum.pid(index) for index in range(instances)]
 
 
-def start_agents_with_cron(stack: ExitStack, count: int, runs: int) -> list[int]:
-    """Start nodes with daily jobs on distinct schedules, none of them due soon; return the agents' pids."""
+def start_agents_with_cron(stack: ExitStack, count: int, runs: int) -> list[Node]:
+    """Start nodes with daily jobs on distinct schedules, none of them due soon."""
     cluster = stack.enter_context(cron_cluster(names=NODES, lease=f"{LEASE_S}s"))
     hour = time.localtime().tm_hour + 2
     lines = [f"{n % 60} {(hour + n // 60 % 20) % 24} * * * root record job-{n}\n" for n in range(count)]
@@ -120,7 +130,7 @@ def start_agents_with_cron(stack: ExitStack, count: int, runs: int) -> list[int]
     assert all(len(inventory_of(node)["lines"]) == count for node in nodes)
     for line in inventory_of(leader)["lines"] * runs:
         assert run_job(leader, line["job"]) == "yours"
-    return [node.pid for node in nodes]
+    return list(nodes)
 
 
 def start_etcd(stack: ExitStack) -> tuple[list[int], list[int]]:

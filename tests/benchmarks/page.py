@@ -44,8 +44,8 @@ medians, memory is resident size, and CPU is a share of one core at a 10 s lease
 
 - The four kinds of stress run at the same time for 15 minutes, at leases of 1, 2, 5 and 10 s.
 - A restarted server has returned when it holds the leader's lease again. It was down for up to one 2 s lease.
-- Most commands load typer. Its version 0.29, which pip installs, starts more slowly than 0.28,
-  which the packages contain. The guards load neither.
+- Most commands load typer, of which the packages contain an older version than pip installs. The guards
+  do not load it.
 {notes}
 """
 

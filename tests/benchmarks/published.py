@@ -56,6 +56,12 @@ COMPARISONS = (
         "500 guarded lines, 20 runs each",
         RESOURCES,
     ),
+    PublishedRow(
+        "Size of its state directory then",
+        "footprint-full-history",
+        "500 guarded lines, 20 runs each",
+        ("disk",),
+    ),
     PublishedRow("Memory and CPU of one server", "footprint-3-instances", "one of 3 servers", RESOURCES),
     PublishedRow("CPU time and memory of one running job", "job-cost", "one running job", JOB_COST),
     PublishedRow("The same with `keep_output`", "job-cost", "one running job, `keep_output`", JOB_COST),
