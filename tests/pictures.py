@@ -1,8 +1,6 @@
-"""The screenshots of `leader status`, `top`, `demo` and the web page, from real runs.
+"""The screenshots of `leader status`, `top` and the web page, from a real run.
 
-    python -m tests.pictures [cluster] [demo]
-
-`make pictures` regenerates them in leader/manual/pictures, in about six minutes. It needs root, cron and
+`make pictures` regenerates them in leader/manual/pictures, in about seven minutes. It needs root, cron and
 Chromium. Each node has its own cron daemon and crontabs, in private namespaces. Rich renders the terminal
 output as SVG, and its remote font is removed.
 """
@@ -10,21 +8,17 @@ output as SVG, and its remote font is removed.
 import asyncio
 import io
 import re
-import sys
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 
-from rich.console import Console, RenderableType
+from rich.console import Console, Group, RenderableType
+from rich.rule import Rule
 from rich.text import Text
 
 from leader.base import clock
-from leader.cli.demo import running_cluster
 from leader.cli.top import DashboardSocketClient
-from leader.demo.chapters import wait_for_runs
-from leader.demo.live import DemoChapterRunner, DemoEventLog
-from leader.demo.stage import KILLED
-from leader.tui.demo import render_frame
 from leader.tui.top.app import TopApp
 from tests.e2e.daily_jobs import LAUNCHER
 from tests.e2e.terminal import on_terminal
@@ -37,7 +31,7 @@ from tests.support.polling import eventually, until
 from tests.support.ports import free_port
 
 PICTURES = PROJECT / "leader" / "manual" / "pictures"
-WIDTH, DEMO_WIDTH, PAGE_WIDTH_PX = 100, 84, 1120
+WIDTH, PAGE_WIDTH_PX = 106, 1120
 TOP_SIZE = (120, 28)
 CRONTAB = """\
 SHELL=/usr/bin/leader-once
@@ -45,9 +39,17 @@ SHELL=/usr/bin/leader-once
 * * * * *    root  LEADER_JOB=sync-orders LEADER_OVERLAP=skip sleep 7
 */2 * * * *  root  LEADER_JOB=refresh-cache LEADER_CATCH_UP=1h sleep 4
 """
-ALERTS = "[jobs]\non_trouble = ['logger \"$LEADER_SUMMARY\"']\n"
+FAILING_CRONTAB = """\
+SHELL=/usr/bin/leader-once
+{minute} {hour} * * *  root  LEADER_JOB=backup sleep 3; echo no space left; exit 2
+"""
+ALERTS = """\
+[jobs]
+keep_output = true
+on_trouble = ['printf "%s\\n" "$LEADER_SUMMARY" "$LEADER_TEXT" >> {file}']
+"""
+ALERT_TIMEOUT_S = 240
 MINUTES_PER_LEADER = 2
-DEMO_TIMEOUT_S = 120
 NAMES = ("redis-1", "redis-2", "redis-3")
 FONT = re.compile(r"@font-face \{.*?\}\s*", re.DOTALL)
 FAMILY = "ui-monospace, Menlo, Consolas, 'DejaVu Sans Mono', monospace"
@@ -66,10 +68,10 @@ class ScreenshotSettings(Settings):
         return f'lease = "{self.lease}"\ninstances = {{ {", ".join(pairs)} }}'
 
 
-def picture(drawn: RenderableType, title: str, width: int = WIDTH) -> str:
+def picture(drawn: RenderableType, title: str) -> str:
     """Render content as an SVG image of a terminal."""
     console = Console(
-        width=width, file=io.StringIO(), force_terminal=True, color_system="truecolor", record=True
+        width=WIDTH, file=io.StringIO(), force_terminal=True, color_system="truecolor", record=True
     )
     console.print(drawn)
     return without_font(console.export_svg(title=title, unique_id=title.replace(" ", "-")))
@@ -87,22 +89,30 @@ class ScreenshotCluster(CronCluster):
     def boot(self, ports: dict[str, int]) -> None:
         """Start one node for each name, with its web page on the given port."""
         self._ahead_s = 0
+        alerts = ALERTS.format(file=self.directory / "alerts")
         for name, port in ports.items():
-            node = self.add(name, replace(self.settings, more=f'{ALERTS}[api]\nlisten = "127.0.0.1:{port}"'))
+            node = self.add(name, replace(self.settings, more=f'{alerts}[api]\nlisten = "127.0.0.1:{port}"'))
             node.write_crontab(CRONTAB)
             node.write_crontab(LAUNCHER, "leader-catch-up")
             node.start_cron()
         Cluster.__enter__(self)
 
+    def fail_a_job(self) -> str:
+        """Add a daily job that fails in the next minute, and return the alert that is sent for it."""
+        due = time.localtime(self.next_minute() * MINUTE_S)
+        for node in self.nodes.values():
+            node.write_crontab(FAILING_CRONTAB.format(minute=due.tm_min, hour=due.tm_hour), "db")
+        file = self.directory / "alerts"
+        return until(lambda: file.exists() and file.read_text(), "the alert is sent", ALERT_TIMEOUT_S)
+
 
 @contextmanager
-def cluster_with_history() -> Iterator[tuple[Node, str]]:
-    """Let cron run the jobs before and after a hand-over, and yield the leader and its page's URL."""
-    ports = {f"web-{number}": free_port() for number in (1, 2, 3)}
+def cluster_with_history(ports: dict[str, int]) -> Iterator[ScreenshotCluster]:
+    """Let cron run the jobs before and after a hand-over, and yield the healthy cluster."""
     with (
         quorum_of(3) as quorum,
         short_directory() as directory,
-        ScreenshotCluster(directory, ScreenshotSettings(quorum.urls, lease="10s"), quorum) as cluster,
+        ScreenshotCluster(directory, ScreenshotSettings(quorum.urls, lease="5s"), quorum) as cluster,
     ):
         cluster.boot(ports)
         cluster.wait_for_leader()
@@ -110,19 +120,21 @@ def cluster_with_history() -> Iterator[tuple[Node, str]]:
         cluster.sleep_until(last_minute, MINUTE_S / 3)
         assert cluster.wait_for_leader().run("step-down").code == 0
         cluster.sleep_until(last_minute + MINUTES_PER_LEADER, MINUTE_S / 3)
-        leader = cluster.wait_for_leader()
-        health = leader.run("health")
+        health = cluster.wait_for_leader().run("health")
         assert health.code == 0, health.output
-        yield leader, f"http://127.0.0.1:{ports[leader.name]}/"
+        yield cluster
 
 
-def draw_status(node: Node) -> str:
-    """Capture the terminal output of `leader status` as SVG."""
+def draw_status(node: Node, alert: str) -> str:
+    """Capture the terminal output of `leader status` as SVG, with the alert's summary and text below it."""
     command = node.command("status")
     with on_terminal(command, node.base_environment() | {"TERM": "xterm-256color"}) as terminal:
-        assert terminal.ends() == 0
+        terminal.ends()
         printed = terminal.output.replace("\r", "")
-    return picture(Text.from_ansi(f"$ leader status\n{printed.rstrip()}"), "leader status")
+    summary, _, text = alert.strip().partition("\n")
+    status = Text.from_ansi(f"$ leader status\n{printed.rstrip()}")
+    heading = Rule("The alert that was sent", align="left", style="dim")
+    return picture(Group(status, "", heading, Text(summary, "bold"), Text(text)), "leader status")
 
 
 async def draw_top(node: Node) -> str:
@@ -134,29 +146,17 @@ async def draw_top(node: Node) -> str:
         return without_font(app.export_screenshot(title="leader top"))
 
 
-def draw_demo() -> str:
-    """Capture the live display of `leader demo` after a crash of the leader, while a Redis server is down."""
-    events = DemoEventLog()
-    with running_cluster(events.log) as cluster, DemoChapterRunner(cluster, events) as runner:
-        until(lambda: KILLED in cluster.states.values(), "a server is killed", DEMO_TIMEOUT_S)
-        first = cluster.crontab.started
-        until(lambda: cluster.crontab.finished > first, "a run is due")
-        wait_for_runs(cluster, range(cluster.crontab.finished))
-        frame = runner.frame()
-        assert not runner.outcome.failures, runner.outcome.failures
-        return picture(render_frame(frame), "leader demo", DEMO_WIDTH)
-
-
 def main() -> None:
-    """Generate the screenshots that the arguments select, or all of them."""
-    parts = sys.argv[1:] or ["cluster", "demo"]
-    if "cluster" in parts:
-        with cluster_with_history() as (leader, url), browser() as page:
-            (PICTURES / "status.svg").write_text(draw_status(leader))
-            (PICTURES / "top.svg").write_text(asyncio.run(draw_top(leader)))
+    """Generate the screenshots."""
+    ports = {f"web{number}": free_port() for number in (1, 2, 3)}
+    with cluster_with_history(ports) as cluster:
+        leader = cluster.wait_for_leader()
+        (PICTURES / "top.svg").write_text(asyncio.run(draw_top(leader)))
+        with browser() as page:
+            url = f"http://127.0.0.1:{ports[leader.name]}/"
             (PICTURES / "page.svg").write_text(page_as_svg(page, url, PAGE_WIDTH_PX))
-    if "demo" in parts:
-        (PICTURES / "demo.svg").write_text(draw_demo())
+        alert = cluster.fail_a_job()
+        (PICTURES / "status.svg").write_text(draw_status(leader, alert))
 
 
 if __name__ == "__main__":

@@ -155,8 +155,8 @@ def test_page_shows_the_example_unit() -> None:
 
 def test_reboots_lose_no_task_and_no_cron_run_and_send_no_alert(cluster: CeleryCluster) -> None:
     """The first leader is drained, as the manual says. The second relies on the units' stop order alone."""
-    (procedure,) = blocks("sh", "Rebooting a node")
-    drain, reboot = procedure.strip().split(" && ")
+    _, procedure, *_ = blocks("sh", "Patch day")
+    drain, _, reboot = procedure.strip().split(" && ")
     assert reboot == "reboot"
     alerts = cluster.alerts()
     with (

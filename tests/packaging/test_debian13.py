@@ -144,7 +144,7 @@ def install_extra_packages(node: Machine, variant: Variant) -> None:
 
 def follow_quick_start(nodes: list[Machine]) -> None:
     """Run the README's steps up to the final check, with alerts going to a local receiver."""
-    install, set_up, join, guard, configure_alerts, _ = blocks("sh", SECTION)
+    install, set_up, join, guard, permit, configure_alerts, _ = blocks("sh", SECTION)
     assert EXAMPLE_SERVER in configure_alerts
     for node in nodes:
         node.do(readme_script(install), within_s=INSTALL_TIMEOUT_S)
@@ -153,11 +153,11 @@ def follow_quick_start(nodes: list[Machine]) -> None:
         assert f"{count} of 3 Redis servers" in pasted(node, join, token)
     for node in nodes:
         node.do(readme_script(guard))
-    # These machines have no sshd, and their apt skips recommended packages.
-    without_ssh = re.sub(r" --ssh \S+", "", configure_alerts.replace(EXAMPLE_SERVER, LOCAL_SERVER))
     for node in nodes:
+        # These machines' apt skips recommended packages.
         node.do("apt-get install apprise", within_s=INSTALL_TIMEOUT_S)
-        node.do(readme_script(without_ssh), within_s=INSTALL_TIMEOUT_S)
+        settings = permit + configure_alerts.replace(EXAMPLE_SERVER, LOCAL_SERVER)
+        node.do(readme_script(settings), within_s=INSTALL_TIMEOUT_S)
 
 
 def assert_running_programs(node: Machine, variant: Variant) -> None:

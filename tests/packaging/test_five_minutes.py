@@ -78,7 +78,7 @@ def test_quick_start_ends_with_a_recorded_run_and_a_test_alert(deb: Path) -> Non
 
     The last machine is an observer, whose configuration file ends with another table than the others'.
     """
-    install, set_up, join, guard, configure_alerts, check = blocks("sh", SECTION)
+    install, set_up, join, guard, permit, configure_alerts, check = blocks("sh", SECTION)
     assert EXAMPLE_SERVER in configure_alerts
     with bare_machines(deb) as nodes:
         enable_ssh(nodes)
@@ -96,11 +96,11 @@ def test_quick_start_ends_with_a_recorded_run_and_a_test_alert(deb: Path) -> Non
             assert token not in output
         for node in nodes:
             node.do(readme_script(guard))
-        output = nodes[0].do(
-            readme_script(configure_alerts.replace(EXAMPLE_SERVER, LOCAL_SERVER)), within_s=180
-        )
-        assert output.count("saved; the agent has reloaded") == 2 * len(nodes), output
-        assert LOCAL_SERVER not in output
+            output = node.do(
+                readme_script(permit + configure_alerts.replace(EXAMPLE_SERVER, LOCAL_SERVER)), within_s=180
+            )
+            assert output.count("saved; the agent has reloaded") == 2, output
+            assert LOCAL_SERVER not in output
         assert_remote_change_needs_sudo(nodes[0], nodes[1])
 
         # As at the next boot, both services read the edited file from the start.

@@ -8,10 +8,10 @@ import pytest
 
 PICTURES = sorted((Path(__file__).parents[2] / "leader" / "manual" / "pictures").glob("*.svg"))
 EXPECTED_TEXT = {
-    "demo.svg": "kill -9 of the agent",
     "how-it-works.svg": "watch whether the",
+    "overview.svg": "runs the jobs",
     "page.svg": "OK: cluster prod has no problems",
-    "status.svg": "3 of 3 Redis servers respond; 1 more may fail",
+    "status.svg": "prod: backup failed on web",
     "top.svg": "next in",
 }
 """A text that each picture must contain."""
@@ -23,7 +23,7 @@ def text_of(picture: Path) -> str:
 
 
 def test_every_picture_has_expected_text_entry() -> None:
-    """`make pictures` generates the screenshots; one picture is a diagram."""
+    """`make pictures` generates the screenshots; two pictures are diagrams."""
     assert {picture.name for picture in PICTURES} == EXPECTED_TEXT.keys()
 
 

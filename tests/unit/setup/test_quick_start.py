@@ -1,6 +1,5 @@
 """The README's settings work on every kind of configuration file that setup has written."""
 
-import re
 from pathlib import Path
 
 import pytest
@@ -29,14 +28,14 @@ FILES = {
 def test_readme_settings_load_and_change_nothing_else(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, text: str
 ) -> None:
-    """The README's commands work whichever table comes last. They run here without --ssh."""
+    """The README's commands work whichever table comes last."""
     file = tmp_path / "leader.toml"
     file.write_text(text)
     monkeypatch.setenv("LEADER_CONFIG", str(file))
     monkeypatch.setattr(setting_host, "fetch_running_quorum", lambda: None)
     before = load(str(file), {})
-    (step,) = [block for block in blocks("sh", "Quick start") if "on_trouble" in block]
-    for line in re.sub(r" --ssh \S+|\\\n", "", step).splitlines():
+    steps = "".join(block for block in blocks("sh", "Quick start") if "config set" in block)
+    for line in steps.replace("\\\n", "").splitlines():
         assert CliRunner().invoke(app, line.removeprefix("leader config ")).exit_code == 0
     after = load(str(file), {})
     assert (len(after.jobs.on_trouble), after.jobs.users) == (1, ("deploy",))

@@ -1,0 +1,159 @@
+"""The procedures of the manual's maintenance page, as typed, while cron runs a job every minute."""
+
+import json
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from tests.packaging.bare import ADDRESSES, join, readme_script, token_of
+from tests.packaging.machine import SHARED, Machine
+from tests.packaging.ssh_cluster import minutely_job, single_leader, ssh_machines
+from tests.support.pages import blocks
+from tests.support.polling import until
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.needs("root", "ip", "nsenter", "openssl", "redis-check-rdb", "systemctl", "unshare"),
+    pytest.mark.needs("cron", "ssh", "sshd", "sudo"),
+    pytest.mark.timeout(1200),
+]
+TIMEOUT_S, POLL_S = 300, 1
+MESSAGES = "/var/lib/leader/messages"
+SPARE_SERVER = "1 more may fail"
+NEW_ADDRESS = ADDRESSES[4]
+
+
+@contextmanager
+def quick_start_cluster(deb: Path, count: int = 3) -> Iterator[list[Machine]]:
+    """Yield machines of which the first three form a cluster, and check that none sends an alert."""
+    with ssh_machines(deb, count) as machines:
+        first = machines[0]
+        first.do(f"leader setup {' '.join(ADDRESSES[:3])}")
+        first.do(f"leader config set jobs.on_trouble 'echo \"$LEADER_TEXT\" >> {MESSAGES}'")
+        for machine in machines[1:3]:
+            join(machine, token_of(first))
+        for machine in machines:
+            machine.do("systemctl enable cron")
+        wait_for_spare_server(first)
+        yield machines
+        assert [machine.run(f"cat {MESSAGES}").output for machine in machines] == [""] * count
+
+
+def type_on(node: Machine, block: str) -> str:
+    """Run a block of the manual on a terminal, answer yes to its questions, and return the output."""
+    node.write("/root/typed", readme_script(block))
+    return node.do("echo y | script -qefc 'sh /root/typed' /dev/null", within_s=TIMEOUT_S)
+
+
+def wait_for_spare_server(node: Machine) -> None:
+    """Wait until `leader status` on a terminal says that a Redis server may fail."""
+    until(
+        lambda: SPARE_SERVER in node.run("script -qefc 'leader status' /dev/null").output,
+        "a server may fail",
+        TIMEOUT_S,
+        poll_s=POLL_S,
+    )
+
+
+def make_leader(nodes: Sequence[Machine], wanted: Machine) -> None:
+    """Hand the leadership to the machine that the procedure concerns."""
+    name = wanted.do("hostname")
+
+    def has_moved() -> bool:
+        for node in nodes:
+            node.run(f"leader is-leader && leader step-down --to {name}", within_s=TIMEOUT_S)
+        return wanted.succeeds("leader is-leader")
+
+    until(has_moved, f"{name} leads", TIMEOUT_S, poll_s=POLL_S)
+
+
+def assert_cluster(nodes: Sequence[Machine], names: set[str], addresses: set[str]) -> None:
+    """Assert that each node knows exactly these nodes and servers, and is not paused."""
+    for node in nodes:
+        status = json.loads(node.do("leader status --json --timeout 10s"))
+        assert {each["name"] for each in status["nodes"]} == names
+        assert {each["name"].partition(":")[0] for each in status["instances"]} == addresses
+        assert not status["pause"]
+
+
+def test_patch_day_loses_no_run_and_sends_no_alert(deb: Path) -> None:
+    """A job that is running on the first machine finishes before its reboot."""
+    mute, patch, resume, unmute = blocks("sh", "Patch day")
+    with (
+        quick_start_cluster(deb) as nodes,
+        minutely_job(nodes),
+        minutely_job(nodes, "checked", "leader is-leader &&"),
+    ):
+        make_leader(nodes, nodes[0])
+        nodes[0].do(f"systemd-run leader once slow -c 'touch {SHARED}/began; sleep 20; touch {SHARED}/ended'")
+        until((nodes[0].shared / "began").exists, "the slow job starts")
+        type_on(nodes[1], mute)
+        for node in nodes:
+            # The machine's own method runs `reboot`, and then boots it again.
+            assert patch.endswith(" && reboot\n")
+            type_on(node, patch.removesuffix(" && reboot\n"))
+            node.reboot()
+            type_on(node, resume)
+            wait_for_spare_server(node)
+        assert "LEADER OK" in type_on(nodes[2], unmute)
+        assert (nodes[0].shared / "ended").exists()
+
+
+def test_removing_the_leader_moves_its_server_to_a_new_machine(deb: Path) -> None:
+    """The remaining nodes know neither the old machine nor its server."""
+    drain, move, clean, forget = blocks("sh", "Removing a machine")
+    with quick_start_cluster(deb, 4) as machines:
+        web1, web2, web3, web4 = machines
+        with single_leader(machines), minutely_job(machines):
+            make_leader(machines[:3], web3)
+            type_on(web3, drain)
+            type_on(web1, move)
+            assert not web3.succeeds("systemctl is-active leader-redis")
+            web3.do("rm /etc/cron.d/minutely")
+            type_on(web3, clean)
+            assert "LEADER OK" in type_on(web2, forget)
+        assert_cluster([web1, web2, web4], {"web1", "web2", "web4"}, {*ADDRESSES[:2], ADDRESSES[3]})
+
+
+def test_leader_changes_its_address_and_then_its_host_name(deb: Path) -> None:
+    """There is no reboot, so its Redis server still listens on the old address when the list changes."""
+    with quick_start_cluster(deb) as nodes, single_leader(nodes), minutely_job(nodes):
+        web1, _, web3 = nodes
+        drain, move, resume = blocks("sh", "Changing an address")
+        make_leader(nodes, web3)
+        type_on(web3, drain)
+        web3.do(f"ip address flush dev eth0 && ip address add {NEW_ADDRESS}/16 dev eth0")
+        type_on(web1, move)
+        assert "LEADER OK" in type_on(web3, resume)
+        assert_cluster(nodes, {"web1", "web2", "web3"}, {*ADDRESSES[:2], NEW_ADDRESS})
+
+        drain, restart = blocks("sh", "Changing a host name")
+        make_leader(nodes, web3)
+        type_on(web3, drain)
+        web3.do("hostname batch1 && echo batch1 > /etc/hostname")
+        type_on(web3, restart)
+        make_leader(nodes, web3)
+        assert_cluster(nodes, {"web1", "web2", "batch1"}, {*ADDRESSES[:2], NEW_ADDRESS})
+        assert "LEADER OK" in web1.do("leader health")
+
+
+def test_documented_line_keeps_the_output_of_every_run(deb: Path) -> None:
+    """The file has the output of a successful and a failed run, and `leader job logs` that of the failure."""
+    (crontab,) = blocks("crontab", "Keeping the output")
+    with ssh_machines(deb, 1) as (node,):
+        node.do(f"leader setup {ADDRESSES[0]} && leader wait --timeout 30s")
+        node.write("/root/crontab", crontab)
+        node.do("crontab /root/crontab && systemctl start cron")
+        until(
+            lambda: "report" in node.run("leader jobs").output,
+            "the line is scanned",
+            TIMEOUT_S,
+            poll_s=POLL_S,
+        )
+        for code in (0, 3):
+            node.write("/srv/reports/daily", f"#!/bin/sh\necho code {code} >&2\nexit {code}\n", 0o755)
+            assert node.run("leader job run report").code == code
+        assert node.do("cat /var/log/report.log") == "code 0\ncode 3"
+        until(lambda: node.run("leader job logs report").output == "code 3\n", "the failure is stored")
