@@ -15,7 +15,7 @@ from tests.benchmarks import etcd
 
 PROJECT = Path(__file__).resolve().parents[2]
 DEPENDENCIES = ("redis", "hiredis", "rich", "typer")
-PROGRAM = ("leader", "packaging", "pyproject.toml", ":!*.md")
+PROGRAM = ("leader", "packaging", "pyproject.toml", ":!*.md", ":!*.svg")
 """Git pathspecs of the measured code; other changes in the repository do not affect the results."""
 
 NO_ETCD = "no etcd"
