@@ -147,8 +147,8 @@ def pause(
 ) -> None:
     """Hand over all leadership, and keep this node from leading until `leader resume`.
 
-    Use --drain before a reboot, on any node. It waits for the running jobs, lets the services stop at their
-    own pace, and hands over when no cron job is due.
+    Use --drain before you reboot this node, whether or not it leads. It waits for the running jobs, lets the
+    services stop at their own pace, and hands over when no cron job is due.
     """
     from leader.cli.problems import fetch_safeguards_lost_by_pause  # noqa: PLC0415 - only needed here
 
@@ -194,7 +194,7 @@ def forget(
     socket: SocketOption = "",
     timeout: TimeoutOption = CONTROL_TIMEOUT,
 ) -> None:
-    """Remove a decommissioned node from all lists (automatic after 24 hours)."""
+    """Remove a decommissioned node from all lists, and end the warnings about it."""
     agent = make_client(socket, timeout)
     agent.forget(node, timeout=agent.timeout)
     print(f"{node} is forgotten")

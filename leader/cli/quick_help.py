@@ -88,9 +88,7 @@ def once(  # noqa: PLR0913, PLR0917 - one for each option
     gap: str = typer.Option(
         "45s", "--gap", help="Calls less than this apart count as one scheduled run.", metavar="D"
     ),
-    wait: str = typer.Option(
-        "", "--wait", help="Wait this long for a leader: 30s or two leases, at most gap - 15s.", metavar="D"
-    ),
+    wait: str = typer.Option("", "--wait", help="How long to wait for a leader; normally 30s.", metavar="D"),
     overlap: str = typer.Option(
         "allow",
         "--overlap",
