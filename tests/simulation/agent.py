@@ -249,7 +249,11 @@ class Agent:
     async def _see_off(self) -> None:
         """Wait until clients have received their last responses."""
         self._clients_are_gone = False
-        await self._pass(self.setup.habits.clients_ns(), lambda: self._clients_are_gone)
+        await self._pass(self._flush_duration_ns(), lambda: self._clients_are_gone)
+
+    def _flush_duration_ns(self) -> int:
+        """Return how long the last responses take. The election rules must tolerate any duration."""
+        return self.setup.habits.clients_ns()
 
     async def _pass(self, longest_ns: int, holds: Callable[[], bool]) -> None:
         end = self._time.now + longest_ns

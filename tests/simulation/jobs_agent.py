@@ -22,7 +22,7 @@ from leader.claims.tick_claim import JobClaimRequest
 from leader.election.rules.events import LeadershipEnded, LeadershipGained, LeaseClaimFailed
 from leader.election.shutdown import HandoverBlockingJobs, ShutdownPlan
 from leader.model.runs import RunRecord
-from leader.server.listener import LAST_REQUEST_TIMEOUT_S
+from leader.server.listener import FLUSH_TIMEOUT_S, LAST_REQUEST_TIMEOUT_S
 from tests.simulation.agent import REQUEST_TIMEOUT_NS, Agent
 from tests.simulation.event_loop import Replacement, SimulatedLoop
 from tests.simulation.instance import ScriptResult
@@ -34,6 +34,7 @@ from tests.simulation.redis_client import AwaitedRequest, SimulatedRedisClient
 from tests.simulation.registry import SimulatedNodeRegistry
 from tests.support.fake_job_history import NO_SAVED_STARTS
 
+FLUSH_TIMEOUT_NS = int(FLUSH_TIMEOUT_S * clock.SECOND_NS)
 DRAIN_TIMEOUT_NS = int(LAST_REQUEST_TIMEOUT_S * clock.SECOND_NS)
 """How long a stopping agent waits for its open requests."""
 
@@ -177,6 +178,10 @@ class JobAgent(Agent):
         self.loop.call_soon(self.jobs.stop)
         await self._pass(DRAIN_TIMEOUT_NS, lambda: not self._open_claims)
         await super()._see_off()
+
+    def _flush_duration_ns(self) -> int:
+        # A reloading leader accepts no calls meanwhile, so it relies on the real server's timeout.
+        return min(super()._flush_duration_ns(), FLUSH_TIMEOUT_NS)
 
     # Elections.
 
