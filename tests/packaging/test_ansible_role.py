@@ -124,7 +124,7 @@ def test_role_undoes_neither_config_set_nor_a_quorum_change(target: Target) -> N
 
 def play_manual(controller: Machine, options: str = "") -> tuple[str, list[int]]:
     """Run the manual's commands, and return their output and each host's number of changed tasks."""
-    (commands,) = blocks("sh", "Ansible")
+    _, commands = blocks("sh", "Ansible")
     # The test's sshd has no SFTP.
     settings = (
         "export HOME=/root ANSIBLE_SSH_TRANSFER_METHOD=piped ANSIBLE_PYTHON_INTERPRETER=/usr/bin/python3"
@@ -152,9 +152,10 @@ def test_role_builds_the_quick_start_cluster_and_second_run_changes_nothing(deb:
         first, _, controller = nodes
         enable_ssh(nodes)
         shutil.copytree(ROLE, controller.shared / "examples/ansible")
+        copy, _ = blocks("sh", "Ansible")
+        controller.do(readme_script(f"export HOME=/root; mkdir dist; mv {PACKAGE} dist\n{copy}"))
         # No alert may be sent to the example's server.
-        controller.do(f"sed -i s/ntfy.example.org/127.0.0.1/ {SHARED}/examples/ansible/hosts.yml")
-        controller.do(f"cd {SHARED}; mkdir dist; mv {PACKAGE} dist")
+        controller.do("sed -i s/ntfy.example.org/127.0.0.1/ /root/cluster/hosts.yml")
         for node in nodes:
             node.do("rm -f /etc/crontab /var/spool/cron/crontabs/*; systemctl start cron")
 
