@@ -30,7 +30,7 @@ venv: $(STAMP) ## set up .venv with the development dependencies
 demo: $(DEMO) ## three agents on an embedded quorum, with jobs, crashes and fail-overs
 	@$(BIN)/leader demo
 
-test: $(STAMP) ## the everyday tests, in about three minutes (TESTS=paths; SEEDS=n for each simulation; SHUFFLE=seed; FIGURES=1 prints statistics)
+test: $(STAMP) ## the everyday tests, in a few minutes (TESTS=paths; SEEDS=n for each simulation; SHUFFLE=seed; FIGURES=1 prints statistics)
 	@$(PYTEST) -n 4 --stage=everyday
 
 virtual-test: $(STAMP) ## whole agents in virtual time, and the scenarios of the simulations

@@ -60,7 +60,7 @@ EVERYDAY = [
     "virtual/test_spare_leader.py::test_alert_outlasts_a_reboot_*",
     "virtual/test_safeguards.py::test_catch_up_is_off_while_*",
 ]
-"""About three minutes. To add a story in virtual time, list `virtual/FILE` or `virtual/FILE::TEST`."""
+"""A few minutes. To add a story in virtual time, list `virtual/FILE` or `virtual/FILE::TEST`."""
 
 PROCESS = [
     "unit/test_conftest.py",
