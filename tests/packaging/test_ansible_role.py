@@ -104,7 +104,10 @@ def test_role_undoes_neither_config_set_nor_a_quorum_change(target: Target) -> N
 
     target.play(leader_lease="3s")
     assert "may overwrite" in target.machine.do("leader config set jobs.users nobody")
-    assert_refused("would remove users", leader_lease="3s")
+    assert_refused("would remove jobs.users", leader_lease="3s")
+    target.machine.do("leader config set elections.reports.priority 200")
+    assert_refused("elections.reports.priority", leader_lease="3s", leader_users=["nobody"])
+    target.machine.do("leader config unset elections.reports")
     assert "may overwrite" in target.machine.do("leader quorum --lease 4s", within_s=LONG_S)
     assert_refused("leader quorum --lease 4s", leader_lease="3s", leader_users=["nobody"])
     command = 'echo "🔔 $LEADER_SUMMARY"'

@@ -52,25 +52,39 @@
     quiet: true
   when: leader_addresses | length > 0
 
-- name: List the keys in the node's configuration
-  ansible.builtin.command:
-    argv: [grep, -oP, '^\s*\K[a-z_.]+(?=\s*=)', /etc/leader/leader.toml]
-  register: leader_current_keys
-  changed_when: false
-  failed_when: false # a new node has no file
-  check_mode: false
-
-- name: Refuse to remove settings that were made on the node
-  ansible.builtin.assert:
-    that: leader_remove_settings | bool or not leader_lost_keys
-    fail_msg: >-
-      The role would remove {{ leader_lost_keys | join(", ") }} from /etc/leader/leader.toml.
-      Add them to the role's variables, or set leader_remove_settings to true.
-    quiet: true
+- name: Compare the keys in the node's configuration with the role's
   vars:
-    leader_key_pattern: '(?m)^\s*([a-z_.]+)\s*='
-    leader_new_keys: "{{ lookup('template', 'leader.toml.j2') | regex_findall(leader_key_pattern) }}"
-    leader_lost_keys: "{{ leader_current_keys.stdout_lines | difference(leader_new_keys) }}"
+    leader_list_keys: |
+      { gsub(/["' \t\r]/, "") }
+      /^\[/ { table = substr($0, 2, index($0, "]") - 2); if (table ~ /^elections\./) print table }
+      /^[a-z_.]+=/ { sub(/=.*/, ""); print (table ? table "." : "") $0 }
+  block:
+    - name: List the node's keys
+      ansible.builtin.command:
+        argv: [awk, "{{ leader_list_keys }}", /etc/leader/leader.toml]
+      register: leader_current_keys
+      changed_when: false
+      failed_when: false # a new node has no file
+      check_mode: false
+
+    - name: List the role's keys
+      ansible.builtin.command:
+        argv: [awk, "{{ leader_list_keys }}"]
+        stdin: "{{ lookup('template', 'leader.toml.j2') }}"
+      register: leader_new_keys
+      changed_when: false
+      check_mode: false
+      no_log: true # an alert command may contain a secret
+
+    - name: Refuse to remove settings that were made on the node
+      ansible.builtin.assert:
+        that: leader_remove_settings | bool or not leader_lost_keys
+        fail_msg: >-
+          The role would remove {{ leader_lost_keys | join(", ") }} from /etc/leader/leader.toml.
+          Add them to the role's variables, or set leader_remove_settings to true.
+        quiet: true
+      vars:
+        leader_lost_keys: "{{ leader_current_keys.stdout_lines | difference(leader_new_keys.stdout_lines) }}"
 
 - name: Keep the password for the agent
   ansible.builtin.copy:

@@ -28,6 +28,13 @@
     leader_unreachable: "{{ leader_files.results | rejectattr('stat', 'defined') | map(attribute='item') | list }}"
   when: leader_is_new_cluster
 
+- name: Require the lease that `leader setup` writes
+  ansible.builtin.assert:
+    that: leader_lease == '5s' and leader_generation | int == 1
+    fail_msg: Create the cluster without leader_lease and leader_generation, then run `leader quorum --lease`.
+    quiet: true
+  when: leader_is_new_cluster
+
 - name: Create the cluster
   ansible.builtin.command:
     argv: "{{ ['leader', 'setup', '--cluster', leader_cluster] + leader_addresses }}"
