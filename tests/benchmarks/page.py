@@ -9,7 +9,8 @@ from tests.benchmarks.runs import Run
 TEMPLATE = """\
 # Benchmarks
 
-`make bench` takes about 95 minutes and writes this page. All figures are in `data/`. The guide counts
+`make bench` takes about 105 minutes and writes this page. It needs root, and the Debian packages etcd-server,
+etcd-client, nftables and apache2-utils. All figures are in `data/`. The guide counts
 [missed and repeated runs](../../leader/manual/guide/measurements.md). Unless a row says otherwise, times are
 medians, memory is resident size, and CPU is a share of one core at a 10 s lease.
 
@@ -42,7 +43,7 @@ medians, memory is resident size, and CPU is a share of one core at a 10 s lease
 
 {others}
 
-- The four kinds of stress run at the same time for 15 minutes, at leases of 1, 2, 5 and 10 s.
+- Each kind of stress lasts 15 minutes, beside other load, at leases of 1, 2, 5 and 10 s.
 - A restarted server has returned when it holds the leader's lease again. It was down for up to one 2 s lease.
 - Most commands load typer, of which the packages contain an older version than pip installs. The guards
   do not load it.

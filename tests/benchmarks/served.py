@@ -37,6 +37,7 @@ from tests.benchmarks.rows import OWN, Figure, exit_code, report_row
 
 LEASE_S = 10
 HEARTBEAT_S = LEASE_S / 3
+JOIN_PERIOD_S = 20
 SERVERS = 5
 """A node reads the registry from each server in turn, so from this one at every fifth heartbeat."""
 REGISTRY_CLIENT = NodeRegistryClient()
@@ -80,7 +81,7 @@ class FollowerStats:
 
 @contextmanager
 def emulate_followers(url: str, count: int) -> Iterator[FollowerStats]:
-    """Emulate followers on a separate thread; yield after an average of two heartbeats each."""
+    """Emulate followers on a separate thread; yield when all have joined."""
     crowd, over = FollowerStats(), threading.Event()
     registration, instances = followers(url, count)
 
@@ -96,8 +97,7 @@ def emulate_followers(url: str, count: int) -> Iterator[FollowerStats]:
     thread = threading.Thread(target=asyncio.run, args=(play(),))
     thread.start()
     try:
-        while crowd.calls < 2 * count and thread.is_alive():
-            over.wait(0.1)
+        thread.join(JOIN_PERIOD_S + 2 * HEARTBEAT_S)
         yield crowd
         # A server without its followers would look idle.
         assert thread.is_alive(), "an emulated follower failed, so the figures are invalid"
@@ -122,9 +122,10 @@ async def follow(sender: HeartbeatSender, registration: str, crowd: FollowerStat
     def hear(_notice: object) -> None:
         crowd.notices += 1
 
+    # If all followers connected at once, this one process would be too busy to read their replies in time.
+    await asyncio.sleep(random.uniform(0, JOIN_PERIOD_S))
     listening = asyncio.create_task(subscribe_to_cluster(sender.instance, hear))
     try:
-        await asyncio.sleep(random.uniform(0, 2 * HEARTBEAT_S))
         first = random.randrange(SERVERS)
         for number in itertools.count(first):
             began = clock.now_ns()
