@@ -41,7 +41,7 @@ JOIN_PERIOD_S = 20
 SERVERS = 5
 """A node reads the registry from each server in turn, so from this one at every fifth heartbeat."""
 REGISTRY_CLIENT = NodeRegistryClient()
-"""Shared by all followers, as if each had long since cached all registrations."""
+PARSING_NODE = "p0"
 TIMEOUT_NS = LEASE_S * 10**9 // 10
 GOAL = 5.0
 
@@ -138,12 +138,14 @@ async def follow(sender: HeartbeatSender, registration: str, crowd: FollowerStat
 
 
 async def send_heartbeat(sender: HeartbeatSender, registration: str, number: int) -> int:
-    """Send one heartbeat; return the node count if it reads the registry from this server, otherwise 0."""
+    """Send one heartbeat; return the node count if it parses the registry from this server, otherwise 0."""
     reads = number % SERVERS == 0
     ask = LeaseRequest("default", f"played-{number}", 0, ObserveLease())
     prefetch = REGISTRY_CLIENT.prefetch_commands(sender.instance) if reads else ()
     await sender.send([ask], registration=registration, timeout_ns=TIMEOUT_NS, prefetch=prefetch)
-    return len(await REGISTRY_CLIENT.read(sender.instance)) if reads else 0
+    # One core cannot parse the reply for every follower. The server's load is the same without that.
+    parses = reads and sender.instance.keyspace.node == PARSING_NODE
+    return len(await REGISTRY_CLIENT.read(sender.instance)) if parses else 0
 
 
 def measure(nodes: int, seconds: float, quorum: LocalRedisServers, crowd: FollowerStats) -> None:
