@@ -556,8 +556,8 @@ OPERATOR_MUTANTS = (
     in_shutdown(
         "a drain that is given up leaves a trace",
         "drain-beside-another",
-        "    finally:\n        member.end_drain(election)",
-        "    except Exception:\n        member.end_drain(election)",
+        "    finally:\n        for election in elections:",
+        "    except Exception:\n        for election in elections:",
     ),
     in_shutdown(
         "a drain does not hand over when its jobs have ended",

@@ -11,11 +11,15 @@ from tests.simulation.loader import ROOT, load
 from tests.simulation.mutants import MUTANTS, Mutant
 
 STORIES = ROOT / "tests" / "scenarios" / "stories"
+ALL_MUTANTS = [*MUTANTS, *JOB_MUTANTS, *VETO_MUTANTS, *GATE_MUTANTS]
 
 
-@pytest.mark.parametrize(
-    "mutant", [*MUTANTS, *JOB_MUTANTS, *VETO_MUTANTS, *GATE_MUTANTS], ids=lambda mutant: mutant.name
-)
+def test_every_mutant_still_matches_the_source() -> None:
+    """A stale mutant is noticed without the slow tests."""
+    assert not [m.name for m in ALL_MUTANTS if (ROOT / m.file).read_text().count(m.old) != 1]
+
+
+@pytest.mark.parametrize("mutant", ALL_MUTANTS, ids=lambda mutant: mutant.name)
 def test_mutant_violates_an_invariant_in_its_scenario(mutant: Mutant) -> None:
     """A crash does not count. `test_stories.py` runs the same scenarios on the real code."""
     text = (STORIES / f"{mutant.story}.txt").read_text()
