@@ -74,6 +74,12 @@ OTHERS = (
         "`leader-once`, first run of a job, against the release",
         ("time ratio",),
     ),
+    PublishedRow(
+        "The same for `leader once` and a job with a full history",
+        "previous-release",
+        "`leader once`, job with a full history, against the release",
+        ("time ratio",),
+    ),
     *(
         PublishedRow(
             f"Time of a {label}, against version 0.3.0",

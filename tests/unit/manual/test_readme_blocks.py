@@ -6,6 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.benchmarks.results import load
+from tests.benchmarks.rows import OWN
 from tests.support.node import PROJECT
 from tests.support.pages import GUIDE, README
 
@@ -56,3 +58,21 @@ def test_manual_index_links_every_page() -> None:
     index = GUIDE.parent / "README.md"
     linked = {index.parent / path for path in re.findall(r"\]\(([^)#\s]+)", index.read_text())}
     assert set(index.parent.rglob("*.md")) - linked == {index}
+
+
+@pytest.mark.parametrize(
+    ("text", "case", "figure"),
+    [
+        (r"An agent needs about (\d+) MB", "1 election, 3 instances", "RSS"),
+        (r"a Redis server (\d+) MB", "one of 3 servers", "RSS"),
+        (r"each running job (\d+) MB", "one running job", "PSS"),
+        (r"the agent needs (\d+) MB", "500 guarded lines, 20 runs each", "RSS"),
+        (r"(\d+) MB of\sdisk", "500 guarded lines, 20 runs each", "disk"),
+    ],
+)
+def test_readme_sizes_are_the_rounded_benchmark_results(text: str, case: str, figure: str) -> None:
+    """A new measurement must update the README."""
+    (stated,) = re.findall(text, README.read_text())
+    (row,) = (row for row in load().rows if (row.case, row.who) == (case, OWN))
+    (measured,) = (each.value for each in row.figures if each.name == figure)
+    assert int(stated) == pytest.approx(measured, abs=1)
