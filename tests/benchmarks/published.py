@@ -147,6 +147,7 @@ OTHERS = (
     PublishedRow(
         "The same with generated data for 50 elections and 200 nodes", "status", "50 x 200 on a terminal"
     ),
+    PublishedRow("The same in a pipe", "status", "50 x 200 piped"),
     PublishedRow(
         "Time for which the web page blocks the agent at that size",
         "status",
