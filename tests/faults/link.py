@@ -18,6 +18,20 @@ PACKET_BYTES, MAX_READ_BYTES = 1460, 65_536
 CUT_POLL_S = 0.05
 
 
+class Wire:
+    """A queue whose packets are sent one after the other."""
+
+    def __init__(self) -> None:
+        self._free_at = 0.0
+
+    async def send(self, duration_s: float) -> None:
+        """Wait until the earlier packets have been sent, and then one that takes `duration_s`."""
+        now = asyncio.get_running_loop().time()
+        # The time is reserved in advance. With a lock, every late wakeup would reduce the bandwidth.
+        self._free_at = max(self._free_at, now) + duration_s
+        await asyncio.sleep(self._free_at - now)
+
+
 class Link:
     """A proxy from `port` to a server's port, both on loopback. Any thread may change its attributes."""
 
@@ -33,11 +47,11 @@ class Link:
         """Sent so far, in both directions."""
         self._server_port = server_port
         self._cuts = 0
-        self._to_server, self._to_client = asyncio.Lock(), asyncio.Lock()
+        self._to_server, self._to_client = Wire(), Wire()
         self._packet_bytes = PACKET_BYTES
         self._tasks: set[asyncio.Task[None]] = set()
 
-    def share(self, wire: asyncio.Lock) -> None:
+    def share(self, wire: Wire) -> None:
         """Send both directions through one queue with other links, where a large write delays all others.
 
         Call this before any connection is opened.
@@ -86,7 +100,7 @@ class Link:
                 )
 
     async def _forward(
-        self, source: asyncio.StreamReader, sink: asyncio.StreamWriter, wire: asyncio.Lock, cuts: int
+        self, source: asyncio.StreamReader, sink: asyncio.StreamWriter, wire: Wire, cuts: int
     ) -> None:
         """Forward one direction until its end. `cuts` is the number of cuts before the connection opened."""
         loop = asyncio.get_running_loop()
@@ -97,8 +111,7 @@ class Link:
             except OSError:
                 data = b""
             if self.bits_per_s:
-                async with wire:
-                    await asyncio.sleep(8 * len(data) / self.bits_per_s)
+                await wire.send(8 * len(data) / self.bits_per_s)
             self.bytes += len(data)
             # Timers with equal times fire in any order, and the round-trip time may have become shorter.
             arrival = max(loop.time() + self.round_trip_s / 2, arrival + 1e-6)

@@ -1,6 +1,5 @@
 """A cluster of real agents and TLS servers under a constraint: a slow link, little CPU or many agents."""
 
-import asyncio
 import os
 import ssl
 import sys
@@ -14,7 +13,7 @@ from typing import NamedTuple
 
 import redis
 
-from tests.faults.link import Link, links_to
+from tests.faults.link import Link, Wire, links_to
 from tests.support.agents import CLUSTER, Cluster, Node, Settings, short_directory
 from tests.support.job_api import run_job
 from tests.support.polling import until
@@ -102,7 +101,7 @@ def constrained_cluster(constraint: Constraint) -> Iterator[ConstrainedCluster]:
         quorum = stack.enter_context(tls_quorum(directory))
         links = stack.enter_context(links_to(quorum.ports))
         if constraint.is_link_shared:
-            wire = asyncio.Lock()
+            wire = Wire()
             for link in links:
                 link.share(wire)
         more = quorum.settings(system_trust=constraint.system_trust)
