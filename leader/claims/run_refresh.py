@@ -129,7 +129,7 @@ class ChangedRunFetcher:
         self._workers = workers
         self._cache = cache
         self._merge = merge
-        self._new_page = partial(AdaptivePageSize, 1, JOBS_PER_REQUEST, timeout_ns)
+        self._timeout_ns = timeout_ns
         self._synced_versions = {server: set[int]() for server in workers}
         """A version is a hash of one job's state in the cache and on that server."""
 
@@ -147,7 +147,7 @@ class ChangedRunFetcher:
         changed = sorted(set[str]().union(*changes.values()))
         # This is evaluated page by page, so it skips the jobs that only a failed server would be asked for.
         remaining = (job for job in changed if any(job in changes[server] for server in requests.servers))
-        page, repair_pages = self._new_page(), {server: self._new_page() for server in changes}
+        page, repair_pages = self._new_page(changes), {server: self._new_page([server]) for server in changes}
         while jobs := list(islice(remaining, page.size)):
             sent_at = clock.now_ns()
             replies = await requests.send_to_all(partial(_read_changed, jobs, changes))
@@ -155,6 +155,11 @@ class ChangedRunFetcher:
             lost = self._merge_page(jobs, replies, changes)
             await asyncio.gather(*(_repair(requests, name, lost[name], repair_pages[name]) for name in lost))
         return requests.servers
+
+    def _new_page(self, servers: Collection[str]) -> AdaptivePageSize:
+        """Return the page size of a transfer in which each page waits for all these servers."""
+        round_trip_ns = max((self._workers[server].min_round_trip_ns for server in servers), default=None)
+        return AdaptivePageSize(1, JOBS_PER_REQUEST, self._timeout_ns, round_trip_ns)
 
     async def _find_changes(self, requests: _RefreshRequests) -> Changes:
         revisions = self._cache.revisions()  # first, so that a change during the refresh is fetched again

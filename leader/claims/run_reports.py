@@ -62,6 +62,11 @@ class RedisJobRequestWorker:
         self._pending: list[tuple[JobRunsRedisRequest, asyncio.Future[RedisJobReply | None]]] = []
         self._wakeup = asyncio.Event()
 
+    @property
+    def min_round_trip_ns(self) -> int:
+        """The server's latency without congestion."""
+        return self._instance.min_round_trip_ns
+
     async def request(self, call: JobRunsRedisRequest) -> RedisJobReply | None:
         """Send a request to the Redis server and return its reply, or None on failure.
 

@@ -68,7 +68,9 @@ class _StampScan:
     def __init__(self, instance: RedisServerClient) -> None:
         self.stamps: dict[str, str] = {}
         self._key, _values_key = instance.keyspace.shared_record_keys
-        self._page = AdaptivePageSize(MIN_PAGE_CHARS, MAX_PAGE_CHARS, instance.timeout_ns)
+        self._page = AdaptivePageSize(
+            MIN_PAGE_CHARS, MAX_PAGE_CHARS, instance.timeout_ns, instance.min_round_trip_ns
+        )
         self._connection: RedisConnection | None = None
         self._cursor = "0"
         self._stamp_chars = _USUAL_STAMP_CHARS

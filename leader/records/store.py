@@ -307,7 +307,9 @@ class SharedRecordStore:
         replica.on_retry(was_down=was_down)
 
     async def _catch_up(self, replica: ServerReplicationState) -> None:
-        page = AdaptivePageSize(MIN_PAGE_CHARS, MAX_PAGE_CHARS, self._timeout_ns)
+        page = AdaptivePageSize(
+            MIN_PAGE_CHARS, MAX_PAGE_CHARS, self._timeout_ns, replica.instance.min_round_trip_ns
+        )
         while not replica.is_current:
             if replica.queue:
                 await self._send_batch(replica, page)

@@ -9,6 +9,7 @@ heartbeat never waits for a large transfer.
 """
 
 import asyncio
+from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, TypeVar
 
@@ -39,6 +40,8 @@ REQUEST_TIMEOUT_NS = 2 * clock.SECOND_NS
 """The request timeout of commands that run without an agent."""
 PING_TIMEOUT_NS = clock.SECOND_NS // 2
 """How long an idle connection may take to answer, beyond two round trips. An operator waits for this."""
+RECENT_ROUND_TRIPS = 30
+"""About ten leases of heartbeats: longer than the congestion after a restart, yet a new route is learned."""
 
 
 @immutable
@@ -51,10 +54,7 @@ class _ServerClockSample:
 
 
 class RedisServerClient:
-    """A client for one Redis server. Concurrent requests do not wait for each other's replies.
-
-    `round_trip_ns` is the latency of the last script call that got a reply, apart from bulk data, or None.
-    """
+    """A client for one Redis server. Concurrent requests do not wait for each other's replies."""
 
     def __init__(
         self,
@@ -78,7 +78,7 @@ class RedisServerClient:
         self.name = name
         self.url = endpoint.url
         self.timeout_ns = timeout_ns = lease_ns // 10 or REQUEST_TIMEOUT_NS
-        self.round_trip_ns: int | None = None
+        self._round_trips_ns: deque[int] = deque(maxlen=RECENT_ROUND_TRIPS)
         self.keyspace = ClusterRedisKeyspace(cluster, node, endpoint.address.db)
         self.error_context = RedisErrorContext(
             name, endpoint.location, cluster, endpoint.credentials.username or "default", tls=endpoint.tls
@@ -98,6 +98,16 @@ class RedisServerClient:
     def server(self) -> str:
         """The server's product name and version, or an empty string until connected."""
         return self._connector.server
+
+    @property
+    def round_trip_ns(self) -> int | None:
+        """The latency of the last script call that got a reply, apart from bulk data, or None."""
+        return self._round_trips_ns[-1] if self._round_trips_ns else None
+
+    @property
+    def min_round_trip_ns(self) -> int:
+        """The latency without congestion: the lowest of the recent ones, or the timeout if there is none."""
+        return min(self._round_trips_ns, default=self.timeout_ns)
 
     async def connect(self, timeout_ns: int) -> None:
         """Connect before the first request of a command, allowing `timeout_ns` for each step.
@@ -165,8 +175,10 @@ class RedisServerClient:
 
         async def run(connection: RedisConnection) -> _Outcome:
             sent_at_ns = clock.now_ns()
-            reply, *prefetched = await script.execute(connection, keys, arguments, *prefetch)
-            self._sent_at_ns, self.round_trip_ns = sent_at_ns, clock.now_ns() - sent_at_ns
+            # A new connection may lead to a restarted server, and a slow link allows only one round trip.
+            reply, *prefetched = await script.execute(connection, keys, arguments, *prefetch, preload=True)
+            self._sent_at_ns = sent_at_ns
+            self._round_trips_ns.append(clock.now_ns() - sent_at_ns)
             if prefetch:
                 self._prefetched = prefetched
             return decode(reply)

@@ -1,7 +1,7 @@
 """Page sizes that adapt to the link, so that a transfer never queues much data in front of a heartbeat.
 
-The fastest page so far shows the link's round trip time. Whatever a page takes beyond that is the time for
-its data, which is kept to a small part of the request timeout.
+The fastest request so far shows the link's round trip time. Whatever a page takes beyond that is the time for
+its data, or for other data in the same queue. It is kept to a small part of the request timeout.
 """
 
 TARGET_DIVISOR = 8
@@ -11,12 +11,19 @@ TARGET_DIVISOR = 8
 class AdaptivePageSize:
     """The size of the next page of one transfer, in any unit. It starts small, and at most doubles."""
 
-    def __init__(self, min_size: int, max_size: int, timeout_ns: int) -> None:
-        """`timeout_ns` is the timeout of the requests that share the link."""
+    def __init__(
+        self, min_size: int, max_size: int, timeout_ns: int, round_trip_ns: int | None = None
+    ) -> None:
+        """`timeout_ns` is the timeout of the requests that share the link.
+
+        After a server's restart, all agents begin their transfers at once, so even the first page is slow.
+        Such a transfer must pass the earlier `round_trip_ns`, or it mistakes the congestion for a long route
+        and its pages grow.
+        """
         self.size = self._min_size = min_size
         self._max_size = max_size
         self._target_ns = timeout_ns // TARGET_DIVISOR
-        self._round_trip_ns: int | None = None
+        self._round_trip_ns = round_trip_ns
 
     def on_page(self, size: int, elapsed_ns: int) -> None:
         """Adapt to a page of this size, which took `elapsed_ns` from its request to its reply."""

@@ -30,19 +30,22 @@ class LuaScript:
         keys: Sequence[str],
         arguments: Sequence[str],
         *more: tuple[str, ...],
+        preload: bool = False,
     ) -> list[Any]:
         """Run the script once, followed by the commands `more`, and return all replies.
+
+        A server that lacks the script gets it in a second round trip. `preload` avoids that, by sending the
+        source with the first call on each connection. It is only for calls with a short timeout: the uploads
+        of all agents together can fill a slow link for seconds.
 
         Raises:
             RedisError: the script failed, or the connection did.
         """
         commands = ("EVALSHA", self.sha, str(len(keys)), *keys, *arguments), *more
-        replies = (
-            await connection.execute_pipeline(*commands) if self.sha in connection.loaded_scripts else []
-        )
+        load_first = preload and self.sha not in connection.loaded_scripts
+        replies = [] if load_first else await connection.execute_pipeline(*commands)
         # After NOSCRIPT the script was not executed, so resending is safe (R8).
         if not replies or _is_script_missing(replies[0]):
-            # A new connection may lead to a restarted server, and a slow link allows only one round trip.
             connection.loaded_scripts.add(self.sha)
             loaded, *replies = await connection.execute_pipeline(("SCRIPT", "LOAD", self.source), *commands)
             if isinstance(loaded, ResponseError) and _is_script_missing(replies[0]):

@@ -2,13 +2,16 @@
 
 import pytest
 
+from leader.base import clock
+from leader.base.clock import SECOND_NS, now_ns
 from leader.demo.local_servers import LocalRedisServers
 from leader.records import redis_calls
 from leader.records.model import SharedRecord, SharedRecordRequest
 from leader.records.redis_calls import call_records, read_record_stamps
-from leader.redis_client.client import RedisServerClient
+from leader.redis_client.client import RECENT_ROUND_TRIPS, RedisServerClient
 from leader.redis_client.connection import MAX_REPLY_BYTES
 from leader.redis_client.problems import RedisNoReplyError
+from leader.redis_client.script import LuaScript
 from tests.integration.instances_on_servers import LeaseTestClient, admin
 
 
@@ -72,3 +75,40 @@ async def test_page_ends_with_the_record_that_fills_it(instance: RedisServerClie
     assert len(await call_records(instance, writes, 250)) == 3
     assert await call_records(instance, reads, 1) == records[:1]
     assert await call_records(instance, reads, 1000) == [*records[:3], reads[3].record]
+
+
+async def test_script_is_sent_only_to_a_server_that_lacks_it(
+    server: LocalRedisServers, instance: RedisServerClient
+) -> None:
+    """Its source is larger than a page, and every agent would send it on each new connection."""
+    admin(server, "SCRIPT", "FLUSH")
+    admin(server, "CONFIG", "RESETSTAT")
+    absent = SharedRecord("notes/a", "", "")
+    for _ in range(3):
+        assert await call_records(instance, [SharedRecordRequest("read", absent)], 1) == [absent]
+        instance.disconnect()
+    statistics = admin(server, "INFO", "commandstats")
+    assert statistics.get("cmdstat_script|load", statistics.get("cmdstat_script"))["calls"] == 1
+
+
+async def test_min_round_trip_ignores_brief_congestion_but_follows_a_slower_route(
+    instance: RedisServerClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """After one fast call, each seems to take ten seconds."""
+    script, delays_ns = LuaScript("return 1"), []
+    execute = script.execute
+
+    async def call() -> int:
+        await instance.call_script(script, (), (), str, timeout_ns=10 * SECOND_NS)
+        return instance.min_round_trip_ns
+
+    def execute_slowly(*arguments, **options):
+        delays_ns.append(10 * SECOND_NS)
+        return execute(*arguments, **options)
+
+    fast_ns = await call()
+    monkeypatch.setattr(clock, "now_ns", lambda: now_ns() + sum(delays_ns))
+    monkeypatch.setattr(script, "execute", execute_slowly)
+    *congested, rerouted = [await call() for _ in range(RECENT_ROUND_TRIPS)]
+    assert set(congested) == {fast_ns}
+    assert rerouted >= 10 * SECOND_NS

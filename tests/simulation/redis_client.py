@@ -41,6 +41,8 @@ class SimulatedRedisClient:
     def __init__(self, agent: Agent, network: Network, name: str, allow_fault: Callable[[str], None]) -> None:
         self.name = name
         self.timeout_ns = agent.setup.configuration.lease_ms * NS_PER_MS // 10
+        self.min_round_trip_ns = self.timeout_ns
+        """The value of a client that has measured nothing. The simulated network has no congestion."""
         self.on_record: Callable[[SharedRecord], None] = lambda _record: None
         """Gets each shared record that is read."""
         self._agent, self._network, self._time = agent, network, network.time

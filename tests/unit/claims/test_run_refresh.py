@@ -182,6 +182,16 @@ async def test_only_time_limited_refresh_gives_up_on_a_slow_server(
     assert len(await reader.refresh()) == len(JOBS) - count
 
 
+async def test_pages_do_not_grow_on_a_link_that_is_congested_from_the_start(reader, monkeypatch):
+    """Each page seems to take a quarter of the heartbeats' timeout, while earlier requests were fast."""
+    sizes, read = [], reader.workers["a"].read_page
+    monkeypatch.setattr(clock, "now_ns", lambda: now_ns() + len(sizes) * MINUTE_NS // 4)
+    reader.workers["a"].read_page = lambda page: sizes.append(len(page)) or read(page)
+    reader.servers.flush(0)
+    await reader.refresh()
+    assert sizes == [1] * len(JOBS)
+
+
 async def test_jobs_that_a_hung_server_did_not_return_are_fetched_again(reader):
     """The other servers are still read to the end."""
     reader.servers.flush(0)

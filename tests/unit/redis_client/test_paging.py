@@ -49,6 +49,13 @@ def test_pages_shrink_at_once_when_the_link_narrows(page: AdaptivePageSize) -> N
     assert transfer(page, 10, mbit=0.5)[1] == MIN_SIZE
 
 
+def test_pages_stay_small_on_a_link_that_is_congested_from_the_start() -> None:
+    """Other transfers add 300 ms to each page. Only the earlier round trip time shows that."""
+    page = AdaptivePageSize(MIN_SIZE, MAX_SIZE, TIMEOUT_NS, round_trip_ns=10 * MILLISECOND_NS)
+    assert set(transfer(page, 310, mbit=1)) == {MIN_SIZE}
+    assert transfer(page, 10, mbit=100)[-1] == MAX_SIZE
+
+
 def test_small_pages_do_not_raise_the_size(page: AdaptivePageSize) -> None:
     """Many short records may be followed by long ones."""
     for _ in range(20):
