@@ -79,6 +79,8 @@ class FakeJobWorker(RedisJobRequestWorker):
 class HangingJobWorker(FakeJobWorker):
     """A worker whose server never replies."""
 
+    min_round_trip_ns = 0
+
     async def request(self, call: JobRunsRedisRequest) -> RedisJobReply | None:
         """Never return."""
         await asyncio.Event().wait()

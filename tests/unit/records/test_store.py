@@ -57,7 +57,7 @@ async def running_store(directory):
     (directory / "records").write_text(as_lines(record("key", 2)))
     store = SharedRecordStore(
         directory / "records",
-        [SimpleNamespace(name="1")],
+        [SimpleNamespace(name="1", min_round_trip_ns=0)],
         JointQuorum((("1",),)),
         lease_ns=10 * MILLISECOND_NS,
         responding=lambda: ["1"],
