@@ -29,7 +29,13 @@ A leader retries after each timeout, and so still has time to renew over a new c
 one request per heartbeat, and so causes no handshake during a short stall.
 """
 CROWDING_FACTOR, MAX_CROWDING_TIMEOUTS = 8, 20
-"""After a slow TLS handshake, other connections wait up to this multiple of its delay, or two leases."""
+"""After a slow TLS handshake, a turn lasts this multiple of its delay, but at most two leases."""
+BULK_TURN, PUBSUB_TURN = 0, 1
+"""The order in which the other connections open after a slow TLS handshake.
+
+In one turn together, the handshakes of all agents would overload the server again, just when its first
+election after a restart is due. Pub/Sub comes last because it only saves time.
+"""
 
 _MAX_INFO_CHARS, _MAX_VERSION_CHARS = 16_384, 40
 
@@ -60,7 +66,8 @@ class RedisConnector:
         self._attempt: asyncio.Task[RedisConnection | Exception] | None = None
         self._backoff = Backoff(timeout_ns / clock.SECOND_NS, self.connect_timeout_s / 2, SystemRandom())
         self._retry_at = 0
-        self._crowded_until = 0
+        self._turn_ns = self._offset_ns = 0
+        """The length of a turn, and this agent's random place within it."""
 
     def add_secondary(self) -> "RedisConnector":
         """Return the connector of a second connection.
@@ -90,7 +97,7 @@ class RedisConnector:
             TimeoutError: connecting took too long.
         """
         if self._primary is not None:
-            await self._primary.wait_for_spare_capacity()
+            await self._primary.wait_for_turn(BULK_TURN)
         if self._connection is not None and not await self._connection.is_reusable():
             self.disconnect()
         if self._connection is None or self._seems_dead(self._connection):
@@ -98,10 +105,10 @@ class RedisConnector:
         self.unreported_error = None
         return self._connection
 
-    async def wait_for_spare_capacity(self) -> None:
+    async def wait_for_turn(self, turn: int) -> None:
         """Connect, and wait until the server can afford the handshake of a less important connection."""
         await self.connection()
-        await _sleep_until(self._crowded_until)
+        await _sleep_until(self._opened_at + turn * self._turn_ns + self._offset_ns)
 
     def disconnect(self, error: Exception | None = None) -> None:
         """Close the connection if it is open, and the secondary one. Waiting requests fail with `error`."""
@@ -179,17 +186,17 @@ class RedisConnector:
             for listener in self.silence_listeners:
                 listener()
         self._connection, self._opened_at, self.unreported_error = connection, clock.now_ns(), None
-        self._crowded_until = self._opened_at + self._crowding_ns(connect_ns)
+        self._turn_ns = self._turn_length_ns(connect_ns)
+        self._offset_ns = SystemRandom().randint(self._turn_ns // 4, self._turn_ns)
         self._backoff.reset()
 
-    def _crowding_ns(self, connect_ns: int) -> int:
-        """Return how long other connections should wait, given the time that opening this one took."""
+    def _turn_length_ns(self, connect_ns: int) -> int:
+        """Return the time over which the agents spread their next handshakes, given this one's duration."""
         if not self._endpoint.tls:
             return 0
         # A slow handshake shows that other agents are connecting too. Their heartbeats come first.
         delay_ns = max(0, connect_ns - self._timeout_ns)
-        limit_ns = min(CROWDING_FACTOR * delay_ns, MAX_CROWDING_TIMEOUTS * self._timeout_ns)
-        return SystemRandom().randint(limit_ns // 4, limit_ns)
+        return min(CROWDING_FACTOR * delay_ns, MAX_CROWDING_TIMEOUTS * self._timeout_ns)
 
     async def _identify(self, connection: RedisConnection) -> None:
         """Name a new connection, if the ACL allows it, and record the server's version."""

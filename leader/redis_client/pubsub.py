@@ -15,7 +15,7 @@ from redis.exceptions import InvalidResponse, RedisError
 from leader.base import clock
 from leader.redis_client.backoff import Backoff
 from leader.redis_client.connection import MAX_MESSAGE_BYTES, RedisConnection
-from leader.redis_client.connector import RedisConnector
+from leader.redis_client.connector import PUBSUB_TURN, RedisConnector
 
 MessageHandler = Callable[[str], None]
 """A callback for a message payload. It raises ValueError if it cannot decode the payload."""
@@ -145,7 +145,7 @@ class PubSubListener:
             TimeoutError: connecting or subscribing took too long.
         """
         # The heartbeats' connection comes first, so that a restarted server is not flooded with handshakes.
-        await self._connector.wait_for_spare_capacity()
+        await self._connector.wait_for_turn(PUBSUB_TURN)
         connection = self._connector.new_connection(MAX_MESSAGE_BYTES)
         try:
             async with asyncio.timeout(self._connector.connect_timeout_s):

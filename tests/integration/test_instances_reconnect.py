@@ -230,7 +230,9 @@ async def test_follower_keeps_its_connection_through_a_stall(
 
 
 @pytest.mark.needs("redis-server", "openssl")
-async def test_bulk_connection_waits_after_a_slow_tls_handshake(time: SkippingClock, tmp_path: Path) -> None:
+async def test_slow_tls_handshake_delays_the_bulk_connection_and_the_subscription_even_more(
+    time: SkippingClock, tmp_path: Path
+) -> None:
     """The server is probably busy with the handshakes of other agents."""
     authority = Authority(tmp_path)
     with tls_server(authority.issue("server"), authority.ca_file, "no") as port:
@@ -247,10 +249,17 @@ async def test_bulk_connection_waits_after_a_slow_tls_handshake(time: SkippingCl
                 proxy.misbehave(Fault.NONE)
                 await sending
                 bulk = asyncio.create_task(client.instance.exchange_bulk(ping, 10 * LEASE_NS))
+                subscribed = asyncio.Event()
+                listening = asyncio.create_task(client.instance.subscribe({"channel": print}, subscribed.set))
                 await client.send()
                 assert proxy.connections == 1
                 await time.skip(2 * LEASE_NS)
                 assert await bulk == "PONG"
+                assert proxy.connections == 2
+                await time.skip(2 * LEASE_NS)
+                await eventually(subscribed.is_set)
+                listening.cancel()
+                await asyncio.wait([listening])
 
 
 async def test_subscription_is_replaced_with_a_silent_connection(
