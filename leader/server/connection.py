@@ -112,9 +112,11 @@ class HttpConnection(asyncio.BufferedProtocol):
             if self._discarded_bytes > self._max_unprocessed_bytes:
                 self.abort()
                 return
-        if self._discards:
-            return
-        self._receive(bytes(memoryview(self._owner.buffer)[:nbytes]))
+        if not self._discards:
+            self._receive(bytes(memoryview(self._owner.buffer)[:nbytes]))
+        elif not self._owner.turns.has_budget():
+            # Discarding takes time too. On hundreds of connections it would slow down every iteration.
+            self._wait_for_turn()
 
     @property
     def _max_unprocessed_bytes(self) -> int:
@@ -212,9 +214,12 @@ class HttpConnection(asyncio.BufferedProtocol):
             self._reject(error.error_status_hint, f"this is not a valid request: {error}")
             return
         if self._may_step:
-            self._pause()
-            self._is_queued = True
-            self._owner.turns.enqueue(self.client_id, self._resume)
+            self._wait_for_turn()
+
+    def _wait_for_turn(self) -> None:
+        self._pause()
+        self._is_queued = True
+        self._owner.turns.enqueue(self.client_id, self._resume)
 
     @property
     def _may_step(self) -> bool:

@@ -32,7 +32,7 @@ class HttpServerLimits:
         waiting: Maximum number of requests that await a response.
         guests: One unprivileged client may use 1/`guests` of `streams` and of `waiting`.
         all_guests: All unprivileged clients together may use 1/`all_guests` of each.
-        turn_ms: Time for accepting and processing requests in one event loop iteration.
+        turn_ms: Time for processing requests in one event loop iteration, and as much for accepting.
         steps: HTTP parser events handled for one connection before the next one is served.
         evictable_ms: Idle time after which a full server may close a connection to make room.
         read_bytes: Maximum size of one socket read.

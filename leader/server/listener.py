@@ -9,6 +9,7 @@ import asyncio
 import socket
 from collections.abc import Callable
 
+from leader.base import clock
 from leader.base.event_bus import EventListener
 from leader.server.connection import HttpConnection
 from leader.server.http import HttpRequest, HttpResponse, Unsubscribe
@@ -245,10 +246,11 @@ class HttpListener:
             self._loop.remove_reader(self._listening)
 
     def _accept(self) -> None:
-        """Accept pending connections until the time budget is spent, so that other work can run."""
-        is_first = True
-        while is_first or self.turns.has_budget():
-            is_first = False
+        """Accept pending connections for a limited time, so that other work can run."""
+        # This budget is separate. A flood uses up that of the requests, and a new client would then wait one
+        # iteration for each connection ahead of it in the backlog.
+        until_ns = clock.now_ns() + self.limits.turn_ms * clock.MILLISECOND_NS
+        while True:
             if self._full and not self._evict_idle():
                 self._pause_for(self.limits.evictable_ms / 1000)
                 return
@@ -262,6 +264,8 @@ class HttpListener:
                 self._pause_for(RETRY_S)
                 return
             self._receive(client, identify_client(client, address))
+            if clock.now_ns() >= until_ns:
+                return
 
     def _pause_for(self, after_s: float) -> None:
         """Pause accepting for `after_s` seconds, while clients wait in the kernel's backlog."""

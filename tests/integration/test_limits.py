@@ -161,6 +161,19 @@ def test_request_flood_by_unprivileged_user_does_not_delay_others(leader: Node, 
     assert len(leader.log().splitlines()) < before + 60
 
 
+@pytest.mark.parametrize("how", ["GET /v1/events", "FOO"])
+@pytest.mark.slow
+@pytest.mark.saturating
+def test_is_leader_is_accepted_in_time_behind_a_backlog_of_flooding_connections(
+    quorum: LocalRedisServers, how: str
+) -> None:
+    """After a request for a stream or a malformed one, the agent has to discard the rest of their input."""
+    with single_leader(quorum) as node:
+        term = term_of(node)
+        with client_flood(how, node.socket, 600):
+            assert_responsive(node, term, 1.5)
+
+
 def test_agent_raises_its_open_file_limit_but_hooks_keep_the_original(quorum: LocalRedisServers) -> None:
     """The soft limit is raised to the hard limit, also after a reload."""
     with standalone_node(Settings(quorum.urls, lease="1s")) as node:
