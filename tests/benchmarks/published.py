@@ -82,7 +82,7 @@ OTHERS = (
     ),
     *(
         PublishedRow(
-            f"Time of a {label}, against version 0.3.0",
+            f"Time of a {label}, against version 0.4.0",
             "previous-failover",
             AGAINST_RELEASE.format(case),
             ("time", "time ratio"),

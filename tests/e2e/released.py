@@ -20,6 +20,7 @@ VERSIONS = {
     "f38bcfb": "0.2.0",
     "d89e9ed2": "0.3.0",
     "4214a6f6": "0.4.0",
+    "8675ac3c": "0.5.0",
 }
 """The version number of each released commit, oldest first."""
 RELEASES = tuple(VERSIONS)
@@ -31,8 +32,8 @@ RELEASES_WITH_CATCH_UP = RELEASES[RELEASES.index("d89e9ed2") :]
 """The releases that have late runs, retries, stop requests, trends and safeguards."""
 RELEASES_WITH_MUTES = RELEASES[RELEASES.index("4214a6f6") :]
 """The releases that have mutes, owed lines, dated `is-leader` lines, command digests and `alerts-v3`."""
-RELEASES_WITH_SERVICES = RELEASES[RELEASES.index("4214a6f6") + 1 :]
-"""The releases that have services and `alerts-v4`."""
+RELEASES_WITH_SERVICES = RELEASES[RELEASES.index("8675ac3c") :]
+"""The releases that have services, known candidates, cron's table file and `alerts-v4`."""
 
 
 @dataclass(frozen=True, slots=True)

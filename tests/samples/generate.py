@@ -1,14 +1,13 @@
-"""Record the stored formats of a release by running its own programs. Needs root and takes ten minutes.
+"""Record the stored formats of a release by running its own programs. Needs root and takes 15 minutes.
 
     python -m tests.samples.generate COMMIT
 
 First add the commit to `VERSIONS` in tests/e2e/released.py. If the release has a new format, extend the
-scenario here or in `outage.py`, and the assertions in tests/unit/test_stored_formats*.py and
+scenario here, in `outage.py` or in `deploy.py`, and the assertions in tests/unit/test_stored_formats*.py and
 tests/integration/test_stored_samples.py.
 """
 
 import argparse
-import json
 import signal
 from contextlib import ExitStack
 from dataclasses import replace
@@ -26,9 +25,10 @@ from tests.e2e.released import (
     Release,
     install_release,
 )
+from tests.samples.deploy import record_deploy
 from tests.samples.outage import record_outage
-from tests.samples.recording import read_consistent_files, read_responses, record_file, run
-from tests.samples.stored import BOOT_ID, OUTAGE, PASSWORD, SAMPLES, SERVER_ADDRESS
+from tests.samples.recording import read_consistent_files, read_cron_files, read_responses, record_file, run
+from tests.samples.stored import DEPLOY, OUTAGE, PASSWORD, SAMPLES, SERVER_ADDRESS
 from tests.support.agents import Node, Settings, quorum_of, short_directory
 from tests.support.cron_cluster import MINUTE_S, CronCluster, CronNode
 from tests.support.inventories import CrontabTree, inventory_of
@@ -103,6 +103,8 @@ def main() -> None:
                 has_services=commit in RELEASES_WITH_SERVICES,
             )
             files |= {f"{OUTAGE}/{name}": text for name, text in outage.items()}
+        if commit in RELEASES_WITH_SERVICES:
+            files |= {f"{DEPLOY}/{name}": text for name, text in record_deploy(release).items()}
     for name, text in files.items():
         path = SAMPLES / commit / name
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -189,11 +191,7 @@ def read_files(node: CronNode, server: redis.Redis) -> dict[str, str] | None:
         return read_responses(node, paths) | {"/v1/jobs/backup/logs": operate(node, "backup", "logs")}
 
     files = read_consistent_files(node, server, read_api)
-    # Version 0.5 introduced cron-table.json.
-    runtime = {file.name: file.read_text() for file in node.directory.glob("cron-*.json")}
-    return files and files | {
-        f"runtime/{name}": text.replace(json.loads(text)["boot"], BOOT_ID) for name, text in runtime.items()
-    }
+    return files and files | read_cron_files(node)
 
 
 if __name__ == "__main__":

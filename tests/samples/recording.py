@@ -6,6 +6,7 @@ from typing import Any
 
 import redis
 
+from tests.samples.stored import BOOT_ID
 from tests.support.agents import CLUSTER, Node
 from tests.support.job_api import request
 
@@ -39,6 +40,12 @@ def read_responses(node: Node, paths: Iterable[str]) -> dict[str, Any]:
         status, responses[path] = request(node, path)
         assert status == 200, (path, responses[path])
     return responses
+
+
+def read_cron_files(node: Node) -> dict[str, str]:
+    """Return the runtime directory's files about cron, without this machine's boot id."""
+    files = {f"runtime/{file.name}": file.read_text() for file in node.directory.glob("cron-*.json")}
+    return {name: text.replace(json.loads(text)["boot"], BOOT_ID) for name, text in files.items()}
 
 
 def read_consistent_files(

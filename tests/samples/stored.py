@@ -4,11 +4,13 @@ Each release has a directory that is named after its commit. Never edit or regen
 
     setup/       the files of `leader setup` and their join token
     state/       the state directory of node a
-    runtime/     the cron failover state in the runtime directory of node a
+    runtime/     the files about cron in the runtime directory of node a
     redis.json   the hashes of one Redis server, without the lease and the quorum configuration
     api.json     the released agent's responses about this data, by request path
     outage/      from version 0.3 on, a second cluster: `state/`, `redis.json` and `api.json` as above, and
                  `stamps.json` with the modification time of each of the launcher's stamps, by path
+    deploy/      from version 0.5 on, node b of a third cluster: the same files as for node a above, and
+                 `service-locks.json` with the bytes that its service has locked, by directory
 """
 
 import json
@@ -16,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 SAMPLES = Path(__file__).parent
-OUTAGE = "outage"
+OUTAGE, DEPLOY = "outage", "deploy"
 BOOT_ID = "00000000-0000-0000-0000-000000000000"
 """Replaces the boot id of the machine that generated the samples."""
 PASSWORD = "sample-password"

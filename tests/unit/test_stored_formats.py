@@ -22,6 +22,7 @@ from leader.alerts.records import (
     NODE_ALERT_SCHEMA,
     SCAN_HISTORY_SCHEMA,
     V3_ALERT_SCHEMA,
+    V4_ALERT_SCHEMA,
 )
 from leader.alerts.safeguard_service import CRON_FAILOVER_CHECK_SCHEMA
 from leader.base import clock
@@ -54,14 +55,22 @@ from leader.model.node_cron import NodeCronSnapshot
 from leader.model.run_details import RunDetails
 from leader.model.schedule import DAY_MS, HOUR_MS, MINUTE_MS
 from leader.model.stop_causes import StopCause
+from leader.node.candidate_recorder import KNOWN_CANDIDATES_SCHEMA
 from leader.records.file import ReplicatedRecordDiskCopy
 from leader.records.model import ReplicatedTableSchema, SharedRecord
 from leader.records.table import ReplicatedRecordTable
 from leader.setup.files import staged_config
 from leader.setup.tokens import decode_token
-from tests.e2e.released import RELEASES_WITH_CATCH_UP, RELEASES_WITH_RECORDS, RELEASES_WITH_SETUP, VERSIONS
+from tests.e2e.released import (
+    RELEASES_WITH_CATCH_UP,
+    RELEASES_WITH_RECORDS,
+    RELEASES_WITH_SERVICES,
+    RELEASES_WITH_SETUP,
+    VERSIONS,
+)
 from tests.samples.stored import (
     BOOT_ID,
+    DEPLOY,
     OUTAGE,
     PASSWORD,
     SAMPLES,
@@ -91,15 +100,18 @@ SCHEMAS_0_3 = (
     START_REPORT_SCHEMA,
     STOP_REQUEST_SCHEMA,
 )
+SCHEMAS_0_4 = (*SCHEMAS_0_3, OWED_LINES_SCHEMA, IS_LEADER_LINES_SCHEMA, MUTE_SCHEMA, V3_ALERT_SCHEMA)
 SCHEMAS = {
     "0.2.0": FIRST_SCHEMAS,
     "0.3.0": SCHEMAS_0_3,
-    "0.4.0": (*SCHEMAS_0_3, OWED_LINES_SCHEMA, IS_LEADER_LINES_SCHEMA, MUTE_SCHEMA, V3_ALERT_SCHEMA),
+    "0.4.0": SCHEMAS_0_4,
+    "0.5.0": (*SCHEMAS_0_4, KNOWN_CANDIDATES_SCHEMA, V4_ALERT_SCHEMA),
 }
 """The tables of shared records in each version."""
 OWN_CRON_KEYS = "any_step_ms", "small_steps_ms"
 """A node publishes these with its cron status, but no version reads them from a node entry."""
 OUTAGES = [f"{commit}/{OUTAGE}" for commit in RELEASES_WITH_CATCH_UP]
+CLUSTERS = [*RELEASES_WITH_RECORDS, *OUTAGES, *(f"{commit}/{DEPLOY}" for commit in RELEASES_WITH_SERVICES)]
 
 
 @pytest.fixture(params=RELEASES_WITH_RECORDS)
@@ -114,7 +126,7 @@ def outage(request: pytest.FixtureRequest) -> str:
     return request.param
 
 
-@pytest.fixture(params=[*RELEASES_WITH_RECORDS, *OUTAGES])
+@pytest.fixture(params=CLUSTERS)
 def sample(request: pytest.FixtureRequest) -> str:
     """The directory of each cluster's samples."""
     return request.param
@@ -178,7 +190,7 @@ def test_record_file_loads_the_newest_version_of_each_record(sample: str) -> Non
 def test_every_shared_record_survives_decoding_and_encoding(commit: str) -> None:
     """The samples cover every table."""
     schemas, tables = SCHEMAS[VERSIONS[commit]], set()
-    for sample in (commit, f"{commit}/{OUTAGE}") if commit in RELEASES_WITH_CATCH_UP else (commit,):
+    for sample in (cluster for cluster in CLUSTERS if cluster.startswith(commit)):
         encoded = {
             f"{schema.name}/{key}": schema.encode(value)
             for schema in schemas
@@ -454,6 +466,7 @@ def test_node_faults_decode_to_expected_values(outage: str) -> None:
     alerts = read_table(outage, NODE_ALERT_SCHEMA)
     assert [alert_key(alert.problem) for alert in alerts.values()] == list(alerts)
     problems = {(alert.problem.kind, alert.problem.node or alert.problem.job) for alert in alerts.values()}
+    problems.discard(("undelivered", "b"))  # b has the same command, and leads briefly from version 0.5 on
     assert problems == {("late-start", "backup"), ("undelivered", "a"), ("scan-incomplete", "b")}
     (failure,) = read_table(outage, DELIVERY_FAILURE_SCHEMA)["a"]
     assert (failure.node, failure.number, failure.error) == ("a", 1, "exited with 7")
