@@ -55,7 +55,7 @@ class ServiceLoop:
                 result = self._run_command(guard)
                 if self._must_end:
                     return self._final_exit_code(result)
-                self._sleep(self._record_end(result) * SECOND_NS)
+                self._back_off(self._record_end(result) * SECOND_NS)
         return 0
 
     # Waiting.
@@ -110,9 +110,12 @@ class ServiceLoop:
         # Reading before the wait would lose a notification that has arrived since the last query.
         registration.maintain()
 
-    def _sleep(self, duration_ns: int) -> None:
-        until_ns = now_ns() + duration_ns
-        while not self._must_end and now_ns() < until_ns:
+    def _back_off(self, duration_ns: int) -> None:
+        """Wait before the next start. A new leadership ends the wait, or it would begin with a failure."""
+        until_ns, leaderships = now_ns() + duration_ns, self._registration.leadership_count
+        while (
+            not self._must_end and now_ns() < until_ns and self._registration.leadership_count == leaderships
+        ):
             self._wait(until_ns - now_ns())
 
     # Running.
@@ -123,7 +126,7 @@ class ServiceLoop:
         policy = lease.create_policy(guard.lease_ms, self._grace_ms)
         runner = ServiceRunner(self._program, self._ignored, policy, lease, self._registration)
         environment = job_environment(lease.path, lease.election, lease.term, guard.node, guard.cluster)
-        self._restarts.on_start(now_ns())
+        self._restarts.on_start(now_ns(), lease.term)
         result = runner.run(self._command, environment, self._signals)
         self._must_end = runner.termination_requested
         if result.stop_reason and (result.was_killed or not self._must_end):
@@ -138,7 +141,9 @@ class ServiceLoop:
         """Return the seconds until the next start, and report an exit that `leader` has not caused."""
         if result.stop_reason:
             return self._restarts.on_stop(now_ns())
-        delay_s = self._restarts.on_exit(result.exit_code, now_ns(), wall_ms())
+        delay_s = self._restarts.on_exit(
+            result.exit_code, now_ns(), wall_ms(), left_processes=result.left_processes
+        )
         message = f"the command exited with {result.exit_code}, and starts again in {delay_s} s"
         if result.left_processes:
             ending = "killed" if result.was_killed else "stopped"

@@ -1,7 +1,8 @@
 """The connection with which `leader run --service` tells its agent that the service exists, and its state.
 
 The request has the state, so each change is a new connection. The response is a stream: a greeting, and then
-a line whenever the node has become the leader. No call waits for the agent.
+a line whenever the node has become the leader, or a marked service runs stably on another node. No call waits
+for the agent.
 """
 
 import json
@@ -45,6 +46,8 @@ class ServiceRegistration:
         self.refusal = ""
         """The reason why the agent will not accept this service, if the last response gave one."""
         self.lease_ms = 0
+        self.leadership_count = 0
+        """How often the agent has announced a new leadership."""
 
     @property
     def poll_timeout_ms(self) -> int:
@@ -99,9 +102,11 @@ class ServiceRegistration:
     def _read(self, connection: socket.socket) -> None:
         try:
             chunk = connection.recv(MAX_RESPONSE_BYTES)
+            self._received += chunk
             if chunk and not self.is_accepted:
-                self._received += chunk
                 self._read_response()
+            if self.is_accepted:
+                self._read_events()
         except BlockingIOError:
             return
         except (OSError, ValueError, KeyError, TypeError):
@@ -113,15 +118,25 @@ class ServiceRegistration:
         if b"\n" not in self._received.partition(b"\r\n\r\n")[2]:
             return
         status, _, body = parse_response(self._received)
-        content = json.loads(body.partition(b"\n")[0])
+        greeting, _, events = body.partition(b"\n")
+        content = json.loads(greeting)
         # An agent that cannot register services must not keep them from running.
         self.is_unsupported = status not in (OK, FORBIDDEN, CONFLICT)
         self.refusal = printable(str(content["error"])) if status in (FORBIDDEN, CONFLICT) else ""
         if status == OK:
             self.lease_ms = int(content["lease_ms"])
             self._lock.set_private_directory(str(content["lock_directory"]))
-            self.is_accepted = True
+            self.is_accepted, self._received = True, events
             self._close_outdated()
+
+    def _read_events(self) -> None:
+        *lines, self._received = self._received.split(b"\n")
+        for line in lines:
+            match json.loads(line)["event"]:
+                case "gained":
+                    self.leadership_count += 1
+                case "stable-elsewhere":
+                    self._restarts.on_stable_elsewhere(now_ns())
 
 
 def _hang_up(connection: socket.socket | None) -> None:

@@ -13,6 +13,7 @@ MAX_EXIT_CODE = 255
 def decode_service_report(values: Mapping[str, Any]) -> ServiceReport:
     """Decode untrusted JSON, ignoring unknown fields; raise KeyError, TypeError or ValueError."""
     exit_code, blocker = values["exit_code"], require_string(values["blocker"])
+    mark = require_string(values.get("mark", ""))
     return ServiceReport(
         require_name(require_string(values["election"])),
         require_name(require_string(values["name"])),
@@ -21,6 +22,7 @@ def decode_service_report(values: Mapping[str, Any]) -> ServiceReport:
         None if exit_code is None else require_int(exit_code, maximum=MAX_EXIT_CODE),
         require_timestamp_ms(values["failed_ms"]),
         blocker and require_name(blocker),
+        mark and require_name(mark),
     )
 
 

@@ -21,6 +21,17 @@ class ServiceState(StrEnum):
     """Only a leader reports this, a minute after its hand-over for the service was due."""
 
 
+class FailingMark(StrEnum):
+    """Whether a service has been failing on a node, and has not run stably there since."""
+
+    NONE = ""
+    NEW = "new"
+    FORGIVEN = "forgiven"
+    """It has since run stably on another node, so the cause may have been a shared one that is over."""
+    REPEATED = "repeated"
+    """It has failed again within an hour of being forgiven. This mark is not forgiven."""
+
+
 class ServiceMoveBlockReason(StrEnum):
     """The reason why a leader does not hand over although it does not run a service."""
 
@@ -39,18 +50,31 @@ class ServiceReport:
     name: str
     state: ServiceState
     is_stable: bool = False
-    """Whether the command has been running for a minute."""
+    """Whether the command has been running for a minute, in one run or in consecutive batches."""
     exit_code: int | None = None
     """The last exit code of a failing service; None if its command does not even start."""
     failed_ms: int = 0
     """Since when it has been failing, by its node's clock."""
     blocker: str = ""
     """The `ServiceMoveBlockReason` of a leader whose hand-over is overdue."""
+    mark: str = FailingMark.NONE
+    """Its `FailingMark`. Version 0.5 reports none."""
+
+    @property
+    def is_ready_to_start(self) -> bool:
+        """Whether the command is not running, and is worth trying on this node."""
+        is_forgiven = self.state is ServiceState.FAILING and self.mark == FailingMark.FORGIVEN
+        return self.state is ServiceState.WAITING or is_forgiven
 
     @property
     def is_down(self) -> bool:
         """Whether the service is known not to work on this node."""
-        return self.state in (ServiceState.FAILING, ServiceState.ABSENT)
+        return self.state is not ServiceState.RUNNING and not self.is_ready_to_start
+
+    @property
+    def is_healthy(self) -> bool:
+        """Whether the service is neither down nor marked on this node."""
+        return not (self.is_down or self.mark)
 
 
 @immutable

@@ -146,23 +146,23 @@ class ServiceFailoverMonitor:
         """Count a service as running only while it has a guard. A frozen `leader run` reports no exit."""
         has_guard = any(guard.service == report.name for guard in self._driver.guards.of(report.election))
         if report.state is ServiceState.RUNNING and not has_guard:
-            return ServiceReport(report.election, report.name, ServiceState.WAITING)
+            return ServiceReport(report.election, report.name, ServiceState.WAITING, mark=report.mark)
         return report
 
-    def _remote_services(self) -> dict[str, dict[str, dict[str, ServiceState]]]:
-        """Return the state of the other nodes' services, by election, node and name."""
-        remote: dict[str, dict[str, dict[str, ServiceState]]] = {}
+    def _remote_services(self) -> dict[str, dict[str, dict[str, ServiceReport]]]:
+        """Return the reports on the other nodes' services, by election, node and name."""
+        remote: dict[str, dict[str, dict[str, ServiceReport]]] = {}
         for node, (_, entry) in self._registry.nodes().items():
             for report in entry.services or ():
                 if node != self._node and report.state is not ServiceState.ABSENT:
-                    remote.setdefault(report.election, {}).setdefault(node, {})[report.name] = report.state
+                    remote.setdefault(report.election, {}).setdefault(node, {})[report.name] = report
         return remote
 
     def _observe(
         self,
         election: str,
         local: Mapping[str, ServiceReport],
-        remote: Mapping[str, Mapping[str, ServiceState]],
+        remote: Mapping[str, Mapping[str, ServiceReport]],
         now: Instant,
     ) -> ServiceObservation:
         elector, cron = self._driver.electors[election], self._cron
@@ -195,6 +195,8 @@ class ServiceFailoverMonitor:
         if policy.pin != previous_pin:
             self._pins[election] = policy.pin
             self._pin_file.flush()
+        for name in policy.forgivable_services():
+            self._services.notify_stable_elsewhere(election, name)
         if policy.is_unused:
             del self._policies[election]
         # This leader's cron works, so an `is-leader` run could be lost or repeated.

@@ -1,14 +1,28 @@
 """The rules by which leadership goes to a node that can run an election's services.
 
 1. A leader hands over if a service is failing there, or has been absent for long enough.
-2. The successor has had that service waiting for 30 s. It also has every service that works on the leader,
-   a cron that is no worse, and all of the leader's jobs.
+2. The successor has had that service waiting for 30 s, or its failing mark is forgiven. It also has every
+   service that works on the leader, a cron that is no worse, and all of the leader's jobs.
 3. If there is none, or a hand-over could do harm, the leader stays and publishes the reason.
-4. Preemption and the choice of a successor avoid the nodes that lack a service of the leader.
+4. Preemption and the choice of a successor avoid the nodes on which a service of the leader is absent or
+   marked, even if the mark is forgiven.
+5. A mark is forgiven once the service has run stably on another node, but only once an hour on each node.
 
 No rule changes eligibility or rank, so none leaves an election without a leader, and safety depends on none.
-Leadership cannot cycle: each hand-over gains a service and loses none, a node that fails stays marked for an
-hour, and rule 4 keeps preemption from moving it back.
+
+A node on which a service fails is marked for an hour (`jobs/restart_policy.py`). The obvious rule is never to
+hand over to a marked node. But a short outage of a database marks every node that is tried, and the service
+could then not move for an hour. So a stable run forgives the older marks. It cannot simply erase them: it
+does not show that the other nodes work, so a broken one would be tried again after every stable minute.
+
+Leadership still cannot cycle:
+
+- A hand-over gains a service, and loses none that works. So it is undone only after a further failure.
+- A failure marks its node, and each further early exit renews the mark, even a forgiven one. While a service
+  fails everywhere, no run is stable, so each node is tried at most once an hour.
+- Between stable runs, a node that the leadership has left for a failure gets it back only by rule 5. So each
+  service can move the leadership away from each node at most twice an hour.
+- Preemption needs no failure, so rule 4 does not let it use a forgiven mark.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -18,7 +32,13 @@ from leader.base.immutable import immutable
 from leader.election.rules.events import NS_PER_MS, CandidateNode, Instant
 from leader.election.rules.handover_policy import HandoverProposal
 from leader.election.rules.successors import best_candidate, is_live
-from leader.model.services import FAILING_MARK_MS, ServiceMoveBlockReason, ServiceReport, ServiceState
+from leader.model.services import (
+    FAILING_MARK_MS,
+    FailingMark,
+    ServiceMoveBlockReason,
+    ServiceReport,
+    ServiceState,
+)
 
 MINUTE_NS = 60_000 * NS_PER_MS
 MIN_WAITING_NS = 30_000 * NS_PER_MS
@@ -40,7 +60,7 @@ class ServiceObservation:
 
     local: Mapping[str, ServiceReport]
     candidates: tuple[CandidateNode, ...] = ()
-    remote: Mapping[str, Mapping[str, ServiceState]] = field(default_factory=dict)
+    remote: Mapping[str, Mapping[str, ServiceReport]] = field(default_factory=dict)
     """By node and service. A node of an older release has none."""
     term: int = 0
     """The term in which this node leads, or 0."""
@@ -55,7 +75,7 @@ class ServiceObservation:
 
 @immutable
 class OperatorPin:
-    """The services that were down on this node when an operator chose it to lead `term`."""
+    """The services that were down or marked on this node when an operator chose it to lead `term`."""
 
     term: int = 0
     services: frozenset[str] = frozenset()
@@ -88,6 +108,7 @@ class ServiceHandoverPolicy:
         self._named_at: dict[str, Instant] = {}
         """The successors that have not been seen leading since this node named them."""
         self._chosen_at: Instant | None = None
+        self._led_until: Instant = 0
 
     @property
     def is_pending(self) -> bool:
@@ -112,6 +133,8 @@ class ServiceHandoverPolicy:
         """Update `reports`, `unsuitable_nodes` and `proposal`. Call this after each change."""
         if observed.term != self._observed.term:
             self._idle_since = {}
+        if observed.term or self._observed.term:
+            self._led_until = now
         self._observed = observed
         self._others = [c for c in observed.candidates if c.priority > 0 and now - c.seen_at < self._lease_ns]
         self._named_at.pop(observed.holder, None)
@@ -122,7 +145,9 @@ class ServiceHandoverPolicy:
         self._stuck = {name: since for name, since in self._stuck.items() if name in observed.local}
         self._update_pin(now)
         self.unsuitable_nodes = frozenset(
-            other.node for other in observed.candidates if not self._has_all(other.node, self._registered_at)
+            other.node
+            for other in observed.candidates
+            if not self._are_healthy(other.node, self._registered_at)
         )
         self.proposal = None
         if observed.term:
@@ -130,18 +155,33 @@ class ServiceHandoverPolicy:
                 self._consider_handover(name, now)
 
     def missing_on(self, node: str) -> list[str]:
-        """Return the services that another node would not run as the leader."""
-        return sorted(name for name in self._expected_services() if not self._has_all(node, [name]))
+        """Return the services that another node may not run as the leader."""
+        return sorted(name for name in self._expected_services() if not self._are_healthy(node, [name]))
+
+    def forgivable_services(self) -> list[str]:
+        """Return the services whose mark on this node is older than a stable run on the leader (rule 5)."""
+        holder = self._observed.holder
+        # An entry from before this node's last leadership may show a stable run that preceded the failure.
+        if not any(other.node == holder and other.seen_at > self._led_until for other in self._others):
+            return []
+        stable = (name for name, report in self._services_of(holder).items() if report.is_stable)
+        return [
+            name for name in stable if name in self.reports and self.reports[name].mark == FailingMark.NEW
+        ]
 
     # The state.
 
-    def _services_of(self, node: str) -> Mapping[str, ServiceState]:
+    def _services_of(self, node: str) -> Mapping[str, ServiceReport]:
         return self._observed.remote.get(node, {})
 
     def _has_all(self, node: str, names: Iterable[str]) -> bool:
         # The previous leader's entry may still show a service as running.
-        usable = (ServiceState.WAITING, ServiceState.RUNNING)
-        return all(self._services_of(node).get(name) in usable for name in names)
+        reports = self._services_of(node)
+        return all(name in reports and not reports[name].is_down for name in names)
+
+    def _are_healthy(self, node: str, names: Iterable[str]) -> bool:
+        reports = self._services_of(node)
+        return all(name in reports and reports[name].is_healthy for name in names)
 
     def _expected_services(self) -> set[str]:
         return set(self._observed.local).union(*(self._services_of(other.node) for other in self._others))
@@ -155,15 +195,15 @@ class ServiceHandoverPolicy:
         self._waiting_since = {
             (other.node, name): self._waiting_since.get((other.node, name), now)
             for other in self._others
-            for name, state in self._services_of(other.node).items()
-            if state is ServiceState.WAITING
+            for name, report in self._services_of(other.node).items()
+            if report.state is ServiceState.WAITING
         }
         self._common_since = {
             name: self._common_since.get(name, now)
             for name in expected
             if 2 * sum(name in self._services_of(other.node) for other in self._others) > len(self._others)
         }
-        active = {name for name, own in observed.local.items() if own.state is not ServiceState.WAITING}
+        active = {name for name, own in observed.local.items() if not own.is_ready_to_start}
         idle = expected - active if observed.term and not observed.is_draining else ()
         self._idle_since = {name: self._idle_since.get(name, now) for name in idle}
 
@@ -176,17 +216,20 @@ class ServiceHandoverPolicy:
         if name not in self._stuck:
             return report
         stuck_at, failed_ms = self._stuck[name]
-        if report.state is ServiceState.WAITING and now - stuck_at < FAILING_MARK_MS * NS_PER_MS:
-            return replace(report, state=ServiceState.FAILING, failed_ms=failed_ms)
+        if report.is_ready_to_start and now - stuck_at < FAILING_MARK_MS * NS_PER_MS:
+            return ServiceReport(self._election, name, ServiceState.FAILING, failed_ms=failed_ms)
         del self._stuck[name]
         return report
 
     def _update_pin(self, now: Instant) -> None:
         term = self._observed.term
+        healthy = {name for name, report in self.reports.items() if report.is_healthy}
         if term and self._chosen_at is not None and now - self._chosen_at < self._lease_ns + MIN_TERM_NS:
-            usable = {name for name, report in self.reports.items() if not report.is_down}
-            self.pin, self._chosen_at = OperatorPin(term, frozenset(self._expected_services() - usable)), None
-        running = {name for name, report in self.reports.items() if report.state is ServiceState.RUNNING}
+            self.pin, self._chosen_at = (
+                OperatorPin(term, frozenset(self._expected_services() - healthy)),
+                None,
+            )
+        running = {name for name in healthy if self.reports[name].state is ServiceState.RUNNING}
         self.pin = OperatorPin(self.pin.term, self.pin.services - running)
 
     # Rules 1 to 3.
@@ -220,9 +263,8 @@ class ServiceHandoverPolicy:
         observed = self._observed
         if self.pin.term == observed.term and name in self.pin.services:
             return "", ServiceMoveBlockReason.OPERATOR
-        failing = sum(
-            self._services_of(other.node).get(name) is ServiceState.FAILING for other in self._others
-        )
+        remote = (self._services_of(other.node).get(name) for other in self._others)
+        failing = sum(report.is_down for report in remote if report)
         if failing + (name in self.reports) >= MAX_FAILING_NODES:
             return "", ServiceMoveBlockReason.FAILS_WIDELY
         able = [other for other in self._others if self._can_run(other, name, now)]
@@ -231,8 +273,9 @@ class ServiceHandoverPolicy:
         if observed.has_other_guards:
             return "", ServiceMoveBlockReason.GUARD
         able = list(filter(observed.can_take_jobs, able))
-        complete = [other for other in able if not self.missing_on(other.node)]
-        successor = best_candidate(self._election, complete or able)
+        complete = [other for other in able if self._has_all(other.node, self._expected_services())]
+        unmarked = [other for other in complete if not self.missing_on(other.node)]
+        successor = best_candidate(self._election, unmarked or complete or able)
         return (successor, "") if successor else ("", ServiceMoveBlockReason.JOBS)
 
     def _can_run(self, other: CandidateNode, name: str, now: Instant) -> bool:
@@ -243,5 +286,15 @@ class ServiceHandoverPolicy:
             return False
         # A service that is only restarting here still counts, or it would pull the leadership back.
         down = {service for service, report in self.reports.items() if report.is_down}
-        has_waited = now - self._waiting_since.get((other.node, name), now) >= MIN_WAITING_NS
-        return has_waited and self._has_all(other.node, self._registered_at.keys() - down)
+        return self._is_ready(other, name, now) and self._has_all(
+            other.node, self._registered_at.keys() - down
+        )
+
+    def _is_ready(self, other: CandidateNode, name: str, now: Instant) -> bool:
+        report = self._services_of(other.node).get(name)
+        if report is None or not report.is_ready_to_start:
+            return False
+        if report.state is ServiceState.WAITING:
+            return now - self._waiting_since[other.node, name] >= MIN_WAITING_NS
+        # An older entry of the previous leader does not yet show that its forgiven mark was renewed.
+        return other.seen_at >= self._observed.led_since

@@ -47,7 +47,7 @@ class LocalServiceRegistry:
             )
 
     def register(self, report: ServiceReport, listener: EventListener) -> Callable[[], None]:
-        """List a service until the returned function is called. `listener` is told of each new leadership."""
+        """List a service until the returned function is called. `listener` gets its notifications."""
         connection = report, listener
         self._connections.append(connection)
         self._notify()
@@ -64,6 +64,12 @@ class LocalServiceRegistry:
             for report, listener in tuple(self._connections):
                 if report.election == event["election"]:
                     listener({"event": "gained"})
+
+    def notify_stable_elsewhere(self, election: str, name: str) -> None:
+        """Tell a service that it runs stably on another node, so that it forgives its failing mark."""
+        for report, listener in tuple(self._connections):
+            if (report.election, report.name) == (election, name):
+                listener({"event": "stable-elsewhere"})
 
     def lock_directory(self) -> str:
         """Return the directory for `leader/jobs/service_lock.py`, relative to that of the socket.

@@ -26,7 +26,7 @@ def _describe_leader(service: ServiceStatus) -> str:
     if not service.is_leader_reporting:
         return f"may be running on {service.leader}, which reports no services"
     report = service.on_leader
-    if report and report.state is ServiceState.WAITING:
+    if report and report.is_ready_to_start:
         return f"has not started yet on {service.leader}"
     exit_code = f" (exit code {report.exit_code})" if report and report.exit_code is not None else ""
     return f"is {report.state if report else ServiceState.ABSENT} on {service.leader}{exit_code}"

@@ -65,7 +65,7 @@ FIELDS = {
     RunningJobsSummary: "election guarded jobs is_returning due_line services",
     NodeRegistryEntry: "node version generation started_ms incarnation contends sees_majority paused"
     " fit reason vitals priorities roles processes ended ahead_s leaves readiness cron features services",
-    ServiceReport: "election name state is_stable exit_code failed_ms blocker",
+    ServiceReport: "election name state is_stable exit_code failed_ms blocker mark",
     ServiceStatus: "election name leader is_leader_reporting nodes",
     PublishedLeadershipEndCause: "election term cause reason",
     LeaseResumeScope: "boot machine directory cluster node configuration",

@@ -3,28 +3,8 @@
 import pytest
 
 from leader.agent.feature_wiring import FeatureWiring
-from tests.support.schemas import check
 from tests.virtual.feature_faults import FeatureFaults
-
-MINUTELY = "* * * * * root leader is-leader && sync\n"
-
-
-def start(cluster, crontab="", services=("worker",), **options):
-    """Start three nodes with these services, wait until each could take over, and return the leader."""
-    cluster.start(crontab, **options)
-    for machine in cluster.machines:
-        for name in services:
-            machine.start_service(name)
-    cluster.wait(seconds=70)
-    return cluster.leader()
-
-
-def states(machine, name="worker") -> dict[str, str]:
-    """Return the state of a service on each node, as this machine's agent reports it."""
-    document = machine.get("/v1/services")
-    check(document, "services")
-    (service,) = (service for service in document["services"] if service["name"] == name)
-    return {node: report["state"] for node, report in service["nodes"].items()}
+from tests.virtual.service_helpers import MINUTELY, start, states
 
 
 def test_service_that_fails_on_the_leader_moves_within_a_minute_and_sends_one_message(cluster):

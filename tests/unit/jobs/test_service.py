@@ -139,7 +139,7 @@ def test_old_state_stays_registered_until_the_new_one_is_accepted(agent: FakeAge
     with closing(registration):
         until(lambda: registration.maintain() and registration.is_accepted, "the service is accepted")
         agent.registration_response = b""
-        restarts.on_start(now_ns())
+        restarts.on_start(now_ns(), term=7)
         registration.maintain()
         until(lambda: agent.registrations[1], "the new state has arrived")
         waiting, started = agent.registrations

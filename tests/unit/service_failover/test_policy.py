@@ -6,10 +6,21 @@ import pytest
 
 from leader.base.clock import SECOND_NS
 from leader.election.rules.events import CandidateNode
-from leader.model.services import ServiceMoveBlockReason, ServiceReport, ServiceState
+from leader.model.services import FailingMark, ServiceMoveBlockReason, ServiceReport, ServiceState
 from leader.service_failover.policy import ServiceHandoverPolicy, ServiceObservation
 
 WAITING, RUNNING, FAILING = ServiceState.WAITING, ServiceState.RUNNING, ServiceState.FAILING
+MARKED = {"state": FAILING, "mark": FailingMark.NEW}
+FORGIVEN = {"state": FAILING, "mark": FailingMark.FORGIVEN}
+STABLE = {"state": RUNNING, "is_stable": True}
+
+
+def reports(services):
+    """Return the reports for a node's services, each of which is given as a state or as fields."""
+    return {
+        name: ServiceReport("default", name, **(given if isinstance(given, dict) else {"state": given}))
+        for name, given in services.items()
+    }
 
 
 class Node:
@@ -28,8 +39,8 @@ class Node:
             replace(CandidateNode(node, 100, True, True, now), **self.candidate_changes.get(node, {}))
             for node in self.others
         )
-        local = {name: ServiceReport("default", name, state) for name, state in self.own.items()}
-        observation = ServiceObservation(local, candidates, self.others, **self.observed)
+        remote = {node: reports(services) for node, services in self.others.items()}
+        observation = ServiceObservation(reports(self.own), candidates, remote, **self.observed)
         self.policy.observe(observation, now, wall_ms=self.second * 1000)
 
     def run(self, seconds: int) -> tuple[int, str] | None:
@@ -245,3 +256,51 @@ def test_nodes_without_a_service_of_the_leader_are_unsuitable_until_a_minute_aft
     node.second += 1
     node.observe()
     assert node.policy.unsuitable_nodes == set()
+
+
+def test_forgiven_mark_allows_a_move_but_no_preemption():
+    """It does not count towards the three failing nodes, and neither does it block for a second service."""
+    both = {"worker": FORGIVEN, "mailer": FORGIVEN}
+    node = Node({"worker": MARKED, "mailer": RUNNING}, b=both | worker(MARKED), c=both)
+    assert node.run(100) == (5, "c")
+    assert node.policy.unsuitable_nodes == {"b", "c"}
+
+
+@pytest.mark.parametrize("unmarked", ["b", "c"])
+def test_unmarked_target_is_preferred_to_a_forgiven_one(unmarked):
+    """The forgiven node may really be broken."""
+    node = Node(worker(RUNNING), b=worker(FORGIVEN), c=worker(FORGIVEN))
+    node.others[unmarked] = worker(WAITING)
+    node.run(30)
+    node.own = worker(MARKED)
+    assert node.run(0) == (30, unmarked)
+
+
+def test_forgiven_mark_in_an_entry_from_before_this_term_allows_no_move():
+    """That node may just have failed again."""
+    node = Node(worker(MARKED), b=worker(FORGIVEN))
+    node.candidate_changes["b"] = {"seen_at": -1}
+    assert node.run(8) is None
+
+
+def test_mark_is_forgivable_only_after_a_later_stable_run_on_the_leader():
+    """An entry that was written while this node still led shows an earlier run."""
+    node = Node(worker(MARKED), b=worker(STABLE), c=worker(RUNNING))
+    node.observe()
+    node.observed = {"holder": "b"}
+    node.observe()
+    assert node.policy.forgivable_services() == []
+    node.run(1)
+    assert node.policy.forgivable_services() == ["worker"]
+    node.observed = {"holder": "c"}
+    node.observe()
+    assert node.policy.forgivable_services() == []
+
+
+def test_forgiven_service_that_does_not_start_on_the_leader_is_down_after_a_minute():
+    """Its `leader run` is frozen, and so cannot renew the mark."""
+    node = Node(worker(FORGIVEN), b=worker(WAITING))
+    assert node.run(100) == (60, "b")
+    node.observed = {}
+    node.run(100)
+    assert node.policy.reports["worker"].is_down

@@ -48,7 +48,14 @@ def test_user_who_may_not_run_jobs_learns_no_lock_directory(registry):
 
 @pytest.mark.parametrize(
     "change",
-    [{"name": "a b"}, {"state": "absent"}, {"blocker": "guard"}, {"exit_code": 256}, {"failed_ms": "x"}],
+    [
+        {"name": "a b"},
+        {"state": "absent"},
+        {"blocker": "guard"},
+        {"mark": "a b"},
+        {"exit_code": 256},
+        {"failed_ms": "x"},
+    ],
     ids=str,
 )
 def test_invalid_report_is_refused(registry, change):
@@ -96,7 +103,7 @@ def test_lock_directory_is_unlistable_and_outlives_the_agent(registry, tmp_path)
 def test_longest_reports_fit_into_a_registry_entry():
     """Other nodes would ignore a larger entry, and the node with it."""
     name, blocker = "n" * MAX_NAME_LENGTH, ServiceMoveBlockReason.NO_SUCCESSOR
-    report = ServiceReport(name, name, ServiceState.FAILING, False, 255, 2 * 10**12, blocker)
+    report = ServiceReport(name, name, ServiceState.FAILING, False, 255, 2 * 10**12, blocker, "repeated")
     entry = replace(ENTRY, services=(report,) * (MAX_SERVICES + MAX_ABSENT_REPORTS))
     assert len(encode(entry)) + MAX_ENDS_CHARS < MAX_REGISTRATION_CHARS
     assert decode(entry.node, encode(entry)).services == entry.services

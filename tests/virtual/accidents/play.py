@@ -9,6 +9,7 @@ from tests.virtual.accidents.service_tables import ServiceRow, ServiceSetup
 from tests.virtual.accidents.tables import ACCIDENTS, Target
 from tests.virtual.accidents.workload import CANARY, CRONTAB, JOBS, SYNC_DURATION_S
 from tests.virtual.harness.cluster import NAMES
+from tests.virtual.service_helpers import count_terms
 
 INSPECTION_SECOND = 50
 MIN_AFTERMATH_MINUTES, MAX_AFTERMATH_MINUTES = 4, 13
@@ -81,7 +82,7 @@ def play_service_row(cluster, row: ServiceRow, setup: ServiceSetup, timing: Timi
     checker = PromiseChecker(cluster)
     _start_services(cluster, (*setup.other_services, *["worker"] * row.is_installed))
     cluster.wait_until(timing.strike)
-    earlier_terms = _count_terms(cluster)
+    earlier_terms = count_terms(cluster)
     row.play(cluster, timing.repair)
     cluster.wait_until(END_TIME_WITH_SERVICES)
 
@@ -89,7 +90,7 @@ def play_service_row(cluster, row: ServiceRow, setup: ServiceSetup, timing: Timi
     polls = Counter(minute for minute in cluster.job("poll").minutes if minute >= "01:57")
     if list(polls.values()) != [1] * 19:
         faults.append(f"an is-leader run was lost or repeated: {polls}")
-    if (handovers := _count_terms(cluster) - earlier_terms) > row.handovers + setup.preempt:
+    if (handovers := count_terms(cluster) - earlier_terms) > row.handovers + setup.preempt:
         faults.append(f"the leadership flapped: {handovers} hand-overs")
     return [*faults, *service_faults(cluster)]
 
@@ -109,10 +110,6 @@ def service_faults(cluster) -> list[str]:
             if cluster.daemon(name).node != leader.name
         ),
     ]
-
-
-def _count_terms(cluster) -> int:
-    return len(cluster.machines[0].get("/v1/history")["leaderships"])
 
 
 def _wrong_runs(checker: PromiseChecker) -> list[str]:

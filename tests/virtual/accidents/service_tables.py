@@ -7,6 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from tests.virtual.accidents.tables import SPACING_S, Target, rolling_reboot, rolling_reload
+from tests.virtual.service_helpers import database_outage
 
 
 @dataclass(frozen=True)
@@ -71,6 +72,24 @@ def fails_everywhere(cluster, repair):
     cluster.daemon().broken_on = set(cluster.machines)
     cluster.wait_until(repair)
     cluster.daemon().broken_on = set()
+
+
+@service_row("plain", 3, "service worker moved to", "service worker moved to")
+def database_restarted(cluster, _repair):
+    """Up to three nodes try it meanwhile. It must still move when a deploy later breaks it on the leader."""
+    database_outage(cluster, seconds=25)
+    cluster.wait(minutes=5)
+    cluster.daemon().broken_on = {cluster.leader()}
+
+
+@service_row("plain", 0)
+def recycles(cluster, _repair):
+    """It exits with 0 after each batch, and stands still for only a second."""
+    worker = cluster.daemon()
+    worker.batch_s = 10
+    cluster.wait(seconds=220)
+    worker.batch_s = None
+    assert len(worker.starts) > 20
 
 
 @service_row("plain", 0, is_installed=False)

@@ -77,6 +77,8 @@ class Daemon:
     broken_on: set = field(default_factory=set)
     exit_code: int = 3
     stop_s: float = 0.5
+    batch_s: int | None = None
+    """If set, it exits with 0 after this time, like a worker with `--max-jobs`."""
     starts: list[Start] = field(default_factory=list)
     clean_stops: int = 0
     overlaps: int = 0
@@ -165,9 +167,13 @@ def _run_daemon(name: str) -> int:
     daemon.copies.append(process)
     daemon.starts.append(Start(process.machine.name, cluster.wall_ms(), 0, 0))
     process.handle_signal(signal.SIGTERM, terminated.set)
+    run_s = 0
     while not wait_for_any([], [terminated], timeout_s=1):
+        run_s += 1
         if process.machine in daemon.broken_on:
             return daemon.exit_code
+        if daemon.batch_s and run_s >= daemon.batch_s:
+            return 0
     sleep(daemon.stop_s)
     daemon.clean_stops += 1
     return 0
