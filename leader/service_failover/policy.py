@@ -45,7 +45,7 @@ MIN_WAITING_NS = 30_000 * NS_PER_MS
 ABSENCE_NS = MINUTE_NS
 """Outlasts a restart of the service's unit."""
 ROLLOUT_NS = 10 * MINUTE_NS
-"""The absence of a service that only a few nodes have. A rollout must not pull the leadership along."""
+"""The absence of a service that only a few other nodes have had. A rollout must not pull the leadership."""
 REPORT_DELAY_NS = MINUTE_NS
 MIN_TERM_NS = 5000 * NS_PER_MS
 """Time for the news that an operator has chosen this leader."""
@@ -97,6 +97,10 @@ class ServiceHandoverPolicy:
         self._others: list[CandidateNode] = []
         """The other candidates whose agents are alive, including paused ones."""
         self._registered_at: dict[str, Instant] = {}
+        self._reported_at: dict[tuple[str, str], Instant] = {}
+        """When each other node last had each service, within `ABSENCE_NS`."""
+        self._rolled_out: set[str] = set()
+        """The services that this node has had, for as long as any node has them."""
         self._connected_since: dict[str, Instant] = {}
         self._waiting_since: dict[tuple[str, str], Instant] = {}
         self._idle_since: dict[str, Instant] = {}
@@ -118,8 +122,8 @@ class ServiceHandoverPolicy:
 
     @property
     def is_unused(self) -> bool:
-        """Whether no node has a service in this election, and this one has not had any lately."""
-        return not self._registered_at and not self._expected_services()
+        """Whether no node has had a service in this election lately."""
+        return not (self._registered_at or self._reported_at)
 
     def on_chosen(self, now: Instant) -> None:
         """Record that an operator has named this node as the next leader."""
@@ -187,10 +191,16 @@ class ServiceHandoverPolicy:
         return set(self._observed.local).union(*(self._services_of(other.node) for other in self._others))
 
     def _update_timers(self, now: Instant) -> None:
-        observed, expected = self._observed, self._expected_services()
+        observed = self._observed
         # A unit that restarts, or stops before its agent, must not change the choice of a successor.
         recent = {name: at for name, at in self._registered_at.items() if now - at < ABSENCE_NS}
         self._registered_at = recent | dict.fromkeys(observed.local, now)
+        # Nor must a unit that restarts on a follower reset the time for which its service is absent here.
+        reported = [(other.node, name) for other in self._others for name in self._services_of(other.node)]
+        self._reported_at = {key: at for key, at in self._reported_at.items() if now - at < ABSENCE_NS}
+        self._reported_at |= dict.fromkeys(reported, now)
+        known = {*self._registered_at, *(name for _, name in self._reported_at)}
+        self._rolled_out = self._rolled_out.union(observed.local) & known
         self._connected_since = {name: self._connected_since.get(name, now) for name in observed.local}
         self._waiting_since = {
             (other.node, name): self._waiting_since.get((other.node, name), now)
@@ -200,11 +210,11 @@ class ServiceHandoverPolicy:
         }
         self._common_since = {
             name: self._common_since.get(name, now)
-            for name in expected
-            if 2 * sum(name in self._services_of(other.node) for other in self._others) > len(self._others)
+            for name in known
+            if 2 * sum((other.node, name) in self._reported_at for other in self._others) > len(self._others)
         }
         active = {name for name, own in observed.local.items() if not own.is_ready_to_start}
-        idle = expected - active if observed.term and not observed.is_draining else ()
+        idle = known - active if observed.term and not observed.is_draining else ()
         self._idle_since = {name: self._idle_since.get(name, now) for name in idle}
 
     def _own_report(self, report: ServiceReport, now: Instant, wall_ms: int) -> ServiceReport:
@@ -254,6 +264,8 @@ class ServiceHandoverPolicy:
         if name not in self._idle_since:
             return None
         absent_since = self._idle_since[name]
+        if name in self._rolled_out:
+            return absent_since + ABSENCE_NS
         if name not in self._common_since:
             return absent_since + ROLLOUT_NS
         return min(max(absent_since, self._common_since[name]) + ABSENCE_NS, absent_since + ROLLOUT_NS)

@@ -69,6 +69,20 @@ def test_service_that_is_stopped_on_the_leader_moves_after_a_minute_in_silence(c
     assert cluster.alerts.take() == []
 
 
+def test_service_on_two_of_three_nodes_moves_a_minute_after_it_stops_on_the_leader(cluster):
+    """The other node's unit restarts meanwhile."""
+    leader = start(cluster)
+    lacking, other = cluster.followers()
+    lacking.stop_service()
+    cluster.wait(seconds=70)
+    leader.stop_service()
+    cluster.wait(seconds=10)
+    other.stop_service()
+    cluster.wait(seconds=10)
+    other.start_service()
+    cluster.wait_for(lambda: cluster.daemon().node == other.name, within_s=45)
+
+
 @pytest.mark.slow
 def test_service_on_one_follower_pulls_the_leadership_only_after_ten_minutes(cluster):
     """The time counts from its installation, however long the leader has led."""

@@ -99,6 +99,28 @@ def test_absent_service_moves_sooner_if_most_other_candidates_have_it(others, se
     assert node.policy.reports["worker"].state is ServiceState.ABSENT
 
 
+@pytest.mark.parametrize(("removed_s", "delay_s"), [(0, 60), (61, 600)])
+def test_service_that_was_on_the_leader_moves_after_a_minute_unless_it_was_removed(removed_s, delay_s):
+    """After its removal from all nodes, its next installation is a rollout again."""
+    node = Node(worker(RUNNING), b=worker(WAITING), c={})
+    node.observe()
+    node.own, node.others["b"] = {}, {}
+    node.run(removed_s)
+    node.others["b"] = worker(WAITING)
+    assert node.run(1000) == (removed_s + delay_s, "b")
+
+
+@pytest.mark.parametrize(("third", "second"), [({}, 600), (worker(WAITING), 60)], ids=["rollout", "common"])
+def test_restart_on_a_follower_does_not_reset_the_absence(third, second):
+    """For five seconds, fewer nodes or none have the service."""
+    node = Node({}, b=worker(WAITING), c=third)
+    node.run(20)
+    node.others["b"] = {}
+    node.run(5)
+    node.others["b"] = worker(WAITING)
+    assert node.run(1000)[0] == second
+
+
 def test_last_node_of_a_rollout_gets_a_minute_after_the_majority():
     """The absence has lasted longer, but was normal until then."""
     node = Node({}, b=worker(WAITING), c={})

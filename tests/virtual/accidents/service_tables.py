@@ -114,9 +114,9 @@ def restarted_on_all_nodes(cluster, _repair):
     _in_turn(cluster, Target.ALL.machines(cluster)[::-1], lambda it: it.start_service(), spacing_s=2)
 
 
-@service_row("preempt+two", 1)
+@service_row("preempt+two", 2)
 def removed(cluster, _repair):
-    """The leader loses it first, and the others minutes later."""
+    """The leader loses it first, and the others minutes later. It runs as long as any node has it."""
     _in_turn(cluster, Target.ALL.machines(cluster), lambda it: it.stop_service(), spacing_s=120)
 
 
