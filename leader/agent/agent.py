@@ -195,6 +195,7 @@ class Agent:
             self.successor_waiter,
             self.features,
             self.records,
+            is_draining=lambda: any(map(self.driver.member.drain_phase, self.driver.electors)),
         )
         return RedisElectionWorkerContext(
             feed=self.driver.feed_each,

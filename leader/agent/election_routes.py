@@ -9,6 +9,8 @@ from leader.base.immutable import immutable
 from leader.base.sanitize import is_valid_name
 from leader.base.snapshot import LeadershipStatus
 from leader.election.driver import ElectionDriver
+from leader.election.rules.drains import DrainPhase
+from leader.election.shutdown import GuardOwner
 from leader.server.http import (
     HttpRequest,
     HttpResponse,
@@ -36,8 +38,7 @@ class AgentIdentity:
 class ElectionRoutes:
     """The leadership and guard routes.
 
-    Both callables take an election. `leadership` computes this node's status at the time of the call (rule R6
-    in DESIGN.md). `is_draining` returns whether a step-down is waiting for running jobs.
+    `leadership` computes this node's status in an election at the time of the call (rule R6 in DESIGN.md).
     """
 
     def __init__(
@@ -45,12 +46,10 @@ class ElectionRoutes:
         identity: AgentIdentity,
         driver: ElectionDriver,
         leadership: Callable[[str], LeadershipStatus],
-        is_draining: Callable[[str], bool],
     ) -> None:
         self._identity = identity
         self._driver = driver
         self._leadership = leadership
-        self._is_draining = is_draining
 
     def register(self, routes: FeatureRoutes) -> None:
         """Register the routes."""
@@ -88,8 +87,11 @@ class ElectionRoutes:
         if election not in self._driver.electors:
             return no_such_election(self._driver.electors, election)
         query = dict(parse_qsl(request.query, keep_blank_values=True))
-        # New jobs could prolong a drain indefinitely, but a run that was already granted must start.
-        if self._is_draining(election) and "claimed" not in query:
+        phase, stops_on_drain = self._driver.member.drain_phase(election), "stop-on-drain" in query
+        # New work could prolong a drain indefinitely, unless the drain has yet to stop such work.
+        # A run that was already granted must start in any case.
+        will_be_stopped = stops_on_drain and phase is DrainPhase.WAITING_FOR_JOBS
+        if phase and not will_be_stopped and "claimed" not in query:
             return error_response(
                 503, f"this node is about to hand {election} over, so no new job starts here"
             )
@@ -97,8 +99,9 @@ class ElectionRoutes:
         subscribe = partial(
             self._driver.guards.register,
             election,
-            stops_on_drain="stop-on-drain" in query,
+            stops_on_drain=stops_on_drain,
             service=query["service"] if is_valid_name(query.get("service")) else "",
+            owner=GuardOwner(request.peer.uid, request.peer.pid) if request.peer else None,
         )
         return HttpResponse(200, json_line(first_event), subscribe=subscribe, is_for_job=True)
 

@@ -91,7 +91,7 @@ def _register_core(router: Router, agent: Agent, permissions: ApiPermissions) ->
     """Register the routes that report or decide the leadership and the start of jobs, and the status."""
     config, driver = agent.config, agent.driver
     identity = AgentIdentity(config.cluster, config.node.name, config.quorum.held_lease_ms)
-    election = ElectionRoutes(identity, driver, partial(_leadership, driver), agent.controller.is_draining)
+    election = ElectionRoutes(identity, driver, partial(_leadership, driver))
     election.register(router.feature("election"))
     StatusRoutes(agent.status, agent.event_bus).register(router.feature("status"))
     register_feature_state_route(router.feature("status"), agent.features.states)
@@ -262,7 +262,7 @@ def _verdict(agent: Agent) -> Steps[Verdict]:
             agent.status.view(), runs, incidents, clock.wall_ms(), features.failed()
         )
     mute = describe_mutes(agent.mutes.active(report.now_ms), report.now_ms)
-    return Verdict(agent.status.view(), report, is_pending, mute)
+    return Verdict(agent.status.view(), report, is_pending, mute, agent.controller.describe_drain())
 
 
 def _safeguards(agent: Agent, report: SafeguardReport) -> SafeguardReport:

@@ -55,7 +55,7 @@ class JobChangeResult:
 
 @immutable
 class DrainResult:
-    """The outcome of `drain_and_pause`. `warning` is set if no other node can lead."""
+    """The outcome of `drain_and_pause`. `warning` is set if no other node can lead, or run all work."""
 
     warning: str
 
@@ -169,13 +169,27 @@ def end_mute(client: AgentClientBase, job: str | None) -> MuteChangeResult:
     return _request(client, MuteChangeResult, "/v1/unmute", {"job": job})
 
 
-def drain_and_pause(client: AgentClientBase, reason: str, for_ms: int | None, timeout_ms: int) -> DrainResult:
+def drain_and_pause(
+    client: AgentClientBase,
+    reason: str,
+    for_ms: int | None,
+    timeout_ms: int,
+    *,
+    restarts_timeout: bool = False,
+) -> DrainResult:
     """Pause the node after its jobs and services. The client's timeout must exceed `timeout_ms`.
+
+    With `restarts_timeout`, the wait after the pause has that time again, so the client needs twice as much.
 
     Raises:
         LeaderError: the drain timed out or is refused, or the agent is unreachable or outdated.
     """
-    body: dict[str, object] = {"reason": reason, "for_ms": for_ms, "timeout_ms": timeout_ms}
+    body: dict[str, object] = {
+        "reason": reason,
+        "for_ms": for_ms,
+        "timeout_ms": timeout_ms,
+        "restart_timeout": restarts_timeout,
+    }
     election = os.environ.get("LEADER_ELECTION", "")
     if sender := drain_exemption(os.environ, election):
         body |= {"within_election": election, **sender}

@@ -142,7 +142,10 @@ def pause(
     drain: bool = typer.Option(False, "--drain", help="Also wait until no job or service runs here."),
     socket: SocketOption = "",
     timeout: str | None = typer.Option(
-        None, "--timeout", help="How long to wait: 10s, or 5m with --drain.", metavar="D"
+        None,
+        "--timeout",
+        help="How long to wait in total; by default 10s, or with --drain 5m before and 5m after the pause.",
+        metavar="D",
     ),
 ) -> None:
     """Hand over all leadership, and keep this node from leading until `leader resume`.
@@ -160,7 +163,8 @@ def pause(
     # The short timeout keeps a mere warning from delaying the pause.
     lost = fetch_safeguards_lost_by_pause(Client(socket or None, min(agent.timeout, SAFEGUARD_TIMEOUT_S)))
     if drain:
-        warning = _drain_and_pause(agent, reason, for_ms)
+        # A run that starts just before the pause needs as long as one that the drain has waited for.
+        warning = _drain_and_pause(agent, reason, for_ms, restarts_timeout=timeout is None)
     else:
         warning = agent.pause(reason, for_ms, timeout=agent.timeout)["warning"]
     for safeguard in lost:  # printed only now, because a refused pause switches nothing off
@@ -169,17 +173,18 @@ def pause(
     drained = "; no job or service runs here" if drain else ""
     print(f"this node is paused {left}, even across restarts{drained}")
     if warning:
-        print(f"leader: {warning}", file=sys.stderr)
+        _warn(warning)
 
 
-def _drain_and_pause(agent: Client, reason: str, for_ms: int | None) -> str:
+def _drain_and_pause(agent: Client, reason: str, for_ms: int | None, *, restarts_timeout: bool) -> str:
     """Say what the drain waits for, run it, and return the agent's warning."""
     quick = Client(agent.socket_path, MARGIN_S)
     for entry in fetch_document(quick, "/v1/status")["elections"]:
         print_running_jobs(quick, entry["election"])
         print_due_line(quick, entry["election"])
-    waiting = Client(agent.socket_path, agent.timeout + MARGIN_S)
-    return drain_and_pause(waiting, reason, for_ms, round(agent.timeout * MS_PER_SECOND)).warning
+    waiting = Client(agent.socket_path, agent.timeout * (2 if restarts_timeout else 1) + MARGIN_S)
+    timeout_ms = round(agent.timeout * MS_PER_SECOND)
+    return drain_and_pause(waiting, reason, for_ms, timeout_ms, restarts_timeout=restarts_timeout).warning
 
 
 def resume(socket: SocketOption = "", timeout: TimeoutOption = CONTROL_TIMEOUT) -> None:

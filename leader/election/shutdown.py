@@ -15,7 +15,7 @@ is notified when its job must stop, and closes once the job is gone.
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Collection, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
 from typing import Protocol, TypeVar
 
@@ -23,6 +23,7 @@ from leader.base import clock
 from leader.base.event_bus import EventListener
 from leader.base.immutable import immutable
 from leader.election.rules.coordinator import ElectionWithdrawn, MemberEvent, NodeElectionCoordinator
+from leader.election.rules.drains import Drain
 from leader.election.rules.events import Instant
 
 ResultT = TypeVar("ResultT")
@@ -106,26 +107,32 @@ async def shut_down(
 
 
 async def drain(
-    elections: Collection[str],
+    state: Drain,
     member: NodeElectionCoordinator,
     has_jobs: Callable[[], bool],
     is_shutting_down: Callable[[], bool],
     wait_until: Callable[[Callable[[], bool]], Awaitable[None]],
     hand_over: Callable[[], ResultT],
 ) -> ResultT | None:
-    """Wait for the elections' running jobs to finish, then call `hand_over` and return its result.
+    """Wait for a drain's running jobs to finish, then call `hand_over` and return its result.
 
-    New `leader run` jobs are blocked until this function returns, fails or is cancelled. Return None if the
+    The drain is in effect until this function returns, fails or is cancelled. Return None if the
     agent starts to shut down while jobs remain. A restarted agent does not continue the wait.
     """
-    for election in elections:
-        member.begin_drain(election)
+    member.begin_drain(state)
     try:
         await wait_until(lambda: is_shutting_down() or not has_jobs())
         return None if has_jobs() else hand_over()
     finally:
-        for election in elections:
-            member.end_drain(election)
+        member.end_drain(state)
+
+
+@immutable
+class GuardOwner:
+    """The process that has opened a guard."""
+
+    uid: int
+    pid: int
 
 
 @dataclass(slots=True, eq=False)
@@ -135,6 +142,7 @@ class Guard:
     listener: EventListener
     stops_on_drain: bool
     service: str
+    owner: GuardOwner | None
     is_drained: bool = False
 
 
@@ -156,13 +164,19 @@ class HandoverBlockingJobs:
         self._reconnect_deadline = deadline
 
     def register(
-        self, election: str, listener: EventListener, *, stops_on_drain: bool = False, service: str = ""
+        self,
+        election: str,
+        listener: EventListener,
+        *,
+        stops_on_drain: bool = False,
+        service: str = "",
+        owner: GuardOwner | None = None,
     ) -> Callable[[], None]:
         """Make leadership handovers wait for a job until the returned function is called.
 
         `listener` is notified when the job must stop.
         """
-        guard = Guard(listener, stops_on_drain, service)
+        guard = Guard(listener, stops_on_drain, service, owner)
         self._guards[election].append(guard)
         if election in self._terms:
             # The job got its yes just before the hand-over began, and has missed the notification (R4).

@@ -76,7 +76,7 @@ class JobAttemptRoutes:
         conditions = RetryConditions(
             self._history.get(key),
             self._leader_term(run.election),
-            is_draining=self._driver.member.is_draining(run.election),
+            is_awaited_by_drain=self._driver.member.is_awaited_by_drain(run.nonce),
             is_stop_requested=self._control.is_stop_requested(run),
             disable=self._history.disable_of(key, clock.wall_ms()),
         )

@@ -16,7 +16,7 @@ class RetryConditions:
     history: JobHistory
     leader_term: int | None
     """The term in which this node leads, or None if it does not."""
-    is_draining: bool = False
+    is_awaited_by_drain: bool = False
     is_stop_requested: bool = False
     disable: JobDisableRecord | None = None
 
@@ -33,7 +33,7 @@ def retry_denial_reason(run: JobHistoryEntry, conditions: RetryConditions) -> st
     if conditions.leader_term != run.term:
         return "this node has lost the leadership in which the run began"
     # The run would keep the drain waiting for the whole delay.
-    if conditions.is_draining:
+    if conditions.is_awaited_by_drain:
         return "this node is handing over its leadership"
     # The history's entry has the run's position, which a wrong clock does not affect.
     recorded = conditions.history.find(run.nonce) or run

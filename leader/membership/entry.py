@@ -150,7 +150,7 @@ class NodeRegistryEntry:
         processes: The ID of the Redis process that the node reaches at each address.
         ended: The reasons why the node recently stopped being leader.
         ahead_s: The seconds by which the node's clock is ahead of most Redis servers, if known.
-        leaves: Whether the node is waiting for another node to take over before it restarts.
+        leaves: Whether the node is draining, or waiting for another node to take over before it restarts.
     """
 
     node: str

@@ -5,8 +5,6 @@ two of those calls, both nodes get a yes or neither does. So a stop, a step-down
 such a line is due. `leader once` needs no wait, because its claim survives the hand-over.
 """
 
-from collections.abc import Iterable, Mapping
-
 from leader.base.immutable import immutable
 from leader.model.inventory import CronGuardCommand, GuardedCrontabLine
 from leader.model.node_cron import NodeCronSnapshot
@@ -71,21 +69,3 @@ def due_windows(node: NodeCronSnapshot, now_ms: int) -> dict[str, HandoverBlacko
         for line in reversed(is_leader_lines(node))
         if due_ms in line.due_times(due_ms - 1, due_ms)
     }
-
-
-class DrainingJobRuns:
-    """The `leader once` jobs that must finish before this node hands over its leadership.
-
-    Only jobs that were running when the wait began are included, so that the wait cannot last forever.
-    Jobs that become due during the wait still start on this node, because no other node would run them.
-    """
-
-    def __init__(self, nonces: Iterable[str]) -> None:
-        self._nonces = frozenset(nonces)
-
-    def remaining(self, running: Mapping[str, str]) -> set[str]:
-        """Return the names of the jobs that were running when the hand-over was requested and still are.
-
-        `running` maps the IDs of the currently active runs to their job names.
-        """
-        return {job for nonce, job in running.items() if nonce in self._nonces}

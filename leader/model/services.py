@@ -40,6 +40,7 @@ class ServiceMoveBlockReason(StrEnum):
     NO_SUCCESSOR = "no-successor"
     JOBS = "jobs"
     GUARD = "guard"
+    DRAIN = "drain"
 
 
 @immutable

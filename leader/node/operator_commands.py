@@ -7,7 +7,7 @@ Each command is logged with the client's uid and pid.
 import asyncio
 import contextlib
 import logging
-from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Protocol, TypeVar
 
@@ -63,7 +63,7 @@ class HandoverResult:
 
 @immutable
 class NodePauseResult:
-    """The result of pausing a node; `warning` is set if no other node can become the leader."""
+    """The result of pausing a node; `warning` is set if no other node can lead, or run all work."""
 
     pause: NodePauseView
     warning: str
@@ -126,6 +126,7 @@ class OperatorCommandHandler:
         self._pause_lock = asyncio.Lock()
         """Serializes changes to the pause, so that file and memory agree."""
         self._tasks: set[asyncio.Task[Any]] = set()
+        self._draining: list[PendingStepDown] = []
         self.current_pause = store.load()
 
     # Lifecycle.
@@ -179,7 +180,8 @@ class OperatorCommandHandler:
         try:
             chosen = self._choose_successor(request)
             if request.drains:
-                holder, successor = await pending.drain(peer, lambda: self._hand_over(request, peer))
+                with self._shown_in_status(pending):
+                    holder, successor = await pending.drain(peer, lambda: self._hand_over(request, peer))
             else:
                 await pending.wait_for_due_lines()
                 if chosen:
@@ -259,12 +261,20 @@ class OperatorCommandHandler:
         window = self._cron_failover.open_window(election)
         return replace(work, due_line=window.line.location) if window else work
 
-    def is_draining(self, election: str) -> bool:
-        """Return whether a step-down is waiting for running jobs to finish.
+    def describe_drain(self) -> str:
+        """Say what the oldest drain of this node waits for; return "" if there is none."""
+        if not self._draining:
+            return ""
+        work = " and ".join(map(str, self._draining[0].remaining_work()))
+        return f"this node is draining, and {f'waits for {work} to end' if work else 'is about to finish'}"
 
-        No new `leader run` job may start during that wait.
-        """
-        return self._driver.member.is_draining(election)
+    @contextlib.contextmanager
+    def _shown_in_status(self, pending: PendingStepDown) -> Iterator[None]:
+        self._draining.append(pending)
+        try:
+            yield
+        finally:
+            self._draining.remove(pending)
 
     # Pausing.
 
@@ -277,25 +287,46 @@ class OperatorCommandHandler:
         return await self._run_shielded(self._pause(reason, for_ms, peer))
 
     async def drain_and_pause(
-        self, requests: Sequence[StepDownRequest], reason: str, for_ms: int | None, peer: PeerCredentials
+        self,
+        requests: Sequence[StepDownRequest],
+        reason: str,
+        for_ms: int | None,
+        peer: PeerCredentials,
+        *,
+        restarts_timeout: bool,
     ) -> NodePauseResult:
         """Drain all elections, pause, and wait until nothing runs here. `requests` has one per election.
+
+        With `restarts_timeout`, the wait after the pause has the whole timeout again.
 
         Raises:
             Refused: the drain timed out, the agent is shutting down, or the pause cannot be saved.
         """
-        pending, member = self._pending(requests), self._driver.member
+        pending = self._pending(requests)
         for request in requests:
             await self._driver.wait_resumed(request.election)
-        # Saving the pause takes a moment after the drain, in which the services must not start again.
-        with contextlib.ExitStack() as stack:
-            for request in requests:
-                member.begin_drain(request.election)
-                stack.callback(member.end_drain, request.election)
-            await pending.drain(peer, lambda: True)
-            result = await self.pause(reason, for_ms, peer)
-        await pending.wait_until_idle()
-        return result
+        with self._shown_in_status(pending):
+            chosen = await pending.drain(peer, self._best_successors)
+            with pending.services_stopped():
+                result = await self.pause(reason, for_ms, peer)
+            await pending.wait_until_idle(restarts_timeout=restarts_timeout)
+        warnings = [
+            await self._successor_warning(election, node) for election, node in chosen.items() if node
+        ]
+        return replace(result, warning="; ".join(filter(None, (result.warning, *warnings))))
+
+    def _best_successors(self) -> dict[str, str]:
+        """Return the node that would take over each election; "" if none can, or this node does not lead."""
+        now = clock.now_ns()
+        return {
+            name: elector.choose_successor(None, now).node for name, elector in self._driver.electors.items()
+        }
+
+    async def _successor_warning(self, election: str, successor: str) -> str:
+        # The hand-over may be minutes ago, and another node may lead by now.
+        holder = self._driver.electors[election].election_state.current_holder(clock.now_ns())
+        leader = holder.node if holder and holder.node != self._node else successor
+        return await self._cron_failover.confirm_successor(election, leader, is_chosen=False)
 
     async def _pause(self, reason: str, for_ms: int | None, peer: PeerCredentials) -> NodePauseResult:
         now_ms = clock.wall_ms()

@@ -1,6 +1,6 @@
 """The entry that this node publishes in the registry."""
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -89,6 +89,7 @@ class NodeRegistryEntryBuilder:
     successor_waiter: SuccessorWaiter
     features: PublishedFeatureState
     records: SharedRecordStore
+    is_draining: Callable[[], bool]
     _started_ms: int = field(default_factory=clock.wall_ms)
     _last_entry: NodeRegistryEntry | None = None
     _text: str = ""
@@ -139,7 +140,7 @@ class NodeRegistryEntryBuilder:
             },
             ended=self.features.own_ends(),
             ahead_s=self._ahead_s(),
-            leaves=self.successor_waiter.is_waiting,
+            leaves=self.successor_waiter.is_waiting or self.is_draining(),
             cron=self.features.cron_status(),
             services=self.features.service_reports(),
             features=published_features(

@@ -93,6 +93,7 @@ class OperatorRoutes:
         """Pause this node after its work, and respond once nothing runs here."""
         reason, for_ms = _read_pause(body)
         timeout_ms = body.number("timeout_ms", MAX_DURATION_MS)
+        restarts_timeout = body.flag("restart_timeout")
         sender = body.name("within_election", "") if body.has("within_election") else ""
         requests = []
         for election in self._elections:
@@ -100,7 +101,10 @@ class OperatorRoutes:
             requests.append(_with_sender(request, body) if election == sender else request)
 
         async def action() -> object:
-            return _describe_pause(await self._commands.drain_and_pause(requests, reason, for_ms, peer))
+            result = await self._commands.drain_and_pause(
+                requests, reason, for_ms, peer, restarts_timeout=restarts_timeout
+            )
+            return _describe_pause(result)
 
         return _defer_action(action)
 

@@ -2,12 +2,13 @@
 
 A drain first waits for the jobs. It then asks the services to stop, and keeps leading until they have. So a
 slow service has the drain's whole timeout, and a drain that is cancelled kills nothing.
+`election/rules/drains.py` says what may start in each of these phases.
 """
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Sequence
-from dataclasses import field, replace
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
 from leader.base import clock
@@ -16,11 +17,13 @@ from leader.base.immutable import immutable
 from leader.base.logs import log
 from leader.claims.coordinator import JobCoordinator
 from leader.election.driver import ElectionDriver
+from leader.election.rules.drains import Drain, DrainPhase
 from leader.election.rules.events import NS_PER_MS, Instant
-from leader.election.shutdown import ShutdownSignal, drain
+from leader.election.shutdown import GuardOwner, ShutdownSignal, drain
 from leader.errors import Refused
-from leader.model.handover import POLL_INTERVAL_S, DrainingJobRuns
-from leader.server.peers import PeerCredentials
+from leader.model.handover import POLL_INTERVAL_S
+from leader.problems.model import MAX_LISTED_NAMES
+from leader.server.peers import PeerCredentials, user_name
 
 ResultT = TypeVar("ResultT")
 
@@ -63,6 +66,8 @@ class RunningJobsSummary:
     """The location of an `is-leader` line that delays a step-down right now."""
     services: tuple[str, ...] = ()
     """The work that a drain stops. The name is empty under `--stop-on-drain` alone."""
+    owners: tuple[GuardOwner, ...] = ()
+    """The processes behind `guarded`."""
 
     @property
     def has_jobs(self) -> bool:
@@ -80,6 +85,11 @@ class RunningJobsSummary:
         """List the running jobs for a message, for example "job backup and job report"."""
         run = "a command or block" if self.guarded == 1 else f"{self.guarded} commands or blocks"
         parts = [f"{run} under `leader run` without --stop-on-drain"] if self.guarded else []
+        if self.guarded and self.owners:
+            owners = (
+                f"user {user_name(each.uid)}, pid {each.pid}" for each in self.owners[:MAX_LISTED_NAMES]
+            )
+            parts[0] += f" ({'; '.join(owners)})"
         parts += ["what ran before the agent's restart"] if self.is_returning else []
         parts += (f"job {job}" for job in self.jobs)
         parts += (f"service {name}" if name else "a command with --stop-on-drain" for name in self.services)
@@ -95,10 +105,11 @@ def running_work(election: str, driver: ElectionDriver, jobs: JobCoordinator) ->
         jobs=tuple(sorted(set(jobs.runs.running(election).values()))),
         is_returning=driver.guards.may_reconnect(),
         services=tuple(sorted({guard.service for guard in guards if guard.stops_on_drain})),
+        owners=tuple(guard.owner for guard in guards if guard.owner and not guard.stops_on_drain),
     )
 
 
-@immutable
+@dataclass(slots=True, eq=False)
 class PendingStepDown:
     """A request to give up leaderships that is waiting for running or imminent jobs.
 
@@ -112,7 +123,9 @@ class PendingStepDown:
     is_in_blackout: Callable[[str], bool]
     """Returns whether a hand-over in an election must wait because a cron job is due."""
     shutdown_signal: ShutdownSignal
-    requested_at: Instant = field(default_factory=clock.now_ns)
+    _waiting_since: Instant = field(default_factory=clock.now_ns)
+    _drain: Drain | None = None
+    """None once the node is paused. No further run starts then, so all runs are awaited."""
 
     async def wait_for_due_lines(self) -> None:
         """Delay the step-down while a cron job that checks `leader is-leader` is about to start.
@@ -136,28 +149,27 @@ class PendingStepDown:
         elections = [request.election for request in self.requests]
         fields = {"fields": {"election": ",".join(elections), "uid": peer.uid, "pid": peer.pid}}
         await self.jobs.runs.refresh(is_time_limited=True)  # includes runs from before a restart
-        backlog = DrainingJobRuns(nonce for name in elections for nonce in self.jobs.runs.running(name))
-
-        def remaining_work() -> list[RunningJobsSummary]:
-            return [work for request in self.requests if (work := self._remaining_work(request, backlog))]
+        runs = frozenset(nonce for name in elections for nonce in self.jobs.runs.running(name))
+        self._drain = state = Drain(frozenset(elections), runs)
 
         async def wait_until(is_drained: Callable[[], bool]) -> None:
             while not is_drained() or self._is_line_due():
-                remaining = remaining_work()
+                remaining = self.remaining_work()
                 if remaining and self._has_timed_out:
                     raise self._timeout_error(remaining[0])
-                # The services keep working for as long as the jobs do.
                 if not any(work.has_jobs for work in remaining):
-                    for work in remaining:
+                    state.phase = DrainPhase.STOPPING_SERVICES
+                for work in remaining:
+                    if work.services and state.phase is DrainPhase.STOPPING_SERVICES:
                         self.driver.guards.request_drain(work.election)
                 await self._sleep()
 
         log.info("draining: this node hands over when its running jobs have finished", extra=fields)
         try:
             result = await drain(
-                elections,
+                state,
                 self.driver.member,
-                has_jobs=lambda: bool(remaining_work()),
+                has_jobs=lambda: bool(self.remaining_work()),
                 is_shutting_down=lambda: self.shutdown_signal.plan is not None,
                 wait_until=wait_until,
                 hand_over=hand_over,
@@ -169,28 +181,43 @@ class PendingStepDown:
             raise self._shutdown_error()
         return result
 
-    async def wait_until_idle(self) -> None:
+    @contextlib.contextmanager
+    def services_stopped(self) -> Iterator[None]:
+        """Prolong the last phase of a finished drain, so that no service starts while a pause is saved."""
+        state = self._drain
+        assert state is not None
+        state.phase = DrainPhase.STOPPING_SERVICES
+        self.driver.member.begin_drain(state)
+        try:
+            yield
+        finally:
+            self.driver.member.end_drain(state)
+
+    async def wait_until_idle(self, *, restarts_timeout: bool) -> None:
         """Wait until a paused node has released its leases, and the runs that began in its drain have ended.
 
         Raises:
             Refused: the drain timed out, or the agent is shutting down.
         """
-        for request in self.requests:
-            election = request.election
-            backlog = DrainingJobRuns(self.jobs.runs.running(election))
-            while (work := self._remaining_work(request, backlog)) or self.driver.electors[election].tenure:
-                if work and self._has_timed_out:
-                    raise self._timeout_error(work, is_paused=True)
-                await self._sleep()
-                # A claim that was under way at the pause may have been won since.
-                backlog = DrainingJobRuns(self.jobs.runs.running(election))
+        self._drain = None
+        if restarts_timeout:
+            self._waiting_since = clock.now_ns()
+        electors = [self.driver.electors[request.election] for request in self.requests]
+        while (remaining := self.remaining_work()) or any(elector.tenure for elector in electors):
+            if remaining and self._has_timed_out:
+                raise self._timeout_error(remaining[0], is_paused=True)
+            await self._sleep()
 
-    def _remaining_work(self, request: StepDownRequest, backlog: DrainingJobRuns) -> RunningJobsSummary:
+    def remaining_work(self) -> list[RunningJobsSummary]:
+        """Return the work that the drain waits for, in each election that has any."""
+        return list(filter(None, map(self._remaining_work_of, self.requests)))
+
+    def _remaining_work_of(self, request: StepDownRequest) -> RunningJobsSummary:
         """Return the work that must end before this node hands an election over.
 
         That is:
 
-        - Unfinished jobs that were already running when the step-down was requested (`backlog`).
+        - Unfinished jobs that were already running when the step-down was requested.
         - Jobs that are just starting.
         - Work that a loss of leadership would stop, such as services and jobs with `--stop-on-loss`.
 
@@ -198,7 +225,8 @@ class PendingStepDown:
         """
         election = request.election
         work, tenure = running_work(election, self.driver, self.jobs), self.driver.electors[election].tenure
-        jobs = backlog.remaining(self.jobs.runs.running(election)) | self.jobs.starting(election)
+        jobs = self._drain.awaited_jobs(self.jobs.runs.running(election)) if self._drain else set(work.jobs)
+        jobs |= self.jobs.starting(election)
         jobs.discard(request.within_job)
         if not request.within_job and tenure is not None and tenure.holder.term == request.within_term:
             # If the sender is part of a service, stopping that would cancel the request.
@@ -207,7 +235,7 @@ class PendingStepDown:
 
     @property
     def _has_timed_out(self) -> bool:
-        return clock.now_ns() - self.requested_at >= self.requests[0].timeout_ms * NS_PER_MS
+        return clock.now_ns() - self._waiting_since >= self.requests[0].timeout_ms * NS_PER_MS
 
     def _is_line_due(self) -> bool:
         waiting = (request.election for request in self.requests if not request.is_forced)

@@ -18,6 +18,7 @@ BLOCKERS: dict[str, str] = {
     ServiceMoveBlockReason.NO_SUCCESSOR: "no other node is ready to run all services",
     ServiceMoveBlockReason.JOBS: "the nodes that have the service would not start all of its scheduled jobs",
     ServiceMoveBlockReason.GUARD: "a hand-over would stop other work under `leader run` or --stop-on-loss",
+    ServiceMoveBlockReason.DRAIN: "a drain is waiting for its work to end",
 }
 
 

@@ -179,7 +179,7 @@ class ServiceFailoverMonitor:
             term=elector.leading_term(now),
             led_since=elector.role_since,
             holder=holder.node if holder else "",
-            is_draining=self._driver.member.is_draining(election),
+            drain_phase=self._driver.member.drain_phase(election),
             has_other_guards=self._driver.guards.has_other_than_services(election),
             can_take_jobs=can_take_jobs,
         )

@@ -29,6 +29,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import field, replace
 
 from leader.base.immutable import immutable
+from leader.election.rules.drains import DrainPhase
 from leader.election.rules.events import NS_PER_MS, CandidateNode, Instant
 from leader.election.rules.handover_policy import HandoverProposal
 from leader.election.rules.successors import best_candidate, is_live
@@ -66,7 +67,7 @@ class ServiceObservation:
     """The term in which this node leads, or 0."""
     led_since: Instant = 0
     holder: str = ""
-    is_draining: bool = False
+    drain_phase: DrainPhase | None = None
     has_other_guards: bool = False
     """Whether a hand-over would stop work that is no service."""
     can_take_jobs: Callable[[CandidateNode], bool] = lambda _candidate: True
@@ -214,7 +215,9 @@ class ServiceHandoverPolicy:
             if 2 * sum((other.node, name) in self._reported_at for other in self._others) > len(self._others)
         }
         active = {name for name, own in observed.local.items() if not own.is_ready_to_start}
-        idle = known - active if observed.term and not observed.is_draining else ()
+        idle = known - active if observed.term else set()
+        if observed.drain_phase is DrainPhase.STOPPING_SERVICES:  # they are not meant to run
+            idle.difference_update(observed.local)
         self._idle_since = {name: self._idle_since.get(name, now) for name in idle}
 
     def _own_report(self, report: ServiceReport, now: Instant, wall_ms: int) -> ServiceReport:
@@ -246,7 +249,7 @@ class ServiceHandoverPolicy:
 
     def _consider_handover(self, name: str, now: Instant) -> None:
         report, due_at = self.reports.get(name), self._due_at(name)
-        if due_at is None or now < due_at or self._observed.is_draining:
+        if due_at is None or now < due_at:
             return
         successor, blocker = self._choose_successor(name, now)
         if report is not None:
@@ -273,6 +276,8 @@ class ServiceHandoverPolicy:
     def _choose_successor(self, name: str, now: Instant) -> tuple[str, str]:
         """Return the node that should take over for a service, or else the reason why none does."""
         observed = self._observed
+        if observed.drain_phase:
+            return "", ServiceMoveBlockReason.DRAIN
         if self.pin.term == observed.term and name in self.pin.services:
             return "", ServiceMoveBlockReason.OPERATOR
         remote = (self._services_of(other.node).get(name) for other in self._others)

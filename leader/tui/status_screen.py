@@ -53,7 +53,7 @@ def terminal_status(
     if safeguards is not None:
         cluster += brief_safeguard_lines(safeguards)
     job_lines = list(_job_lines(verdict, jobs))
-    heading = [*verdict_lines(verdict), *_leader_lines(view)]
+    heading = [*verdict_lines(verdict), *_drain_lines(verdict), *_leader_lines(view)]
     heading += service_lines(services, with_election=len(view.elections) > 1)
     return [*heading, *((BLANK, *job_lines) if job_lines else ()), BLANK, *cluster, footer]
 
@@ -71,6 +71,7 @@ def piped_status(
         lines.append(cell(verdict.summary))
     if verdict.mute:
         lines.append(cell(verdict.mute, MUTE_STYLE))
+    lines += _drain_lines(verdict)
     if safeguards is not None:
         lines += safeguard_lines(safeguards)
     return [
@@ -82,6 +83,10 @@ def piped_status(
 
 def _name(view: ClusterStatusView, node: str) -> str:
     return f"{node} (this node)" if node == view.node else node
+
+
+def _drain_lines(verdict: Verdict) -> list[StyledText]:
+    return [cell(verdict.drain, "bold yellow")] if verdict.drain else []
 
 
 def _leader_lines(view: ClusterStatusView) -> Iterator[StyledText]:

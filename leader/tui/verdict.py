@@ -61,18 +61,21 @@ class Verdict:
     Attributes:
         is_pending: Whether the agent has just started, so that it may still miss problems or invent them.
         mute: A sentence about muted alerts, or "". It does not affect the severity.
+        drain: The same about a drain of this node.
     """
 
     view: ClusterStatusView
     report: ProblemReport
     is_pending: bool = False
     mute: str = ""
+    drain: str = ""
 
     @classmethod
     def from_json(cls, document: Mapping[str, Any]) -> "Verdict":
         """Decode the response of `/v1/verdict`; raise ValueError if it is invalid."""
-        view, mute = read_agent(document.get("status", {})), printable(str(document.get("mute", "")))
-        return cls(view, read_problems(document), bool(document.get("is_pending")), mute)
+        view = read_agent(document.get("status", {}))
+        mute, drain = (printable(str(document.get(key, ""))) for key in ("mute", "drain"))
+        return cls(view, read_problems(document), bool(document.get("is_pending")), mute, drain)
 
     @property
     def problems(self) -> list[Problem]:

@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.agents import Cluster
 from tests.support.polling import WAIT_TIMEOUT_S, always
-from tests.support.services import SERVICE, DaemonCopies, daemon_copies, wait_for_state
+from tests.support.services import AS_NOBODY, SERVICE, DaemonCopies, daemon_copies, wait_for_state
 from tests.support.stubborn_job import is_alive
 
 STOPPED = 75
@@ -82,6 +82,22 @@ def test_drain_waits_for_plain_forever_and_names_the_option(
     assert "under `leader run` without --stop-on-drain" in ended.stderr.splitlines()[0]
     assert not [event for event in copies.events() if "SIG" in event]
     assert leader.leads()
+
+
+@pytest.mark.needs("root", "setpriv")
+def test_drain_names_the_user_and_pid_of_a_command_that_it_waits_for(
+    endless_lease: Cluster, copies: DaemonCopies
+) -> None:
+    """Any user can start one. Ending that process lets the drain finish."""
+    leader = endless_lease.nodes["a"]
+    copies.allow_stop()
+    process = copies.begin(leader, options=(), prefix=AS_NOBODY)
+    copies.wait_for("a starts")
+    announcement, *_, timeout = leader.run("pause", "--drain", "--timeout", "1s").stderr.splitlines()
+    for line in (announcement, timeout):
+        assert f"(user nobody, pid {process.pid})" in line
+    process.terminate()
+    assert leader.run("pause", "--drain").code == 0
 
 
 def test_stop_on_drain_without_forever_exits_75(endless_lease: Cluster, copies: DaemonCopies) -> None:

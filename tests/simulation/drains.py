@@ -41,7 +41,7 @@ class DrainChecker:
         self._asked[agent, election].remove(initial)
         if forgotten and agent.leaving is None:
             self._broken("drain", f"{agent.place} waits no longer for jobs of {election}, and leads on")
-        if agent.member.is_draining(election) and not self._asked[agent, election]:
+        if agent.member.drain_phase(election) and not self._asked[agent, election]:
             self._broken("drain", f"{agent.place} lets no job of {election} begin, and nobody drains it")
 
     def work_ended(self, agent: Agent, election: str, running: frozenset[str]) -> None:

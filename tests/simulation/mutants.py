@@ -550,14 +550,14 @@ OPERATOR_MUTANTS = (
     in_coordinator(
         "a drain forgotten",
         "drain-beside-another",
-        "        self._drains[election] -= 1",
-        "        self._drains[election] = 0",
+        "        self._drains.remove(drain)",
+        "        self._drains.clear()",
     ),
     in_shutdown(
         "a drain that is given up leaves a trace",
         "drain-beside-another",
-        "    finally:\n        for election in elections:",
-        "    except Exception:\n        for election in elections:",
+        "    finally:\n        member.end_drain",
+        "    except Exception:\n        member.end_drain",
     ),
     in_shutdown(
         "a drain does not hand over when its jobs have ended",

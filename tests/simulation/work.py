@@ -10,8 +10,8 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from leader.election.rules.drains import Drain
 from leader.election.shutdown import drain
-from leader.model.handover import DrainingJobRuns
 from tests.simulation.drains import DrainChecker
 from tests.simulation.timeline import Timeline
 
@@ -41,7 +41,7 @@ class Workload:
     def begin(self, election: str, length_ns: int) -> None:
         """Start a job if the agent leads and is not draining."""
         agent = self._agent
-        if agent.dead or agent.frozen or agent.member.is_draining(election):
+        if agent.dead or agent.frozen or agent.member.drain_phase(election):
             return
         if agent.electors[election].leads(agent.now):
             self._time.count("job: begins")
@@ -104,7 +104,7 @@ class Workload:
     async def _drain(self, election: str, to: str | None) -> None:
         agent, promises = self._agent, self._promises
         runs, initial = self._runs.setdefault(election, {}), self._running(election)
-        backlog = DrainingJobRuns(runs)
+        state = Drain(frozenset({election}), frozenset(runs))
 
         def hand_over() -> bool:
             promises.hands_over(agent, election, len(initial & self._running(election)))
@@ -116,9 +116,9 @@ class Workload:
         outcome: bool | None = False
         try:
             outcome = await drain(
-                [election],
+                state,
                 agent.member,
-                has_jobs=lambda: bool(self._jobs.get(election) or backlog.remaining(runs)),
+                has_jobs=lambda: bool(self._jobs.get(election) or state.awaited_jobs(runs)),
                 is_shutting_down=lambda: agent.leaving is not None,
                 wait_until=agent.wait_until,
                 hand_over=hand_over,

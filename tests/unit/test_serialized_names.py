@@ -62,7 +62,7 @@ FIELDS = {
     AgentIdentity: "cluster node lease_ms",
     HandoverResult: "election node term successor warning",
     NodePauseResult: "pause warning",
-    RunningJobsSummary: "election guarded jobs is_returning due_line services",
+    RunningJobsSummary: "election guarded jobs is_returning due_line services owners",
     NodeRegistryEntry: "node version generation started_ms incarnation contends sees_majority paused"
     " fit reason vitals priorities roles processes ended ahead_s leaves readiness cron features services",
     ServiceReport: "election name state is_stable exit_code failed_ms blocker mark",
@@ -99,7 +99,7 @@ VALUES = {
     "storage job-limit incident uncertain-runs no-jobs quorum-change feature-down scan-incomplete "
     "late-start config-refused no-spare service-down service-moved",
     ServiceState: "waiting running failing absent",
-    ServiceMoveBlockReason: "operator fails-widely no-successor jobs guard",
+    ServiceMoveBlockReason: "operator fails-widely no-successor jobs guard drain",
     LeaseClaimBlockReason: "other-configuration two-servers",
     RedisProblemKind: "not-authenticated wrong-password no-password-set no-permission protected "
     "replica loading busy out-of-memory cannot-save too-few-replicas cluster "

@@ -39,3 +39,12 @@ def database_outage(cluster, seconds: float, services=("worker",)) -> None:
     break_services(cluster, cluster.machines, services)
     cluster.wait(seconds=seconds)
     break_services(cluster, (), services)
+
+
+def begin_long_job(machine, seconds: float):
+    """Start the job `archive` on the leader, and return its guard."""
+    machine.cluster.job("archive").duration_s = seconds
+    guard = machine.begin("leader once archive -- archive")
+    machine.cluster.wait(seconds=1)
+    assert guard.is_running, guard.output
+    return guard

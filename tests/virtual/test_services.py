@@ -223,60 +223,6 @@ def test_service_runs_and_has_one_copy_while_the_feature_is_down(cluster, monkey
     cluster.wait_for(lambda: worker.node not in ("", leader.name), within_s=90)
 
 
-# Drains.
-
-
-def test_drain_stops_the_service_after_the_jobs_and_leads_until_it_has_stopped(cluster):
-    """A job that begins meanwhile is awaited after the pause."""
-    cluster.job("report").duration_s = 45
-    leader, worker = start(cluster, "* * * * * root leader once report -- report\n"), cluster.daemon()
-    worker.stop_s = 30
-    cluster.wait_until("01:57:10")
-    drain = leader.begin("leader pause --drain")
-    cluster.wait_until("01:58:10")
-    assert (worker.node, cluster.leader()) == (leader.name, leader)
-    cluster.wait_until("01:58:20")
-    assert (worker.clean_stops, drain.is_running) == (1, True)
-    assert worker.node == cluster.leader().name != leader.name
-    cluster.wait_until("01:58:48")
-    assert drain.result == 0
-    assert "waiting for job report and service worker to end" in drain.output
-    cluster.wait(minutes=3)
-    assert cluster.alerts.take() == []
-
-
-def test_drain_that_times_out_kills_nothing_and_the_service_starts_again(cluster):
-    """The node is not paused. Its slow stop does not count as an absence either."""
-    leader, worker = start(cluster), cluster.daemon()
-    worker.stop_s = 100
-    drain = leader.run("leader pause --drain --timeout 20s")
-    assert drain.result == 1
-    assert f"still waiting for service worker; {leader} remains the leader" in drain.output
-    cluster.wait(seconds=85)
-    assert (worker.clean_stops, worker.node, len(worker.starts)) == (1, leader.name, 2)
-
-
-def test_drain_covers_all_elections_and_needs_no_successor(cluster):
-    """On a single node. It hands over only after the due line."""
-    leader = start(cluster, MINUTELY, names=["web1"], elections={"default": 100, "mail": 100})
-    leader.begin("leader run --service mailer mail -- daemon mailer")
-    cluster.daemon("mailer").stop_s = 8
-    cluster.wait_until("01:57:50")
-    assert "no other node is able to lead" in leader.output_of("leader pause --drain")
-    assert (cluster.time, cluster.job("sync").minutes[-1]) == ("01:58:10", "01:58")
-    assert [(daemon.clean_stops, len(daemon.starts)) for daemon in cluster.daemons.values()] == [(1, 1)] * 2
-
-
-def test_drain_on_a_follower_waits_for_its_job_from_an_earlier_term(cluster):
-    """A reboot would kill that job."""
-    cluster.job("report").duration_s = 100
-    former = start(cluster, "57 1 * * * root leader once report -- report\n", services=())
-    cluster.wait_until("01:57:10")
-    former.output_of("leader step-down")
-    former.output_of("leader pause --drain")
-    assert "01:58:41" <= cluster.time <= "01:58:43"
-
-
 @pytest.mark.slow
 def test_hourly_retry_of_a_service_that_is_broken_everywhere_sends_nothing_new(cluster):
     """The followers' marks expire, so each is tried once more."""

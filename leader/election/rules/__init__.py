@@ -58,6 +58,7 @@ The files, in reading order:
     resume.py             the saved term and the holder file
     calls.py, events.py   the requests to Redis; the elector's inputs and outputs
     coordinator.py        a node's elections together with its hooks and drains
+    drains.py             the two phases of a drain
     reload_policy.py      the quorum changes that a reload accepts
     successors.py         ranking, backoff and preemption, on which safety does not depend
     handover_policy.py    the interface through which another feature ranks a node or proposes a hand-over

@@ -6,13 +6,13 @@ contract and these rules:
 1. Answer `RunLeadershipHooks` with `HooksEnded`. An election requests no further hooks until then.
 2. Send `LeaderJobsEnded` when no job process is left. This module makes hand-overs wait for hooks too.
 3. Before a restart, withdraw from `unpersisted_elections`, then exit when `is_quiescent`.
-4. Start no `leader run` in an election that `is_draining`. Scheduled runs still start.
+4. Start only the work that an election's `drain_phase` allows. `drains.py` lists it.
 """
 
-from collections import Counter
 from collections.abc import Mapping
 
 from leader.base.immutable import immutable
+from leader.election.rules.drains import Drain, DrainPhase
 from leader.election.rules.elector import Elector
 from leader.election.rules.events import (
     ElectorEffect,
@@ -80,7 +80,7 @@ class NodeElectionCoordinator:
         self._jobs_ended: dict[str, LeaderJobsEnded] = {}
         """Events deferred until the election's hooks have finished."""
         self._withdrawn: set[str] = set()
-        self._drains: Counter[str] = Counter()
+        self._drains: list[Drain] = []
 
     # Time.
 
@@ -151,17 +151,22 @@ class NodeElectionCoordinator:
 
     # Drains.
 
-    def begin_drain(self, election: str) -> None:
-        """Prepare for a leadership hand-over: block new `leader run` commands until `end_drain` is called."""
-        self._drains[election] += 1
+    def begin_drain(self, drain: Drain) -> None:
+        """Put a drain into effect until `end_drain` is called."""
+        self._drains.append(drain)
 
-    def end_drain(self, election: str) -> None:
-        """Undo one `begin_drain` call; `leader run` commands may start again when none is left."""
-        self._drains[election] -= 1
+    def end_drain(self, drain: Drain) -> None:
+        """Undo one `begin_drain` call."""
+        self._drains.remove(drain)
 
-    def is_draining(self, election: str) -> bool:
-        """Return whether `begin_drain` currently blocks new `leader run` commands in this election."""
-        return self._drains[election] > 0
+    def drain_phase(self, election: str) -> DrainPhase | None:
+        """Return the latest phase that a drain of this election has reached, or None if there is no drain."""
+        phases = (drain.phase for drain in self._drains if election in drain.elections)
+        return max(phases, key=lambda phase: phase.value, default=None)
+
+    def is_awaited_by_drain(self, nonce: str) -> bool:
+        """Return whether a drain waits for the run with this ID."""
+        return any(nonce in drain.awaited_runs for drain in self._drains)
 
     # Readiness for a restart.
 

@@ -149,7 +149,7 @@ class CandidateNode:
     generation: int = 0
     """The node's configuration generation, or 0 if unknown."""
     leaves: bool = False
-    """Whether the node is waiting for a successor so that it can restart."""
+    """Whether the node is draining, or waiting for a successor so that it can restart."""
     policy_report: HandoverPolicyReport | None = None
     """None for an older agent, which has no hand-over policy."""
 

@@ -126,8 +126,8 @@ class SuccessorSelector:
     def ready(self, watch_ns: int) -> list[CandidateNode]:
         """Return the eligible nodes that could take over now, having run for at least `watch_ns`.
 
-        If all of them are waiting to restart, return only those whose names sort after this node's. This
-        makes the nodes restart in order of name. Otherwise, leave out the nodes that are waiting to restart.
+        Leave out the nodes that are draining or waiting to restart. If all of them are, return only those
+        whose names sort after this node's. This makes the nodes restart in order of name.
         """
         ready = [
             candidate
@@ -250,7 +250,8 @@ class PreemptionPolicy:
 
     def _better(self, candidates: Iterable[CandidateNode], now: Instant) -> list[CandidateNode]:
         alive = live_candidates(candidates, now, self._lease_ns)
-        return [c for c in alive if c.sees_majority and c.priority > self._priority and not c.ranks_last]
+        staying = (c for c in alive if not c.leaves)
+        return [c for c in staying if c.sees_majority and c.priority > self._priority and not c.ranks_last]
 
     def _streak(self, candidate: CandidateNode, now: Instant) -> EligibilityStreak:
         known = self._streaks.get(candidate.node)

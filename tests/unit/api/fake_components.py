@@ -29,6 +29,7 @@ from leader.base.steps import Steps
 from leader.catch_up.routes import register_catch_up_routes
 from leader.claims.routes import ClaimRouteCallbacks, ClaimRoutes
 from leader.claims.tick_claim import JobClaimRequest
+from leader.election.rules.drains import DrainPhase
 from leader.errors import Refused
 from leader.inventory.routes import register_inventory_routes, register_scanned_leader_route
 from leader.job_history.attempt_routes import JobAttemptRoutes
@@ -71,7 +72,7 @@ class FakeControl:
     """An `OperatorCommandHandler` that records commands, or rejects them if `refusal` holds a message."""
 
     refusal: str = ""
-    draining: bool = False
+    drain_phase: DrainPhase | None = None
     running: RunningJobsSummary = field(default_factory=lambda: RunningJobsSummary("default", 0, ()))
     orders: list[object] = field(default_factory=list)
     denied: list[str] = field(default_factory=list)
@@ -104,9 +105,6 @@ class FakeControl:
     def work(self, election: str) -> RunningJobsSummary:  # noqa: ARG002 - as in the real class
         return self.running
 
-    def is_draining(self, election: str) -> bool:  # noqa: ARG002 - as in the real class
-        return self.draining
-
 
 @dataclass
 class FakePermissions:
@@ -131,7 +129,10 @@ class FakeDriver:
         self._source = source
         self.electors = dict.fromkeys(source.names)
         self.guards = SimpleNamespace(register=self._register_guard)
-        self.member = SimpleNamespace(is_draining=source.operator.is_draining)
+        self.member = SimpleNamespace(
+            drain_phase=lambda _election: source.operator.drain_phase,
+            is_awaited_by_drain=lambda _nonce: False,
+        )
 
     def is_resuming(self, _election: str) -> bool:
         return not self._source.resumed.is_set()
@@ -258,7 +259,7 @@ def fake_router(source: "FakeSource") -> Router:
         return Verdict(source.view(), report, source.is_starting())
 
     identity = AgentIdentity(config.cluster, source.node, source.lease_ms)
-    election = ElectionRoutes(identity, driver, source.leadership, source.operator.is_draining)
+    election = ElectionRoutes(identity, driver, source.leadership)
     election.register(router.feature("election"))
     StatusRoutes(status=source, event_bus=source).register(router.feature("status"))
     register_feature_state_route(router.feature("status"), lambda: {"alerts": True})

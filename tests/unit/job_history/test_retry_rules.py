@@ -27,7 +27,7 @@ def disabled_since(since_ms: int) -> RetryConditions:
         (disabled_since(TICK_MS - 1), "disabled"),
         (replace(ALLOWED, leader_term=None), "lost the leadership"),
         (replace(ALLOWED, leader_term=TERM + 1), "lost the leadership"),
-        (replace(ALLOWED, is_draining=True), "handing over"),
+        (replace(ALLOWED, is_awaited_by_drain=True), "handing over"),
     ],
 )
 def test_retry_is_denied_with_reason(conditions: RetryConditions, reason: str) -> None:

@@ -14,7 +14,7 @@ def published_entry(agent):
     """Return the agent's entry, as another node would read it."""
     parts = agent.driver.electors, agent.eligibility, agent.health_checker, agent.workers, agent.registry
     builder = NodeRegistryEntryBuilder(
-        agent.config, "i", {}, *parts, agent.successor_waiter, agent.features, agent.records
+        agent.config, "i", {}, *parts, agent.successor_waiter, agent.features, agent.records, lambda: False
     )
     return decode("a", builder.text())
 

@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+from leader.election.rules.drains import DrainPhase
 from leader.node.step_down import RunningJobsSummary, StepDownRequest
 from leader.server.http import HttpRequest, HttpResponse
 from leader.server.peers import PeerCredentials
@@ -107,5 +108,5 @@ async def test_work_route_lists_running_jobs_and_drain_rejects_new_guards() -> N
     source.operator.running = RunningJobsSummary("default", 2, ("archive", "report"))
     said = "2 commands or blocks under `leader run` without --stop-on-drain and job archive and job report"
     assert (await ask(source, path, method="GET"))[1]["running"] == said
-    source.operator.draining = True
+    source.operator.drain_phase = DrainPhase.WAITING_FOR_JOBS
     assert (await ask(source, "/v1/elections/default/guard", method="GET"))[0] == 503

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from leader.base.clock import SECOND_NS
+from leader.election.rules.drains import DrainPhase
 from leader.election.rules.events import CandidateNode
 from leader.model.services import FailingMark, ServiceMoveBlockReason, ServiceReport, ServiceState
 from leader.service_failover.policy import ServiceHandoverPolicy, ServiceObservation
@@ -129,22 +130,30 @@ def test_last_node_of_a_rollout_gets_a_minute_after_the_majority():
     assert node.run(100)[0] == 360
 
 
-@pytest.mark.parametrize("change", [{"term": 2}, {"is_draining": True}], ids=str)
-def test_absence_counts_again_after_a_new_term_or_a_drain(change):
-    """A drained service counts as running."""
+def test_absence_counts_again_in_a_new_term():
+    """Another node may have led in between."""
     node = Node({}, b=worker(WAITING))
     node.run(50)
-    node.observed |= change
-    node.observe()
-    node.observed.pop("is_draining", None)
+    node.observed["term"] = 2
     assert node.run(100)[0] == 110
 
 
-def test_drain_is_not_overtaken_by_a_move():
+@pytest.mark.parametrize("phase", DrainPhase)
+@pytest.mark.parametrize("own", [worker(FAILING), {}], ids=["failing", "absent"])
+def test_service_that_is_down_in_a_drain_is_reported_but_not_moved(own, phase):
     """The operator's request decides what happens."""
-    node = Node(worker(FAILING), b=worker(WAITING))
-    node.observed["is_draining"] = True
-    assert node.run(100) is None
+    node = Node(own, b=worker(WAITING))
+    node.observed["drain_phase"] = phase
+    assert (node.run(120), node.blocker) == (None, ServiceMoveBlockReason.DRAIN)
+
+
+@pytest.mark.parametrize("phase", DrainPhase)
+def test_service_that_does_not_start_in_a_drain_is_down_unless_the_drain_has_stopped_it(phase):
+    """Another service may take minutes to stop."""
+    node = Node(worker(WAITING), b=worker(WAITING))
+    node.observed["drain_phase"] = phase
+    node.run(120)
+    assert node.policy.reports["worker"].is_down is (phase is DrainPhase.WAITING_FOR_JOBS)
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from tests.virtual.accidents.tables import SPACING_S, Target, rolling_reboot, rolling_reload
-from tests.virtual.service_helpers import database_outage
+from tests.virtual.service_helpers import begin_long_job, break_services, states
 
 
 @dataclass(frozen=True)
@@ -74,10 +74,15 @@ def fails_everywhere(cluster, repair):
     cluster.daemon().broken_on = set()
 
 
-@service_row("plain", 3, "service worker moved to", "service worker moved to")
+@service_row(
+    "plain", 3, "service worker is down", "resolved: service worker runs again", "service worker moved to"
+)
 def database_restarted(cluster, _repair):
-    """Up to three nodes try it meanwhile. It must still move when a deploy later breaks it on the leader."""
-    database_outage(cluster, seconds=25)
+    """The outage lasts until all nodes are marked. A later deploy breaks the service on the leader only."""
+    break_services(cluster, cluster.machines)
+    cluster.wait_for(lambda: set(states(cluster.machines[0]).values()) == {"failing"})
+    cluster.wait(seconds=10)
+    break_services(cluster, ())
     cluster.wait(minutes=5)
     cluster.daemon().broken_on = {cluster.leader()}
 
@@ -135,3 +140,38 @@ def nodes_rebooted(cluster, _repair):
     worker.stop_s, first_copy = 30, worker.copies[-1]
     rolling_reboot(cluster)
     assert first_copy.result == 0
+
+
+@service_row("two", 1)
+def long_drain(cluster, _repair):
+    """While a drain waits eight minutes for a job, the service crashes and a new run needs a retry."""
+    leader, worker = cluster.leader(), cluster.daemon()
+    archive = begin_long_job(leader, seconds=480)
+    drain = leader.begin("leader pause --drain --timeout 2h")
+    cluster.wait(minutes=1)
+    worker.copies[-1].kill()
+    cluster.job("flaky").exit_code = 3
+    flaky = leader.begin("leader once flaky --retries 1 -c flaky")
+    cluster.wait(seconds=5)
+    cluster.job("flaky").exit_code = 0
+    assert worker.node == leader.name
+    assert (cluster.wait_for_process(drain).result, archive.result, flaky.result) == (0, 0, 0)
+    leader.output_of("leader resume")
+
+
+@service_row("plain", 2)
+def two_drains_at_once(cluster, _repair):
+    """A former leader still has a long job. The step-down is one hand-over, and the drains cause one more."""
+    former = cluster.leader()
+    begin_long_job(former, seconds=240)
+    former.output_of("leader step-down")
+    slow_drain = former.begin("leader pause --drain")
+    cluster.wait(seconds=15)
+    leader = cluster.leader()
+    leader.output_of("leader pause --drain")
+    while slow_drain.is_running:
+        cluster.wait(seconds=5)
+        assert cluster.daemon().node
+    assert slow_drain.result == 0
+    for machine in (former, leader):
+        machine.output_of("leader resume")

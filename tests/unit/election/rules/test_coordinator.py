@@ -10,6 +10,7 @@ from leader.election.rules.coordinator import (
     NodeElectionCoordinator,
     RunLeadershipHooks,
 )
+from leader.election.rules.drains import Drain, DrainPhase
 from leader.election.rules.elector import Elector
 from leader.election.rules.events import (
     ElectorEffect,
@@ -143,9 +144,13 @@ def test_withdrawn_election_ignores_restored_eligibility() -> None:
 def test_election_is_draining_until_every_drain_has_ended() -> None:
     """Two clients may request a drain, and one of them may cancel."""
     member, _ = make_coordinator()
-    member.begin_drain("default")
-    member.begin_drain("default")
-    member.end_drain("default")
-    assert member.is_draining("default")
-    member.end_drain("default")
-    assert not member.is_draining("default")
+    stopping = Drain(frozenset({"default"}), frozenset(), DrainPhase.STOPPING_SERVICES)
+    waiting = Drain(frozenset({"default"}), frozenset({"run"}))
+    member.begin_drain(stopping)
+    member.begin_drain(waiting)
+    assert (member.drain_phase("default"), member.drain_phase("other")) == (stopping.phase, None)
+    member.end_drain(stopping)
+    assert member.drain_phase("default") is DrainPhase.WAITING_FOR_JOBS
+    assert (member.is_awaited_by_drain("run"), member.is_awaited_by_drain("later")) == (True, False)
+    member.end_drain(waiting)
+    assert (member.drain_phase("default"), member.is_awaited_by_drain("run")) == (None, False)

@@ -1,0 +1,199 @@
+"""A drain lets the running work finish, and the node works as usual while it waits."""
+
+import pytest
+
+from tests.virtual.agent_views import TWO_NODES
+from tests.virtual.job_helpers import recent
+from tests.virtual.service_helpers import MINUTELY, begin_long_job, start
+
+with_both_commands = pytest.mark.parametrize("command", ["leader pause --drain", "leader step-down --drain"])
+
+
+def test_drain_stops_the_service_after_the_jobs_and_leads_until_it_has_stopped(cluster):
+    """A job that begins meanwhile is awaited after the pause."""
+    cluster.job("report").duration_s = 45
+    leader, worker = start(cluster, "* * * * * root leader once report -- report\n"), cluster.daemon()
+    worker.stop_s = 30
+    cluster.wait_until("01:57:10")
+    drain = leader.begin("leader pause --drain")
+    cluster.wait_until("01:58:10")
+    assert (worker.node, cluster.leader()) == (leader.name, leader)
+    cluster.wait_until("01:58:20")
+    assert (worker.clean_stops, drain.is_running) == (1, True)
+    assert worker.node == cluster.leader().name != leader.name
+    cluster.wait_until("01:58:48")
+    assert drain.result == 0
+    assert "waiting for job report and service worker to end" in drain.output
+    cluster.wait(minutes=3)
+    assert cluster.alerts.take() == []
+
+
+def test_drain_that_times_out_kills_nothing_and_the_service_starts_again(cluster):
+    """The node is not paused. Its slow stop does not count as an absence either."""
+    leader, worker = start(cluster), cluster.daemon()
+    worker.stop_s = 100
+    drain = leader.run("leader pause --drain --timeout 20s")
+    assert drain.result == 1
+    assert f"still waiting for service worker; {leader} remains the leader" in drain.output
+    cluster.wait(seconds=85)
+    assert (worker.clean_stops, worker.node, len(worker.starts)) == (1, leader.name, 2)
+
+
+def test_drain_covers_all_elections_and_needs_no_successor(cluster):
+    """On a single node. It hands over only after the due line."""
+    leader = start(cluster, MINUTELY, names=["web1"], elections={"default": 100, "mail": 100})
+    leader.begin("leader run --service mailer mail -- daemon mailer")
+    cluster.daemon("mailer").stop_s = 8
+    cluster.wait_until("01:57:50")
+    assert "no other node is able to lead" in leader.output_of("leader pause --drain")
+    assert (cluster.time, cluster.job("sync").minutes[-1]) == ("01:58:10", "01:58")
+    assert [(daemon.clean_stops, len(daemon.starts)) for daemon in cluster.daemons.values()] == [(1, 1)] * 2
+
+
+def test_drain_on_a_follower_waits_for_its_job_from_an_earlier_term(cluster):
+    """A reboot would kill that job."""
+    cluster.job("report").duration_s = 100
+    former = start(cluster, "57 1 * * * root leader once report -- report\n", services=())
+    cluster.wait_until("01:57:10")
+    former.output_of("leader step-down")
+    former.output_of("leader pause --drain")
+    assert "01:58:41" <= cluster.time <= "01:58:43"
+
+
+# A long wait for jobs.
+
+
+@with_both_commands
+def test_run_that_starts_during_a_drain_is_retried_until_the_handover(cluster, command):
+    """A retry that is not due by then does not delay the drain."""
+    leader = start(cluster, services=(), names=TWO_NODES)
+    begin_long_job(leader, seconds=60)
+    drain = leader.begin(command)
+    cluster.wait(seconds=5)
+    cluster.job("flaky").exit_code = cluster.job("late").exit_code = 3
+    flaky = leader.begin("leader once flaky --retries 1 --retry-delay 10s -c flaky")
+    late = leader.begin("leader once late --retries 1 --retry-delay 1h -c late")
+    cluster.wait(seconds=5)
+    cluster.job("flaky").exit_code = 0
+    cluster.wait(seconds=55)
+    assert (drain.result, flaky.result, late.result) == (0, 0, 3)
+    assert (len(cluster.job("flaky").starts), recent(leader, "flaky")) == (2, ["done"])
+
+
+@with_both_commands
+def test_service_restarts_while_a_drain_waits_for_jobs_but_no_plain_command_starts(cluster, command):
+    """It crashes, and is then redeployed. The drain stops the last copy as usual."""
+    leader, worker = start(cluster), cluster.daemon()
+    begin_long_job(leader, seconds=60)
+    drain = leader.begin(command)
+    cluster.wait(seconds=5)
+    leader.begin("leader run -- daemon batch")
+    for interrupt in (worker.copies[-1].kill, leader.restart_service):
+        interrupt()
+        cluster.wait(seconds=2)
+        assert worker.node == leader.name
+    worker.stop_s = 20
+    assert cluster.wait_for_process(drain).result == 0
+    assert (worker.clean_stops, cluster.daemon("batch").starts) == (2, [])
+
+
+@pytest.mark.parametrize("fault", ["failing", "absent"])
+def test_service_that_is_down_while_a_drain_waits_is_reported_and_causes_no_handover(cluster, fault):
+    """The job may rely on this node's leadership."""
+    leader = start(cluster)
+    begin_long_job(leader, seconds=240)
+    drain = leader.begin("leader pause --drain")
+    cluster.wait(seconds=5)
+    if fault == "failing":
+        cluster.daemon().broken_on = {leader}
+    else:
+        leader.stop_service()
+    cluster.wait(seconds=220)
+    cluster.alerts.expect(f"{leader} still leads default because a drain is waiting")
+    assert (leader.leads(), cluster.followers()[0].run("leader health").result) == (True, 1)
+    assert cluster.wait_for_process(drain).result == 0
+
+
+def test_stopped_service_stays_stopped_if_another_job_delays_the_drain(cluster):
+    """The drain must wait for a new job that a hand-over would stop."""
+    leader, worker = start(cluster), cluster.daemon()
+    worker.stop_s, cluster.job("report").duration_s = 10, 30
+    drain = leader.begin("leader pause --drain")
+    cluster.wait(seconds=5)
+    report = leader.begin("leader once report --stop-on-loss -- report")
+    cluster.wait(seconds=25)
+    assert (leader.leads(), worker.clean_stops, len(worker.starts)) == (True, 1, 1)
+    assert (cluster.wait_for_process(drain).result, report.result) == (0, 0)
+
+
+@pytest.mark.parametrize(("option", "exit_code"), [("", 0), ("--timeout 5m", 1)])
+def test_wait_after_the_pause_has_its_own_timeout_by_default(cluster, option, exit_code):
+    """The job starts every minute and takes three. An explicit timeout limits the whole command."""
+    job = cluster.job("moodle")
+    job.duration_s = 182
+    cluster.start("* * * * * root leader once moodle -- moodle\n", TWO_NODES)
+    cluster.wait_until("01:56:20")
+    leader = cluster.leader()
+    drain = leader.begin(f"leader pause --drain {option}")
+    cluster.wait_until("02:00:20")
+    assert "this node is draining, and waits for job moodle" in leader.output_of("leader status")
+    cluster.wait_until("02:02:10")
+    assert (drain.result, len(job.minutes), len(set(job.minutes))) == (exit_code, 7, 7)
+
+
+# Two drains at once.
+
+
+def test_drain_prefers_a_successor_that_is_not_draining(cluster):
+    """The draining follower is the node that would otherwise be chosen, since it won the first election."""
+    first = start(cluster)
+    begin_long_job(first, seconds=200)
+    first.output_of("leader step-down --force")
+    first.begin("leader pause --drain")
+    cluster.wait(seconds=20)
+    cluster.leader().output_of("leader pause --drain")
+    cluster.wait(seconds=2)
+    assert cluster.daemon().node == cluster.leader().name != first.name
+
+
+def test_draining_node_that_becomes_the_leader_runs_the_service(cluster):
+    """No other node is left."""
+    first = start(cluster, names=TWO_NODES)
+    begin_long_job(first, seconds=200)
+    first.output_of("leader step-down")
+    first.begin("leader pause --drain")
+    cluster.wait(seconds=20)
+    cluster.leader().output_of("leader pause --drain")
+    cluster.wait_for(lambda: cluster.daemon().node == first.name, within_s=2)
+
+
+# What the operator is told.
+
+
+@with_both_commands
+def test_status_shows_what_a_drain_waits_for_until_it_is_cancelled(cluster, command):
+    """A drain is no problem, so the health check passes."""
+    leader = start(cluster, names=TWO_NODES)
+    cluster.daemon().stop_s = 60
+    begin_long_job(leader, seconds=20)
+    drain = leader.begin(command)
+    for work in ("job archive and service worker", "service worker"):
+        cluster.wait(seconds=12)
+        for output in (leader.terminal_output, leader.output_of):
+            assert f"this node is draining, and waits for {work} to end" in output("leader status")
+    leader.output_of("leader health")
+    drain.kill()
+    assert "draining" not in leader.terminal_output("leader status")
+
+
+@with_both_commands
+@pytest.mark.parametrize("is_missing", [True, False])
+def test_drain_warns_if_the_successor_lacks_a_service(cluster, command, is_missing):
+    """It still succeeds."""
+    leader = start(cluster, names=TWO_NODES)
+    (successor,) = cluster.followers()
+    if is_missing:
+        successor.stop_service()
+    cluster.wait(seconds=10)
+    warning = f"warning: {successor} does not report the service worker as ready"
+    assert (warning in leader.output_of(command)) is is_missing
