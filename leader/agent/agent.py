@@ -223,7 +223,7 @@ class Agent:
             forget=partial(forget_on_all_servers, instances, self.lease_ns // 10),
             lease_ns=self.lease_ns,
             announce=self._handovers.announce,
-            cron_failover=self.features,
+            checks=self.features,
             shutdown_signal=self.shutdown_signal,
             voters=quorum_voters(self.config.quorum),
         )

@@ -173,6 +173,15 @@ def children() -> set[int]:
     return {int(name) for name in names if name.isdigit() and _parent(name) == os.getpid()}
 
 
+def describe(pid: int) -> str:
+    """Return a process's name and pid, such as "celery (pid 812)", in printable ASCII."""
+    name = b"?"
+    with suppress(OSError), open(f"/proc/{pid}/comm", "rb") as file:  # noqa: PTH123 - see options.py
+        name = file.read().rstrip()
+    characters = (char if char.isascii() and char.isprintable() else "?" for char in map(chr, name))
+    return f"{''.join(characters)} (pid {pid})"
+
+
 def _parent(pid: str) -> int | None:
     """Return a process's parent pid, or None if the process is gone."""
     try:
@@ -186,11 +195,20 @@ def _parent(pid: str) -> int | None:
 def signal_tree(number: int, group: int) -> None:
     """Send a signal once to each member of `group` and each descendant of this process."""
     with suppress(ProcessLookupError, PermissionError):
-        os.killpg(group, number)
+        if not _is_pid_reused(group):
+            os.killpg(group, number)
     for pid in descendants(os.getpid()):
         with suppress(ProcessLookupError, PermissionError):
             if os.getpgid(pid) != group:  # avoid a second SIGTERM, at which many programs exit immediately
                 os.kill(pid, number)
+
+
+def _is_pid_reused(pid: int) -> bool:
+    """Return whether another session has the command's pid. A detached child can outlive it by hours."""
+    try:
+        return os.getsid(pid) != os.getsid(0) and pid not in descendants(os.getpid())
+    except OSError:
+        return False
 
 
 def reap() -> dict[int, int]:

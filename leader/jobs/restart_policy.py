@@ -31,6 +31,8 @@ class ServiceRestartPolicy:
         self._failed_term = 0
         self._mark = FailingMark.NONE
         self._forgivable_from_ns = 0
+        self.leftover = ""
+        """As in `ServiceReport`, until the command has stopped."""
 
     def on_start(self, now: int, term: int) -> None:
         """Record that the command has started while this node leads `term`."""
@@ -43,6 +45,7 @@ class ServiceRestartPolicy:
         """Record a stop by `leader`, which is no failure; return the seconds until the next start."""
         self._expire(now)
         self._started_ns, self._ended_ns, self._batches_ns = None, now, 0
+        self.leftover = ""
         return MIN_DELAY_S
 
     def on_exit(self, exit_code: int, now: int, wall_ms: int, *, left_processes: bool = False) -> int:
@@ -72,6 +75,8 @@ class ServiceRestartPolicy:
         """Return the state for the agent."""
         self._expire(now)
         election, name, mark = self._election, self._name, self._mark
+        if self.leftover:
+            return ServiceReport(election, name, ServiceState.RUNNING, mark=mark, leftover=self.leftover)
         is_running = self._started_ns is not None
         # Within one term, a restart after the backoff proves nothing. But a new term may come long after the
         # cause has gone, and the leader would then hand a working daemon over before its stable minute.

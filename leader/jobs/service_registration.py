@@ -73,6 +73,10 @@ class ServiceRegistration:
             self._connect(report)
         return self.fileno()
 
+    def report_leftover(self, process: str) -> None:
+        """Tell the agent that a drain has ended the command's main process, and now waits for this one."""
+        self._restarts.leftover = process
+
     def fileno(self) -> int:
         """Return the descriptor on which the agent's messages arrive, or -1 while disconnected."""
         return -1 if self._socket is None else self._socket.fileno()

@@ -7,7 +7,7 @@ own workers, and would lose their tasks if they got SIGTERM too.
 import os
 import signal
 
-from leader.api.lease_policy import JobStopPolicy
+from leader.api.lease_policy import REASON_DRAIN, JobStopPolicy
 from leader.errors import suppress
 from leader.jobs import processes
 from leader.jobs.foreground import ForegroundJobRunner
@@ -40,36 +40,68 @@ class ServiceRunner(ForegroundJobRunner):
     def _create_supervisor(self) -> JobSupervisor:
         return ServiceSupervisor(self._policy, self._lease)
 
+    def _handle_report(self, text: str) -> None:
+        kind, _, process = text.partition(" ")
+        if kind == "awaits":
+            self._registration.report_leftover(process)
+        else:
+            super()._handle_report(text)
+
     def _receive_signals(self, numbers: bytes) -> None:
         if STOP_SIGNALS.intersection(numbers):
             self.termination_requested = self._registration.is_stop_requested = True
         # A command that is only just starting has no handlers yet, and needs no reload.
-        if self._group:
+        # Once the main process has exited, its pid may be another process's.
+        if self._group and not self._left_processes:
             for number in filter(PASSED_SIGNALS.__contains__, numbers):
                 _signal_process(self._group, number)
 
 
 class ServiceSupervisor(JobSupervisor):
-    """Stops a service in two steps: its main process, and then whatever that has left behind."""
+    """Stops a service from the top down: its main process, and then whatever that has left behind."""
 
-    _has_signalled_main = False
+    def __init__(self, policy: JobStopPolicy, lease: JobLeadershipClient | None) -> None:
+        super().__init__(policy, lease)
+        self._signalled: set[int] = set()
+        self._awaited_orphans: set[int] = set()
+        """The processes that have taken the place of the main process in a slow stop."""
 
     def _on_stop_request(self) -> None:
         self._stop_slowly(REASON_SIGNAL)
 
-    def _reap(self) -> None:
-        was_running = self._status is None
-        super()._reap()
-        if was_running and self._status is not None and processes.has_children():
-            self._send_report("leftovers")
+    def _on_exit(self, pid: int, status: int) -> None:
+        if pid == self._pid:
+            self._status = status
+            if processes.has_children():
+                self._send_report("leftovers")
+        elif pid not in self._awaited_orphans:
+            return
+        self._awaited_orphans.discard(pid)
+        if self._has_died_of_slow_stop(status):  # scripts can be nested, so this holds for an orphan too
+            self._awaited_orphans = processes.children()
+        if not self._awaited_orphans:
+            self._policy.end("")
+        elif self._slow_stop_reason == REASON_DRAIN:  # any other slow stop is limited by its unit's timeout
+            self._send_report(f"awaits {processes.describe(min(self._awaited_orphans))}")
+        if processes.has_children():
             self._signal_stop()
 
     def _signal_stop(self) -> None:
-        if self._status is not None:
+        if self._status is None:
+            self._terminate_once({self._pid})
+        elif self._awaited_orphans:
+            self._terminate_once(processes.children())
+        elif self._signalled <= {self._pid}:
             super()._signal_stop()
-        elif not self._has_signalled_main:  # at a second SIGTERM, many daemons abandon their work
-            self._has_signalled_main = True
-            _signal_process(self._pid, signal.SIGTERM)
+        else:  # a signal to the whole process group could be an orphan's second
+            self._terminate_once(set(processes.descendants(os.getpid())))
+
+    def _terminate_once(self, pids: set[int]) -> None:
+        # At a second SIGTERM, many daemons abandon their work.
+        if unsignalled := pids - self._signalled:
+            self._signalled |= unsignalled
+            for pid in unsignalled:
+                _signal_process(pid, signal.SIGTERM)
             processes.signal_tree(signal.SIGCONT, self._pid)
 
 

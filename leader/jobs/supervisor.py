@@ -140,13 +140,25 @@ class JobSupervisor:
 
     def _reap(self) -> None:
         for pid, status in processes.reap().items():
-            if pid != self._pid:
-                continue
-            if os.WIFSTOPPED(status):
+            if os.WIFEXITED(status) or os.WIFSIGNALED(status):
+                self._on_exit(pid, status)
+            elif os.WIFSTOPPED(status) and pid == self._pid:
                 self._send_report(f"stopped {os.WSTOPSIG(status)}")
-            elif not os.WIFCONTINUED(status):
-                self._status = status
+
+    def _on_exit(self, pid: int, status: int) -> None:
+        if pid == self._pid:
+            self._status = status
+            if not self._has_died_of_slow_stop(status):
                 self._policy.end("")
+
+    def _has_died_of_slow_stop(self, status: int) -> bool:
+        """Return whether a process was ended by the SIGTERM of a slow stop, instead of handling it.
+
+        The exit of the main process normally ends the work, and whatever is left gets only the grace period.
+        But a start script without `exec` dies of the signal at once, while its daemon is in the middle of a
+        task. So the slow stop then continues for its children, and remains subject to the lease.
+        """
+        return bool(self._slow_stop_reason) and os.waitstatus_to_exitcode(status) == -signal.SIGTERM
 
     def _read_guard(self) -> None:
         """Read the connection to the agent, and handle a request to stop the job or a disconnect."""

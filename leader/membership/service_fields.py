@@ -4,10 +4,12 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
+from leader.base.sanitize import printable
 from leader.base.validators import require_int, require_name, require_string, require_timestamp_ms
 from leader.model.services import MAX_SERVICES, ServiceReport, ServiceState, ServiceStatus
 
 MAX_EXIT_CODE = 255
+MAX_LEFTOVER_CHARS = 30
 
 
 def decode_service_report(values: Mapping[str, Any]) -> ServiceReport:
@@ -23,6 +25,7 @@ def decode_service_report(values: Mapping[str, Any]) -> ServiceReport:
         require_timestamp_ms(values["failed_ms"]),
         blocker and require_name(blocker),
         mark and require_name(mark),
+        printable(require_string(values.get("leftover", "")), MAX_LEFTOVER_CHARS),
     )
 
 

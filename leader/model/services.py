@@ -60,6 +60,8 @@ class ServiceReport:
     """The `ServiceMoveBlockReason` of a leader whose hand-over is overdue."""
     mark: str = FailingMark.NONE
     """Its `FailingMark`. Version 0.5 reports none."""
+    leftover: str = ""
+    """The name and pid of a process that still runs, although the main process died of a drain's SIGTERM."""
 
     @property
     def is_ready_to_start(self) -> bool:

@@ -30,9 +30,11 @@ from leader.election.shutdown import ShutdownSignal
 from leader.errors import Refused
 from leader.membership.registry import NodeRegistry
 from leader.model.handover import HandoverBlackoutWindow
+from leader.model.services import ServiceReport
 from leader.node.candidate_recorder import CandidateRecorder
 from leader.node.pause import NodePause, PauseStore
-from leader.node.step_down import PendingStepDown, RunningJobsSummary, StepDownRequest, running_work
+from leader.node.running_work import RunningJobsSummary, running_work
+from leader.node.step_down import PendingStepDown, StepDownRequest
 from leader.server.peers import PeerCredentials
 from leader.server.permissions import log_denied
 
@@ -69,8 +71,8 @@ class NodePauseResult:
     warning: str
 
 
-class CronHandoverChecks(Protocol):
-    """The checks of a hand-over against this node's due cron jobs and the successor's cron."""
+class HandoverChecks(Protocol):
+    """The checks of a hand-over against the cron jobs and services of this node and of its successor."""
 
     def open_window(self, election: str) -> HandoverBlackoutWindow | None:
         """Return the blackout window in effect now, if any."""
@@ -80,6 +82,9 @@ class CronHandoverChecks(Protocol):
 
     async def confirm_successor(self, election: str, successor: str, *, is_chosen: bool) -> str:
         """Return a warning if the new leader cannot start the cron jobs or the services; otherwise ""."""
+
+    def service_reports(self) -> tuple[ServiceReport, ...] | None:
+        """Return the state of this node's services, or None if it is unknown."""
 
 
 class OperatorCommandHandler:
@@ -99,7 +104,7 @@ class OperatorCommandHandler:
         forget: ForgetNode,
         lease_ns: int,
         announce: AnnounceHandover,
-        cron_failover: CronHandoverChecks,
+        checks: HandoverChecks,
         shutdown_signal: ShutdownSignal,
         voters: JointQuorum,
     ) -> None:
@@ -118,7 +123,7 @@ class OperatorCommandHandler:
         self._forget = forget
         self._lease_ns = lease_ns
         self._announce = announce
-        self._cron_failover = cron_failover
+        self._checks = checks
         self._shutdown_signal = shutdown_signal
         self._voters = voters
         self._store = store
@@ -191,14 +196,16 @@ class OperatorCommandHandler:
             log_denied(f"to step down from {request.election}", str(error), peer)
             raise
         await self._driver.wait_ended(request.election, holder)
-        warning = await self._cron_failover.confirm_successor(
+        warning = await self._checks.confirm_successor(
             request.election, successor, is_chosen=request.to is not None
         )
         return HandoverResult(request.election, self._node, holder.term, successor, warning)
 
     def _pending(self, requests: Sequence[StepDownRequest]) -> PendingStepDown:
-        must_wait = self._cron_failover.must_wait
-        return PendingStepDown(requests, self._driver, self._jobs, must_wait, self._shutdown_signal)
+        must_wait = self._checks.must_wait
+        return PendingStepDown(
+            requests, self._driver, self._jobs, self._running_work, must_wait, self._shutdown_signal
+        )
 
     def _hand_over(self, request: StepDownRequest, peer: PeerCredentials) -> tuple[LeaseHolder, str]:
         """Start the leadership handover; return the outgoing lease holder and the successor's name.
@@ -257,9 +264,12 @@ class OperatorCommandHandler:
 
     def work(self, election: str) -> RunningJobsSummary:
         """Return this node's running and imminent jobs in an election, which can delay a step-down."""
-        work = running_work(election, self._driver, self._jobs)
-        window = self._cron_failover.open_window(election)
+        work = self._running_work(election)
+        window = self._checks.open_window(election)
         return replace(work, due_line=window.line.location) if window else work
+
+    def _running_work(self, election: str) -> RunningJobsSummary:
+        return running_work(election, self._driver, self._jobs, self._checks.service_reports())
 
     def describe_drain(self) -> str:
         """Say what the oldest drain of this node waits for; return "" if there is none."""
@@ -326,7 +336,7 @@ class OperatorCommandHandler:
         # The hand-over may be minutes ago, and another node may lead by now.
         holder = self._driver.electors[election].election_state.current_holder(clock.now_ns())
         leader = holder.node if holder and holder.node != self._node else successor
-        return await self._cron_failover.confirm_successor(election, leader, is_chosen=False)
+        return await self._checks.confirm_successor(election, leader, is_chosen=False)
 
     async def _pause(self, reason: str, for_ms: int | None, peer: PeerCredentials) -> NodePauseResult:
         now_ms = clock.wall_ms()

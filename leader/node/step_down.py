@@ -19,11 +19,11 @@ from leader.claims.coordinator import JobCoordinator
 from leader.election.driver import ElectionDriver
 from leader.election.rules.drains import Drain, DrainPhase
 from leader.election.rules.events import NS_PER_MS, Instant
-from leader.election.shutdown import GuardOwner, ShutdownSignal, drain
+from leader.election.shutdown import ShutdownSignal, drain
 from leader.errors import Refused
 from leader.model.handover import POLL_INTERVAL_S
-from leader.problems.model import MAX_LISTED_NAMES
-from leader.server.peers import PeerCredentials, user_name
+from leader.node.running_work import RunningJobsSummary
+from leader.server.peers import PeerCredentials
 
 ResultT = TypeVar("ResultT")
 
@@ -49,66 +49,6 @@ class StepDownRequest:
     within_job: str = ""
 
 
-@immutable
-class RunningJobsSummary:
-    """The jobs running on this node that must finish before it gracefully hands over an election.
-
-    `jobs` names the `leader once` jobs. `guarded` counts `leader run` commands and leader-only blocks of
-    code that use the Python library.
-    """
-
-    election: str
-    guarded: int
-    jobs: tuple[str, ...]
-    is_returning: bool = False
-    """Whether the agent has just restarted, so that earlier work may still reconnect."""
-    due_line: str = ""
-    """The location of an `is-leader` line that delays a step-down right now."""
-    services: tuple[str, ...] = ()
-    """The work that a drain stops. The name is empty under `--stop-on-drain` alone."""
-    owners: tuple[GuardOwner, ...] = ()
-    """The processes behind `guarded`."""
-
-    @property
-    def has_jobs(self) -> bool:
-        """Whether any work may be running that a drain does not stop."""
-        return bool(self.guarded or self.jobs or self.is_returning)
-
-    def __bool__(self) -> bool:
-        """Return whether any job may still be running.
-
-        This is also true just after an agent restart, when running jobs may not have reconnected yet.
-        """
-        return self.has_jobs or bool(self.services)
-
-    def __str__(self) -> str:
-        """List the running jobs for a message, for example "job backup and job report"."""
-        run = "a command or block" if self.guarded == 1 else f"{self.guarded} commands or blocks"
-        parts = [f"{run} under `leader run` without --stop-on-drain"] if self.guarded else []
-        if self.guarded and self.owners:
-            owners = (
-                f"user {user_name(each.uid)}, pid {each.pid}" for each in self.owners[:MAX_LISTED_NAMES]
-            )
-            parts[0] += f" ({'; '.join(owners)})"
-        parts += ["what ran before the agent's restart"] if self.is_returning else []
-        parts += (f"job {job}" for job in self.jobs)
-        parts += (f"service {name}" if name else "a command with --stop-on-drain" for name in self.services)
-        return " and ".join(parts) or "nothing"
-
-
-def running_work(election: str, driver: ElectionDriver, jobs: JobCoordinator) -> RunningJobsSummary:
-    """Return the jobs running on this node under its leadership of an election."""
-    guards = driver.guards.of(election)
-    return RunningJobsSummary(
-        election,
-        guarded=sum(not guard.stops_on_drain for guard in guards),
-        jobs=tuple(sorted(set(jobs.runs.running(election).values()))),
-        is_returning=driver.guards.may_reconnect(),
-        services=tuple(sorted({guard.service for guard in guards if guard.stops_on_drain})),
-        owners=tuple(guard.owner for guard in guards if guard.owner and not guard.stops_on_drain),
-    )
-
-
 @dataclass(slots=True, eq=False)
 class PendingStepDown:
     """A request to give up leaderships that is waiting for running or imminent jobs.
@@ -120,6 +60,7 @@ class PendingStepDown:
     """One for each election. They have the same timeout."""
     driver: ElectionDriver
     jobs: JobCoordinator
+    running_work: Callable[[str], RunningJobsSummary]
     is_in_blackout: Callable[[str], bool]
     """Returns whether a hand-over in an election must wait because a cron job is due."""
     shutdown_signal: ShutdownSignal
@@ -224,7 +165,7 @@ class PendingStepDown:
         If a job requested the step-down, that job is excluded.
         """
         election = request.election
-        work, tenure = running_work(election, self.driver, self.jobs), self.driver.electors[election].tenure
+        work, tenure = self.running_work(election), self.driver.electors[election].tenure
         jobs = self._drain.awaited_jobs(self.jobs.runs.running(election)) if self._drain else set(work.jobs)
         jobs |= self.jobs.starting(election)
         jobs.discard(request.within_job)

@@ -29,6 +29,8 @@ def service_problems(state: ClusterState) -> Iterator[Problem]:
         (service, report), *others = of_election
         if report.state is ServiceState.ABSENT:
             fault = f"the leader {service.leader} has no `leader run` for it"
+        elif report.leftover:
+            fault = f"a drain stopped it on {service.leader}, but its process {report.leftover} has not ended"
         else:
             fault = f"it fails on {service.leader}{_describe_exit(report)}"
         message = f"service {service.name} is down: {fault}"

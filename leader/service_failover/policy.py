@@ -53,6 +53,7 @@ MIN_TERM_NS = 5000 * NS_PER_MS
 RETRY_SUCCESSOR_NS = 10 * MINUTE_NS
 MAX_FAILING_NODES = 3
 """A service that fails on this many nodes is broken itself."""
+SIGTERM_EXIT_CODE = 143
 
 
 @immutable
@@ -118,7 +119,7 @@ class ServiceHandoverPolicy:
     @property
     def is_pending(self) -> bool:
         """Whether this node leads without running all services, so that time alone can change the result."""
-        is_down = any(report.is_down for report in self.reports.values())
+        is_down = any(report.is_down or report.leftover for report in self.reports.values())
         return bool(self._observed.term and (self._idle_since or is_down))
 
     @property
@@ -223,6 +224,8 @@ class ServiceHandoverPolicy:
     def _own_report(self, report: ServiceReport, now: Instant, wall_ms: int) -> ServiceReport:
         """Mark a service as failing if it keeps waiting on the leader, as when its `leader run` is frozen."""
         name = report.name
+        if report.leftover:
+            return self._report_with_leftover(report, wall_ms)
         # A service that has just been installed is waiting too, and its absence must not count against it.
         if now - max(self._idle_since.get(name, now), self._connected_since[name]) >= ABSENCE_NS:
             self._stuck[name] = now, self._stuck.get(name, (now, wall_ms))[1]
@@ -233,6 +236,19 @@ class ServiceHandoverPolicy:
             return ServiceReport(self._election, name, ServiceState.FAILING, failed_ms=failed_ms)
         del self._stuck[name]
         return report
+
+    def _report_with_leftover(self, report: ServiceReport, wall_ms: int) -> ServiceReport:
+        """Report a service as failing if a drain has given up waiting for a process that it left behind."""
+        if not self._observed.term or self._observed.drain_phase is DrainPhase.STOPPING_SERVICES:
+            return report
+        failed_ms = self.reports.get(report.name, report).failed_ms or wall_ms
+        return replace(
+            report,
+            state=ServiceState.FAILING,
+            exit_code=SIGTERM_EXIT_CODE,
+            failed_ms=failed_ms,
+            mark=FailingMark.NONE,
+        )
 
     def _update_pin(self, now: Instant) -> None:
         term = self._observed.term
@@ -250,6 +266,9 @@ class ServiceHandoverPolicy:
     def _consider_handover(self, name: str, now: Instant) -> None:
         report, due_at = self.reports.get(name), self._due_at(name)
         if due_at is None or now < due_at:
+            return
+        # That process may be finishing a task, and a drain that is given up must kill nothing.
+        if report is not None and report.leftover:
             return
         successor, blocker = self._choose_successor(name, now)
         if report is not None:

@@ -18,12 +18,19 @@ class ServiceMutant(NamedTuple):
 
 
 SLOW_STOP = "self._slow_stop_reason = self._slow_stop_reason or reason"
+AWAIT_ORPHANS = "self._awaited_orphans = processes.children()"
 MUTANTS = {
     "slow-stop-ignores-the-lease": ServiceMutant(
         "leader/jobs/supervisor.py", SLOW_STOP, f"{SLOW_STOP}; self._policy.until_ns = 2**62"
     ),
     "slow-stop-closes-its-guard": ServiceMutant(
         "leader/jobs/supervisor.py", SLOW_STOP, f"{SLOW_STOP}; self._lease.close_guard()"
+    ),
+    "orphans-ignore-the-lease": ServiceMutant(
+        "leader/jobs/service_supervisor.py", AWAIT_ORPHANS, f"{AWAIT_ORPHANS}; self._policy.until_ns = 2**62"
+    ),
+    "orphans-have-no-guard": ServiceMutant(
+        "leader/jobs/service_supervisor.py", AWAIT_ORPHANS, f"{AWAIT_ORPHANS}; self._lease.close_guard()"
     ),
     "silence-extends-the-lease": ServiceMutant(
         "leader/api/lease_policy.py",

@@ -22,6 +22,7 @@ from tests.support.processes import run, running
 from tests.support.services import (
     AS_NOBODY,
     SERVICE,
+    START_SCRIPT,
     DaemonCopies,
     daemon_copies,
     service_state,
@@ -106,13 +107,18 @@ def test_unrelated_orphan_does_not_prevent_a_restart(node: Node, copies: DaemonC
 # Signals.
 
 
-def test_stop_signals_the_main_process_once_and_then_the_others(node: Node, copies: DaemonCopies) -> None:
+@pytest.mark.parametrize("scripts", [0, 2], ids=["direct", "behind-scripts"])
+def test_stop_signals_the_main_process_once_and_then_the_others(
+    node: Node, copies: DaemonCopies, scripts: int
+) -> None:
     """The stop may take longer than the grace period. It is silent, and the exit code is 0."""
     (copies.directory / "child").mkdir()
     child = DaemonCopies(copies.directory / "child")
     child.allow_stop()
     command = ["sh", "-c", f'{shlex.join(child.command("child"))} & exec "$@"', "sh", *copies.command("a")]
-    process = copies.begin(node, options=(*SERVICE, "--grace", "5s"), command=command)
+    process = copies.begin(
+        node, options=(*SERVICE, "--grace", "5s"), command=[*START_SCRIPT * scripts, *command]
+    )
     copies.wait_for("a starts")
     child.wait_for("child starts")
     process.terminate()
@@ -128,8 +134,8 @@ def test_stop_signals_the_main_process_once_and_then_the_others(node: Node, copi
 
 
 def test_kill_during_a_stop_is_reported_as_a_kill(node: Node, copies: DaemonCopies) -> None:
-    """The shell dies of SIGTERM, and its child outlasts the grace period."""
-    command = ["sh", "-c", '"$@"; exit', "sh", *copies.command("a")]
+    """The shell handles SIGTERM and exits, so its child has only the grace period."""
+    command = ["sh", "-c", 'trap exit TERM; "$@" & wait', "sh", *copies.command("a")]
     process = copies.begin(node, options=(*SERVICE, "--grace", "200ms"), command=command)
     copies.wait_for("a starts")
     process.terminate()

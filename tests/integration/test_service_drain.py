@@ -1,5 +1,6 @@
 """What `leader step-down --drain` and `leader pause --drain` do to real services and commands."""
 
+import os
 import shlex
 import signal
 from collections.abc import Iterator
@@ -7,8 +8,16 @@ from collections.abc import Iterator
 import pytest
 
 from tests.support.agents import Cluster
+from tests.support.job_api import request
 from tests.support.polling import WAIT_TIMEOUT_S, always
-from tests.support.services import AS_NOBODY, SERVICE, DaemonCopies, daemon_copies, wait_for_state
+from tests.support.services import (
+    AS_NOBODY,
+    SERVICE,
+    START_SCRIPT,
+    DaemonCopies,
+    daemon_copies,
+    wait_for_state,
+)
 from tests.support.stubborn_job import is_alive
 
 STOPPED = 75
@@ -24,12 +33,14 @@ def copies() -> Iterator[DaemonCopies]:
 
 @pytest.mark.parametrize("command", ["pause", pytest.param("step-down", marks=pytest.mark.timing)])
 @pytest.mark.parametrize("options", [SERVICE, ("--forever", "--stop-on-drain")], ids=["service", "flag"])
+@pytest.mark.parametrize("scripts", [0, 2], ids=["direct", "behind-scripts"])
 def test_drain_keeps_leading_until_a_slow_daemon_has_finished(
-    endless_lease: Cluster, copies: DaemonCopies, command: str, options: tuple[str, ...]
+    endless_lease: Cluster, copies: DaemonCopies, command: str, options: tuple[str, ...], scripts: int
 ) -> None:
     """The grace period does not apply, and `leader run` then waits for the next leadership."""
     leader, follower = endless_lease.nodes.values()
-    process = copies.begin(leader, options=(*options, "--grace", "100ms"))
+    daemon = [*START_SCRIPT * scripts, *copies.command("a")]
+    process = copies.begin(leader, options=(*options, "--grace", "100ms"), command=daemon)
     copies.begin(follower, options=options)
     copies.wait_for("a starts")
     drain = leader.begin(command, "--drain", *(["--force"] if command == "step-down" else []))
@@ -66,6 +77,32 @@ def test_abandoned_drain_kills_nothing_and_the_service_starts_again(
     copies.wait_for("a starts", 2)
     assert copies.events() == ["a starts", "a SIGTERM", "a finishes", "a starts"]
     assert leader.status()["pause"] is None
+
+
+def test_drain_timeout_names_a_leftover_process_and_the_service_is_then_down(
+    endless_lease: Cluster, copies: DaemonCopies
+) -> None:
+    """The start script's helper ignores SIGTERM. The service starts again once that has been ended."""
+    leader, pid_file = endless_lease.nodes["a"], copies.directory / "helper"
+    script = f'trap "" TERM; sleep 1000 & trap - TERM; echo $! > {pid_file}; "$@"; exit'
+    copies.allow_stop()
+    copies.begin(
+        leader,
+        options=(*SERVICE, "--grace", "100ms"),
+        command=["sh", "-c", script, "sh", *copies.command("a")],
+    )
+    copies.wait_for("a starts")
+    helper = int(pid_file.read_text())
+    ended = leader.run("pause", "--drain", "--timeout", "6s")
+    assert ended.code == 1
+    assert f"still waiting for process sleep (pid {helper}) of service worker" in ended.stderr
+    wait_for_state(leader, "failing")
+    (problem,) = request(leader, "/v1/problems")[1]["problems"]
+    assert (problem["kind"], f"sleep (pid {helper})" in problem["message"]) == ("service-down", True)
+    os.kill(helper, signal.SIGKILL)
+    copies.wait_for("a starts", 2)
+    wait_for_state(leader, "running")
+    assert copies.events() == ["a starts", "a SIGTERM", "a finishes", "a starts"]
 
 
 def test_drain_waits_for_plain_forever_and_names_the_option(

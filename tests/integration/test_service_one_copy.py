@@ -18,7 +18,14 @@ from tests.integration.service_mutants import MUTANTS
 from tests.support.agents import PROJECT, Cluster, Node
 from tests.support.polling import always, until
 from tests.support.processes import Process
-from tests.support.services import AS_NOBODY, SERVICE, DaemonCopies, daemon_copies, wait_for_state
+from tests.support.services import (
+    AS_NOBODY,
+    SERVICE,
+    START_SCRIPT,
+    DaemonCopies,
+    daemon_copies,
+    wait_for_state,
+)
 from tests.support.stubborn_job import is_alive
 
 DEFAULT_LEASE_S = 9
@@ -30,10 +37,13 @@ Scenario = Callable[[DaemonCopies], None]
 # A hand-over to another node.
 
 
-def start_on_both(cluster: Cluster, copies: DaemonCopies, *options: str) -> tuple[Node, Process]:
+def start_on_both(
+    cluster: Cluster, copies: DaemonCopies, *options: str, scripts: int = 0
+) -> tuple[Node, Process]:
     """Start the service on both nodes, and return the leader and its `leader run`."""
+    command = [*START_SCRIPT * scripts, *copies.command("a")]
     leader, follower = cluster.nodes.values()
-    process = copies.begin(leader, options=(*SERVICE, *options))
+    process = copies.begin(leader, options=(*SERVICE, *options), command=command)
     copies.begin(follower)
     copies.wait_for("a starts")
     wait_for_state(follower, "waiting")
@@ -49,19 +59,19 @@ def begin_slow_stop(leader: Node, process: Process, copies: DaemonCopies, cause:
     copies.wait_for("a SIGTERM")
 
 
-def lease_is_lost_during_slow_stop(cause: str, copies: DaemonCopies) -> None:
+def lease_is_lost_during_slow_stop(cause: str, copies: DaemonCopies, scripts: int = 0) -> None:
     """Freeze the agent, so that no event announces the loss."""
     with long_lease_cluster(lease_s=DEFAULT_LEASE_S) as cluster:
-        leader, process = start_on_both(cluster, copies)
+        leader, process = start_on_both(cluster, copies, scripts=scripts)
         begin_slow_stop(leader, process, copies, cause)
         leader.signal(signal.SIGSTOP)
         copies.wait_for("b starts")
 
 
-def lease_is_handed_over_during_slow_stop(cause: str, copies: DaemonCopies) -> None:
+def lease_is_handed_over_during_slow_stop(cause: str, copies: DaemonCopies, scripts: int = 0) -> None:
     """Pause the node, which releases the lease as soon as no guard is left."""
     with long_lease_cluster(lease_s=ENDLESS_LEASE_S) as cluster:
-        leader, process = start_on_both(cluster, copies, "--grace", "1s")
+        leader, process = start_on_both(cluster, copies, "--grace", "1s", scripts=scripts)
         begin_slow_stop(leader, process, copies, cause)
         leader.client().pause()
         copies.wait_for("b starts")
@@ -95,7 +105,7 @@ def deploy(end_old_copy: Callable[[Process, DaemonCopies], None], prefix, copies
         cluster.directory.chmod(0o755)
         node = cluster.wait_for_leader()
         # The kernel kills the supervisor's child with it, but not a grandchild.
-        old = copies.begin(node, "old", command=["sh", "-c", '"$@"; exit', "sh", *copies.command("old")])
+        old = copies.begin(node, "old", command=[*START_SCRIPT, *copies.command("old")])
         copies.wait_for("old starts")
         copies.begin(node, "new", prefix=prefix)
         until(lambda: "another copy" in copies.output("new") or copies.has_overlapped(), "the new copy waits")
@@ -157,6 +167,20 @@ CASES = [
             "slow-stop-closes-its-guard",
         )
         for cause in ("sigterm", "drain")
+    ),
+    *(
+        case(
+            f"lease-lost-behind-scripts-after-{cause}",
+            partial(lease_is_lost_during_slow_stop, cause, scripts=2),
+            "orphans-ignore-the-lease",
+            EXPIRES,
+        )
+        for cause in ("sigterm", "drain")
+    ),
+    case(
+        "handover-behind-scripts",
+        partial(lease_is_handed_over_during_slow_stop, "drain", scripts=2),
+        "orphans-have-no-guard",
     ),
     case("killed-agent", partial(agent_fails, signal.SIGKILL), "silence-extends-the-lease", EXPIRES),
     case("frozen-agent", partial(agent_fails, signal.SIGSTOP), "silence-extends-the-lease", EXPIRES),

@@ -15,6 +15,8 @@ from tests.support.polling import until
 from tests.support.processes import Process, spawn
 
 SERVICE = ("--service", "worker")
+START_SCRIPT = ("sh", "-c", '"$@"; exit', "sh")
+"""It runs the words after it without `exec`, and dies of SIGTERM."""
 AS_NOBODY = (
     *("setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"),
     *("--inh-caps=-all,+dac_read_search", "--ambient-caps=-all,+dac_read_search"),

@@ -37,7 +37,7 @@ from leader.model.services import ServiceMoveBlockReason, ServiceReport, Service
 from leader.node.history import LeadershipHistoryEntry, StallHistoryEntry
 from leader.node.operator_commands import HandoverResult, NodePauseResult
 from leader.node.pause import NodePause
-from leader.node.step_down import RunningJobsSummary
+from leader.node.running_work import RunningJobsSummary
 from leader.problems.model import AlertResolution, ProblemKind
 from leader.redis_client.error_replies import RedisProblemKind
 
@@ -62,10 +62,10 @@ FIELDS = {
     AgentIdentity: "cluster node lease_ms",
     HandoverResult: "election node term successor warning",
     NodePauseResult: "pause warning",
-    RunningJobsSummary: "election guarded jobs is_returning due_line services owners",
+    RunningJobsSummary: "election guarded jobs is_returning due_line services owners leftovers",
     NodeRegistryEntry: "node version generation started_ms incarnation contends sees_majority paused"
     " fit reason vitals priorities roles processes ended ahead_s leaves readiness cron features services",
-    ServiceReport: "election name state is_stable exit_code failed_ms blocker mark",
+    ServiceReport: "election name state is_stable exit_code failed_ms blocker mark leftover",
     ServiceStatus: "election name leader is_leader_reporting nodes",
     PublishedLeadershipEndCause: "election term cause reason",
     LeaseResumeScope: "boot machine directory cluster node configuration",

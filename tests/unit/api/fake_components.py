@@ -42,7 +42,8 @@ from leader.model.node_cron import NodeCronSnapshot
 from leader.model.runs import RunRecord, RunState
 from leader.node.operator_commands import HandoverResult, NodePauseResult
 from leader.node.routes import OperatorRoutes, register_history_routes
-from leader.node.step_down import RunningJobsSummary, StepDownRequest
+from leader.node.running_work import RunningJobsSummary
+from leader.node.step_down import StepDownRequest
 from leader.problems.model import Problem, ProblemReport
 from leader.problems.problem_rules import report_from_status
 from leader.problems.safeguards import Safeguard, SafeguardName, SafeguardReport

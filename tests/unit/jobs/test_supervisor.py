@@ -124,3 +124,10 @@ def test_terminal_ownership_follows_shell_job_control(tmp_path, suspends_again):
         terminal.press(b"input\n")
         terminal.shows("got-input")
         terminal.shows("leaked 0")
+
+
+def test_process_of_another_session_with_the_commands_pid_gets_no_signal() -> None:
+    """A pid can be reused during a slow stop."""
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE, start_new_session=True) as other:
+        output_of(f"from leader.jobs.processes import signal_tree; signal_tree(signal.SIGKILL, {other.pid})")
+    assert other.returncode == 0

@@ -6,7 +6,8 @@ from typing import Any
 import pytest
 
 from leader.election.rules.drains import DrainPhase
-from leader.node.step_down import RunningJobsSummary, StepDownRequest
+from leader.node.running_work import RunningJobsSummary
+from leader.node.step_down import StepDownRequest
 from leader.server.http import HttpRequest, HttpResponse
 from leader.server.peers import PeerCredentials
 from tests.unit.api.fakes import FakeSource, respond

@@ -335,3 +335,13 @@ def test_forgiven_service_that_does_not_start_on_the_leader_is_down_after_a_minu
     node.observed = {}
     node.run(100)
     assert node.policy.reports["worker"].is_down
+
+
+def test_leftover_process_counts_as_down_once_its_drain_is_over_but_causes_no_move():
+    """A hand-over would kill it."""
+    node = Node(worker({"state": RUNNING, "leftover": "celery (pid 7)"}), b=worker(WAITING))
+    node.observed["drain_phase"] = DrainPhase.STOPPING_SERVICES
+    assert (node.run(100), node.policy.reports["worker"].is_down) == (None, False)
+    del node.observed["drain_phase"]
+    assert node.run(100) is None
+    assert (node.policy.reports["worker"].is_down, node.policy.reports["worker"].failed_ms) == (True, 100_000)

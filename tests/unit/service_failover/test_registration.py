@@ -10,6 +10,7 @@ import pytest
 from leader.base.sanitize import MAX_NAME_LENGTH
 from leader.membership.entry import MAX_ENDS_CHARS, decode, encode
 from leader.membership.reader import MAX_REGISTRATION_CHARS
+from leader.membership.service_fields import MAX_LEFTOVER_CHARS
 from leader.model.services import MAX_SERVICES, ServiceMoveBlockReason, ServiceReport, ServiceState
 from leader.server.http import HttpRequest
 from leader.server.router import Router
@@ -104,7 +105,8 @@ def test_longest_reports_fit_into_a_registry_entry():
     """Other nodes would ignore a larger entry, and the node with it."""
     name, blocker = "n" * MAX_NAME_LENGTH, ServiceMoveBlockReason.NO_SUCCESSOR
     report = ServiceReport(name, name, ServiceState.FAILING, False, 255, 2 * 10**12, blocker, "repeated")
-    entry = replace(ENTRY, services=(report,) * (MAX_SERVICES + MAX_ABSENT_REPORTS))
+    own = replace(report, leftover="n" * MAX_LEFTOVER_CHARS)
+    entry = replace(ENTRY, services=(own,) * MAX_SERVICES + (report,) * MAX_ABSENT_REPORTS)
     assert len(encode(entry)) + MAX_ENDS_CHARS < MAX_REGISTRATION_CHARS
     assert decode(entry.node, encode(entry)).services == entry.services
 
