@@ -109,7 +109,8 @@ def _conditions(
             entry.rejection(accepted_generation),
             QUORUM_CHANGE in entry.features,
             entry.marked(FAILED_PREFIX),
-            entry.contends,
+            # This node's own entry shows a pause for a moment after `leader resume`.
+            entry.contends or (node == status.node and entry.paused and status.pause is None),
             CONFIG_REFUSED in entry.features,
             entry.started_ms,
             [name for name, cron in (entry.readiness or {}).items() if cron.state is CronReadiness.READY],

@@ -1,13 +1,15 @@
 """The state of the whole agent: its status snapshot, readiness and liveness."""
 
 from collections.abc import Mapping
+from dataclasses import replace
 
 from leader import __version__
 from leader.agent import view
 from leader.agent.features import AgentFeatures
 from leader.base import clock
 from leader.base.plurals import format_count, format_server_share
-from leader.base.snapshot import FIRST_CHECK_PENDING, ClusterStatusView, JobView
+from leader.base.sanitize import printable
+from leader.base.snapshot import FIRST_CHECK_PENDING, ClusterStatusView, JobView, NodeView
 from leader.base.steps import Steps
 from leader.config.model import Config
 from leader.election.configuration import quorum_voters
@@ -64,6 +66,7 @@ class AgentStatus:
         spare = self._spare_instances(now)
         elections = tuple(view.election_view(elector, now) for elector in self._driver.electors.values())
         accepted_generation = None if any(entry.barred for entry in elections) else quorum.generation
+        nodes = map(self._with_current_pause, self._registry.views(now, accepted_generation))
         return ClusterStatusView(
             cluster=self._config.cluster,
             node=self._config.node.name,
@@ -78,10 +81,18 @@ class AgentStatus:
             unfit=self._eligibility.unhealthy_reason,
             elections=elections,
             instances=tuple(view.instance_view(worker, now) for worker in self._workers.values()),
-            nodes=view.with_current_roles(self._registry.views(now, accepted_generation), elections),
+            nodes=view.with_current_roles(nodes, elections),
             other_clusters=self._features.other_clusters(),
             untold=self._features.delivery_problem(),
         )
+
+    def _with_current_pause(self, node: NodeView) -> NodeView:
+        """Update this node's own view, which shows a pause or its end only after the next heartbeats."""
+        pause = self._controller.current_pause
+        if node.name != self._config.node.name or node.paused == bool(pause):
+            return node
+        reason = pause.description if pause else self._eligibility.unhealthy_reason
+        return replace(node, paused=bool(pause), reason=printable(reason))
 
     def is_starting(self) -> bool:
         """Return whether the agent has just started or reloaded, and still lacks evidence for a verdict."""

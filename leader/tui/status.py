@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 from enum import StrEnum
 
 from leader.base.durations import format_duration
+from leader.base.plurals import format_server_share
 from leader.base.snapshot import (
     REJECTED_REASON,
     ClusterStatusView,
@@ -97,10 +98,24 @@ def quorum_line(view: ClusterStatusView) -> StyledText:
     It says whether a majority of the Redis servers is available, how many more may fail, and which
     elections have no leader.
     """
-    servers = view.verdict + (NO_MAJORITY_CONSEQUENCE if view.tolerates < 0 else "")
+    servers = describe_servers(view) + (NO_MAJORITY_CONSEQUENCE if view.tolerates < 0 else "")
     if leaderless := list(describe_leaderless(view.elections)):
         return cell("; ".join([servers, *leaderless]), "bold red")
     return cell(servers, "bold red" if view.tolerates < 0 else "green" if view.tolerates else "yellow")
+
+
+def describe_servers(view: ClusterStatusView) -> str:
+    """Say how many Redis servers respond, and how many more may fail once all of those can vote."""
+    # A restarted server responds at once, but its vote counts only after a lease (rule R1). An operator who
+    # reboots the next machine before that would lose the majority.
+    votes = (vote for election in view.elections if election.leader for vote in election.votes)
+    fresh = {vote.instance for vote in votes if vote.state == "fresh"}
+    responding = [server.name for server in view.instances if server.votes]
+    restarted = [name for name in responding if name in fresh]
+    if not restarted or view.tolerates < 0:
+        return view.verdict
+    share = format_server_share(len(responding), len(view.instances), "respond")
+    return f"{share}; {', '.join(restarted)} cannot vote yet"
 
 
 def describe_pause(node: str, pause: NodePauseView) -> str:

@@ -15,6 +15,7 @@ from leader.tui.status import (
     NodeEligibilityState,
     cluster_notes,
     describe_pause,
+    describe_servers,
     headline,
     is_observer,
     node_state,
@@ -48,7 +49,7 @@ def terminal_status(
     cluster: list[OutputPart] = []
     # Without a majority every other node looks silent, and the verdict already counts the servers.
     if view.tolerates >= 0:
-        cluster += *_node_lines(view), cell(view.verdict)
+        cluster += *_node_lines(view), cell(describe_servers(view))
     cluster += cluster_notes(view)
     if safeguards is not None:
         cluster += brief_safeguard_lines(safeguards)

@@ -10,13 +10,15 @@ from pathlib import Path
 from leader.api.client import Client
 from leader.base.clock import wall_ms
 from leader.errors import AgentUnreachable
-from tests.packaging.bare import ADDRESSES, PACKAGE, bare_machines
+from tests.packaging.bare import ADDRESSES, PACKAGE, bare_machines, readme_script
 from tests.packaging.machine import SHARED, Machine
 from tests.support.polling import until
 
 CRON_LINE = "* * * * * root {guard} sh -c 'date +\\%s >> {runs}' 2>> /var/log/job.log\n"
 RUN_TIMEOUT_S = 100
 """The first checked minute may begin 65 s after cron has started."""
+TYPING_TIMEOUT_S = 660
+"""A drain can take ten minutes."""
 SSHD_CONFIG = """\
 HostKey /run/host_key
 AuthorizedKeysFile /etc/ssh/test_keys
@@ -48,6 +50,12 @@ def ssh_machines(package: Path, count: int) -> Iterator[list[Machine]]:
             machine.do("rm -f /etc/crontab /var/spool/cron/crontabs/*")
         enable_ssh(machines)
         yield machines
+
+
+def type_on(node: Machine, block: str) -> str:
+    """Run a block of the manual on a terminal, answer yes to its questions, and return the output."""
+    node.write("/root/typed", readme_script(block))
+    return node.do("echo y | script -qefc 'sh /root/typed' /dev/null", within_s=TYPING_TIMEOUT_S)
 
 
 def enable_ssh(machines: Sequence[Machine]) -> None:

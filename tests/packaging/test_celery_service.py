@@ -12,9 +12,10 @@ import pytest
 from leader.base.clock import wall_ms
 from tests.packaging.bare import ADDRESSES, PACKAGE, bare_machines, join, token_of
 from tests.packaging.machine import SHARED, Machine
-from tests.packaging.ssh_cluster import minutely_job
+from tests.packaging.ssh_cluster import minutely_job, type_on
 from tests.support.examples import example
 from tests.support.pages import blocks
+from tests.support.patch_day import missing_status_lines
 from tests.support.polling import always, until
 
 pytestmark = [
@@ -23,7 +24,7 @@ pytestmark = [
     pytest.mark.needs(
         "root", "ip", "nsenter", "systemctl", "dpkg", "redis-check-rdb", "cron", "celery", "script"
     ),
-    pytest.mark.timeout(900),
+    pytest.mark.timeout(1500),
 ]
 SECTION = "A Celery worker"
 APPLICATION = f"""\
@@ -55,15 +56,22 @@ ALERTS = "/var/lib/leader/alerts"
 ALERT_COMMAND = f'echo "$LEADER_TEXT" >> {ALERTS}'
 TASK_SECOND = 42
 """A task that is sent then is still running when cron starts the next minute's jobs."""
+LONG_JOB = f"touch {SHARED}/began; sleep 130; touch {SHARED}/ended"
+FREQUENT_GUARD = """leader once frequent -- sh -c '"$@"; sleep 70' sh"""
+"""Its runs overlap, so the leader is never without one."""
+SEND_TASKS = (
+    f"while [ ! -e {SHARED}/enough ]; do celery --app shop call charge >> {SHARED}/sent; sleep 25; done"
+)
 SILENCE_S = 150
 """A missed or interrupted run is reported within this time."""
 TIMEOUT_S, POLL_S = 240, 0.5
 
 
 class CeleryCluster:
-    """Three machines that have the worker's unit."""
+    """Three machines that have the worker's unit, and one with Celery's broker."""
 
-    def __init__(self, nodes: Sequence[Machine]) -> None:
+    def __init__(self, nodes: Sequence[Machine], broker: Machine) -> None:
+        self.broker = broker
         self.nodes = nodes
 
     def leader(self) -> Machine:
@@ -107,6 +115,19 @@ class CeleryCluster:
         self.wait_for(lambda: text in node.run(command).output, f"the status has {text!r}")
 
     @contextmanager
+    def stream_of_tasks(self) -> Iterator[None]:
+        """Keep the worker busy during the block, and check that each task runs once, to its end."""
+        broker, begun, finished = self.broker, self.count(BEGUN), self.count(FINISHED)
+        broker.write("/srv/shop/shop.py", APPLICATION)
+        broker.do(f"systemd-run --unit sender --working-directory /srv/shop sh -c '{SEND_TASKS}'")
+        yield
+        (broker.shared / "enough").touch()
+        self.wait_for(lambda: not broker.succeeds("systemctl is-active sender"), "the last task is sent")
+        sent = len((broker.shared / "sent").read_text().split())
+        self.wait_for(lambda: self.count(FINISHED) - finished == sent, f"all {sent} tasks finish")
+        assert self.count(BEGUN) - begun == sent >= 8
+
+    @contextmanager
     def running_task(self) -> Iterator[Machine]:
         """Yield the leader while it runs a task. That must finish there, and the worker must then move."""
         leader, begun = self.wait_for_worker(), self.count(BEGUN)
@@ -133,7 +154,7 @@ def cluster(deb: Path) -> Iterator[CeleryCluster]:
         nodes[0].do(LONGER_LEASE)
         for node in nodes[1:]:
             join(node, token_of(nodes[0]))
-        cluster = CeleryCluster(nodes)
+        cluster = CeleryCluster(nodes, broker)
         for node in nodes:
             node.do(f"leader config set jobs.on_trouble '{ALERT_COMMAND}'")
             node.do(f"leader config test-alert && test -s {ALERTS}")
@@ -153,28 +174,49 @@ def test_page_shows_the_example_unit() -> None:
     assert unit.splitlines() == [line for line in lines if not line.startswith("#")]
 
 
-def test_reboots_lose_no_task_and_no_cron_run_and_send_no_alert(cluster: CeleryCluster) -> None:
-    """The first leader is drained, as the manual says. The second relies on the units' stop order alone."""
-    _, procedure, *_ = blocks("sh", "Patch day")
-    drain, _, reboot = procedure.strip().split(" && ")
-    assert reboot == "reboot"
+def test_reboot_without_a_drain_loses_no_task_and_no_run_and_sends_no_alert(cluster: CeleryCluster) -> None:
+    """It relies on the units' stop order alone."""
     alerts = cluster.alerts()
     with (
         minutely_job(cluster.nodes),
         minutely_job(cluster.nodes, "checked", "leader is-leader &&") as minutes,
     ):
-        with cluster.running_task() as first:
-            first.do(drain, within_s=TIMEOUT_S)
-            assert first.do(LIST_PROCESSES) == first.shown("worker", "MainPID")
-            first.reboot()
-        first.do("leader resume")
-        cluster.wait_for_status(first, "1 more may fail")
-
-        with cluster.running_task() as second:
-            second.reboot()
-        cluster.wait_for_status(second, "; waiting on " + cluster.followers())
+        with cluster.running_task() as leader:
+            leader.reboot()
+        cluster.wait_for_status(leader, "; waiting on " + cluster.followers())
         always(lambda: cluster.alerts() == alerts, "no alert is sent", SILENCE_S)
+    assert len(minutes) >= 3
+    for node in cluster.nodes:
+        node.do("leader health")
+
+
+def test_patch_day_loses_no_task_and_no_run_and_sends_no_alert(cluster: CeleryCluster) -> None:
+    """The leader goes first. The optional mute is left out, since it would hide an alert."""
+    _, patch, resume, check, unmute = blocks("sh", "Patch day")
+    alerts, unpatched = cluster.alerts(), list(cluster.nodes)
+    with (
+        minutely_job(cluster.nodes, "frequent", FREQUENT_GUARD) as minutes,
+        minutely_job(cluster.nodes, "checked", "leader is-leader &&"),
+        cluster.stream_of_tasks(),
+    ):
+        first = cluster.leader()
+        first.do(f"systemd-run leader once long -c '{LONG_JOB}'")
+        until((first.shared / "began").exists, "the long job starts")
+        node = first
+        while unpatched:
+            # The machine's own method runs `reboot`, and then boots it again.
+            assert patch.endswith(" && reboot\n")
+            type_on(node, patch.removesuffix(" && reboot\n"))
+            assert node.do(LIST_PROCESSES) == node.shown("worker", "MainPID")
+            node.reboot()
+            type_on(node, resume)
+            unpatched.remove(node)
+            node = cluster.leader() if cluster.leader() in unpatched else (*unpatched, first)[0]
+            cluster.wait_for(lambda it=node: not missing_status_lines(type_on(it, check)), "step 4 passes")
+        assert "LEADER OK" in type_on(node, unmute)
+    assert (first.shared / "ended").exists()
     assert len(minutes) >= 4
+    always(lambda: cluster.alerts() == alerts, "no alert is sent", SILENCE_S)
     for node in cluster.nodes:
         node.do("leader health")
 

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.packaging.bare import ADDRESSES, join, readme_script, token_of
+from tests.packaging.bare import ADDRESSES, join, token_of
 from tests.packaging.machine import SHARED, Machine
-from tests.packaging.ssh_cluster import minutely_job, single_leader, ssh_machines
+from tests.packaging.ssh_cluster import minutely_job, single_leader, ssh_machines, type_on
 from tests.support.pages import blocks
 from tests.support.polling import until
 
@@ -39,12 +39,6 @@ def quick_start_cluster(deb: Path, count: int = 3) -> Iterator[list[Machine]]:
         wait_for_spare_server(first)
         yield machines
         assert [machine.run(f"cat {MESSAGES}").output for machine in machines] == [""] * count
-
-
-def type_on(node: Machine, block: str) -> str:
-    """Run a block of the manual on a terminal, answer yes to its questions, and return the output."""
-    node.write("/root/typed", readme_script(block))
-    return node.do("echo y | script -qefc 'sh /root/typed' /dev/null", within_s=TIMEOUT_S)
 
 
 def wait_for_spare_server(node: Machine) -> None:
@@ -80,7 +74,7 @@ def assert_cluster(nodes: Sequence[Machine], names: set[str], addresses: set[str
 
 def test_patch_day_loses_no_run_and_sends_no_alert(deb: Path) -> None:
     """A job that is running on the first machine finishes before its reboot."""
-    mute, patch, resume, unmute = blocks("sh", "Patch day")
+    mute, patch, resume, _, unmute = blocks("sh", "Patch day")
     with (
         quick_start_cluster(deb) as nodes,
         minutely_job(nodes),
