@@ -20,7 +20,7 @@ Leadership still cannot cycle:
 - A hand-over gains a service, and loses none that works. So it is undone only after a further failure.
 - A failure marks its node, and each further early exit renews the mark, even a forgiven one. While a service
   fails everywhere, no run is stable, so each node is tried at most once an hour.
-- Between stable runs, a node that the leadership has left for a failure gets it back only by rule 5. So each
+- A node that has lost the leadership for a failure gets it back within the hour only by rule 5. So each
   service can move the leadership away from each node at most twice an hour.
 - Preemption needs no failure, so rule 4 does not let it use a forgiven mark.
 """
@@ -181,11 +181,13 @@ class ServiceHandoverPolicy:
         return self._observed.remote.get(node, {})
 
     def _has_all(self, node: str, names: Iterable[str]) -> bool:
+        """Return whether a node could take over these services, if need be with a forgiven mark."""
         # The previous leader's entry may still show a service as running.
         reports = self._services_of(node)
         return all(name in reports and not reports[name].is_down for name in names)
 
     def _are_healthy(self, node: str, names: Iterable[str]) -> bool:
+        """Like `_has_all`, but allow no mark."""
         reports = self._services_of(node)
         return all(name in reports and reports[name].is_healthy for name in names)
 
@@ -254,10 +256,8 @@ class ServiceHandoverPolicy:
         term = self._observed.term
         healthy = {name for name, report in self.reports.items() if report.is_healthy}
         if term and self._chosen_at is not None and now - self._chosen_at < self._lease_ns + MIN_TERM_NS:
-            self.pin, self._chosen_at = (
-                OperatorPin(term, frozenset(self._expected_services() - healthy)),
-                None,
-            )
+            self.pin = OperatorPin(term, frozenset(self._expected_services() - healthy))
+            self._chosen_at = None
         running = {name for name in healthy if self.reports[name].state is ServiceState.RUNNING}
         self.pin = OperatorPin(self.pin.term, self.pin.services - running)
 
@@ -322,9 +322,8 @@ class ServiceHandoverPolicy:
             return False
         # A service that is only restarting here still counts, or it would pull the leadership back.
         down = {service for service, report in self.reports.items() if report.is_down}
-        return self._is_ready(other, name, now) and self._has_all(
-            other.node, self._registered_at.keys() - down
-        )
+        working = self._registered_at.keys() - down
+        return self._is_ready(other, name, now) and self._has_all(other.node, working)
 
     def _is_ready(self, other: CandidateNode, name: str, now: Instant) -> bool:
         report = self._services_of(other.node).get(name)
