@@ -1,4 +1,4 @@
-"""Services and drains beside version 0.4, which has neither."""
+"""Services and drains beside version 0.4, which has neither, and beside the versions that have them."""
 
 import json
 import sys
@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from leader.jobs.service_lock import UPGRADE_TIMEOUT_NS
-from tests.e2e.released import Release, install_release
+from tests.e2e.released import RELEASES_WITH_SERVICES, Release, install_release
 from tests.integration.long_leases import LONG_LEASE_S, unstarted_cluster
 from tests.support.agents import Cluster, Node, term_of
 from tests.support.job_api import run_job
@@ -25,9 +25,9 @@ STOPPED = 75
 
 
 @pytest.fixture(scope="module")
-def release(tmp_path_factory: pytest.TempPathFactory) -> Release:
-    """Install version 0.4."""
-    return install_release(tmp_path_factory.mktemp("release"), "4214a6f6")
+def release(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Release:
+    """Install version 0.4, unless the test names another commit."""
+    return install_release(tmp_path_factory.mktemp("release"), getattr(request, "param", "4214a6f6"))
 
 
 @pytest.fixture
@@ -140,3 +140,26 @@ def test_released_leader_run_is_awaited_by_a_drain_and_stopped_by_a_handover(
     assert node.run("pause").code == 0
     assert process.wait(WAIT_TIMEOUT_S) == STOPPED
     assert copies.events() == ["new starts", "new SIGTERM", "new finishes"]
+
+
+@pytest.mark.parametrize("release", RELEASES_WITH_SERVICES, indirect=True)
+def test_service_moves_and_drains_with_an_agent_and_a_leader_run_of_different_versions(
+    cluster: Cluster, copies: DaemonCopies, release: Release
+) -> None:
+    """An upgrade or a downgrade reloads the agent, but does not restart the service's unit."""
+    old, new = cluster.nodes.values()
+    lead(old)
+    cluster.settle()
+    copies.allow_stop()
+    (copies.directory / "old.broken").touch()
+    copies.begin(old)
+    copies.program = release.command
+    copies.begin(new)
+    until(lambda: "new starts" in copies.events(), "the service moves", 2 * WAIT_TIMEOUT_S)
+    (copies.directory / "old.broken").unlink()
+    drain = new.run("pause", "--drain")
+    assert (drain.code, "new finishes" in copies.events()) == (0, True)
+    until(lambda: copies.events()[-1] == "old starts", "the service returns")
+    wait_for_state(old, "running")
+    assert new.run("pause", "--drain", f"--socket={old.socket}").code == 0
+    assert (copies.events()[-1], copies.has_overlapped()) == ("old finishes", False)

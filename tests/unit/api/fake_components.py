@@ -132,7 +132,7 @@ class FakeDriver:
         self.guards = SimpleNamespace(register=self._register_guard)
         self.member = SimpleNamespace(
             drain_phase=lambda _election: source.operator.drain_phase,
-            is_awaited_by_drain=lambda _nonce: False,
+            is_awaited_by_drain=lambda _nonce: source.operator.drain_phase is not None,
         )
 
     def is_resuming(self, _election: str) -> bool:

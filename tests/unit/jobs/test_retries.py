@@ -5,6 +5,7 @@ import sys
 
 import pytest
 
+from leader.election.rules.drains import DrainPhase
 from tests.support.polling import WAIT_TIMEOUT_S
 from tests.unit.api.fakes import FakeSource, thread
 
@@ -13,7 +14,7 @@ def run_once(path, script, *options, draining=False):
     """Run a script with two retries and a line of input; return the process and the reported states."""
     source = FakeSource()
     source.decides.set()
-    source.operator.draining = draining
+    source.operator.drain_phase = DrainPhase.WAITING_FOR_JOBS if draining else None
     command = [sys.executable, "-m", "leader", "once", "report", "--socket", path, *options]
     command += ["--retries", "2", "--retry-delay", "1ms", "-c", script]
     with thread(path, source):
