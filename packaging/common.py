@@ -11,6 +11,10 @@ PACKAGING = PROJECT / "packaging"
 PREFIX = "usr/lib/leader"
 """The package's virtual environment, relative to the root directory."""
 LAUNCHER_CRONTAB = "etc/cron.d/leader-catch-up"
+NEEDRESTART_HOOK = "etc/needrestart/restart.d/leader.service"
+NEEDRESTART_SETTINGS = "etc/needrestart/conf.d/leader.conf"
+CONFIGURATION_FILES = (LAUNCHER_CRONTAB, NEEDRESTART_SETTINGS, NEEDRESTART_HOOK)
+"""An upgrade keeps the administrator's changes to these files. The RPM's spec file lists them too."""
 
 MACHINES = {"amd64": "x86_64", "arm64": "aarch64"}
 """Debian's architectures, and their names in uname, RPM and wheel tags."""

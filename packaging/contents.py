@@ -8,7 +8,16 @@ from email.parser import HeaderParser
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from common import LAUNCHER_CRONTAB, PACKAGING, PREFIX, maintainer, run, source_date
+from common import (
+    LAUNCHER_CRONTAB,
+    NEEDRESTART_HOOK,
+    NEEDRESTART_SETTINGS,
+    PACKAGING,
+    PREFIX,
+    maintainer,
+    run,
+    source_date,
+)
 from version import PROJECT, build_version
 
 COMMANDS = ("leader", "leader-once")
@@ -40,6 +49,9 @@ def add_files(root: Path, packages: Path, kind: str) -> None:
         (root / "usr/bin" / name).symlink_to(f"../lib/leader/bin/{name}")
     shutil.copy(PACKAGING / "systemd/hold", root / PREFIX / "hold")
     copy(PACKAGING / "cron/leader-catch-up", (root / LAUNCHER_CRONTAB).parent)
+    for target in (root / NEEDRESTART_HOOK, root / NEEDRESTART_SETTINGS):
+        copy(PACKAGING / "needrestart" / target.name, target.parent)
+    (root / NEEDRESTART_HOOK).chmod(0o755)  # needrestart ignores a hook that is not executable
     for unit in (PACKAGING / "systemd").iterdir():
         if unit.suffix in UNIT_SUFFIXES:
             copy(unit, root / "usr/lib/systemd/system")

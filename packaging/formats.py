@@ -6,7 +6,7 @@ import re
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from common import LAUNCHER_CRONTAB, MACHINES, PACKAGING, maintainer, run, source_date
+from common import CONFIGURATION_FILES, MACHINES, PACKAGING, maintainer, run, source_date
 from version import build_version
 
 TEMPLATES = PACKAGING / "package"
@@ -31,7 +31,7 @@ def write_deb(root: Path, spec: PackageSpec, output: Path) -> Path:
     control = root / "DEBIAN"
     control.mkdir()
     (control / "control").write_text(render("deb/control", spec, size=str(size_kib)))
-    (control / "conffiles").write_text(f"/{LAUNCHER_CRONTAB}\n")
+    (control / "conffiles").write_text("".join(f"/{path}\n" for path in CONFIGURATION_FILES))
     with (control / "md5sums").open("w") as checksums:  # for dpkg --verify
         for file in files:
             digest = hashlib.md5(file.read_bytes(), usedforsecurity=False).hexdigest()

@@ -38,7 +38,11 @@ def test_rpm_has_valid_digests_and_dependencies(rpm: Path) -> None:
         "/etc/leader",
         "/usr/lib/systemd/system/leader.service",
     } <= set(files)
-    assert query(rpm, "--configfiles").split() == ["/etc/cron.d/leader-catch-up"]
+    assert query(rpm, "--configfiles").split() == [
+        "/etc/cron.d/leader-catch-up",
+        "/etc/needrestart/conf.d/leader.conf",
+        "/etc/needrestart/restart.d/leader.service",
+    ]
 
 
 def test_rpm_is_installed_upgraded_while_leading_and_erased(rpm: Path) -> None:
@@ -46,6 +50,7 @@ def test_rpm_is_installed_upgraded_while_leading_and_erased(rpm: Path) -> None:
     with installed(rpm) as booted:
         assert booted.do("id -un leader; id -gn leader") == "leader\nleader"
         assert booted.do("systemd-analyze --man=no verify leader.service") == ""
+        assert booted.succeeds("test -x /etc/needrestart/restart.d/leader.service")
         lead(booted)
         before = term(booted)
         booted.do(f"rpm --upgrade --force --nodeps {SHARED}/leader.rpm")

@@ -48,6 +48,12 @@ cp -a "@root@/." "%{buildroot}"
 %defattr(-,root,root,-)
 %dir /etc/leader
 %config(noreplace) /etc/cron.d/leader-catch-up
+# needrestart is optional, so this package shares the ownership of its directories.
+%dir /etc/needrestart
+%dir /etc/needrestart/conf.d
+%dir /etc/needrestart/restart.d
+%config(noreplace) /etc/needrestart/conf.d/leader.conf
+%config(noreplace) /etc/needrestart/restart.d/leader.service
 /usr/bin/*
 /usr/lib/leader
 /usr/lib/systemd/system/*
