@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.packaging.bare import ADDRESSES, PACKAGE, bare_machines, join, token_of
-from tests.packaging.installed import FILE, election_status, installed, lead, term, wait_until_leader
+from tests.packaging.installed import FILE, PORTS, election_status, installed, lead, term, wait_until_leader
 from tests.packaging.machine import SHARED, Machine
 from tests.packaging.ssh_cluster import minutely_job
 from tests.support.examples import example
@@ -203,6 +203,22 @@ def test_hook_during_a_reload_keeps_the_term_and_the_task(host: Machine) -> None
     host.do(f"systemctl reload leader && {HOOK}")
     assert_events_for_a_lease(host, "started")
     assert (term(host), host.shown("leader", "NRestarts")) == (before, "0")
+
+
+def test_server_restart_after_the_hook_keeps_the_term_if_another_server_was_slow(host: Machine) -> None:
+    """The agent resumes its lease on two servers. It needs the third's vote before one of them restarts."""
+    until(lambda: all(vote["granted"] for vote in election_status(host)["votes"]), "all servers vote")
+    before = term(host)
+    restarted, _, slow = (f"redis@{port}" for port in PORTS)
+    host.do(f"systemctl kill --signal=STOP {slow}")
+    with ThreadPoolExecutor() as pool:
+        hook = pool.submit(host.do, HOOK)
+        host.wait_for_log("leader", "resumed=True")
+        host.do(f"systemctl kill --signal=CONT {slow}")
+        hook.result()
+    host.do(f"systemctl restart {restarted}")
+    always(lambda: "no longer leads" not in host.log("leader"), "the node leads", 1.5 * LEASE_S)
+    assert term(host) == before
 
 
 def test_files_are_harmless_after_removal_and_deleted_by_a_purge(host: Machine) -> None:
