@@ -206,7 +206,7 @@ def test_hook_during_a_reload_keeps_the_term_and_the_task(host: Machine) -> None
 
 
 def test_server_restart_after_the_hook_keeps_the_term_if_another_server_was_slow(host: Machine) -> None:
-    """The agent resumes its lease on two servers. It needs the third's vote before one of them restarts."""
+    """The agent resumes its lease on two servers. It needs the third's vote when one of them restarts."""
     until(lambda: all(vote["granted"] for vote in election_status(host)["votes"]), "all servers vote")
     before = term(host)
     restarted, _, slow = (f"redis@{port}" for port in PORTS)

@@ -86,6 +86,34 @@ def test_resume_granted_by_majority_keeps_the_term_under_the_new_incarnation() -
     assert {renew.holder for renew in node.operations(RenewLease, "x")} == {NEW}
 
 
+def test_server_that_replies_after_the_majority_is_resumed_at_once() -> None:
+    """Its vote keeps the leadership when one of the first two servers restarts."""
+    node = restarted()
+    node.answer_all(held(5, OLD), "x", "y")
+    node.grant("x")
+    node.grant("y")
+    node.answer("z", held(5, OLD))
+    assert node.operations(ResumeLease, "z") == [ResumeLease(OLD, "a-1", LEASE_MS)]
+    node.grant("z")
+    for _ in range(4):
+        node.wait(LEASE_MS // 3 + 1)
+        node.renew("y", "z")
+    assert node.leads()
+
+
+def test_late_server_is_not_resumed_after_a_step_down() -> None:
+    """A holder that was given up is never used again (R4)."""
+    node = restarted()
+    node.answer_all(held(5, OLD), "x", "y")
+    node.grant("x")
+    node.grant("y")
+    node.holder_disk = Disk.HANGS
+    node.handle(StepDownRequested("asked"))
+    node.answer("z", held(5, OLD))
+    node.wait(LEASE_MS // 2)
+    assert not node.calls(ResumeLease, "z")
+
+
 def test_leadership_is_resumed_even_if_its_deadline_passed_meanwhile() -> None:
     """The length of the downtime does not matter, as long as no other node took the records."""
     node = restarted()

@@ -134,15 +134,19 @@ class LeaseTenure:
                 assert_never(operation)
 
     def can_resume(self, tracker: ServerLeaseTracker) -> bool:
-        """Return whether a Redis server still has the lease that this agent is resuming after a restart."""
-        return self.stage is TenureStage.RESUMING and any(
+        """Return whether a Redis server still has this lease under the name of a previous agent process."""
+        # The first majority decides a resumption, but a slower server is resumed afterwards too. Watching
+        # it instead would leave the leader without a spare vote for a lease, and a package update restarts a
+        # server just then. It is as safe as a renewal: the server checks the holder, whose process is gone
+        # (R5), and the grant counts from its request (R3).
+        return self.stage in (TenureStage.RESUMING, TenureStage.LEADING) and any(
             tracker.is_held_by(ancestor) for ancestor in self.ancestors
         )
 
     def is_named_by(self, tracker: ServerLeaseTracker) -> bool:
         """Return whether a Redis server shows this agent as the holder of this lease.
 
-        While the lease is being resumed after a restart, the previous agent process also counts.
+        After a restart, the previous agent process also counts.
         """
         return self.stage in COLLECTING and (tracker.is_held_by(self.holder) or self.can_resume(tracker))
 
