@@ -8,6 +8,7 @@ from tests.simulation import handover_checks
 from tests.simulation.loader import load
 
 HANDOVER, UNCERTAIN = "leader/model/handover.py", "leader/missed_runs/gaps.py"
+DRAINS = "leader/election/rules/drains.py"
 ELECTOR = "leader/election/rules/elector.py"
 
 
@@ -40,8 +41,8 @@ MUTANTS = (
     HandoverMutant("absent_follower", UNCERTAIN, " or not is_observed", ""),
     HandoverMutant("absent_follower", UNCERTAIN, "if not self._is_restored:", "if True:"),
     HandoverMutant("stories", ELECTOR, "self._deferral = event", "pass"),
-    HandoverMutant("stories", HANDOVER, " if nonce in self._nonces", ""),
-    HandoverMutant("stories", HANDOVER, "frozenset(nonces)", "frozenset()"),
+    HandoverMutant("stories", DRAINS, " if nonce in self.awaited_runs", ""),
+    HandoverMutant("stories", DRAINS, "self.awaited_runs", "frozenset()"),
 )
 
 
